@@ -25,7 +25,7 @@ cdef class SteadyTraffic:
     cpdef bint feed(self, message, comment, delivered) except -1
     @cython.locals(message=RaftMessage, channel=Channel, state=GroupState, group=Group)
     cdef bint _knows_parties(self) except -1
-    @cython.locals(message=RaftMessage, channel=Channel, group=Group, shown=tuple, known=tuple)
+    @cython.locals(message=RaftMessage, channel=Channel, group=Group, sender_term=tuple, stream_term=tuple)
     cdef bint _knows_term(self) except -1
     cdef _record_term(self)
     @cython.locals(newest=NewestLeader, follower=NodeState, leader=tuple)
@@ -42,7 +42,7 @@ cdef class SteadyTraffic:
     cdef _record_heartbeat_response(self)
     @cython.locals(message=RaftMessage, group=Group, entries=tuple, leader_log=dict, digests=list, entry=Entry, held=tuple, number=int64_t)
     cdef bint _try_append(self) except -1
-    @cython.locals(message=RaftMessage, group=Group, known=tuple, leader_log=dict, followed=dict)
+    @cython.locals(message=RaftMessage, group=Group, stream_commit=tuple, leader_log=dict, followed=dict)
     cdef bint _continues(self, committed_to) except -1
     @cython.locals(held=tuple, committed=tuple)
     cdef bint _fits(self, dict leader_log, index) except -1

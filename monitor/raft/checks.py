@@ -34,13 +34,17 @@ def list_never_at_stake(summary: Mapping[str, Any]) -> list[str]:
     ``summary`` is that of ``MessageChecks``, or a recording's metadata. Empty if the recording has no such counts.
     """
     conformance = summary.get("conformance") or {}
-    rows = {**(summary.get("invariants") or {}), **conformance.get("rules", {})}
-    not_asked = {*(conformance.get("not_asked") or {}).get("rules", ()), *list_doubted(summary)}
-    return [name for name, row in rows.items() if row.get("at_stake") == 0 and name not in not_asked]
+    results = {**(summary.get("invariants") or {}), **conformance.get("rules", {})}
+
+    # A rule is not checked if the recording has gaps, or if the codec is unsure of a field that the rule needs.
+    skipped_for_gaps = (conformance.get("not_asked") or {}).get("rules", ())
+    unchecked = {*skipped_for_gaps, *list_doubted(summary)}
+    return [name for name, result in results.items() if result.get("at_stake") == 0 and name not in unchecked]
 
 
 def describe_coverage(summary: Mapping[str, Any]) -> list[str]:
     """Return clauses about the rules of which a recording proves nothing. See ``list_never_at_stake``."""
+    # A rule is excused if raftmon itself forged or changed a message on which it relies.
     excused = (summary.get("conformance") or {}).get("excused", {})
     clauses = [f"{rule} was not judged after {reason}" for rule, reason in excused.items()]
     clauses += describe_doubts(summary)
@@ -63,11 +67,14 @@ class MessageChecks:
         variants: Mapping[str, Variant] = MappingProxyType({}),
     ) -> None:
         self.tracker = Tracker()
+        # The decoder appends to this list the names that a new node has taken over.
         self._replaced: list[str] = incarnations.replaced if incarnations is not None else []
         self.conformance = ConformanceChecker(renamed, incarnations, variants)
-        steady = fastest(SteadyTraffic)(self.tracker, self.conformance)
-        self.steady = steady.feed
-        self._settle = steady.settle
+
+        # The fast path for common messages, compiled if possible. It writes the tables of both objects above.
+        fast_path = fastest(SteadyTraffic)(self.tracker, self.conformance)
+        self.steady = fast_path.feed
+        self._collect_fast_path_counts = fast_path.settle
 
     def feed(
         self, message: RaftMessage, comment: str | None, delivered: bool | None
@@ -87,11 +94,14 @@ class MessageChecks:
 
         ``at_stake`` counts the occasions to violate it. It is None if the rule does not apply to the system.
         """
-        self._settle()
+        self._collect_fast_path_counts()
         checker = self.conformance
+
+        # The rules in WHOLE_RECORD are not checked from the first gap in the recording on.
         since_ns, why = checker.missing or (0, "")
         why = why or "the wire did not say who sent a message, or to whom"
         not_asked = {"rules": list(WHOLE_RECORD), "since_ns": since_ns, "why": why}
+
         broken = Counter(violation.invariant for violation in checker.violations)
         at_stake = checker.stakes.totals(checker.checked, broken)
 

@@ -22,6 +22,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
 
 _MAX_STREAM_BYTES = 8 << 20  # of a stream that is cut into units
+_MAX_MESSAGES_PER_UNIT = 2  # on average
 
 
 @dataclass(slots=True)
@@ -48,6 +49,7 @@ def streams_in(codec: Codec, capture: Path) -> list[tuple[CapturedDirection, Cap
     """Return both directions of each connection of this protocol that was captured completely."""
     connections: list[tuple[CapturedDirection, CapturedDirection]] = []
 
+    # These consumers replace the codec's parsers, and only collect the bytes.
     def taps(_out: Output) -> PairTaps:
         def pair(client: Flow, server: Flow, *, joined: bool) -> tuple[Consumer, Consumer]:
             connections.append((CapturedDirection(client, not joined), CapturedDirection(server, not joined)))
@@ -58,11 +60,18 @@ def streams_in(codec: Codec, capture: Path) -> list[tuple[CapturedDirection, Cap
     decoder = Decoder(codecs=(replace(codec, taps=taps),))
     for packet in read_capture(capture):
         decoder.packet(packet.number, packet.time_ns, packet.data)
-    return [pair for pair in connections if all(side.whole for side in pair) and any(side.content for side in pair)]
+    return [
+        (client, server)
+        for client, server in connections
+        if client.whole and server.whole and (client.content or server.content)
+    ]
 
 
 def _split_units(codec: Codec, content: bytearray) -> list[bytes]:
-    """Return the units of a stream, then its unfinished rest. Raises Malformed if no unit begins at some point."""
+    """Split a stream into units, the frames whose size ``codec.unit`` reports. An unfinished rest comes last.
+
+    Raises Malformed if the codec finds no unit at some offset.
+    """
     assert codec.unit is not None
     rest = bytearray(content)
     units = []
@@ -84,6 +93,7 @@ def _split_units(codec: Codec, content: bytearray) -> list[bytes]:
 
 
 def _decode_parts(codec: Codec, parts: tuple[list[bytes], list[bytes]], client: Flow) -> list[RaftMessage]:
+    """Decode one connection. ``parts`` has the client's and the server's bytes, in the pieces to be fed."""
     decoder = Decoder(codecs=(codec,))
     for tap, side in zip(decoder.taps_for(codec, client, client.reverse), parts, strict=True):
         for part in side:
@@ -92,24 +102,30 @@ def _decode_parts(codec: Codec, parts: tuple[list[bytes], list[bytes]], client: 
 
 
 def units_read_the_same(codec: Codec, capture: Path) -> tuple[bool, str]:
-    """Return whether ``codec.unit`` splits the capture's streams between messages, and a description of the result."""
-    unit_count = messages = 0
+    """Return whether ``codec.unit`` splits the capture's streams between messages, and a description of the result.
+
+    A unit is the smallest piece of a stream that a rule can drop or delay. It should hold about one message.
+    """
+    total_units = 0
+    total_messages = 0
     for client, server in streams_in(codec, capture):
         expected = _decode_parts(codec, ([bytes(client.content)], [bytes(server.content)]), client.flow)
         if not expected:
             continue  # clients may use the same port
 
-        units = _split_units(codec, client.content), _split_units(codec, server.content)
-        actual = _decode_parts(codec, units, client.flow)
+        client_units = _split_units(codec, client.content)
+        server_units = _split_units(codec, server.content)
+        actual = _decode_parts(codec, (client_units, server_units), client.flow)
         if [message.raw for message in actual] != [message.raw for message in expected]:
             return False, f"{len(actual):,} messages in single units, {len(expected):,} in the whole stream"
-        if sum(map(len, units)) < len(expected) / 2:
-            counts = f"{len(expected):,} messages in {sum(map(len, units)):,} units"
-            return False, f"{counts}: a rule would act on many at once"
 
-        unit_count += sum(map(len, units))
-        messages += len(expected)
-    return True, f"{unit_count:,} units gave the same {messages:,} messages"
+        unit_count = len(client_units) + len(server_units)
+        if len(expected) > unit_count * _MAX_MESSAGES_PER_UNIT:
+            return False, f"{len(expected):,} messages in {unit_count:,} units: a rule would act on many at once"
+
+        total_units += unit_count
+        total_messages += len(expected)
+    return True, f"{total_units:,} units gave the same {total_messages:,} messages"
 
 
 def said_of_rules(codec: Codec) -> str:
@@ -123,14 +139,14 @@ def said_of_rules(codec: Codec) -> str:
 def entry_effects(codec: Codec, capture: Path) -> dict[str, str]:
     """Return the effect of each operation in the capture's entries, by name. Empty if the codec defines none."""
     decoder = Decoder(codecs=(codec,))
-    names = dict[str, None]()
+    names = dict[str, None]()  # used as an ordered set
     effects = dict[str, str]()
     for packet in read_capture(capture):
         for message in decoder.packet(packet.number, packet.time_ns, packet.data):
             for operation in (logged for entry in message.entries for logged in entry.operations):
                 names[operation.name] = None
                 if operation.effect and operation.effect not in EFFECTS:
-                    effects[operation.name] = operation.effect
+                    effects[operation.name] = operation.effect  # merge_effect ignores invalid effects
                 merge_effect(effects, operation.name, operation.effect)
     return {name: effect_of(name, effects) for name in names}
 
@@ -206,6 +222,7 @@ def _fingerprint(message: RaftMessage) -> _Fingerprint:
 
 
 def _decode_all(decoder: Decoder, packets: Sequence[bytes]) -> list[_Fingerprint]:
+    """Decode all packets, and return the messages' fingerprints. Raises MemoryError if the decoder holds too much."""
     messages = []
     for number, data in enumerate(packets):
         for message in decoder.packet(number, number, data):
@@ -221,6 +238,7 @@ def _decode_all(decoder: Decoder, packets: Sequence[bytes]) -> list[_Fingerprint
 
 
 def _check_promise(text: str, trial: Callable[[], tuple[bool, str]]) -> Promise:
+    """Run ``trial``, which returns whether the promise was kept and a description. An exception breaks the promise."""
     try:
         kept, seen = trial()
     except Exception as error:
@@ -242,6 +260,7 @@ def test_codec(codec: Codec, capture: Path, seed: str) -> list[Promise]:
         return unparsed == 0, f"{len(expected):,} messages, {unparsed:,} bytes not understood"
 
     def check_segmentations() -> tuple[bool, str]:
+        """Check that the same bytes give the same messages when they arrive in pieces of random sizes."""
         for number in range(_ROUNDS):
             decoder = _ChoppingDecoder(codecs=(codec,), max_bytes=_MAX_BYTES)
             decoder.rng = random.Random(f"{seed} segments {number}")
@@ -251,6 +270,7 @@ def test_codec(codec: Codec, capture: Path, seed: str) -> list[Promise]:
         return True, f"{_ROUNDS} other segmentations gave the same messages"
 
     def check_none_invented(name: str, damage: Callable[[random.Random], Sequence[bytes]]) -> tuple[bool, str]:
+        """Check that the packets which ``damage`` returns give no message that the complete capture lacks."""
         fewest = len(expected)
         for number in range(_ROUNDS):
             actual = _decode_all(
@@ -266,6 +286,7 @@ def test_codec(codec: Codec, capture: Path, seed: str) -> list[Promise]:
         return [data for data in packets if rng.random() > 0.02]
 
     def check_garbage() -> tuple[bool, str]:
+        """Corrupt a fifth of the packets, and check that the decoder counts unread bytes and frees its buffers."""
         unread = 0
         for number in range(_ROUNDS):
             rng = random.Random(f"{seed} garbage {number}")
@@ -300,6 +321,7 @@ def test_codec(codec: Codec, capture: Path, seed: str) -> list[Promise]:
 
 
 def _effects_known(codec: Codec, capture: Path) -> tuple[bool, str]:
+    """Return whether all effects that the codec gives to log entries are valid, and a description."""
     effects = entry_effects(codec, capture)
     problems = [
         f"{name} has the effect {effect!r}" for name, effect in effects.items() if effect and effect not in EFFECTS
@@ -311,6 +333,7 @@ test_codec.__test__ = False  # type: ignore[attr-defined]  # no test of pytest's
 
 
 def _damage_payload(data: bytes, rng: random.Random) -> bytes:
+    """Return the packet with up to eight random bytes of its TCP payload overwritten."""
     changed = bytearray(data)
     for _ in range(rng.choice((1, 2, 8))):
         if len(changed) > _HEADER_BYTES:

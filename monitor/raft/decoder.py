@@ -59,7 +59,10 @@ _FastDecoder = Callable[[int, int, bytes], Sequence[RaftMessage] | None]
 
 
 def _load_fast_decoder(decoder: Decoder) -> _FastDecoder | None:
-    """Return the compiled decoder of a codec's common packets, if there is one and no codec has own entries in them."""
+    """Return the compiled function that decodes the most common packets, or None if there is none.
+
+    It is not used if the user supplies a reader of log entries (``OwnEntries``).
+    """
     candidates = [codec for codec in decoder.codecs if codec.packets]
     if not candidates or any(isinstance(codec.taps, OwnEntries) for codec in candidates):
         return None
@@ -101,10 +104,10 @@ class Decoder:
         weak_self = weakref.ref(self)
         self.directory = Directory(names, lambda: decoder.now_ns if (decoder := weak_self()) is not None else 0)
         self.buffers = Budget(max_bytes)
-        self.taps = TapCounters()
-        self.left_out = TapCounters()
+        self.taps = TapCounters()  # bytes that the codecs did not decode, by reason
+        self.left_out = TapCounters()  # bytes of connections to other ports
         self.now_ns = 0
-        self.lost_at_join = 0
+        self.lost_at_join = 0  # messages that were undecodable because their stream's beginning is missing
         self.unknown_field_bytes = 0
         self.link_heartbeats = {"msgapp": 0, "message": 0}
         self.events: list[WireEvent] = []
@@ -115,13 +118,13 @@ class Decoder:
         self.codec_failure = ""
         self.streams = StreamTable(self._open, failed=self._failed, max_bytes=max_bytes)
         self._forgiving = forgiving
-        self._out: list[RaftMessage] = []
-        self._joined = False
+        self._out: list[RaftMessage] = []  # decoded, and not yet returned
+        self._joined = False  # whether the capture lacks the beginning of a connection
         self._next_channel = 1
         self.codecs = tuple(codecs)
         self._clusters: dict[str, str] = {}  # system -> the first cluster of it
         self._codec_by_name = {codec.name: codec for codec in codecs}
-        self._taps: dict[str, PairTaps] = {}
+        self._taps: dict[str, PairTaps] = {}  # codec's name -> factory of a connection's two parsers
         self._ports = None if ports is None else frozenset(ports)
         self._at_once = _load_fast_decoder(self)
 
@@ -129,11 +132,13 @@ class Decoder:
         """Add an IP packet, and return the messages that it completes."""
         self.now_ns = time_ns
         self.packets += 1
+        # The compiled decoder handles the most common packets, and returns None for the others.
         if self._at_once is not None and (decoded := self._at_once(number, time_ns, data)) is not None:
             if decoded:
                 self.messages += len(decoded)
             return decoded
 
+        # TCP reassembly feeds the codecs, which append their messages to ``_out``.
         self.streams.packet(data, number)
         if self._out:
             messages = self._out
@@ -205,7 +210,8 @@ class Decoder:
         if channel.cluster not in ("", first_cluster):
             return channel.cluster
         # The first cluster of the first system has no name, so that a usual capture shows no groups.
-        return "" if next(iter(self._clusters)) == channel.system else channel.system
+        first_system = next(iter(self._clusters))
+        return "" if channel.system == first_system else channel.system
 
     def event(self, kind: str, channel: Channel, text: str, packet: int) -> None:
         """Store a WireEvent. If no caller takes them, the oldest are dropped."""
@@ -235,7 +241,9 @@ class Decoder:
         return channel
 
     def _open(self, client: Flow, server: Flow) -> tuple[Consumer, Consumer]:
+        """Return the consumers of both directions of a new connection. Those on unselected ports only count bytes."""
         if self._ports is not None:
+            # If the handshake was not captured, either end may be the server.
             ends = {server.source_port} if client.from_start else {server.source_port, client.source_port}
             if self._ports.isdisjoint(ends):
                 return _ByteCounter(self.left_out, "foreign"), _ByteCounter(self.left_out, "foreign")
@@ -253,10 +261,10 @@ class Decoder:
         if codec == "foreign":
             return _ByteCounter(self.taps, "foreign"), _ByteCounter(self.taps, "foreign")
 
-        make = self._taps.get(codec.name)
-        if make is None:
-            make = self._taps[codec.name] = codec.taps(self)
-        return make(client, server, joined=not client.from_start)
+        create_taps = self._taps.get(codec.name)
+        if create_taps is None:
+            create_taps = self._taps[codec.name] = codec.taps(self)
+        return create_taps(client, server, joined=not client.from_start)
 
     def _failed(self, error: Exception, size: int) -> Consumer:
         """Count the rest of a connection as unparsed, because its codec raised an exception."""
@@ -280,18 +288,21 @@ class _Unsure:
     def __init__(self, decoder: Decoder, flow: Flow) -> None:
         self._decoder = decoder
         self._flow = flow
-        self._from_start = flow.from_start
-        self._held: list[tuple[bytes, int]] = []
-        self.peer = self
-        self.tap: Consumer | None = None
+        self._from_start = flow.from_start  # whether no byte of the stream is missing so far
+        self._held: list[tuple[bytes, int]] = []  # (payload, packet number), until the protocol is known
+        self.peer = self  # the caller replaces it by the opposite direction
+        self.tap: Consumer | None = None  # the protocol's parser
+
+        # TCP reassembly calls these three. They are rebound to the parser's methods once the protocol is known.
         self.data = self._data
         self.hole = self._hole
         self.end = self._end
 
     def _decide(self, codec: _Protocol) -> None:
         """Pass both directions to ``codec``, with the bytes kept so far."""
-        sides = (self, self.peer) if self._flow.opener else (self.peer, self)
-        taps = self._decoder.taps_for(codec, sides[0]._flow, sides[1]._flow)
+        client, server = (self, self.peer) if self._flow.opener else (self.peer, self)
+        sides = (client, server)
+        taps = self._decoder.taps_for(codec, client._flow, server._flow)
         for side, tap in zip(sides, taps, strict=True):
             side.tap = tap
             side.data = tap.data
@@ -305,11 +316,13 @@ class _Unsure:
                 side.data(payload, mark)
 
     def _data(self, payload: bytes, mark: int) -> None:
+        """Keep a segment, and try to recognise the protocol from the bytes so far."""
         self._held.append((payload, mark))
         start = payload if len(self._held) == 1 else b"".join(part for part, _ in self._held)
         if self._from_start and len(start) < _MIN_PREFIX_BYTES:
             return
 
+        # The guess is a codec, "foreign" if no codec reads this protocol, or None if it is too early to tell.
         codec = guess(self._decoder.codecs, start, from_start=self._from_start)
         if codec == "foreign" and not self._flow.opener and self._from_start and len(start) < MAX_SNIFFED:
             return  # a server may send first, as over HTTP/2: wait for the client's bytes

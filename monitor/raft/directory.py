@@ -25,9 +25,10 @@ def same_host(first: str | None, second: str | None) -> bool:
 
 
 class Incarnations:
-    """Knows when a node's name began to refer to another node, or to a node with other data. ``told`` returns such
-    times from outside the recording, as name -> ns. It is called before a violation is reported. ``replaced`` has the
-    names that moved to another node according to the messages. The caller removes them.
+    """Knows when a node's name began to refer to another node, or to a node with other data.
+
+    ``told`` returns such times from outside the recording, as name -> ns. It is called before a violation is reported.
+    ``replaced`` has the names that moved to another node according to the messages. The caller removes them.
     """
 
     def __init__(self, told: Callable[[], Mapping[str, Sequence[int]]] = dict) -> None:
@@ -42,6 +43,7 @@ class Incarnations:
         if known is None and len(self._identities) < _MAX_NAMES:
             self._identities[name] = {identity}
         elif known is not None and identity not in known and len(known) < _MAX_TIMES:
+            # The name has a second identity, so a new member has replaced the old one.
             known.add(identity)
             self._began.setdefault(name, []).append(since_ns)
             self.replaced.append(name)
@@ -70,6 +72,7 @@ class _Labels(dict[int, str | None]):
         self._clock = clock
 
     def __missing__(self, ident: int) -> str | None:
+        """Label an unknown id in hexadecimal, and record when it was first seen. Id 0 means no node."""
         label = f"{ident:x}" if ident else None
         if len(self) < _MAX_NODES:
             self[ident] = label
@@ -89,15 +92,15 @@ class Directory:
     """
 
     def __init__(self, names: Mapping[str, str] | None = None, clock: Callable[[], int] = lambda: 0) -> None:
-        self.labels = _Labels(clock)
+        self.labels = _Labels(clock)  # node id -> the name under which it is shown
         self.incarnations = Incarnations()
         self.labels[0] = None
-        self.renamed: dict[str, str] = {}
-        self.learnt_from: tuple[Entry, ...] = ()
-        self.addresses: dict[str, int] = {}
+        self.renamed: dict[str, str] = {}  # hexadecimal id or address -> the name that was learnt later
+        self.learnt_from: tuple[Entry, ...] = ()  # the entries that were last searched for names
+        self.addresses: dict[str, int] = {}  # listening IP:port -> node id
         self._id_by_host: dict[str, int] = {}
-        self._claims: dict[str, str | None] = {}
-        self._names = dict(names or {})
+        self._claims: dict[str, str | None] = {}  # IP in packets -> the IP that the node states; None if ambiguous
+        self._names = dict(names or {})  # address -> name, from the topology
         self._named_by_topology: set[int] = set()
         self._id_by_name: dict[str, int] = {}
 
@@ -106,6 +109,7 @@ class Directory:
         if not ident or not name or ident in self._named_by_topology or len(self.renamed) >= _MAX_NODES:
             return
         if name in self._names.values():
+            # The topology has one node of this name, so another id means that it was replaced.
             self.incarnations.identify(name, ident, self.labels.met(ident))
         elif self._id_by_name.setdefault(name, ident) != ident:
             name = f"{name}/{ident:x}"  # members may have one name: etcd's is "default" unless it is given
@@ -137,8 +141,9 @@ class Directory:
             channel.target = self._find_name(channel.target_address)
 
     def party(self, address: str) -> str:
-        """Return the name of the node at ``IP:port``: the topology's, else the address by which the node identified
-        itself, else ``address`` unchanged.
+        """Return the name of the node at ``IP:port``.
+
+        That is the topology's name, else the address by which the node identified itself, else ``address`` unchanged.
         """
         host, _, port = address.rpartition(":")
         if (name := self._names.get(address) or self._names.get(host)) is not None:

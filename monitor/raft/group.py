@@ -86,9 +86,10 @@ class Group:
     )
 
     def __init__(self) -> None:
+        # A Fact is the short form of a message, which a violation can cite as evidence.
         self.leaders: dict[int, Fact] = {}  # term -> the first message of its leader
         self.reached: dict[str, int] = {}  # the newest term in which a node was the leader, or got a leader's message
-        self.votes: dict[tuple[int, str], Fact] = {}
+        self.votes: dict[tuple[int, str], Fact] = {}  # (term, voter) -> its vote
         self.followed: dict[int, dict[str, Fact]] = {}  # term -> follower -> the first append that it accepted
         # (index, term) -> digest, term of the entry before (-1: not seen), who showed it
         self.entries: dict[tuple[int, int], tuple[int, int, Fact]] = {}
@@ -102,15 +103,15 @@ class Group:
         self.voters = Voters()
         self.nodes: set[str] = set()
         self.term = 0  # the highest term of any node
-        self.terms: dict[str, tuple[int, Fact]] = {}
+        self.terms: dict[str, tuple[int, Fact]] = {}  # node -> its highest term, and the message that showed it
         self.leading: dict[str, int] = {}  # the term in which a node was last seen as the leader
-        self.pre_asked: dict[str, set[int]] = {}
-        self.pre_voted: dict[str, set[int]] = {}
-        self.asked_ahead = 0
-        self.told_to_stand: set[str] = set()
+        self.pre_asked: dict[str, set[int]] = {}  # node -> the terms for which it requested pre-votes
+        self.pre_voted: dict[str, set[int]] = {}  # node -> the terms for which it was granted one
+        self.asked_ahead = 0  # the highest term for which a pre-vote was requested
+        self.told_to_stand: set[str] = set()  # the receivers of a MsgTimeoutNow
         self.older_up_to: dict[int, int] = {}  # leader's term -> the last index at which it has an older entry
-        self.sent: dict[tuple[int, str, str], int] = {}
-        self.answered: dict[tuple[int, str, str], AnsweredAppend] = {}
+        self.sent: dict[tuple[int, str, str], int] = {}  # (term, leader, follower) -> the highest index sent
+        self.answered: dict[tuple[int, str, str], AnsweredAppend] = {}  # by (term, leader, follower)
         self.acks: dict[int, dict[str, int]] = {}  # leader's term -> follower -> highest index that it may know of
         self.dropped_acks: dict[int, dict[str, int]] = {}  # the same of acknowledgements that rules dropped
         self.known: dict[str, KnownEntry] = {}  # the last entry that each node acknowledged
@@ -118,13 +119,13 @@ class Group:
         self.overwritten: dict[str, int] = {}  # the newest term whose leader may have changed a node's log
         self.conflicts: dict[str, tuple[RaftMessage, KnownEntry]] = {}  # the append that a node must refuse, and why
         self.streams: dict[tuple[str, str, str], int] = {}  # (source, target, channel's name) -> the newest stream
-        self.commit = 0
+        self.commit = 0  # the highest commit index of any leader
         self.reads: dict[bytes, tuple[int, Fact, int]] = {}  # context -> message's number, request, commit by then
         # (leader, term, context) -> its first heartbeat. raft 3.7 restarts contexts at 1 for each leadership.
         self.heartbeats: dict[tuple[str, int, bytes], int] = {}
         # leader -> node -> the newest heartbeat that it has acknowledged
         self.heartbeat_answers: dict[str, dict[str, int]] = {}
-        self.number = 0
+        self.number = 0  # of messages so far
 
     def meet(self, source: str, target: str) -> None:
         """Add the two ends of a message to the group. Above 4,096 nodes, new ones are ignored."""
@@ -138,6 +139,7 @@ class Group:
         self.nodes = set(map(name_of, self.nodes))
         self.told_to_stand = set(map(name_of, self.told_to_stand))
 
+        # If a table has rows for both the id and the name, the higher number wins, and sets are united.
         counters = (*self.acks.values(), *self.dropped_acks.values(), *self.heartbeat_answers.values())
         for highest in (self.reached, self.leading, self.overwritten, *counters):
             _rename_keys(highest, name_of, max)
@@ -145,6 +147,7 @@ class Group:
         for collections in (self.pre_asked, self.pre_voted, self.heartbeat_answers):
             _rename_keys(collections, name_of, lambda by_id, by_name: by_id | by_name)
 
+        # In the remaining tables, the row of the name wins.
         evidence: tuple[dict[Any, Any], ...] = (
             self.votes,
             self.terms,
@@ -196,18 +199,19 @@ class Group:
         elif kind == "MsgPreVoteResp" and not message.reject:
             self.pre_voted.setdefault(target, set()).add(term)
         elif kind == "MsgReadIndex" and variant.reads_asked:
+            # The context identifies the read. etcd sends it in the first entry.
             context = message.entries[0].data if message.entries else message.context
             self.reads.setdefault(context, (self.number, fact, self.commit))
         elif kind == "MsgHeartbeatResp" and message.context and not lost:
-            number = self.heartbeats.get((target, term, message.context))
-            if number is not None:
+            heartbeat_number = self.heartbeats.get((target, term, message.context))
+            if heartbeat_number is not None:
                 answers = self.heartbeat_answers.setdefault(target, {})
-                answers[source] = max(number, answers.get(source, 0))
+                answers[source] = max(heartbeat_number, answers.get(source, 0))
 
         if own:
             self.term = max(self.term, term)
-            shown = self.terms.get(source)
-            if shown is None or term > shown[0]:
+            highest_term, _ = self.terms.get(source, (None, None))
+            if highest_term is None or term > highest_term:
                 self.terms[source] = (term, fact)
         if self.number % FORGETS_EVERY == 0:
             self.forget()
@@ -228,17 +232,20 @@ class Group:
             self.heartbeats.setdefault((source, term, message.context), self.number)
 
         entries = message.entries
-        sent_index = max(message.snapshot_index, message.index if kind != "MsgHeartbeat" or message.log_term else 0)
+        has_log_index = kind != "MsgHeartbeat" or message.log_term
+        sent_index = max(message.snapshot_index, message.index if has_log_index else 0)
         if entries:
             sent_index = max(sent_index, entries[-1].index)
         key = (term, source, target)
         if key not in self.sent and self.voters.changes:
+            # This is the leader's first message to the node, which it may just have added to the cluster.
             last_sent = max(self.sent.get((term, source, node), 0) for node in self.nodes)
             self.voters.add_follower(term, target, max(last_sent, sent_index, message.commit))
         self.sent[key] = max(sent_index, self.sent.get(key, 0))
         if kind == "MsgSnap" or self.outlived(message, source):
             return
 
+        # Record up to which index the leader's log has entries of earlier terms.
         older_indexes = [message.index] if 0 < message.log_term < term else []
         older_indexes += [entry.index for entry in entries if entry.term < term]
         if older_indexes:
@@ -253,12 +260,13 @@ class Group:
         if message.reject or not message.index:
             return
 
+        # If a response has no reliable term, it counts for the term in which its receiver was last the leader.
         has_own_term = message.channel.answers_bear_own_term and message.term > 0
         term = message.term if has_own_term else self.leading.get(target, 0)
         acks = (self.dropped_acks if lost else self.acks).setdefault(term, {})
         acks[source] = max(message.index, acks.get(source, 0))
         if not has_own_term or not variant.acks_match:
-            return
+            return  # the response does not prove that the follower's log matches the leader's
 
         self.overwritten[source] = max(term, self.overwritten.get(source, 0))
         key = (term, target, source)
@@ -268,7 +276,7 @@ class Group:
         if term < self.reached.get(source, 0):
             return  # it arrived late on an old connection, and a later leader may have replaced the entry since
 
-        entry_term = self.held(term, message.index)
+        entry_term = self.held(term, message.index)  # 0 if unknown
         last_entry = self.known.get(source)
         if entry_term and (last_entry is None or (last_entry.term, last_entry.index) < (term, message.index)):
             self.known[source] = KnownEntry(term, message.index, entry_term, fact)

@@ -40,7 +40,8 @@ class Inferences:
         if key in self.doubts:
             return
         distinct = tuple(dict.fromkeys(rules))
-        if len(self.doubts) < _MAX_DOUBTS or not all(map(self.is_doubted, distinct)):
+        # The limit only drops doubts that would exclude no further rule.
+        if len(self.doubts) < _MAX_DOUBTS or any(not self.is_doubted(rule) for rule in distinct):
             self.doubts[key] = Doubt(distinct, reason[:_MAX_TEXT], advice[:_MAX_TEXT])
 
     def withdraw(self, subject: Hashable) -> None:

@@ -26,6 +26,7 @@ from raftmon.monitor.raft.violations import (
     FACT_OPENED_NS,
     FACT_SOURCE,
     FACT_TARGET,
+    FACT_TERM,
     FACT_TIME_NS,
     INVARIANTS,
     LIMITS,
@@ -81,9 +82,9 @@ class InSyncTracker:
         """
         partition = self._partitions.get(message.group)
         if partition is None or partition.named_by is None or partition.in_sync is None or partition.epoch is None:
-            return
+            return  # the partition's metadata are not known
         if message.target is None or None in partition.in_sync or partition.epoch + 1 != message.term:
-            return
+            return  # a node is unknown, or the metadata are of another term (a term is Kafka's epoch plus one)
 
         self._checked["in_sync_complete"] += 1
         if message.target in partition.in_sync and len(self._behind) < _MAX_PARTITIONS:
@@ -92,16 +93,19 @@ class InSyncTracker:
             )
 
     def still_behind(self, details: Mapping[str, Any]) -> list[LateFollower]:
-        """Return and forget the late followers, except those of partitions that these later metadata change."""
+        """Return and forget the followers that were listed as in sync although they lacked a committed entry.
+
+        ``details`` are the next metadata. Partitions that they change are left out: the list may have been outdated.
+        """
         changed = {*details["pending"], *(change["partition"] for change in details["partitions"])}
         followers = [follower for follower in self._behind if follower.partition not in changed]
         self._behind.clear()
         return followers
 
     def outsider(self, details: Mapping[str, Any], fact: Fact) -> tuple[str, Fact] | None:
-        """Process what an entry says about a partition. Return its new leader if that was neither in sync nor eligible.
+        """Apply a change of a Kafka partition's metadata: its leader, epoch, and in-sync and eligible replicas.
 
-        The result includes the message that defined the set.
+        If the new leader was in neither set, returns it and the message that defined the in-sync set. Otherwise None.
         """
         partition = self._partitions.get(details["partition"])
         if partition is None:
@@ -111,7 +115,8 @@ class InSyncTracker:
 
         outsider = None
         if details["names_leader"]:
-            outsider = self._check_may_lead(partition, details["leader"]) if not details["recovering"] else None
+            if not details["recovering"]:  # an unclean election may choose any replica
+                outsider = self._check_may_lead(partition, details["leader"])
             if details["epoch"] is not None:
                 partition.epoch = details["epoch"]
             elif partition.epoch is not None:
@@ -133,7 +138,7 @@ class InSyncTracker:
             return None
         may_lead = partition.in_sync | partition.eligible
         if None in may_lead:
-            return None
+            return None  # one of these nodes is unknown, and may be the leader
         self._checked["in_sync_leader"] += 1
         return None if leader in may_lead else (leader, partition.named_by)
 
@@ -166,16 +171,17 @@ class InvariantChecker:
     def __init__(self, renamed: Mapping[str, str] | None = None, incarnations: Incarnations | None = None) -> None:
         self._renamed = renamed if renamed is not None else {}
         self._incarnations = incarnations or Incarnations()
-        self._reported: set[tuple[object, ...]] = set()
+        self._reported: set[tuple[object, ...]] = set()  # the keys of the violations, to report each once
         self.violations: list[Violation] = []
-        self.checked = dict.fromkeys(INVARIANTS, 0)
+        self.checked = dict.fromkeys(INVARIANTS, 0)  # invariant -> how often it was checked
         self._groups: dict[str, Group] = {}
+        # (stream, group) -> the newest term or commit index on that stream, and the message that carried it
         self._terms: dict[tuple[int, str], tuple[int, Fact]] = {}
         self._commits: dict[tuple[int, str], tuple[int, Fact]] = {}
-        self.forgotten = 0
+        self.forgotten = 0  # rows that were removed to limit the memory
         self._entries = 0  # of all groups
         self._in_sync = InSyncTracker(self.checked)
-        self._undecided: dict[tuple[str, str], Callable[[], None]] = {}
+        self._undecided: dict[tuple[str, str], Callable[[], None]] = {}  # checks that wait for a node's name
         self._named = len(self._renamed)  # how many names the tables reflect
 
     def feed(self, message: RaftMessage, comment: str | None = None) -> list[Violation]:
@@ -200,6 +206,7 @@ class InvariantChecker:
         return self.violations[count_before:]
 
     def _check(self, group: Group, message: RaftMessage, fact: Fact, _comment: str | None) -> None:
+        """Check the invariants that apply to a message. ``fact`` is its short form, which tables store as evidence."""
         kind = message.kind
         self._check_monotonic(message, fact)
         if kind in LEADER_KINDS and message.term:
@@ -209,7 +216,7 @@ class InvariantChecker:
             for name in (source, target):
                 group.reached[name] = max(message.term, group.reached.get(name, 0))
             if group.outlived(message, source):
-                return
+                return  # the sender may have followed a newer leader since, so the content proves nothing
             self._check_appointed_leader(message.group, message.term, fact)
 
         if kind == "MsgApp" and message.term:
@@ -223,6 +230,7 @@ class InvariantChecker:
         elif kind == "MsgTrunc" and message.log_term:
             self._check_truncation(group, message)
 
+        # Kafka's codec adds the metadata of partitions, and the committed entry that a follower lacks.
         if message.extra is not None and "partitions" in message.extra:
             self._check_metadata(message, message.extra, fact)
         elif message.extra is not None and "lacks" in message.extra:
@@ -251,7 +259,9 @@ class InvariantChecker:
         In a record that begins late, an id may not be known yet as that of a named node. Then its name decides later.
         """
         first, second = map(self._name, nodes)
-        if bool(_UNNAMED.fullmatch(first)) == bool(_UNNAMED.fullmatch(second)):
+        is_first_unnamed = bool(_UNNAMED.fullmatch(first))
+        is_second_unnamed = bool(_UNNAMED.fullmatch(second))
+        if is_first_unnamed == is_second_unnamed:  # two ids or two names can be compared
             if first != second:
                 self._add(rule, group, (sentence,), sentence, *witnesses)
         elif len(self._undecided) < _MAX_VIOLATIONS:
@@ -284,7 +294,7 @@ class InvariantChecker:
         if message.term >= last_term:
             self._terms[stream] = (message.term, fact)
         elif (message.channel.stale_senders and kind in LEADER_KINDS) or sent_together(last_fact, message):
-            return
+            return  # this system may send these two messages out of order
         else:
             sentence = f"{message.source} sent term {message.term} after term {last_term} on the same stream"
             key = (message.channel.stream, last_term, message.term)
@@ -298,6 +308,7 @@ class InvariantChecker:
             self.forgotten += _MAX_STREAMS
 
     def _check_commit_monotonic(self, message: RaftMessage, stream: tuple[int, str], fact: Fact) -> None:
+        """Check that an append's commit index is not lower than the previous one on its stream."""
         self.checked["commit_monotonic"] += 1
         last_commit, last_fact = self._commits.get(stream, (message.commit, fact))
         if message.commit >= last_commit:
@@ -309,10 +320,12 @@ class InvariantChecker:
         self._report("commit_monotonic", message, key, sentence, fact_witness(last_fact, f", commit {last_commit}"))
 
     def _check_single_leader(self, group: Group, message: RaftMessage, fact: Fact) -> None:
+        """Check that the sender of a leader's message is the only leader of its term."""
         self.checked["election_safety"] += 1
         first = group.leaders.get(message.term)
         if first is None:
             group.leaders[message.term] = fact
+            # Appends that were accepted in this term before its leader was known must have been this leader's.
             for accept in group.followed.get(message.term, {}).values():
                 if not self._same(accept[FACT_TARGET], message.source):
                     self._report_stale_append(message.group, accept, fact)
@@ -324,10 +337,11 @@ class InvariantChecker:
             )
 
     def _check_single_vote(self, group: Group, message: RaftMessage, fact: Fact) -> None:
+        """Check that a node grants its vote to only one candidate in a term."""
         if message.target is None or not message.term:
             return
         if not message.channel.answers_bear_own_term and not (message.extra or {}).get("vote_term"):
-            return
+            return  # the response does not show the term of the election
 
         self.checked["one_vote"] += 1
         key = (message.term, self._name(message.source))
@@ -342,6 +356,7 @@ class InvariantChecker:
             self._add_if_distinct((first[FACT_TARGET], message.target), "one_vote", message.group, sentence, *witnesses)
 
     def _check_accepted_leader(self, group: Group, message: RaftMessage, fact: Fact) -> None:
+        """Check that a follower acknowledges an append only to the leader of its term, and record that it followed."""
         if message.target is None or not message.term or not message.channel.answers_bear_own_term:
             return
 
@@ -353,19 +368,25 @@ class InvariantChecker:
         if leader is not None and not self._same(leader[FACT_SOURCE], message.target):
             self._report_stale_append(message.group, fact, leader)
 
-    def _report_stale_append(self, group: str, accept: Fact, real: Fact) -> None:
-        _, _, _, _, follower, leader, term, _ = accept
-        sentence = (
-            f"{follower}, in term {term}, accepted an append of {leader}, but {real[FACT_SOURCE]} leads that term"
-        )
-        self._add_if_distinct(
-            (leader, real[FACT_SOURCE]), "no_stale_append", group, sentence, *map(fact_witness, (accept, real))
-        )
+    def _report_stale_append(self, group: str, ack: Fact, leader_message: Fact) -> None:
+        """Report that ``ack`` went to another node than the leader of its term, which sent ``leader_message``."""
+        follower = ack[FACT_SOURCE]
+        followed = ack[FACT_TARGET]
+        leader = leader_message[FACT_SOURCE]
+        term = ack[FACT_TERM]
+        sentence = f"{follower}, in term {term}, accepted an append of {followed}, but {leader} leads that term"
+        witnesses = fact_witness(ack), fact_witness(leader_message)
+        self._add_if_distinct((followed, leader), "no_stale_append", group, sentence, *witnesses)
 
     def _check_metadata(self, message: RaftMessage, details: Mapping[str, Any], fact: Fact) -> None:
         """Check the leaders and the in-sync sets of partitions in the cluster's metadata."""
-        if details["gap"]:
+        if details["gap"]:  # earlier metadata are missing in the recording
             self._in_sync.forget()
+        self._report_late_followers(details)
+        self._check_new_leaders(message, details, fact)
+
+    def _report_late_followers(self, details: Mapping[str, Any]) -> None:
+        """Report the followers that lacked a committed entry, and are still in sync by the metadata ``details``."""
         for behind in self._in_sync.still_behind(details):
             name = self._renamed.get(behind.node, behind.node)
             if not self._incarnations.same(name, behind.named_by[FACT_TIME_NS], behind.sent[FACT_TIME_NS]):
@@ -376,6 +397,8 @@ class InvariantChecker:
             witnesses = fact_witness(behind.named_by), fact_witness(behind.sent, f", commits {behind.lacks}")
             self._add("in_sync_complete", behind.partition, (behind.node, behind.term), sentence, *witnesses)
 
+    def _check_new_leaders(self, message: RaftMessage, details: Mapping[str, Any], fact: Fact) -> None:
+        """Check that each leader which the metadata ``details`` appoint was in sync or eligible."""
         for change in details["partitions"]:
             partition = change["partition"]
             outsider = self._in_sync.outsider(change, fact)
@@ -385,6 +408,7 @@ class InvariantChecker:
                 witnesses = fact_witness(named_by), witness_of(message)
                 self._add("in_sync_leader", partition, (change["index"], node), sentence, *witnesses)
 
+            # A leader's messages may have been seen before the metadata that appoint it.
             if (group := self._groups.get(partition)) is not None:
                 for term, leader in list(group.leaders.items()):
                     self._check_appointed_leader(partition, term, leader)
@@ -404,6 +428,7 @@ class InvariantChecker:
             self._add("named_leader", group, (term, appointed, leader), sentence, *witnesses)
 
     def _check_truncation(self, group: Group, message: RaftMessage) -> None:
+        """Check that a leader does not tell a follower to remove a committed entry from its log."""
         self.checked["no_cut_below_commit"] += 1
         # The leader says that its own log has nothing after this index up to the term of the follower's last entry.
         lost = (
@@ -438,6 +463,7 @@ class InvariantChecker:
             self._check_log_matching(group, message, fact)
 
         self._mark_committed(group, message, fact)
+        # Limit the memory, at the cost of the largest group.
         while self._entries > MAX_INDEXES:
             self._forget_older_half(max(self._groups.values(), key=lambda other: len(other.entries)))
 
@@ -517,8 +543,9 @@ class InvariantChecker:
         group.committed_to[message.term] = stop
 
     def _forget_older_half(self, group: Group) -> None:
+        """Remove the half of a group's log entries with the lower indexes from all tables, to limit the memory."""
         median = sorted(group.entries)[len(group.entries) // 2]
-        min_index = median[0]
+        min_index, _term = median
         size_before = len(group.entries)
         group.entries = {key: value for key, value in group.entries.items() if key >= median}
         group.committed = {index: value for index, value in group.committed.items() if index >= min_index}
@@ -533,8 +560,12 @@ class InvariantChecker:
 def _digest_entries(message: RaftMessage) -> list[tuple[int, int, int]]:
     """Return (index, term, digest) for each log index in the message. nats-server's entries may share an index."""
     entries = message.entries
-    if entries and (len(entries) == 1 or entries[0].index != entries[-1].index):
-        return [(entry.index, entry.term, hash((entry.type, entry.data))) for entry in entries]
-    if entries:
-        return [(entries[0].index, entries[0].term, hash(tuple((entry.type, entry.data) for entry in entries)))]
-    return []
+    if not entries:
+        return []
+
+    first = entries[0]
+    share_one_index = len(entries) > 1 and first.index == entries[-1].index
+    if share_one_index:
+        contents = tuple((entry.type, entry.data) for entry in entries)
+        return [(first.index, first.term, hash(contents))]
+    return [(entry.index, entry.term, hash((entry.type, entry.data))) for entry in entries]

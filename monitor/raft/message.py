@@ -278,13 +278,15 @@ def kinds_named(name: str) -> tuple[str, ...]:
     normalised = _normalise(name)
     if normalised in _KINDS:
         return _KINDS[normalised]
+
+    # Split a name such as "requestvotereply" into the call and an ending for a request or a response.
     match = _ENDING.fullmatch(normalised)
     if match is None:
         return ()
 
     call = match["call"]
     if match["asks"] or match["answers"]:
-        call = _SHORT.get(call, call)
+        call = _SHORT.get(call, call)  # "vote" in "vote_reply" means RequestVote
     call = _SYNONYMS.get(call, call)
     return _PAPER.get(call + ("response" if match["answers"] else ""), ())
 

@@ -43,6 +43,7 @@ class SteadyTraffic:
     _fact: Fact
 
     def __init__(self, tracker: Tracker, checker: ConformanceChecker) -> None:
+        # This fast path writes directly into the tables of the tracker and the checker.
         self._states = tracker.groups
         self._heard = tracker._leader_heard
         self._checker = checker
@@ -50,17 +51,21 @@ class SteadyTraffic:
         self._renamed = checker._renamed
         self._terms = checker._terms
         self._commits = checker._commits
+
+        # What is known about the current message and its system.
         self._system = ""
         self._variant = GENERIC
         self._is_plain_raft = False
         self._delivered = self._is_newer_connection = False
+
+        # Counts of checked messages, which ``settle`` adds to the checker's.
         self._in_terms = self._remembered = self._leads = self._appends = self._entries = self._committed = 0
         self._answers = self._true_answers = 0
         self._majorities = 0
         self._heartbeats = 0
 
     def settle(self) -> None:
-        """Add the counts since the last call to those of the checkers."""
+        """Add the messages that this fast path has counted to the rules that they were checked for, and reset them."""
         checked = self._checker.checked
         checked["terms_monotonic"] += self._in_terms
         checked["commit_monotonic"] += self._appends
@@ -81,7 +86,10 @@ class SteadyTraffic:
         self._heartbeats = 0
 
     def feed(self, message: RaftMessage, comment: str | None, delivered: bool | None) -> bool:
-        """Process a message of steady traffic. Returns False, with nothing changed, for any other."""
+        """Process a proposal, append, heartbeat or response that shows nothing new, and return True.
+
+        Returns False, with nothing changed, if the message needs the complete checks.
+        """
         kind = message.kind
         if comment or message.extra is not None or message.reject or kind not in _KINDS:
             return False
@@ -109,7 +117,10 @@ class SteadyTraffic:
         return accepted
 
     def _knows_parties(self) -> bool:
-        """Whether the group and both nodes are known everywhere, and the protocol is plain Raft."""
+        """Whether the current message's group and link were seen before, and its protocol is plain Raft.
+
+        Also stores the group, the sender and the receiver in attributes, for the following steps.
+        """
         message = self._message
         channel = self._message.channel
         if channel.system != self._system:
@@ -138,25 +149,28 @@ class SteadyTraffic:
         return (group.number + 1) % FORGETS_EVERY != 0  # the slow path trims the group's tables then
 
     def _knows_term(self) -> bool:
-        """Whether the message has the term that its sender is known to be in, everywhere."""
+        """Whether the current message has the term that its sender is already known to be in.
+
+        Also stores the message's stream and its Fact (the short form that tables keep), for the following steps.
+        """
         message = self._message
         channel = self._message.channel
         group = self._group
         term = self._message.term
         # The tables of terms have pairs of a term and the Fact that showed it.
-        shown = group.terms.get(self._sender)
+        sender_term = group.terms.get(self._sender)
         if not term or self._node.term != term or group.term < term:
             return False
-        if shown is None or shown[0] != term:
+        if sender_term is None or sender_term[0] != term:
             return False
 
         connected = channel.name in self._variant.sends_connected
         if connected and channel.stream > group.streams.get((self._sender, self._receiver, channel.name), -1):
             return False  # a link's new connection puts rules at stake
 
-        self._is_newer_connection = connected and channel.opened_ns > shown[1][0]
+        self._is_newer_connection = connected and channel.opened_ns > sender_term[1][0]  # the Fact's time
         self._stream = (channel.stream, message.group)
-        known = self._terms.get(self._stream)
+        stream_term = self._terms.get(self._stream)
         self._fact = (
             message.time_ns,
             message.first_packet,
@@ -167,7 +181,7 @@ class SteadyTraffic:
             term,
             channel.opened_ns,
         )
-        return known is not None and known[0] <= term and len(self._terms) < _MAX_STREAMS
+        return stream_term is not None and stream_term[0] <= term and len(self._terms) < _MAX_STREAMS
 
     def _record_term(self) -> None:
         """Apply what every message in a known term changes."""
@@ -176,7 +190,7 @@ class SteadyTraffic:
         self._remembered += self._is_newer_connection
 
     def _is_from_leader(self) -> bool:
-        """Whether the sender is the leader of the newest term everywhere, and the receiver is not a leader."""
+        """Whether tracker and checker both know the sender as the newest leader, and the receiver is not a leader."""
         source = self._message.source
         term = self._message.term
         newest = self._state.newest
@@ -200,7 +214,7 @@ class SteadyTraffic:
         if self._voters.changes:
             return may_be_replicated(group, self._variant, message.term, message.commit)
 
-        copies = 1
+        copies = 1  # the leader's own
         acks = group.acks.get(message.term, {})
         for node, index in acks.items():
             if index >= message.commit and node != self._sender:
@@ -208,7 +222,7 @@ class SteadyTraffic:
         return 2 * copies > len(group.nodes)
 
     def _record_leader_message(self) -> None:
-        """Apply what every message of a known leader changes."""
+        """Record a known leader's message: its term, when the leader was last heard, and both nodes' commit indexes."""
         message = self._message
         node = self._node
         follower = self._follower
@@ -236,14 +250,14 @@ class SteadyTraffic:
         if commit > group.commit:
             return False
         if (term, self._sender, self._receiver) not in group.sent:
-            return False
+            return False  # the leader's first message to this node
 
         if self._variant.heartbeats_match and self._is_counted():
             if commit > group.acks.get(term, {}).get(self._receiver, 0):
-                return False
+                return False  # the follower is told to commit more than it has acknowledged
             self._heartbeats += 1
 
-        if message.context:
+        if message.context:  # the heartbeat confirms a read
             group.heartbeats.setdefault((self._sender, term, message.context), group.number + 1)
         self._record_leader_message()
         return True
@@ -275,6 +289,7 @@ class SteadyTraffic:
         digests = self._compute_digests(entries, leader_log)
         if digests is None:
             return False
+        # A new commit index needs a majority, if the acknowledgements can be counted.
         if commit > group.commit and (self._variant.acks_match or self._variant.acks_indexed) and self._is_counted():
             if not self._has_majority():
                 return False
@@ -288,11 +303,12 @@ class SteadyTraffic:
         for number, entry in enumerate(entries):
             index = entry.index
             digest = digests[number]
-            if digest is not None:
+            if digest is not None:  # the entry is new
                 group.entries[index, term] = (digest, term, fact)
                 self._checker._entries += 1
             leader_log.setdefault(index, held)
 
+        # Mark the newly committed entries: (entry's term, leader's term, evidence).
         if commit > committed_to:
             for log_index in range(committed_to + 1, commit + 1):
                 if log_index in leader_log:
@@ -311,27 +327,31 @@ class SteadyTraffic:
         return True
 
     def _continues(self, committed_to: int) -> bool:
-        """Whether an append continues what its leader sent before, and committed up to ``committed_to``."""
+        """Whether the current append plainly continues its leader's log, so that no rule can be broken.
+
+        ``committed_to`` is the index up to which this leader's entries are marked as committed, or -1.
+        """
         message = self._message
         group = self._group
         term = message.term
         index = message.index
         commit = message.commit
         followed = group.followed.get(message.term)
-        known = self._commits.get(self._stream)
-        leader_log = group.by_leader.get(term)
+        stream_commit = self._commits.get(self._stream)  # (last commit index, Fact)
+        leader_log = group.by_leader.get(term)  # index -> (entry's term, Fact)
 
-        if leader_log is None or (known is not None and known[0] > commit) or committed_to < 0:
-            return False
+        if leader_log is None or (stream_commit is not None and stream_commit[0] > commit) or committed_to < 0:
+            return False  # the leader is new, or its commit index has decreased
         if not index or message.log_term != term or message.snapshot_index:
-            return False
+            return False  # the append does not follow an entry of this term
         if followed is not None and self._sender in followed:
-            return False
+            return False  # the leader has also been a follower in this term
         if self._variant.acks_match and group.overwritten.get(self._receiver, 0) < term:
             return False  # the receiver may have to refuse it
         if (term, self._sender, self._receiver) not in group.sent or not self._fits(leader_log, index):
             return False  # the first append of a leader to a node shows how far that node is
 
+        # Newly committed entries must be few, not committed before, and end with one of this term.
         if commit > committed_to:
             if commit - committed_to > _MAX_NEWLY_COMMITTED or commit - committed_to > len(leader_log):
                 return False
@@ -344,8 +364,8 @@ class SteadyTraffic:
 
     def _fits(self, leader_log: dict[int, tuple[int, Fact]], index: int) -> bool:
         """Whether no table contradicts an entry of this term at ``index``."""
-        held = leader_log.get(index)
-        committed = self._group.committed.get(index)
+        held = leader_log.get(index)  # (entry's term, Fact)
+        committed = self._group.committed.get(index)  # (entry's term, term in which it was committed, Fact)
         if held is not None and held[0] != self._message.term:
             return False
         return committed is None or self._message.term <= committed[1]
@@ -353,7 +373,11 @@ class SteadyTraffic:
     def _compute_digests(
         self, entries: tuple[Entry, ...], leader_log: dict[int, tuple[int, Fact]]
     ) -> list[int | None] | None:
-        """Return the digest of each new entry, and None for a known one. None if an entry is not a plain next one."""
+        """Return a hash of the content of each entry, or None in its place if the entry is known already.
+
+        Returns None instead of a list if the entries need the complete checks: they must be consecutive, of the
+        message's term, no changes of members, and agree with what was sent before.
+        """
         digests: list[Any] = []
         index = self._message.index
         term = self._message.term
@@ -391,15 +415,15 @@ class SteadyTraffic:
         if not index or leader is None or leader[4] != message.target:  # the source of the leader's first message
             return False
         if acks is None or followed is None or self._sender not in followed:
-            return False
+            return False  # the follower's first acknowledgement in this term
         if index <= group.older_up_to.get(term, 0) or group.reached.get(self._sender, 0) > term:
-            return False
+            return False  # the entry is of an earlier term, or the follower has met a later leader
 
         if self._variant.acks_match:
             key = (term, self._receiver, self._sender)
-            answered = group.answered.get(key)
-            known = group.known.get(self._sender)
-            log = group.by_leader.get(term)
+            answered = group.answered.get(key)  # the follower's highest acknowledgement to this leader
+            known = group.known.get(self._sender)  # the last entry that the follower is known to have
+            log = group.by_leader.get(term)  # index -> (entry's term, Fact)
             if answered is None or known is None or known.term != term or log is None or index > group.sent.get(key, 0):
                 return False
             if index > known.index and index in log:

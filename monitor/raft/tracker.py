@@ -115,11 +115,11 @@ class Tracker:
     def __init__(self) -> None:
         self.groups: dict[str, GroupState] = {}
         self.elections: list[Election] = []
-        self.last_transfer: dict[str, tuple[str, int]] = {}
+        self.last_transfer: dict[str, tuple[str, int]] = {}  # group -> receiver and time of its last MsgTimeoutNow
         self._undecided: dict[tuple[str, int], Election] = {}  # the newest candidacy of each term without a leader
         self._candidacies: dict[tuple[str, int, str], Election] = {}  # every candidacy: its last votes may still come
-        self._pre_votes: dict[tuple[str, str], int] = {}
-        self._leader_heard: dict[tuple[str, str], int] = {}
+        self._pre_votes: dict[tuple[str, str], int] = {}  # (group, node) -> when it began to request pre-votes
+        self._leader_heard: dict[tuple[str, str], int] = {}  # (group, node) -> when it last heard from a leader
 
     def feed(self, message: RaftMessage, *, delivered: bool = True) -> list[ClusterChange]:
         """Add a message, and return what it changed. Only a delivered message ends the silence of a leader."""
@@ -145,6 +145,7 @@ class Tracker:
         return changes
 
     def _update_term(self, node: NodeState, message: RaftMessage) -> list[ClusterChange]:
+        """Raise the sender's term to that of its message, and return the changes."""
         changes: list[ClusterChange] = []
         kind = message.kind
         term = message.term
@@ -153,6 +154,7 @@ class Tracker:
         if term > node.term and not is_future_term and not is_term_of_request:
             node.term = term
             changes.append(self._change(message, "term", node.name, term))
+            # A node enters a new term as a follower, unless it acts as a candidate or as the leader.
             if node.role != "follower" and kind not in ("MsgVote", *LEADER_KINDS):
                 node.role = "follower"
                 changes.append(self._change(message, "role", node.name, "follower"))
@@ -161,6 +163,7 @@ class Tracker:
     def _update_roles(
         self, group: GroupState, node: NodeState, message: RaftMessage, changes: list[ClusterChange], delivered: bool
     ) -> None:
+        """Update the roles of a message's sender ``node`` and of its receiver, and append to ``changes``."""
         kind = message.kind
         term = message.term
         target = group.nodes.get(message.target or "")
@@ -227,6 +230,7 @@ class Tracker:
         return ClusterChange(message.time_ns, message.group, what, node, value, message.last_packet)
 
     def _set_role(self, node: NodeState, role: str, message: RaftMessage, changes: list[ClusterChange]) -> None:
+        """Give a node the role that its message shows, unless the message is of an earlier term."""
         if node.role == role or message.term < node.term:
             return
         if node.role == "leader" and message.term == node.term and role == "follower":
@@ -237,20 +241,11 @@ class Tracker:
     def _handle_leader_message(
         self, group: GroupState, node: NodeState, message: RaftMessage, changes: list[ClusterChange]
     ) -> None:
-        term = message.term
-        if group.newest.heard(node.name, term):
-            for other in group.nodes.values():
-                if other.role in ("leader", "candidate", PRE_CANDIDATE) and other is not node and other.term <= term:
-                    other.role = SUPERSEDED  # even if the node does not know: it may be down or isolated
-                    changes.append(self._change(message, "role", other.name, SUPERSEDED))
-            changes.append(self._change(message, "leader", node.name, term))
-
-            election = self._undecided.pop((group.name, term), None)
-            if election is not None:
-                election = self._candidacies.get((group.name, term, node.name), election)
-                election.end_ns = message.time_ns
-                election.winner = node.name
-        if term == group.leader_term:
+        """Update the group from a message that ``node`` sent as a leader: roles, log positions, and transfers."""
+        is_new_leader = group.newest.heard(node.name, message.term)
+        if is_new_leader:
+            self._handle_new_leader(group, node, message, changes)
+        if message.term == group.leader_term:
             self._set_role(node, "leader", message, changes)
 
         target = message.target
@@ -260,20 +255,39 @@ class Tracker:
                 node.match = max(node.match, message.entries[-1].index if message.entries else message.index)
             node.commit = max(node.commit, message.commit)
             if follower is not None:
+                # A follower can commit only entries that it has.
                 follower.commit = max(follower.commit, min(message.commit, follower.match))
         elif message.kind == "MsgTimeoutNow" and target is not None:
             self.last_transfer[group.name] = (target, message.time_ns)
 
+    def _handle_new_leader(
+        self, group: GroupState, node: NodeState, message: RaftMessage, changes: list[ClusterChange]
+    ) -> None:
+        """Record that ``node`` has won the election of the message's term, and that its rivals are superseded."""
+        term = message.term
+        for other in group.nodes.values():
+            if other.role in ("leader", "candidate", PRE_CANDIDATE) and other is not node and other.term <= term:
+                other.role = SUPERSEDED  # even if the node does not know: it may be down or isolated
+                changes.append(self._change(message, "role", other.name, SUPERSEDED))
+        changes.append(self._change(message, "leader", node.name, term))
+
+        newest_candidacy = self._undecided.pop((group.name, term), None)
+        if newest_candidacy is not None:
+            # The result goes to the winner's own candidacy, if that was recorded.
+            election = self._candidacies.get((group.name, term, node.name), newest_candidacy)
+            election.end_ns = message.time_ns
+            election.winner = node.name
+
     def _handle_vote_request(
         self, group: GroupState, node: NodeState, message: RaftMessage, changes: list[ClusterChange]
     ) -> None:
+        """Make the sender of a request for a vote a candidate, and record its election at the first request."""
         if message.kind == "MsgPreVote":
             self._pre_votes.setdefault((group.name, node.name), message.time_ns)
             self._set_role(node, PRE_CANDIDATE, message, changes)  # it stays in its term, and no node votes yet
             return
 
-        key = (group.name, message.term)
-        if message.term < node.term or (*key, node.name) in self._candidacies:
+        if message.term < node.term or (group.name, message.term, node.name) in self._candidacies:
             return  # long on its way, or sent again: the sender is past that term, or its candidacy is known
         has_leader = group.leader_term >= message.term  # the term has its leader already
         if not has_leader and node.role != "candidate" and message.term >= node.term:
@@ -285,18 +299,23 @@ class Tracker:
         election = Election(
             group.name, message.term, node.name, message.time_ns, cause, silent_ms, pre_vote_ns=pre_vote_ns
         )
+        self._add_election(election, is_decided=has_leader)
+        changes.append(self._change(message, "election", node.name, message.term))
+
+    def _add_election(self, election: Election, *, is_decided: bool) -> None:
+        """Store an election. Each table drops its oldest rows when it is full."""
         if len(self.elections) >= _MAX_ELECTIONS:
             del self.elections[: _MAX_ELECTIONS // 2]
         self.elections.append(election)
 
-        self._candidacies[*key, node.name] = election
+        self._candidacies[election.group, election.term, election.candidate] = election
         if len(self._candidacies) > _MAX_ELECTIONS:
             del self._candidacies[next(iter(self._candidacies))]
-        if not has_leader:
-            self._undecided[key] = election
+
+        if not is_decided:
+            self._undecided[election.group, election.term] = election
         if len(self._undecided) > _MAX_ELECTIONS:
             del self._undecided[next(iter(self._undecided))]
-        changes.append(self._change(message, "election", node.name, message.term))
 
     def _find_cause(self, group: GroupState, node: str, message: RaftMessage) -> tuple[str, float | None]:
         """Return why a node starts an election (see ``Election``), and for how many ms the leader was silent."""

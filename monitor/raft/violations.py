@@ -82,6 +82,7 @@ FACT_TIME_NS: Final = 0
 FACT_KIND: Final = 3
 FACT_SOURCE: Final = 4
 FACT_TARGET: Final = 5
+FACT_TERM: Final = 6
 FACT_OPENED_NS: Final = 7
 
 
@@ -111,7 +112,9 @@ def sent_together(fact: Fact, answer: RaftMessage) -> bool:
     heartbeats first.
     """
     is_simultaneous = answer.channel.answers_last and answer.time_ns - fact[FACT_TIME_NS] < _ONE_MOMENT_NS
-    return is_simultaneous and fact[FACT_KIND] not in _SENT_LAST and answer.kind in (*_SENT_LAST, "MsgHeartbeatResp")
+    may_have_overtaken = fact[FACT_KIND] not in _SENT_LAST
+    may_have_waited = answer.kind in (*_SENT_LAST, "MsgHeartbeatResp")
+    return is_simultaneous and may_have_overtaken and may_have_waited
 
 
 def fact_witness(fact: Fact, more: str = "") -> Witness:

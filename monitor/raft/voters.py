@@ -123,6 +123,7 @@ class Voters:
             return
 
         if candidacy.last_term == variant.founding_term and not self.changes:
+            # The leader's log is that of a new cluster, so all known nodes are its first voters.
             self.founders = set(nodes)
         self.elected[term] = candidacy
         if len(self.elected) > _MAX_LEADERS:
@@ -134,7 +135,7 @@ class Voters:
         if is_first_configuration or (entry.term, entry.index) in self.changes:
             return
 
-        change = MemberChange(entry.term, entry.index, "", "", fact)
+        change = MemberChange(entry.term, entry.index, action="", node="", fact=fact)  # empty: not understood
         operations = entry.operations if variant.changes_typed else ()
         if len(operations) == 1 and operations[0].detail in (ADD_VOTER, ADD_LEARNER, REMOVE, UPDATE):
             change.action = operations[0].detail
@@ -144,6 +145,7 @@ class Voters:
             self.elected[entry.term].joined.pop(change.node, None)
 
         if len(self.changes) > _MAX_CHANGES:
+            # Without the oldest change, the voters of the terms up to its own are no longer known.
             oldest = self.changes.pop(min(self.changes))
             self.founders = None
             self.elected = {term: leader for term, leader in self.elected.items() if term > oldest.term}
@@ -165,11 +167,12 @@ class Voters:
         return [change for change in changes if change.node == node and change.action != UPDATE]
 
     def electorate(self, term: int, index: int | None) -> Electorate:
-        """Return the roles of nodes when the elected leader of ``term`` commits ``index``.
+        """Return the other nodes that certainly are voters or learners when the leader of ``term`` commits ``index``.
 
         An index of None means the election itself, and 0 any time in the term.
         """
         leader = self.elected[term]
+        # Start with the nodes that the leader asked for votes and with the first members, then apply the changes.
         voters = set(leader.asked)
         founders = set(self.founders or ())
         learners: set[str] = set()
@@ -181,18 +184,19 @@ class Voters:
                 continue
 
             # The requests for votes reflect the changes that the candidate knew to be committed.
-            is_later = index is not None and (change.term == term or change.index > (leader.first_commit or 0))
+            is_after_election = index is not None and (change.term == term or change.index > (leader.first_commit or 0))
             founders.discard(change.node)
             learners.discard(change.node)
-            if not change.action:
+            if not change.action:  # the change is not understood, so it may concern any node
                 founders.clear()
                 learners.clear()
-                unknown_changes += is_later
+                unknown_changes += is_after_election
             elif change.action == ADD_LEARNER and (change.term == term or change.node not in leader.asked):
                 learners.add(change.node)
 
-            if is_later:
+            if is_after_election:
                 voters.discard(change.node)
+            # An added voter counts only for entries that the leader cannot have committed without it.
             if change.action == ADD_VOTER and index and index > leader.joined.get(change.node, index):
                 voters.add(change.node)
 
@@ -217,6 +221,8 @@ class Voters:
 
     def entry_term(self, leader_term: int, index: int) -> int:
         """Return the term of a leader's entry according to the ends of logs at elections, or 0 if that is unknown."""
+        # A leader created all entries after the log with which it was elected. For an earlier entry, go back to the
+        # leader that created the end of that log.
         term = leader_term
         while (leader := self.elected.get(term)) is not None and leader.last_term < term:
             if index > leader.last_index:

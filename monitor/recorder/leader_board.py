@@ -74,7 +74,11 @@ class Heads:
 
 
 def leader_of(links: Sequence[Link], heads: Sequence[LinkHeads]) -> tuple[str | None, int, int, tuple[str, ...]]:
-    """Return the leader, its term, the time of its last message, and the nodes that sent any."""
+    """Return the leader, its term, the time of its last message, and the nodes that sent any.
+
+    ``heads`` has what the message headers on each of the ``links`` showed. The leader is the node that sent a leader's
+    message in the highest term (``led_term``), most recently (``led_ns``).
+    """
     terms: dict[str, int] = {}
     leader = None
     term = 0
@@ -94,18 +98,22 @@ def leader_of(links: Sequence[Link], heads: Sequence[LinkHeads]) -> tuple[str | 
 
 
 def record_now_ns(heads: Heads | None, now_ns: int, record: sqlite3.Connection | None = None) -> int:
-    """Return the time that the recording has reached, by which a leader's silence is measured.
+    """Return the time up to which the recorder has processed the traffic, at most ``now_ns`` (CLOCK_MONOTONIC).
 
-    ``heads`` is None if there is no recorder. ``now_ns`` is CLOCK_MONOTONIC. ``record`` has the messages, which are
-    used if their headers are not scanned.
+    A leader's silence is measured up to this time, so that a slow recorder does not make it look silent. ``heads`` is
+    the recorder's last status, or None if there is no recorder. ``record`` is the message database.
     """
-    if heads is None or (not heads.known and record is None):
+    if heads is None:
         return now_ns
-    if heads.known or record is None:
+    if heads.known:
+        # The recorder scans headers as they arrive, so it was up to date when it wrote its status.
         return min(now_ns, heads.now_ns)
+    if record is None:
+        return now_ns
 
     newest = record.execute("SELECT time_ns FROM messages ORDER BY id DESC LIMIT 1").fetchone()
-    return min(now_ns, max(heads.decoded_ns, newest[0] if newest is not None else 0))
+    newest_message_ns = 0 if newest is None else newest[0]
+    return min(now_ns, max(heads.decoded_ns, newest_message_ns))
 
 
 class BoardWriter:
@@ -113,10 +121,12 @@ class BoardWriter:
 
     def __init__(self, folder: Path, links: Sequence[Link], *, known: bool) -> None:
         self._links = links
-        self.known = known
+        self.known = known  # whether headers are scanned, so that the leader can be known
         self._path = folder / HEADS
         self._wanted = folder / WANTED
         self._file = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
+
+        # Readers request messages by touching this file. Its time starts at 0, which means no request.
         with contextlib.suppress(OSError):
             self._wanted.write_bytes(b"")
             os.chmod(self._wanted, 0o666)
@@ -164,10 +174,12 @@ def caught_up(folder: Path, timeout_s: float = 5.0) -> bool:
     """Wait until ``messages.sqlite`` has all earlier messages, or no recorder runs. False after ``timeout_s``."""
     since_ns = time.monotonic_ns()
     while time.monotonic_ns() - since_ns < timeout_s * 1e9:
-        want(folder)
+        want(folder)  # asks the recorder to decode at once
         heads = read_heads(folder)
-        if heads is None or heads.decoded_ns >= since_ns or since_ns - heads.now_ns > _SILENT_NS:
-            return True  # after such a long silence, the recorder is dead
+        if heads is None or heads.decoded_ns >= since_ns:
+            return True
+        if since_ns - heads.now_ns > _SILENT_NS:
+            return True  # the recorder has written no status for so long that it must be dead
         time.sleep(_POLL_S)
     return False
 
@@ -191,7 +203,7 @@ class LeaderView:
         Raises InputError if the system has several Raft groups, each with its own leader.
         """
         heads = read_heads(self._record.parent)
-        if heads is not None and heads.known:
+        if heads is not None and heads.known:  # the recorder publishes the leader that headers show
             nodes = set(heads.nodes)
             leader = heads.leader
             is_active = heads.heard_ns > record_now_ns(heads, time.monotonic_ns()) - _LEADER_SILENT_NS

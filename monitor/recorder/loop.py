@@ -63,8 +63,9 @@ class _DecodingPolicy:
         self.now = self.gives_way = True
 
     def update(self, now_ns: int) -> None:
+        """Decide whether to decode ``now`` and whether to run at a low priority, by idle CPU time and by requests."""
         if self._board is None:
-            return
+            return  # decoding is never postponed
         if now_ns >= self._next_sample_ns:
             self._idle_cpu.look()
             self._next_sample_ns = now_ns + _IDLE_SAMPLE_NS
@@ -93,6 +94,7 @@ def record(
     _send_report(recorder, finished=False)  # the monitor is ready only after this
 
     while True:
+        # Read from the pipe, without waiting if there are packets to decode.
         busy = policy.now and recorder.waiting_bytes > 0
         ready, _, _ = select.select([descriptor], [], [], 0 if busy else _TICK_S)
         if ready:
@@ -104,6 +106,7 @@ def record(
         if policy.now or recorder.must_work:
             recorder.work(_READ_BYTES if recorder.must_work else _WORK_BYTES)
 
+        # Signal that this process is alive, and raise its priority while it lags.
         now_ns = time.monotonic_ns()
         beat(now_ns)
         if ready and (recorder.last_lag_ns > _LATE_NS or priority.hurried):
@@ -160,8 +163,14 @@ def main(argv: Sequence[str]) -> int:
 
     gc.freeze()
     cpu.batch()
-    beats = Heartbeats(int(argv[argv.index("--beats") + 1])) if "--beats" in argv[1:] else Heartbeats.new()
-    record(recorder, 0, Pulse(beats, RECORDER), board, waits=board is not None and board.known)
+
+    if "--beats" in argv[1:]:
+        beats = Heartbeats(int(argv[argv.index("--beats") + 1]))
+    else:
+        beats = Heartbeats.new()
+    # Decoding may wait for idle CPU time only if the leader is found without it, from the headers.
+    may_postpone = board is not None and board.known
+    record(recorder, 0, Pulse(beats, RECORDER), board, waits=may_postpone)
 
     beats.rest(RECORDER)  # what waits to be decoded, and files of hours, may take long to complete
     _decode_backlog(recorder)

@@ -140,21 +140,25 @@ class MessageRecord:
         self.decoder.directory.incarnations.told = other_data or dict
         self.checks.conformance.tampering.logged = interventions
         self.store = fastest(MessageStore)(path, meta, live=live)
-        self._edits = EditLog()
+        self._edits = EditLog()  # what rules did to single messages, from the packets' comments
         # Bound once, because they are called for each packet.
         self._decode = self.decoder.packet
         self._store_message = self.store.add
         self._check_fast = self.checks.steady
-        self._channels: dict[int, Channel] = {}
-        self._renamed: dict[str, str] = {}
-        self._collected = 0
+        self._channels: dict[int, Channel] = {}  # by stream; written again at the end, with final names
+        self._renamed: dict[str, str] = {}  # the node names that the tracker and the file have so far
+        self._closed_at_last_gc = 0
         self._state_due_ns = 0
         self._counters_due_ns = 0
 
     def packet(self, number: int, time_ns: int, data: bytes, comment: str | None, delivered: bool | None) -> int:
-        """Add a packet, and return the number of messages that it completes."""
+        """Decode a packet, store and check the messages that it completes, and return their number.
+
+        ``comment`` describes what rules did to the packet. ``delivered`` is whether it was sent on, None if unknown.
+        """
         messages = self._decode(number, time_ns, data)
         if comment:
+            # Note which messages were changed, so that no node is blamed for them.
             self.checks.conformance.tampering.add_comment(comment, time_ns)
             comment = self._edits.note(number, comment)
             if comment == HELD:
@@ -162,15 +166,20 @@ class MessageRecord:
         if not messages:
             return 0
 
-        add = self._store_message
-        steady = self._check_fast
+        store_message = self._store_message
+        check_fast = self._check_fast
         edits = self._edits
         for message in messages:
-            verdict, arrived = edits.verdict(message, comment, delivered) if edits.open else (comment, delivered)
-            add(message, verdict, arrived)
-            if not steady(message, verdict, arrived):
+            if edits.open:  # rules acted on single messages, so this one's fate may differ from its packet's
+                verdict, arrived = edits.verdict(message, comment, delivered)
+            else:
+                verdict = comment
+                arrived = delivered
+            store_message(message, verdict, arrived)
+            if not check_fast(message, verdict, arrived):  # the fast path takes only routine messages
                 self._check(message, verdict, arrived)
 
+        # Store the nodes' states at regular intervals.
         if time_ns >= self._state_due_ns:
             self._state_due_ns = time_ns + _STATE_EVERY_NS
             self._report_missing_bytes()
@@ -184,11 +193,12 @@ class MessageRecord:
             self.checks.conformance.misses(missing, self.decoder.now_ns)
 
     def _check(self, message: RaftMessage, comment: str | None, delivered: bool | None) -> None:
+        """Run the complete checks on a message, and store the changes of the cluster and the violations."""
         self._report_missing_bytes()
         changes, violations = self.checks.feed(message, comment, delivered)
         if changes:
             self.store.add_changes(changes)
-            self._state_due_ns = 0
+            self._state_due_ns = 0  # store the nodes' states with this packet
         for violation in violations:
             self.store.add_violation(violation)
 
@@ -202,10 +212,9 @@ class MessageRecord:
             violations.remove(violation)
             self.store.remove_violation(violation)
 
-    def flush(self) -> None:
-        """Write all messages so far to the file."""
-        decoder = self.decoder
-        renamed = decoder.directory.renamed
+    def _apply_new_names(self) -> None:
+        """Pass the node names that the decoder has learnt since the last call to the tracker and the file."""
+        renamed = self.decoder.directory.renamed
         if len(renamed) != len(self._renamed):
             for old, new in renamed.items():
                 if old not in self._renamed:
@@ -213,6 +222,11 @@ class MessageRecord:
             self._renamed = dict(renamed)
             self.store.set_meta({"names": self._renamed})
 
+    def flush(self) -> None:
+        """Write all messages so far to the file, with new channels, events and counters."""
+        self._apply_new_names()
+
+        decoder = self.decoder
         if decoder.channels:
             self._channels.update((channel.stream, channel) for channel in decoder.channels)
             self.store.add_channels(decoder.channels)
@@ -226,23 +240,30 @@ class MessageRecord:
             self.store.set_meta({"counters": self._counters(), **decoder.taps.inferences.to_meta()})
         self._withdraw_doubted()
         self.store.flush()
+        self._free_memory()
 
+    def _free_memory(self) -> None:
+        """Forget the oldest channels if there are too many, and collect garbage after many closed connections."""
         if len(self._channels) > _MAX_CHANNELS:
             for key in list(self._channels)[: _MAX_CHANNELS // 2]:
                 del self._channels[key]
-        if decoder.streams.forgotten - self._collected >= _COLLECT_AT:
-            self._collected = decoder.streams.forgotten
+
+        closed = self.decoder.streams.forgotten
+        if closed - self._closed_at_last_gc >= _COLLECT_AT:
+            self._closed_at_last_gc = closed
             gc.unfreeze()  # the objects of a connection form cycles, which are not freed otherwise
             gc.collect()
 
     def finish(self) -> dict[str, Any]:
         """Complete and close the file, and return the ``summary``."""
+        # These messages waited behind packets that were never captured.
         for message in self.decoder.finish():
             verdict, arrived = self._edits.verdict(message, None, None)
             self._store_message(message, verdict, arrived)
             if not self._check_fast(message, verdict, arrived):
                 self._check(message, verdict, arrived)
 
+        # Complete the checks, and withdraw violations that gaps or doubts may explain.
         self._report_missing_bytes()
         if self.decoder.lacks_packets():
             for violation in self.checks.conformance.withdraw_before_gap():
@@ -270,15 +291,20 @@ class MessageRecord:
         conformance = self.checks.conformance
         directory = self.decoder.directory
         if not conformance.complete:
-            return
-        if not self.store.skips and continuous(self.store.ranges, directory.renamed):
-            conformance.checked[SENT_ALL] = len(self.store.ranges)
+            return  # a missing entry may be in a gap of the recording
+
+        # Usually each node was sent one unbroken range of indexes, and the database need not be searched.
+        sent_ranges = self.store.ranges
+        if not self.store.skips and continuous(sent_ranges, directory.renamed):
+            conformance.checked[SENT_ALL] = len(sent_ranges)
             return
 
-        self.store.settle()
-        violations, conformance.checked[SENT_ALL] = unsent(self.store.path, directory.renamed, directory.incarnations)
+        self.store.settle()  # commits, so that the search sees all messages
+        violations, check_count = unsent(self.store.path, directory.renamed, directory.incarnations)
+        conformance.checked[SENT_ALL] = check_count
         if violations and conformance.tampering.excuses(SENT_ALL, self.decoder.now_ns):
-            return
+            return  # raftmon itself forged or changed messages
+
         conformance.violations += violations
         for violation in violations:
             self.store.add_violation(violation)
@@ -321,7 +347,7 @@ class MessageSink:
             wall_offset_ns=wall_offset_ns,
         )
         self._clock_ns = clock_ns
-        self._oldest_ns = 0
+        self._oldest_unflushed_ns = 0
         self._flushes = 0
         self.lag_ns = Histogram()
 
@@ -336,17 +362,17 @@ class MessageSink:
             packet.number, packet.time_ns, packet.data, packet.verdict_comment, packet.delivered
         )
         if message_count:
-            if not self._oldest_ns:
-                self._oldest_ns = packet.time_ns
-            if packet.time_ns - self._oldest_ns >= _FLUSH_NS or record.store.waiting >= _FLUSH_MESSAGES:
+            if not self._oldest_unflushed_ns:
+                self._oldest_unflushed_ns = packet.time_ns
+            if packet.time_ns - self._oldest_unflushed_ns >= _FLUSH_NS or record.store.waiting >= _FLUSH_MESSAGES:
                 self.tick(self._clock_ns())
 
     def tick(self, now_ns: int) -> None:
         """Write what was decoded since the last tick."""
         self.record.flush()
-        if self._oldest_ns:
-            self.lag_ns.add(self._clock_ns() - self._oldest_ns)
-            self._oldest_ns = 0
+        if self._oldest_unflushed_ns:
+            self.lag_ns.add(self._clock_ns() - self._oldest_unflushed_ns)
+            self._oldest_unflushed_ns = 0
             self._flushes += 1
             if self._flushes % _FREEZE_EVERY == 0:
                 gc.freeze()  # what is remembered of the log makes no cycles: it need not be scanned again and again
@@ -375,7 +401,7 @@ def decode_capture(
     refuse_foreign(target, path)
     notes = CaptureNotes() if notes is None else notes
     packets = read_capture(path, notes)
-    first = next(packets, None)
+    first = next(packets, None)  # an unreadable capture fails here, before any file is created
 
     partial_path = target.with_name(f".{target.name}.part")
     partial_path.unlink(missing_ok=True)

@@ -69,12 +69,12 @@ def encode(frames: Sequence[PipeFrame | PlainFrame]) -> bytes:
     for frame in frames:
         if len(frame) == 3:
             time_ns, link_id, data = frame
-            append(pack(time_ns, link_id, len(data), 0, 0, DELIVERED))
+            append(pack(time_ns, link_id, len(data), 0, 0, DELIVERED))  # no sent bytes, no comment
             append(data)
             continue
 
         time_ns, link_id, data, text, delivered, sent = frame
-        comment = text.encode()[:0xFFFF]
+        comment = text.encode()[:0xFFFF]  # its length has 16 bits
         flags = (DELIVERED if delivered else 0) | (SENT_DIFFERS if sent is not None else 0)
         sent_bytes = sent or b""
         append(pack(time_ns, link_id, len(data), len(sent_bytes), len(comment), flags))
@@ -97,8 +97,10 @@ class Batch(NamedTuple):
     @classmethod
     def of(cls, frames: Sequence[PipeFrame | PlainFrame]) -> Batch:
         """Return the batch of these frames, of which there must be at least one."""
+        # Both kinds of frames begin with (time_ns, link_id, data). ``map`` is faster than a loop.
         size = sum(map(len, map(itemgetter(2), frames)))
-        return cls(encode(frames), len(frames), size, Counter(map(itemgetter(1), frames)), frames[-1][0])
+        links = Counter(map(itemgetter(1), frames))
+        return cls(encode(frames), len(frames), size, links, last_ns=frames[-1][0])
 
     def joined(self, other: Batch, chunk: bytes) -> Batch:
         """Return both batches as one. ``chunk`` must have the frames of both in order."""
@@ -210,12 +212,14 @@ class Backlog:
         self._chunks.append(memoryview(chunk))
         self.waiting_bytes += len(chunk)
         self.push()
-        if (self.waiting_bytes and not was_waiting) or self._is_late(batch.last_ns):
+        became_full = self.waiting_bytes and not was_waiting
+        if became_full or self._is_late(batch.last_ns):
             self._on_late()
         self.most_waiting_bytes = max(self.most_waiting_bytes, self.waiting_bytes)
 
     def _is_late(self, now_ns: int) -> bool:
         """Whether the oldest unread bytes are late. Returns True only once for the same bytes."""
+        # FIONREAD returns the number of bytes that are still in the pipe.
         in_pipe = array("i", [0])
         fcntl.ioctl(self._descriptor, termios.FIONREAD, in_pipe)
         consumed = self._written - in_pipe[0]
@@ -304,7 +308,10 @@ class RecordPathInPython:
         return self._decoder.pending_bytes
 
     def feed(self, data: bytes, number: int, packets: list[RecordedPacket] | None) -> Fed:
-        """Add a piece of the stream. Append its packets to ``packets``, if given, numbered from ``number`` + 1."""
+        """Read the packets in a piece of the stream, restore their real addresses, and encode them as pcapng blocks.
+
+        If ``packets`` is given, they are also appended to it, numbered from ``number`` + 1.
+        """
         first_number = number
         size = 0
         oldest_ns = 0

@@ -56,7 +56,7 @@ class RecorderProcess:
         os.close(reader)
 
         self.backlog = Backlog(writer, backlog_bytes, lambda: cpu.boost(self.pid))
-        self.said: dict[str, Any] = {}
+        self.said: dict[str, Any] = {}  # the recorder's last report
         self._first_report = threading.Event()
         self._listener = threading.Thread(target=self._listen, name="recorder-report", daemon=True)
         self._listener.start()
@@ -67,6 +67,7 @@ class RecorderProcess:
         return self._process.pid
 
     def _listen(self) -> None:
+        """Read the recorder's reports until it ends, and keep the last one in ``said``."""
         assert self._process.stdout is not None
         for line in self._process.stdout:
             self.said = orjson.loads(line)

@@ -101,13 +101,13 @@ class Recorder:
         self._sink = sink
         self._clock_ns = clock_ns
         self._most_waiting = most_waiting
-        self._waiting = bytearray()
-        self._board = board
-        self._scan = scan
-        self._heads_since_ns = self._board_due_ns = self._decoded_ns = 0
+        self._waiting = bytearray()  # the part of the stream that the sink has not had yet
+        self._board = board  # publishes the leader in a file
+        self._scan = scan  # finds the leader from the headers of messages
+        self._oldest_unpublished_ns = self._board_due_ns = self._decoded_ns = 0
 
-        self.lag_ns = Histogram()
-        self.heads_lag_ns = Histogram()
+        self.lag_ns = Histogram()  # from a packet's arrival at the monitor until it is read here
+        self.heads_lag_ns = Histogram()  # and until the published leader reflects it
         self.last_lag_ns = 0
         self.packets = 0
         self.decoded = 0
@@ -127,7 +127,10 @@ class Recorder:
         return self.waiting_bytes > self._most_waiting
 
     def feed(self, data: bytes) -> None:
-        """Add bytes from the pipe. They may end inside a frame."""
+        """Take bytes from the pipe: write their packets to the file, queue them for decoding, and update the leader.
+
+        The bytes may end inside a frame.
+        """
         progress = self._file_reader.feed(data, self.packets, None)
         self.packets += progress.packets
         self.bytes += progress.size
@@ -144,7 +147,7 @@ class Recorder:
             now_ns = self._clock_ns()
             self.last_lag_ns = now_ns - progress.oldest_ns
             self.lag_ns.add(self.last_lag_ns)
-            self._heads_since_ns = self._heads_since_ns or progress.oldest_ns
+            self._oldest_unpublished_ns = self._oldest_unpublished_ns or progress.oldest_ns
             if now_ns >= self._board_due_ns:
                 self._publish_leader(now_ns)
 
@@ -160,6 +163,7 @@ class Recorder:
             self._decoded_ns = packets[-1].time_ns
 
     def _publish_leader(self, now_ns: int) -> None:
+        """Write the leader and the progress of decoding to the status file, and measure how late that is."""
         if self._board is None:
             return
         try:
@@ -169,11 +173,12 @@ class Recorder:
             self._board = None
 
         self._board_due_ns = now_ns + _BOARD_NS
-        if self._heads_since_ns:
-            self.heads_lag_ns.add(self._clock_ns() - self._heads_since_ns)
-            self._heads_since_ns = 0
+        if self._oldest_unpublished_ns:
+            self.heads_lag_ns.add(self._clock_ns() - self._oldest_unpublished_ns)
+            self._oldest_unpublished_ns = 0
 
     def _write(self) -> None:
+        """Write the collected pcapng blocks. After an error, nothing more is written."""
         blocks = self._file_reader.take()
         if self._file is not None and blocks:
             try:

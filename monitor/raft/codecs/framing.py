@@ -43,12 +43,12 @@ class FramedTap:
     def __init__(self, out: Output, channel: Channel, *, joined: bool) -> None:
         self.out = out
         self.channel = channel
-        self.peer = self
-        self.joining = joined
-        self.resume: object = None
-        self._held = bytearray()
-        self._first_packet = 0
-        self._bytes_to_skip = 0
+        self.peer = self  # the caller replaces it by the tap of the other direction
+        self.joining = joined  # whether the start of the next message has to be searched for
+        self.resume: object = None  # the progress of ``end_of`` in an unfinished message
+        self._held = bytearray()  # that message's bytes
+        self._first_packet = 0  # the packet in which it began
+        self._bytes_to_skip = 0  # of a snapshot's content, for example
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
         """See the class."""
@@ -88,6 +88,7 @@ class FramedTap:
         """Discard what was remembered of earlier messages, because bytes were lost."""
 
     def data(self, payload: bytes, mark: int) -> None:
+        """Split the next bytes of the stream into messages, and ``take`` each. ``mark`` is their packet's number."""
         if self._bytes_to_skip:
             skipped = min(self._bytes_to_skip, len(payload))
             self._bytes_to_skip -= skipped
@@ -95,16 +96,18 @@ class FramedTap:
             if not payload:
                 return
 
-        first = mark
+        # Continue an unfinished message of earlier packets.
+        first_packet = mark
         buffer: bytes | bytearray = payload
         if self._held:
             self._held += payload
             self.out.buffers.used += len(payload)
             buffer = self._held
-            first = self._first_packet
+            first_packet = self._first_packet
 
         offset = 0
         while offset < len(buffer):
+            # After a gap, skip to an offset at which a message may begin.
             if self.joining and self.resume is None:
                 start = self.start_of(buffer, offset)
                 if start < 0:
@@ -126,23 +129,24 @@ class FramedTap:
             raw = bytes(buffer[offset:stop])
             self.resume = None
             try:
-                trailing_bytes = self.take(raw, first, mark)
+                trailing_bytes = self.take(raw, first_packet, mark)
                 self.joining = False
             except Malformed as error:
-                if self.joining:
+                if self.joining:  # the guessed start may have been wrong
                     self.out.taps.skipped += len(raw)
                 else:
                     self.out.taps.not_understood(len(raw), error)
                 trailing_bytes = 0
 
             offset = stop
-            first = mark
-            if trailing_bytes:
+            first_packet = mark
+            if trailing_bytes:  # data after the message, which may extend into later packets
                 self._bytes_to_skip = max(0, trailing_bytes - (len(buffer) - offset))
                 offset = min(len(buffer), offset + trailing_bytes)
-        self._buffer_rest(buffer, offset, first)
+        self._buffer_rest(buffer, offset, first_packet)
 
     def hole(self, size: int) -> None:
+        """Handle ``size`` missing bytes. Unless they were to be skipped anyway, search for the next message."""
         if self._bytes_to_skip >= size:
             self._bytes_to_skip -= size
             return
@@ -200,6 +204,7 @@ def pairs(
     """
 
     def pair(client: Flow, server: Flow, *, joined: bool) -> tuple[Consumer, Consumer]:
+        """Create and link the taps of both directions. ``joined`` means that the connection's start was not seen."""
         client_tap = make(client, True, joined)
         server_tap = make(server, False, joined)
         client_tap.peer = server_tap

@@ -45,6 +45,7 @@ class JsonEnd:
         """Return the offset after the value that begins at ``place``, or -1 if it is unfinished. Raises Malformed."""
         offset = place + self._scanned
         while True:
+            # Jump to the next quote or backslash inside a string, or to the next quote or bracket outside.
             token = (_IN_STRING if self._in_string else _STRUCTURE)(data, offset)
             if token is None:
                 self._scanned = max(0, len(data) - place)
@@ -63,7 +64,7 @@ class JsonEnd:
                 self._depth += 1
                 if self._depth > MAX_DEPTH:
                     raise Malformed(f"JSON deeper than {MAX_DEPTH}")
-            else:
+            else:  # a closing bracket
                 self._depth -= 1
                 if self._depth <= 0:
                     return offset
@@ -156,6 +157,7 @@ class LengthPrefixedTap(CodecTap):
     decode: Callable[[bytes], Any] = staticmethod(orjson.loads)
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
+        """Return the end of the message at offset ``place``, or ``MORE`` if it is incomplete."""
         if len(data) - place < self.width:
             return MORE
         stop = place + self.width + int.from_bytes(data[place : place + self.width], self.byteorder)
@@ -185,7 +187,8 @@ class JsonStreamTap(CodecTap):
     begin = b"{"
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
-        if not isinstance(self.resume, JsonEnd):
+        """Return the end of the JSON value at offset ``place``, or ``MORE``. A blank counts as a value."""
+        if not isinstance(self.resume, JsonEnd):  # a new value begins
             self.resume = JsonEnd()
             if data[place] not in b"{[ \t\r\n":
                 raise Malformed("no JSON object")
@@ -247,15 +250,15 @@ def unit_of(tap: type[FramedTap]) -> Callable[[bytes | bytearray], int | None]:
     if issubclass(tap, CodecTap) and tap.rule_unit is not None:
         return tap.rule_unit
     if issubclass(tap, LengthPrefixedTap) and tap.end_of is LengthPrefixedTap.end_of:
-        return functools.partial(
-            _measure_length_prefixed, tap
-        )  # the size is known before the complete message has arrived
+        # The size is known before the complete message has arrived.
+        return functools.partial(_measure_length_prefixed, tap)
     if tap.end_of is JsonStreamTap.end_of:
         return ResumableUnit(_measure_json_value)
 
     framer = _make_framer(tap)
 
     def unit(data: bytes | bytearray, progress: UnitProgress) -> int | None:
+        """Return the first message's size, or None. All streams share ``framer``, so ``progress`` has its state."""
         framer.resume = progress.resume
         try:
             end = framer.end_of(data, 0)
@@ -268,6 +271,7 @@ def unit_of(tap: type[FramedTap]) -> Callable[[bytes | bytearray], int | None]:
 
 
 def _measure_length_prefixed(tap: type[LengthPrefixedTap], data: bytes | bytearray) -> int | None:
+    """Return the size of the first message with its length prefix, or None if the prefix is incomplete."""
     if len(data) < tap.width:
         return None
     size = tap.width + int.from_bytes(data[: tap.width], tap.byteorder)
@@ -288,9 +292,12 @@ def _measure_json_value(data: bytes | bytearray, progress: UnitProgress) -> int 
         raise Malformed("no JSON object")
     progress.resume = progress.resume or JsonEnd()
     end: int = progress.resume.feed(data, 0)
-    while 0 <= end < len(data) and data[end] in _BLANKS:
+    if end < 0:
+        return None
+
+    while end < len(data) and data[end] in _BLANKS:
         end += 1
-    return None if end < 0 else end
+    return end
 
 
 def _make_framer(tap: Any) -> FramedTap:

@@ -25,7 +25,7 @@ from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import Channel
 from raftmon.setup.errors import InputError
 
-_PREFIX = 5  # a flag and the size
+_PREFIX_BYTES = 5  # a flag and the size
 _MAX_STREAMS = 10_000
 _COUNTED = "HTTP/2 counts the bytes of every stream on both sides"
 
@@ -127,7 +127,7 @@ class GrpcCalls(Calls):
 class _CallTap(FramedTap):
     def __init__(self, calls: GrpcCalls, stream: int, method: str, request: bool) -> None:
         super().__init__(calls.out, calls.requests if request else calls.responses, joined=False)
-        self.max_message = calls.max_message + _PREFIX
+        self.max_message = calls.max_message + _PREFIX_BYTES
         self._calls = calls
         self._stream = stream
         self._method = method
@@ -138,9 +138,11 @@ class _CallTap(FramedTap):
         return len(self._held)
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
-        if len(data) - place < _PREFIX:
+        """Return the end of the gRPC message at offset ``place``, or ``MORE`` if it is incomplete."""
+        if len(data) - place < _PREFIX_BYTES:
             return MORE
-        stop = place + _PREFIX + int.from_bytes(data[place + 1 : place + _PREFIX], "big")
+        # The prefix is a flag for compression (0 or 1), and the length in four bytes.
+        stop = place + _PREFIX_BYTES + int.from_bytes(data[place + 1 : place + _PREFIX_BYTES], "big")
         if data[place] > 1 or stop - place > self.max_message:
             raise Malformed("no message of gRPC")
         return stop if stop <= len(data) else MORE
@@ -149,6 +151,10 @@ class _CallTap(FramedTap):
         return place if _has_only_complete_messages(data[place:]) else -1
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
+        """Decode a complete message by its method's types, or count it as foreign.
+
+        No bytes follow that need skipping.
+        """
         types = self._calls.types.get(self._method)
         if types is None:
             self.out.taps.foreign += len(raw)
@@ -160,7 +166,8 @@ class _CallTap(FramedTap):
         return 0
 
     def _read(self, message_class: Any, raw: bytes, first: int, mark: int) -> None:
-        body = raw[_PREFIX:]
+        """Decompress and parse a message, and pass it to the codec with its first and last (``mark``) packet."""
+        body = raw[_PREFIX_BYTES:]
         is_compressed = raw[0]
         if is_compressed:
             if self._calls.encodings.get((self._stream, self._request)) != "gzip":
@@ -183,6 +190,7 @@ class _Messages(Http2Streams):
         self._taps: dict[int, _CallTap] = {}
 
     def headers(self, stream: int, fields: dict[str, str]) -> None:
+        """Remember the method and the compression of a stream. Each table drops its oldest row when it is full."""
         calls = self.calls
         if ":path" in fields and self.request and fields.get(":method") == "POST":
             if len(calls.methods) >= _MAX_STREAMS:
@@ -202,6 +210,7 @@ class _Messages(Http2Streams):
             self.calls.out.taps.skipped += len(data)
 
     def _tap(self, stream: int) -> _CallTap:
+        """Return the parser of a stream's messages, and create it if necessary."""
         if stream not in self._taps:
             if len(self._taps) >= _MAX_STREAMS:
                 self._forget(next(iter(self._taps)))
@@ -209,6 +218,7 @@ class _Messages(Http2Streams):
         return self._taps[stream]
 
     def ended(self, stream: int) -> None:
+        """Count a stream's unfinished message as unparsed. The end of the response also ends the call."""
         self.calls.out.taps.unparsed += self._forget(stream)
         if not self.request:
             self.calls.methods.pop(stream, None)
@@ -218,9 +228,10 @@ class _Messages(Http2Streams):
     def _forget(self, stream: int) -> int:
         """Forget a call, and return the size of its unfinished message."""
         tap = self._taps.pop(stream, None)
-        size = 0 if tap is None else tap.unfinished
-        if tap is not None:
-            tap.end()
+        if tap is None:
+            return 0
+        size = tap.unfinished
+        tap.end()
         return size
 
     def lose(self) -> None:
@@ -234,8 +245,8 @@ class _Messages(Http2Streams):
 
 def _has_only_complete_messages(data: bytes | bytearray) -> bool:
     offset = 0
-    while len(data) - offset >= _PREFIX and data[offset] <= 1:
-        offset += _PREFIX + int.from_bytes(data[offset + 1 : offset + _PREFIX], "big")
+    while len(data) - offset >= _PREFIX_BYTES and data[offset] <= 1:
+        offset += _PREFIX_BYTES + int.from_bytes(data[offset + 1 : offset + _PREFIX_BYTES], "big")
     return offset == len(data) and offset > 0
 
 

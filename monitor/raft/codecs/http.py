@@ -124,6 +124,7 @@ class HttpTap:
             self._state = _JOIN
 
     def data(self, payload: bytes, mark: int) -> None:
+        """Parse the next bytes of the stream, and pass bodies to their receivers. ``mark`` is the packet's number."""
         self.held_before = len(self._held)
         if self._held:
             payload = self._held + payload
@@ -136,6 +137,7 @@ class HttpTap:
                 if self._state == _SIZE:  # inlined, because nearly all of etcd's traffic is complete chunks
                     match = _CHUNK(payload, offset)
                     if match is None:
+                        # An incomplete chunk header waits for the next segment.
                         if (
                             size - offset > _MAX_CHUNK_HEADER
                             or b"\n" in payload[offset:]
@@ -149,7 +151,7 @@ class HttpTap:
                     end = offset + self._left
                     if self._left == 0:
                         self._state = _TRAILER
-                    elif payload[end : end + 2] == b"\r\n":
+                    elif payload[end : end + 2] == b"\r\n":  # the whole chunk is in this segment
                         self._left = 0
                         self._state = _AFTER
                         self._body.feed(payload, offset, end, mark)
@@ -159,7 +161,7 @@ class HttpTap:
                         self._state = _DATA
                 else:
                     offset = self._step(payload, offset, mark)
-                    if offset < 0:
+                    if offset < 0:  # more bytes are needed
                         return
         except Malformed:
             self.counters.unparsed += len(payload) - offset
@@ -168,7 +170,7 @@ class HttpTap:
     def _step(self, payload: bytes, offset: int, mark: int) -> int:
         """Take one step in any state except the chunk header's. Return the new offset, or -1 for more bytes."""
         state = self._state
-        if state in (_DATA, _LENGTH):
+        if state in (_DATA, _LENGTH):  # inside a chunk, or a body with a Content-Length
             end = min(offset + self._left, len(payload))
             self._left -= end - offset
             if not self._left:
@@ -180,7 +182,7 @@ class HttpTap:
 
         if state == _HEAD:
             return self._head(payload, offset, mark)
-        if state == _AFTER:
+        if state == _AFTER:  # after a chunk
             if len(payload) - offset < 2:
                 self._held = payload[offset:]
                 return -1
@@ -193,7 +195,7 @@ class HttpTap:
             if isinstance(self._body, _BufferedBody):
                 self._body.feed(payload, offset, offset, mark)  # the message ends in this packet
             return self._read_trailer(payload, offset)
-        if state == _CLOSE:
+        if state == _CLOSE:  # the body ends with the connection
             self._body.feed(payload, offset, len(payload), mark)
             if isinstance(self._body, _BufferedBody) and self._body.has_complete_json():
                 self._body.finish()
@@ -221,7 +223,8 @@ class HttpTap:
             self._begin_response(int(match.group(1)), headers, mark)
         elif (match := _REQUEST(start_line + b"\r\n")) is not None:
             self._requests_here = True
-            request = Request(match.group(1).decode(), match.group(2).decode("latin-1"), headers)
+            method, path = match.groups()
+            request = Request(method.decode(), path.decode("latin-1"), headers)
             if len(self.conversation.requests) > _MAX_PIPELINED:
                 self.conversation.requests.clear()
             self.conversation.requests.append(request)
@@ -232,20 +235,22 @@ class HttpTap:
         return end + 4
 
     def _begin_response(self, status: int, headers: dict[str, str], mark: int) -> None:
+        """Pair a response with the oldest open request, and prepare to read its body."""
         requests = self.conversation.requests
-        if 100 <= status < 200:
+        if 100 <= status < 200:  # an interim response: the final one follows
             self._state = _HEAD
             return
 
         request = requests.popleft() if requests else None
         self._body = self.conversation.on_response(Response(status, headers, request), self.flow, mark)
-        if status in (204, 304) or (request is not None and request.method == "HEAD"):
+        if status in (204, 304) or (request is not None and request.method == "HEAD"):  # these have no body
             self._state = _HEAD
             self._body.finish()
         else:
             self._choose_body_framing(headers, until_close=True)
 
     def _choose_body_framing(self, headers: dict[str, str], *, until_close: bool) -> None:
+        """Set the state by how the body ends: by chunks, by its length, or (if ``until_close``) with the connection."""
         length = headers.get("content-length")
         if "chunked" in headers.get("transfer-encoding", ""):
             self._state = _SIZE
@@ -258,7 +263,7 @@ class HttpTap:
                 self._body.finish()
         elif until_close:
             self._state = _CLOSE
-        else:
+        else:  # there is no body
             self._state = _HEAD
             self._body.finish()
 
@@ -284,6 +289,7 @@ class HttpTap:
                 self.conversation.requests.clear()
             return 0
 
+        # Only a chunked response can be joined in its middle, if the protocol recognises one of its chunks.
         join_point = None
         if not self._requests_here:
             join_point = self.conversation.join(payload[offset:] if offset else payload, self._last_stream, self.flow)
@@ -362,11 +368,14 @@ class Calls:
     max_message = 64 << 20
 
     def __init__(self, out: Output, client: Flow, server: Flow, *, joined: bool) -> None:
+        """Create a channel for each direction. ``joined`` means that the connection's start was not captured."""
         self.out = out
         self.client = client
         self.server = server
         self.requests: Channel = out.channel(self.channel_name, client, self.codec)
         self.responses: Channel = out.channel(self.channel_name, server, self.codec)
+
+        # Name the nodes at both ends by their addresses. Only the handshake proves which end is the server.
         for channel in (self.requests, self.responses):
             out.directory.place(channel)
         if not joined:
@@ -434,7 +443,7 @@ class _BufferedBody:
         self._head = head
         self._channel = channel
         self._held = bytearray()
-        self._first = self._last = mark
+        self._first = self._last = mark  # the numbers of the message's first and last packet
         self._json_end = JsonEnd()
 
     def has_complete_json(self) -> bool:
@@ -443,6 +452,7 @@ class _BufferedBody:
         return is_json and self._json_end.feed(self._held, 0) >= 0
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
+        """Buffer ``data[start:end]`` of packet ``mark``. Raises Malformed if the body or all buffers get too large."""
         budget = self._calls.out.buffers
         if len(self._held) + end - start > self._calls.max_message or budget.used + end - start > budget.limit:
             self.abandon()
@@ -466,9 +476,9 @@ def body_taps(calls: Any, client: Flow, server: Flow, *, joined: bool) -> tuple[
     """Return the taps of a connection, which pass complete bodies to ``calls``: an ``HttpCalls``, or alike."""
     conversation = _CallConversation(calls)
     counters = calls.out.taps
-    return HttpTap(conversation, counters, client, joined=joined), HttpTap(
-        conversation, counters, server, joined=joined
-    )
+    client_tap = HttpTap(conversation, counters, client, joined=joined)
+    server_tap = HttpTap(conversation, counters, server, joined=joined)
+    return client_tap, server_tap
 
 
 def http_taps_of(calls: type[HttpCalls]) -> Callable[[Output], PairTaps]:

@@ -79,12 +79,13 @@ class HeaderFields:
     """
 
     def __init__(self, *, names_lost: bool = False, only: frozenset[str] | None = None) -> None:
+        # HPACK's dynamic table. If its earlier entries were not captured, placeholders represent them.
         self._entries = [(f"?{number}", "") for number in reversed(range(_MOST_LOST * names_lost))]  # the newest last
         self._sizes = [_OVERHEAD] * len(self._entries)
         self._size = sum(self._sizes)
         self._limit = _LIMIT_WHEN_LOST if names_lost else _FIRST_LIMIT
-        self._cache: dict[bytes, dict[str, str]] = {}
-        self._only = only
+        self._cache: dict[bytes, dict[str, str]] = {}  # header block -> its fields
+        self._only = only  # the names whose values are needed; None: all
 
     def decode(self, block: bytes) -> dict[str, str]:
         """Return the fields of a header block, the last of each name. Raises Malformed; the table is then useless."""
@@ -99,19 +100,21 @@ class HeaderFields:
         changed = False
         try:
             while offset < size:
+                # The high bits of the first byte select the field's form. The others begin an index or a size.
                 first = block[offset]
                 offset += 1
                 mask = _identify_form(first)
                 index = first & mask
-                if index == mask:
+                if index == mask:  # the number continues in the next bytes
                     index, offset = _read_integer(block, offset, index)
                 if mask == _SIZE_UPDATE:
                     self._limit = min(index, _LARGEST_LIMIT)
                     self._evict()
                     continue
 
+                # Indexes above the static table count back from the newest entry of the dynamic one.
                 name, value = entries[_LAST_STATIC - index] if index > _LAST_STATIC else _STATIC[index]
-                if mask != _INDEXED:
+                if mask != _INDEXED:  # a literal value follows, and before it a literal name if the index is 0
                     start = offset
                     if not index:
                         name, offset = _read_string(block, offset)
@@ -163,7 +166,10 @@ def _strip_padding(body: bytes) -> bytes:
 
 
 def _read_integer(data: bytes, offset: int, value: int) -> tuple[int, int]:
-    """Return a number whose prefix is full, and the offset after it (section 5.1)."""
+    """Read the rest of an HPACK integer whose first byte held ``value``. Return it and the offset after it.
+
+    Each byte adds 7 bits, and its high bit says that another follows (RFC 7541, section 5.1).
+    """
     for shift in range(0, 35, 7):
         byte = data[offset]
         offset += 1
@@ -175,6 +181,7 @@ def _read_integer(data: bytes, offset: int, value: int) -> tuple[int, int]:
 
 def _read_string(data: bytes, offset: int, *, read: bool = True) -> tuple[str, int]:
     """Return a string, and the offset after it (section 5.2). It is empty if it is not to be ``read``."""
+    # The first byte has the flag for Huffman coding, and 7 bits of the length. If all 7 are set, more bytes follow.
     first = data[offset]
     size = first & 0x7F
     offset = offset + 1
@@ -212,19 +219,19 @@ class Http2TapInPython:
         self._out = out
         self._names_lost = names_lost
         self._only = only
-        self._preface = client and not joined
-        self._joining = joined
-        self._held = bytearray()
-        self._need = 0
-        self._block: tuple[int, bytearray] | None = None
-        self._ends = False
-        self.mark = 0
+        self._preface = client and not joined  # whether the client's preface is still expected
+        self._joining = joined  # whether the start of a frame has to be searched for
+        self._held = bytearray()  # an incomplete frame
+        self._need = 0  # the size that it must reach
+        self._block: tuple[int, bytearray] | None = None  # the stream and bytes of an unfinished header block
+        self._ends = False  # whether the current header block ends its stream
+        self.mark = 0  # the number of the current packet
         self._fields = HeaderFields(names_lost=names_lost and joined, only=only)
 
     def data(self, payload: bytes, mark: int) -> None:
-        """See ``Consumer.data``. ``self.mark`` is that of the current packet."""
+        """Split the next bytes of the connection into frames, and handle each. ``mark`` is their packet's number."""
         self.mark = mark
-        if self._joining:
+        if self._joining:  # after a gap, wait for a segment that is aligned with frames
             if not _has_only_complete_frames(payload):
                 self._out.taps.skipped += len(payload)
                 return
@@ -249,6 +256,7 @@ class Http2TapInPython:
                 offset = len(PREFACE)
                 self._preface = False
 
+            # A frame's header has the length (3 bytes), the type, the flags, and the stream id (4 bytes).
             end = len(payload)
             while end - offset >= _FRAME_HEADER_BYTES:
                 size = payload[offset] << 16 | payload[offset + 1] << 8 | payload[offset + 2]
@@ -262,6 +270,7 @@ class Http2TapInPython:
 
                 kind = payload[offset + 3]
                 flags = payload[offset + 4]
+                # SETTINGS, PING, GOAWAY and WINDOW_UPDATE are skipped, unless they interrupt a header block.
                 if kind <= _RESET or kind == _PUSH or kind >= _CONTINUATION or self._block is not None:
                     stream = payload[offset + 5]  # in steps, as C would shift single bytes in 32 bits
                     stream = stream << 24 | payload[offset + 6] << 16 | payload[offset + 7] << 8 | payload[offset + 8]
@@ -294,6 +303,7 @@ class Http2TapInPython:
         self._held.clear()
 
     def _lose(self) -> None:
+        """Reset all state after missing or invalid bytes, and search for the start of a frame."""
         self._clear_buffer()
         self._block = None
         self._preface = False
@@ -302,6 +312,8 @@ class Http2TapInPython:
         self._streams.lose()
 
     def _handle_frame(self, kind: int, flags: int, stream: int, body: bytes, mark: int) -> None:
+        """Pass a frame's data, headers or end of stream on. ``_block`` collects headers that span several frames."""
+        # Extensions may add types. With padding and the stream id's reserved bit as well, this is taken as garbage.
         if kind > _LARGEST_TYPE and flags & _PADDED and stream >> 31:
             raise Malformed("no frame of HTTP/2")
         if self._block is not None and (kind != _CONTINUATION or stream != self._block[0]):
@@ -335,6 +347,7 @@ class Http2TapInPython:
                 self._handle_headers(stream, bytes(block), False)
 
     def _handle_headers(self, stream: int, block: bytes, promised: bool) -> None:
+        """Decode a complete header block and pass it on. That of a PUSH_PROMISE only updates HPACK's table."""
         try:
             fields = self._fields.decode(block)
         except Malformed:
@@ -357,6 +370,7 @@ def _has_only_complete_frames(segment: bytes) -> bool:
     while len(segment) - offset >= _FRAME_HEADER_BYTES:
         size = int.from_bytes(segment[offset : offset + 3], "big")
         kind = segment[offset + 3]
+        # A plausible frame has at most the default size of 16 KiB, a known type, and no reserved bit in its stream id.
         if size > 1 << 14 or kind > _LARGEST_TYPE or segment[offset + 5] & 0x80:
             return False
         offset += _FRAME_HEADER_BYTES + size

@@ -51,6 +51,7 @@ class MsgpackEnd:
         return start + size
 
     def _skip_values(self, chunk: bytes | bytearray) -> None:
+        """Feed a chunk to the unpacker, and skip the remaining values as far as they are complete."""
         self._fed += len(chunk)
         try:
             self._unpacker.feed(chunk)

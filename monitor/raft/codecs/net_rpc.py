@@ -72,12 +72,13 @@ class _Reader:
         self.definitions: list[tuple[int, int, int]] = []  # in interfaces: start, end, and where the value resumes
         self._with_zeros = with_zeros
         self.data = data
-        self.place = place
+        self.place = place  # the offset of the next byte
         self.end = len(data)
         self._types = types
-        self._items = 0
+        self._items = 0  # of all slices and maps so far, to limit the memory
 
     def unsigned(self) -> int:
+        """Read an unsigned integer."""
         value, place = gob_uint(self.data, self.place, self.end)
         if place < 0:
             raise Malformed("a value is cut off")
@@ -85,10 +86,12 @@ class _Reader:
         return value
 
     def signed(self) -> int:
+        """Read a signed integer, whose lowest bit is the sign."""
         value = self.unsigned()
         return ~(value >> 1) if value & 1 else value >> 1
 
     def raw(self) -> bytes:
+        """Read bytes that follow their length."""
         size = self.unsigned()
         if size > self.end - self.place:
             raise Malformed("a text is cut off")
@@ -103,6 +106,7 @@ class _Reader:
         return float(struct.unpack("<d", self.unsigned().to_bytes(8, "big"))[0])
 
     def count(self) -> int:
+        """Read the length of a slice or map. Raises Malformed if it is implausible for the remaining bytes."""
         size = self.unsigned()
         self._items += size
         if self._items > _MAX_ITEMS or size > 8 * (self.end - self.place) + 8:
@@ -110,6 +114,7 @@ class _Reader:
         return size
 
     def value(self, kind: int, depth: int = 0) -> Any:
+        """Read a value of the gob type with the id ``kind``. Structs and maps become dicts, slices become lists."""
         if depth > _MAX_DEPTH:
             raise Malformed(f"values nest deeper than {_MAX_DEPTH}")
         if kind in _PLAIN:
@@ -123,19 +128,27 @@ class _Reader:
         if described.kind == "struct":
             values = self._struct(described, depth)
             if self._with_zeros and kind >= _FIRST_OWN:
-                return {name: _ZEROS.get(part) for name, part in described.parts} | values
+                zeros = {name: _ZEROS.get(field_type) for name, field_type in described.parts}  # gob omits these
+                return zeros | values
             return values
         if described.kind == "map":
-            key, value = described.parts
-            return {_hashable(self.value(key, depth + 1)): self.value(value, depth + 1) for _ in range(self.count())}
+            key_type, item_type = described.parts
+            items = {}
+            for _ in range(self.count()):
+                key = _hashable(self.value(key_type, depth + 1))
+                items[key] = self.value(item_type, depth + 1)
+            return items
         if described.kind == "opaque":
             return self.raw()
-        return [self.value(described.parts[0], depth + 1) for _ in range(self.count())]
+
+        (item_type,) = described.parts  # of a slice or an array
+        return [self.value(item_type, depth + 1) for _ in range(self.count())]
 
     def _struct(self, described: _Type, depth: int) -> dict[str, Any]:
         """Return the fields as a dict, without those that are zero, because they are not sent."""
         values: dict[str, Any] = {}
         number = -1
+        # Each field begins with the difference from the previous field's number. Zero ends the struct.
         while delta := self.unsigned():
             number += delta
             if number >= len(described.parts):
@@ -147,10 +160,10 @@ class _Reader:
     def _interface(self, depth: int) -> Any:
         """Read an interface: the name of its concrete type, any definitions of types, and the value with its size."""
         if not self.text():
-            return None
+            return None  # nil has no type name
 
         start = self.place
-        while (kind := self.signed()) < 0:
+        while (kind := self.signed()) < 0:  # a negative id begins the definition of that type
             self.define(-kind)
             end = self.place
             if end == self.end:
@@ -159,17 +172,18 @@ class _Reader:
             self.definitions.append((start, end, self.place))
             start = self.place
 
-        defined = len(self.definitions)
+        definitions_before = len(self.definitions)
         stop = self.unsigned() + self.place
         if stop > self.end:
             raise Malformed("an interface's value is cut off")
         value = self.top(kind, depth + 1)
-        if self.place != stop and len(self.definitions) == defined:
+        # A definition inside the value splits it into parts, and the size covers only the first.
+        if self.place != stop and len(self.definitions) == definitions_before:
             raise Malformed("an interface's value has another size")
         return value
 
     def define(self, kind: int) -> None:
-        """Read the definition of a type."""
+        """Read the definition of the type with the id ``kind``: a struct in which one field, such as MapT, is set."""
         wire = self.value(_WIRE_TYPE)
         if kind < _FIRST_OWN or len(self._types) >= _MAX_TYPES or len(wire) != 1:
             raise Malformed("no description of a type")
@@ -261,11 +275,11 @@ class GobTypes:
         Structs are dicts, by default without the fields that are zero. Slices and arrays are lists, maps are dicts.
         After ``IncompleteValue``, call this again with the next message appended.
         """
-        _, offset = gob_uint(raw, 0, len(raw))
+        _, offset = gob_uint(raw, 0, len(raw))  # skips the message's length
         reader = _Reader(raw, offset, self._types, with_zeros=self._with_zeros)
         self.inner_definitions = reader.definitions
         kind = reader.signed()
-        if kind < 0:
+        if kind < 0:  # a negative id begins the definition of that type
             reader.define(-kind)
             if reader.place != reader.end:
                 raise Malformed("a type's description has another size")
@@ -307,7 +321,7 @@ def _defines_type(data: bytes | bytearray, start: int, end: int) -> bool:
 
 
 def _measure_call(data: bytes | bytearray, _progress: UnitProgress) -> int | None:
-    """See ``Codec.unit``. A unit is a greeting, or a header with its content and the definitions of their types."""
+    """Return the size of the HTTP greeting, or of a call: header, content and type definitions. None if incomplete."""
     if _may_be_greeting(bytes(data[:8])):
         end = data.find(b"\n\n")
         return None if end < 0 else end + 2
@@ -318,13 +332,14 @@ def _measure_call(data: bytes | bytearray, _progress: UnitProgress) -> int | Non
         end = gob_message(data, start, _MAX_MESSAGE) if start < len(data) else MORE
         if end == MORE:
             return None
-        values += not _defines_type(data, start, end)
+        if not _defines_type(data, start, end):
+            values += 1
         start = end
     return start
 
 
 def _split_call(unit: bytes) -> tuple[bytes, bytes]:
-    """See ``ResumableUnit.split``. gob defines a type once per connection, before its first value."""
+    """Return a call's type definitions and its values. gob defines a type only once, so later calls need them too."""
     if _may_be_greeting(unit[:8]):
         return b"", unit
 
@@ -353,17 +368,20 @@ class NetRpcTap(CodecTap):
     def __init__(self, out: Output, flow: Flow, *, joined: bool) -> None:
         super().__init__(out, flow, joined=joined)
         self._types = GobTypes(with_zeros=self.with_zeros)
-        self._unfinished = b""
-        self._header: tuple[str, dict[str, Any], bytes, int] | None = None
-        self._begins = not joined
+        self._unfinished = b""  # a value that continues in the next message
+        self._header: tuple[str, dict[str, Any], bytes, int] | None = None  # (type, fields, bytes, packet)
+        self._is_at_start = not joined
 
     def lost(self) -> None:
         self._header = None
         self._unfinished = b""
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
-        """See ``FramedTap``. A connection by ``rpc.DialHTTP`` begins with an HTTP request and response."""
-        if self._begins:
+        """Return the end of the gob message at ``place``, or ``MORE``.
+
+        ``rpc.DialHTTP`` sends an HTTP greeting first.
+        """
+        if self._is_at_start:
             start = bytes(data[place : place + 8])
             if start in (b"CONNECT ", b"HTTP/1.0") or (len(start) < 8 and _may_be_greeting(start)):
                 stop = data.find(b"\n\n", place)
@@ -389,9 +407,12 @@ class NetRpcTap(CodecTap):
         return -1
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
-        """See ``FramedTap``. A message is a type, a header, or the content for the previous header."""
-        if self._begins:
-            self._begins = False
+        """Handle one gob message: a type definition, a header, or the content that completes a call.
+
+        ``first`` and ``mark`` are its first and last packet. Returns 0, because no bytes follow that need skipping.
+        """
+        if self._is_at_start:
+            self._is_at_start = False
             if raw.endswith(b"\n\n") and _may_be_greeting(raw[:8]):
                 return 0
 
@@ -407,7 +428,7 @@ class NetRpcTap(CodecTap):
         except (AttributeError, TypeError, KeyError) as error:
             raise Malformed(f"not understood: {error}") from error
         if decoded is None:
-            return 0
+            return 0  # a type definition
 
         name, value = decoded
         if self._header is None:

@@ -68,6 +68,7 @@ class _Output:
         return self._output.channel(name, flow, self._own.name)
 
     def message(self, message: RaftMessage) -> None:
+        """Pass a message on, with each entry's reader wrapped so that the user's function is tried first."""
         for entry in message.entries:
             reader = self._readers.get(entry.reader)
             if reader is None:

@@ -24,6 +24,7 @@ class Varints(dict[bytes | None, int]):
     """Decodes varints, and caches a bounded number of them, because the same recur. None is a missing field, 0."""
 
     def __missing__(self, raw: bytes | None) -> int:
+        """Decode and cache a varint: 7 bits per byte, the lowest first, limited to 64 bits."""
         value = 0
         for shift, byte in enumerate(raw or b""):
             value |= (byte & 0x7F) << 7 * shift
@@ -45,6 +46,7 @@ def read_varint(data: bytes, place: int, end: int) -> tuple[int, int]:
             raise Malformed(f"a varint does not end at byte {place}")
         byte = data[place]
         place += 1
+        # Each byte has 7 bits of the number, the lowest first. Its high bit says that another byte follows.
         value |= (byte & 0x7F) << shift
         if byte < 0x80:
             return value & 0xFFFFFFFFFFFFFFFF, place
@@ -54,6 +56,7 @@ def read_varint(data: bytes, place: int, end: int) -> tuple[int, int]:
 def write_varint(value: int, size: int = 0) -> bytes:
     """Return ``value`` as a varint, padded to at least ``size`` bytes with a non-minimal encoding."""
     encoded = bytearray()
+    # Each byte has 7 bits of the number, the lowest first. Its high bit says that another byte follows.
     while value > 0x7F:
         encoded.append(value & 0x7F | 0x80)
         value >>= 7
@@ -71,37 +74,38 @@ def fields(data: bytes, place: int = 0, end: int | None = None) -> Iterator[tupl
     """
     stop = len(data) if end is None else end
     while place < stop:
+        # A field begins with its tag, a varint of the field's number and 3 bits for the wire type.
         tag = data[place]
         if tag < 0x80:
             place += 1
         else:
             tag, place = read_varint(data, place, stop)
         number = tag >> 3
-        wire = tag & 7
+        wire_type = tag & 7
         if not number:
             raise Malformed("a field has number 0")
 
-        if wire == _WIRE_VARINT:
+        if wire_type == _WIRE_VARINT:
             if place < stop and (byte := data[place]) < 0x80:  # most numbers have one byte, which saves a call
                 place += 1
                 yield number, byte
                 continue
             value, place = read_varint(data, place, stop)
             yield number, value
-        elif wire == _WIRE_BYTES:
+        elif wire_type == _WIRE_BYTES:
             size, place = read_varint(data, place, stop)
             if place + size > stop:
                 raise Malformed(f"field {number} of {size} bytes does not fit in {stop - place}")
             yield number, data[place : place + size]
             place += size
-        elif wire in (_WIRE_FIXED64, _WIRE_FIXED32):
-            size = 8 if wire == _WIRE_FIXED64 else 4
+        elif wire_type in (_WIRE_FIXED64, _WIRE_FIXED32):
+            size = 8 if wire_type == _WIRE_FIXED64 else 4
             if place + size > stop:
                 raise Malformed(f"field {number} is cut off")
             yield number, int.from_bytes(data[place : place + size], "little")
             place += size
         else:
-            raise Malformed(f"field {number} has wire type {wire}")
+            raise Malformed(f"field {number} has wire type {wire_type}")
 
 
 def write_fields(values: Iterable[tuple[int, int | bytes]]) -> bytes:

@@ -42,10 +42,11 @@ GENERIC = Variant()
 def own_term(message: RaftMessage) -> bool:
     """Whether the message's term is the current term of its sender."""
     kind = message.kind
-    if not message.term or kind in _TERMLESS or (kind == "MsgPreVoteResp" and not message.reject):
+    is_granted_pre_vote = kind == "MsgPreVoteResp" and not message.reject  # it has the candidate's next term
+    if not message.term or kind in _TERMLESS or is_granted_pre_vote:
         return False
     if message.extra and message.extra.get("request_term"):
-        return False
+        return False  # the response repeats the term of its request
     return message.channel.answers_bear_own_term or kind in ("MsgVote", *LEADER_KINDS)
 
 
@@ -64,11 +65,11 @@ class ConformanceChecker(InvariantChecker):
         variants: Mapping[str, Variant] = MappingProxyType({}),
     ) -> None:
         super().__init__(renamed, incarnations)
-        self.checked |= dict.fromkeys(RULES, 0)
-        self.variants = dict(variants)
-        self.complete = True
-        self.missing: tuple[int, str] | None = None
-        self.deviations: dict[str, str] = {}
+        self.checked |= dict.fromkeys(RULES, 0)  # rule -> how often it was checked
+        self.variants = dict(variants)  # system -> how it implements Raft
+        self.complete = True  # whether the recording has no gaps so far
+        self.missing: tuple[int, str] | None = None  # the time of the first gap, and its reason
+        self.deviations: dict[str, str] = {}  # system -> why some rules do not apply to it
         self.stakes = Stakes()
         self.tampering = Tampering()
 
@@ -87,6 +88,7 @@ class ConformanceChecker(InvariantChecker):
             return []
 
         noticed_ns, why = self.missing
+        # Only the rules in WHOLE_RECORD conclude anything from the absence of a message.
         doubtful = [
             violation
             for violation in self.violations
@@ -94,7 +96,7 @@ class ConformanceChecker(InvariantChecker):
         ]
         if doubtful:
             self.violations = [violation for violation in self.violations if violation not in doubtful]
-            self.missing = (doubtful[0].witnesses[-1].time_ns, why)
+            self.missing = (doubtful[0].witnesses[-1].time_ns, why)  # the gap may have begun this early
         return doubtful
 
     def feed(self, message: RaftMessage, comment: str | None = None) -> list[Violation]:
@@ -108,6 +110,10 @@ class ConformanceChecker(InvariantChecker):
             super()._add(rule, group, key, sentence, *witnesses)
 
     def _check(self, group: Group, message: RaftMessage, fact: Fact, comment: str | None) -> None:
+        """Check a message against all rules, then add it to what is known of its group.
+
+        ``fact`` is the short form of the message that tables store. ``comment`` says what a packet rule did to it.
+        """
         system = message.channel.system
         source = self._name(message.source)
         target = self._name(message.target)
@@ -120,19 +126,20 @@ class ConformanceChecker(InvariantChecker):
             return
 
         group.meet(source, target)
-        own = own_term(message)
+        has_own_term = own_term(message)
         lost = comment is not None and "drop Msg" in comment
         if message.kind in LEADER_KINDS and message.term:
             self._track_members(group, variant, message, source, fact)
             self._track_conflict(group, variant, message, target, lost=lost)
 
         self.stakes.count(group, variant, message, source, target)
-        if (comment is None or "forge" not in comment) and not group.outlived(message, source):
-            if own:
+        is_forged = comment is not None and "forge" in comment
+        if not is_forged and not group.outlived(message, source):
+            if has_own_term:
                 self._check_term(group, variant, message, source)
             self._check_by_kind(group, variant, message, source, target)
         super()._check(group, message, fact, comment)
-        group.learn(variant, message, source, target, fact, lost=lost, own=own)
+        group.learn(variant, message, source, target, fact, lost=lost, own=has_own_term)
 
     def _track_members(self, group: Group, variant: Variant, message: RaftMessage, source: str, fact: Fact) -> None:
         """Record a new leader and its changes of members, which may apply to the commit index in the same message."""
@@ -145,16 +152,19 @@ class ConformanceChecker(InvariantChecker):
         if leader is not None and leader.first_commit is None:
             leader.first_commit = message.commit
         for entry in message.entries:
-            if entry.type and (variant.changes_typed or entry.type in variant.change_types):
+            changes_members = entry.type and (variant.changes_typed or entry.type in variant.change_types)
+            if changes_members:
                 group.voters.add_change(variant, entry, fact, self._name)
 
     def _track_conflict(self, group: Group, variant: Variant, message: RaftMessage, target: str, *, lost: bool) -> None:
         """Record whether the receiver of a leader's message must refuse it, or may change its log."""
-        if not variant.acks_match or lost or group.overwritten.get(target, 0) >= message.term:
+        may_have_accepted = group.overwritten.get(target, 0) >= message.term  # from this leader or a later one
+        if not variant.acks_match or lost or may_have_accepted:
             return
         if message.kind == "MsgTimeoutNow" or (message.kind == "MsgHeartbeat" and not message.index):
-            return
+            return  # these messages do not refer to the log
 
+        # A follower must refuse an append if its log has another entry at the index before the new ones.
         conflict = None if message.kind == "MsgSnap" else node_logs.conflicting_entry(group, variant, target, message)
         if conflict is None:
             group.overwritten[target] = message.term
@@ -163,6 +173,7 @@ class ConformanceChecker(InvariantChecker):
             group.conflicts[target] = (message, conflict)
 
     def _check_by_kind(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
+        """Run the checks that apply to this kind of message."""
         kind = message.kind
         term = message.term
         if kind in LEADER_KINDS and term:
@@ -189,22 +200,16 @@ class ConformanceChecker(InvariantChecker):
     def _check_leader_message(
         self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str
     ) -> None:
+        """Run the checks of a message that only a leader sends."""
         kind = message.kind
         term = message.term
-        self.checked["one_role"] += 1
-        followed = group.followed.get(term, {}).get(source)
-        if followed is not None and kind != "MsgHeartbeat" and self._same_node(source, followed, message):
-            sentence = f"{source} leads term {term}, in which it accepted an append of {followed[FACT_TARGET]}"
-            self._report("one_role", message, (source, term), sentence, fact_witness(followed))
-
+        self._check_one_role(group, message, source)
         if kind == "MsgTimeoutNow":
-            self.checked["transfer"] += 1
-            if self.complete and (term, source, target) not in group.sent:
-                sentence = f"{source} told {target} to stand, and never spoke to it as the leader of term {term}"
-                self._report("transfer", message, (source, term), sentence)
+            self._check_transfer(group, message, source, target)
 
+        # Majorities can only be counted if the recording has no gaps and includes this leader's election.
         if self.complete and group.leader_of(term) == source:
-            if term not in group.leaders:
+            if term not in group.leaders:  # this is the leader's first message
                 self._check_election(group, variant, message, source)
             if kind in ("MsgApp", "MsgHeartbeat") and message.commit > group.commit:
                 self._check_commit(group, variant, message, source)
@@ -216,9 +221,28 @@ class ConformanceChecker(InvariantChecker):
         if kind == "MsgApp" and message.entries:
             self._check_new_entries(group, variant, message, source)
 
-    def _check_election(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+    def _check_one_role(self, group: Group, message: RaftMessage, source: str) -> None:
+        """Check that the sender of a leader's message has not followed another leader in the same term."""
         term = message.term
-        self.checked["leader_majority"] += group.voters.can_count(term)
+        self.checked["one_role"] += 1
+        own_ack = group.followed.get(term, {}).get(source)
+        if own_ack is not None and message.kind != "MsgHeartbeat" and self._same_node(source, own_ack, message):
+            sentence = f"{source} leads term {term}, in which it accepted an append of {own_ack[FACT_TARGET]}"
+            self._report("one_role", message, (source, term), sentence, fact_witness(own_ack))
+
+    def _check_transfer(self, group: Group, message: RaftMessage, source: str, target: str) -> None:
+        """Check that a node which hands over the leadership has acted as the receiver's leader before."""
+        term = message.term
+        self.checked["transfer"] += 1
+        if self.complete and (term, source, target) not in group.sent:
+            sentence = f"{source} told {target} to stand, and never spoke to it as the leader of term {term}"
+            self._report("transfer", message, (source, term), sentence)
+
+    def _check_election(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        """Check, at a new leader's first message, that a majority may have voted for it."""
+        term = message.term
+        if group.voters.can_count(term):
+            self.checked["leader_majority"] += 1
         if not majorities.may_be_elected(group, variant, term):
             candidacy = group.voters.elected[term]
             support = majorities.describe_support(group, term, candidacy.granted, None)
@@ -226,12 +250,14 @@ class ConformanceChecker(InvariantChecker):
             self._report("leader_majority", message, (term,), sentence, fact_witness(candidacy.request))
 
     def _check_commit(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
-        """Check a commit index that no leader has announced before."""
+        """Check that a leader may commit the entry at a commit index that no leader has announced before."""
         term = message.term
         commit = message.commit
-        if not group.voters.can_count(term) or (variant.in_sync and message.group):
+        commits_without_majority = variant.in_sync and message.group  # as Kafka's partitions do
+        if not group.voters.can_count(term) or commits_without_majority:
             return
 
+        # Find the entry's term (0: unknown) in the leader's appends, or else from the logs' ends at elections.
         entry_term = group.held(term, commit) or _term_in(message, commit)
         if not entry_term and (variant.acks_match or commit <= group.older_up_to.get(term, 0)):
             entry_term = group.voters.entry_term(term, commit)
@@ -239,6 +265,7 @@ class ConformanceChecker(InvariantChecker):
         if 0 < entry_term < term:
             self._check_older_commit(group, variant, message, source, entry_term)
         elif entry_term == term and (variant.acks_match or variant.acks_indexed):
+            # An entry of the leader's own term needs the acknowledgements of a majority.
             self.checked["commit_majority"] += 1
             if not majorities.may_be_replicated(group, variant, term, commit):
                 copies = majorities.acknowledgers(group, term, commit, with_dropped=True)
@@ -251,6 +278,7 @@ class ConformanceChecker(InvariantChecker):
     def _check_older_commit(
         self, group: Group, variant: Variant, message: RaftMessage, source: str, entry_term: int
     ) -> None:
+        """Check the commit of an entry of an earlier term, for which a majority of copies is not enough."""
         term = message.term
         commit = message.commit
         leader = group.voters.elected[term]
@@ -259,7 +287,7 @@ class ConformanceChecker(InvariantChecker):
 
         self.checked["commit_own_term"] += 1
         if majorities.may_be_committed(group, variant, commit, entry_term, term - 1):
-            return
+            return  # an earlier leader may have committed it
         if majorities.may_be_committed(group, variant, max(commit, leader.last_index) + 1, term, term):
             return  # it committed an entry of its own term, and tells this follower less
         if majorities.acknowledgers(group, term, commit, with_dropped=True) >= group.nodes - {source}:
@@ -273,6 +301,7 @@ class ConformanceChecker(InvariantChecker):
         self._report("commit_own_term", message, (term, commit), sentence, *witnesses)
 
     def _check_heartbeat(self, group: Group, message: RaftMessage, source: str, target: str) -> None:
+        """Check that a heartbeat tells a follower to commit no more than that follower has acknowledged."""
         term = message.term
         commit = message.commit
         self.checked["commit_matched"] += 1
@@ -287,6 +316,7 @@ class ConformanceChecker(InvariantChecker):
             self._report("commit_matched", message, (term, target), sentence)
 
     def _check_snapshot(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        """Check that a snapshot ends at an entry that may be committed, and has the term of the committed entry."""
         self.checked["snapshot"] += 1
         index = message.snapshot_index
         entry_term = message.snapshot_term or group.held(message.term, index)
@@ -297,12 +327,14 @@ class ConformanceChecker(InvariantChecker):
         if index > group.commit and not majorities.may_be_committed(group, variant, index, entry_term, message.term):
             sentence = f"{source} sent a snapshot up to {index}, and no more than {group.commit} was committed"
             self._report("snapshot", message, (source, index), sentence)
-        elif variant.acks_match and committed is not None and message.snapshot_term not in (0, committed[0]):
-            sentence = (
-                f"{source} sent a snapshot up to entry {index} of term {message.snapshot_term}, "
-                f"and the committed entry is of term {committed[0]}"
-            )
-            self._report("snapshot", message, (source, index), sentence, fact_witness(committed[2]))
+        elif variant.acks_match and committed is not None:
+            committed_term, _, committed_by = committed
+            if message.snapshot_term and message.snapshot_term != committed_term:
+                sentence = (
+                    f"{source} sent a snapshot up to entry {index} of term {message.snapshot_term}, "
+                    f"and the committed entry is of term {committed_term}"
+                )
+                self._report("snapshot", message, (source, index), sentence, fact_witness(committed_by))
 
     def _check_new_entries(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         """Check the first entry of a leader's term, and its changes of membership."""
@@ -317,7 +349,9 @@ class ConformanceChecker(InvariantChecker):
                     self._report("first_entry", message, (source, term), sentence)
             if is_first_of_term and variant.acks_match:
                 self._check_log_continued(group, message, source, entry.index)
-            if variant.changes_typed and entry.type and entry.term == term and term > 1:
+
+            changes_members = variant.changes_typed and entry.type
+            if changes_members and entry.term == term and term > 1:  # term 1 has the initial configuration
                 self._check_membership_change(group, variant, message, source, entry.index)
             previous_term = entry.term
 
@@ -334,13 +368,18 @@ class ConformanceChecker(InvariantChecker):
     def _check_membership_change(
         self, group: Group, variant: Variant, message: RaftMessage, source: str, index: int
     ) -> None:
+        """Check that a leader begins the change of members at ``index`` only after the earlier ones were committed."""
         self.checked["membership"] += 1
         term = message.term
         if not self.complete:
             return
 
         for earlier in group.voters.changes.values():
-            if not group.commit < earlier.index < index or group.voters.entry_term(term, earlier.index) != earlier.term:
+            is_pending = group.commit < earlier.index < index
+            if not is_pending:
+                continue
+            is_in_leader_log = group.voters.entry_term(term, earlier.index) == earlier.term
+            if not is_in_leader_log:
                 continue
             if not majorities.may_be_committed(group, variant, earlier.index, earlier.term, term):
                 sentence = (
@@ -356,18 +395,27 @@ class ConformanceChecker(InvariantChecker):
         self._check_term_remembered(group, variant, message, source)
 
         if variant.acks_match and not message.reject and message.kind in ("MsgAppResp", "MsgVoteResp"):
-            self.checked["old_term"] += 1
-            # Only the messages on one connection are known to have been sent in this order.
-            newest = self._terms.get((message.channel.stream, message.group))
-            if newest is not None:
-                newest_term, shown_by = newest
-                if term < newest_term and not sent_together(shown_by, message):
-                    sentence = f"{source} answered in term {term} after it had said that it is in term {newest_term}"
-                    self._report("old_term", message, (source, term), sentence, fact_witness(shown_by))
+            self._check_accepting_term(message, source)
 
-        if variant.pre_vote and group.term < term <= group.asked_ahead and message.kind != "MsgVote":
+        # No node has been in this term, but pre-votes were requested for it.
+        is_only_pre_voted = group.term < term <= group.asked_ahead
+        if variant.pre_vote and is_only_pre_voted and message.kind != "MsgVote":
             sentence = f"{source} is in term {term}, for which there was a pre-vote alone and no candidate"
             self._check_pre_vote(group, message, source, sentence)
+
+    def _check_accepting_term(self, message: RaftMessage, source: str) -> None:
+        """Check that a node accepts no append and grants no vote in a term that it has already left."""
+        self.checked["old_term"] += 1
+        # Only the messages on one connection are known to have been sent in this order.
+        newest = self._terms.get((message.channel.stream, message.group))
+        if newest is None:
+            return
+
+        term = message.term
+        newest_term, shown_by = newest
+        if term < newest_term and not sent_together(shown_by, message):
+            sentence = f"{source} answered in term {term} after it had said that it is in term {newest_term}"
+            self._report("old_term", message, (source, term), sentence, fact_witness(shown_by))
 
     def _check_term_remembered(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         """Check that a connection has no lower term than its sender had shown before it was opened."""
@@ -376,7 +424,7 @@ class ConformanceChecker(InvariantChecker):
         highest_term, shown_by = group.terms[source]
         channel = message.channel
         if channel.opened_ns <= shown_by[FACT_TIME_NS] or channel.name not in variant.sends_connected:
-            return
+            return  # the message may have been created before the one with the highest term
 
         self.checked["term_remembered"] += 1
         term = message.term
@@ -386,7 +434,7 @@ class ConformanceChecker(InvariantChecker):
             sentence = f"{source} was in term {highest_term}, and in term {term} on a connection opened later"
             self._report("term_remembered", message, (source, highest_term, term), sentence, fact_witness(shown_by))
         else:
-            del group.terms[source]
+            del group.terms[source]  # a new node has taken over the name
 
     def _check_pre_vote(self, group: Group, message: RaftMessage, source: str, sentence: str) -> None:
         """Report ``sentence`` if the node got no pre-vote for the message's term, and was not told to start."""
@@ -403,28 +451,42 @@ class ConformanceChecker(InvariantChecker):
         if not variant.acks_match or not message.index:
             return
 
+        if not message.reject:
+            self._check_ack_was_sent(group, message, source, target)
+        elif variant.rejects_name_append:
+            self._check_ack_kept(group, variant, message, source, target)
+
+    def _check_ack_kept(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
+        """Check that a follower's rejection is not about an entry that it has acknowledged in the same term."""
         term = message.term
         index = message.index
         last_ack = group.answered.get((term, target, source))
-        if message.reject:
-            if variant.rejects_name_append and last_ack is not None and index <= last_ack.index:
-                channel = message.channel
-                queued_ns = 0 if channel.name in variant.sends_connected else _QUEUED_NS
-                is_after_ack = (
-                    channel.opened_ns > last_ack.fact[FACT_TIME_NS] + queued_ns or channel.stream == last_ack.stream
-                )
-                self.checked["ack_kept"] += is_after_ack
-                if is_after_ack and not self._same_node(source, last_ack.fact, message):
-                    del group.answered[term, target, source]
-                elif is_after_ack:
-                    sentence = (
-                        f"{source} rejected what follows entry {index} of {target}, leader of term {term}, after it "
-                        f"had acknowledged {last_ack.index}"
-                    )
-                    acknowledged = fact_witness(last_ack.fact, f", index {last_ack.index}")
-                    self._report("ack_kept", message, (source, term, index), sentence, acknowledged)
+        if last_ack is None or index > last_ack.index:
             return
 
+        # The rejection is certainly newer than the acknowledgement only on the same connection, or on a later one.
+        channel = message.channel
+        queued_ns = 0 if channel.name in variant.sends_connected else _QUEUED_NS
+        is_later_connection = channel.opened_ns > last_ack.fact[FACT_TIME_NS] + queued_ns
+        if not is_later_connection and channel.stream != last_ack.stream:
+            return
+
+        self.checked["ack_kept"] += 1
+        if not self._same_node(source, last_ack.fact, message):
+            del group.answered[term, target, source]  # a new node has taken over the name
+            return
+
+        sentence = (
+            f"{source} rejected what follows entry {index} of {target}, leader of term {term}, after it "
+            f"had acknowledged {last_ack.index}"
+        )
+        acknowledged = fact_witness(last_ack.fact, f", index {last_ack.index}")
+        self._report("ack_kept", message, (source, term, index), sentence, acknowledged)
+
+    def _check_ack_was_sent(self, group: Group, message: RaftMessage, source: str, target: str) -> None:
+        """Check that a follower acknowledges only entries that its leader has sent it, or that are committed."""
+        term = message.term
+        index = message.index
         self.checked["ack_true"] += 1
         sent = group.sent.get((term, target, source), 0)
         if self.complete and index > sent and index > group.commit:
@@ -437,80 +499,102 @@ class ConformanceChecker(InvariantChecker):
         """Check the response of a follower that had to refuse every append which its leader has sent it."""
         if source not in group.conflicts or not self.complete:
             return
-        append, known = group.conflicts[source]
-        if append.term != message.term or known.term < group.overwritten.get(source, 0):
-            return
-        if not group.voters.sees_links_of(source) or not self._same_node(source, known.fact, message):
-            return
+        append, conflicting_entry = group.conflicts[source]
+        if append.term != message.term or conflicting_entry.term < group.overwritten.get(source, 0):
+            return  # the response is to another leader, or the entry may have been replaced since
+        if not group.voters.sees_links_of(source) or not self._same_node(source, conflicting_entry.fact, message):
+            return  # the follower's log may have changed in a way that the recording does not show
 
         self.checked["previous_entry"] += 1
         if not message.reject and message.index >= append.index:
             sentence = (
                 f"{source} accepted an append after entry {append.index} of term {append.log_term}, "
-                f"which is not in its log: it {node_logs.describe_entry(known)}"
+                f"which is not in its log: it {node_logs.describe_entry(conflicting_entry)}"
             )
-            witnesses = _entry_witness(known), witness_of(append)
+            witnesses = _entry_witness(conflicting_entry), witness_of(append)
             self._report("previous_entry", message, (source, message.term), sentence, *witnesses)
 
     def _check_granted_vote(
         self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str
     ) -> None:
-        if not message.channel.answers_bear_own_term and not (message.extra or {}).get("vote_term"):
+        """Run the checks of a vote that ``source`` grants to ``target``."""
+        has_election_term = message.channel.answers_bear_own_term or (message.extra or {}).get("vote_term")
+        if not has_election_term:
             return
 
-        term = message.term
-        key = (source, term, target)
-        own_candidacy = group.voters.candidacies.get((term, source))
+        self._check_voter_not_candidate(group, message, source, target)
+        self._check_vote_requested(group, message, source, target)
+        self._check_candidate_log(group, variant, message, source, target)
+
+    def _check_voter_not_candidate(self, group: Group, vote: RaftMessage, voter: str, candidate: str) -> None:
+        """Check that a node which votes for another one was not a candidate in that term itself."""
+        term = vote.term
+        own_candidacy = group.voters.candidacies.get((term, voter))
         self.checked["vote_own"] += 1
-        if own_candidacy is not None and source != target and self._same_node(source, own_candidacy.request, message):
-            sentence = f"{source} stood in term {term}, and voted in that term for {target}"
-            self._report("vote_own", message, key, sentence, fact_witness(own_candidacy.request))
+        if own_candidacy is not None and voter != candidate and self._same_node(voter, own_candidacy.request, vote):
+            sentence = f"{voter} stood in term {term}, and voted in that term for {candidate}"
+            self._report("vote_own", vote, (voter, term, candidate), sentence, fact_witness(own_candidacy.request))
 
-        candidacy = group.voters.candidacies.get((term, target))
+    def _check_vote_requested(self, group: Group, vote: RaftMessage, voter: str, candidate: str) -> None:
+        """Check that the receiver of a vote has asked for votes in that term."""
+        term = vote.term
         self.checked["vote_asked"] += 1
+        if self.complete and (term, candidate) not in group.voters.candidacies:
+            sentence = f"{voter} voted in term {term} for {candidate}, which had not asked for votes in that term"
+            self._report("vote_asked", vote, (voter, term, candidate), sentence)
+
+    def _check_candidate_log(
+        self, group: Group, variant: Variant, vote: RaftMessage, voter: str, candidate: str
+    ) -> None:
+        """Check that the candidate's log is at least as up to date as that of the node that votes for it."""
+        term = vote.term
+        candidacy = group.voters.candidacies.get((term, candidate))
         if candidacy is None:
-            if self.complete:
-                sentence = f"{source} voted in term {term} for {target}, which had not asked for votes in that term"
-                self._report("vote_asked", message, key, sentence)
             return
 
-        entries = node_logs.kept_entries(group, variant, source, message)
-        kept = [known for known in entries if self._same_node(source, known.fact, message)]
-        self.checked["vote_log"] += bool(kept)
-        for known in kept:
-            if (candidacy.last_term, candidacy.last_index) < (known.entry_term, known.index):
+        entries = node_logs.kept_entries(group, variant, voter, vote)
+        voter_entries = [entry for entry in entries if self._same_node(voter, entry.fact, vote)]
+        if voter_entries:
+            self.checked["vote_log"] += 1
+
+        for entry in voter_entries:
+            if (candidacy.last_term, candidacy.last_index) < (entry.entry_term, entry.index):
                 sentence = (
-                    f"{source} voted in term {term} for {target}, whose log ends with entry {candidacy.last_index} "
-                    f"of term {candidacy.last_term}, and {node_logs.describe_entry(known)}"
+                    f"{voter} voted in term {term} for {candidate}, whose log ends with entry {candidacy.last_index} "
+                    f"of term {candidacy.last_term}, and {node_logs.describe_entry(entry)}"
                 )
-                self._report("vote_log", message, key, sentence, _entry_witness(known), fact_witness(candidacy.request))
+                witnesses = _entry_witness(entry), fact_witness(candidacy.request)
+                self._report("vote_log", vote, (voter, term, candidate), sentence, *witnesses)
 
     def _check_log_kept(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
         """Compare the end of the log in a request for a vote or a pre-vote with what its sender has acknowledged."""
-        known = group.known.get(source)
-        if known is None or not self.complete or not group.reached.get(source, 0) <= known.term < message.term:
+        acked = group.known.get(source)  # the last entry that the sender has acknowledged
+        if acked is None or not self.complete:
+            return
+        met_later_leader = group.reached.get(source, 0) > acked.term  # which may have replaced the entry
+        if met_later_leader or message.term <= acked.term:
             return
 
         if message.kind == "MsgPreVote":
             # A pre-vote raises no term, so only its connection can show that it is newer than the acknowledgement.
             channel = message.channel
-            answered = group.answered.get((known.term, self._name(known.fact[FACT_TARGET]), source))
-            is_same_stream = answered is not None and answered.fact == known.fact and answered.stream == channel.stream
-            if channel.name not in variant.sends_connected or not (
-                is_same_stream or channel.opened_ns > known.fact[FACT_TIME_NS]
-            ):
+            answered = group.answered.get((acked.term, self._name(acked.fact[FACT_TARGET]), source))
+            is_same_stream = answered is not None and answered.fact == acked.fact and answered.stream == channel.stream
+            is_newer = is_same_stream or channel.opened_ns > acked.fact[FACT_TIME_NS]
+            if channel.name not in variant.sends_connected or not is_newer:
                 return
 
         self.checked["log_kept"] += 1
-        is_shorter = (message.log_term, message.index) < (known.entry_term, known.index)
-        if is_shorter and group.voters.sees_links_of(source) and self._same_node(source, known.fact, message):
+        is_shorter = (message.log_term, message.index) < (acked.entry_term, acked.index)
+        if is_shorter and group.voters.sees_links_of(source) and self._same_node(source, acked.fact, message):
             sentence = (
-                f"{source} {node_logs.describe_entry(known)}, and later its log ends with entry {message.index} "
+                f"{source} {node_logs.describe_entry(acked)}, and later its log ends with entry {message.index} "
                 f"of term {message.log_term}"
             )
-            self._report("log_kept", message, (source, known.term, known.index), sentence, _entry_witness(known))
+            self._report("log_kept", message, (source, acked.term, acked.index), sentence, _entry_witness(acked))
 
     def _check_not_learner(self, group: Group, message: RaftMessage, source: str) -> None:
+        """Check that the sender of a request for a vote is not a learner according to its own log."""
         changes = group.voters.changes_of(source)
         if not self.complete or not changes or changes[-1].action != ADD_LEARNER:
             return
@@ -518,20 +602,19 @@ class ConformanceChecker(InvariantChecker):
         # Any entry since then that is not in the recording may have promoted it.
         added = changes[-1]
         indexes = range(added.index, message.index + 1)
-        if (
-            message.log_term != added.term
-            or not indexes
-            or not all((index, added.term) in group.entries for index in indexes)
-        ):
+        if message.log_term != added.term or not indexes:
+            return
+        if any((index, added.term) not in group.entries for index in indexes):
             return
         if any(not change.action for change in group.voters.changes.values()):
-            return
+            return  # so may a change of members whose content is not understood
 
         self.checked["learner_passive"] += 1
         sentence = f"{source} asks for votes in term {message.term}, and entry {added.index} made it a learner"
         self._report("learner_passive", message, (source, added.index), sentence, fact_witness(added.fact))
 
     def _check_candidate(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        """Check that a candidate has not voted for another node in its term, and has won a pre-vote if it needs one."""
         vote = group.votes.get((message.term, source)) if variant.acks_match else None
         if vote is not None and not self._same(vote[FACT_TARGET], source) and self._same_node(source, vote, message):
             sentence = f"{source} voted in term {message.term} for {vote[FACT_TARGET]}, and stood in that term"
@@ -539,6 +622,7 @@ class ConformanceChecker(InvariantChecker):
                 "vote_own", message, (source, message.term, self._name(vote[FACT_TARGET])), sentence, fact_witness(vote)
             )
 
+        # A request with a context follows a transfer of the leadership, which needs no pre-vote.
         if variant.pre_vote and not message.context and message.term in group.pre_asked.get(source, ()):
             # etcd also counts a late grant for the term that the node is in, that is, one of its previous pre-vote.
             if message.term - 1 in group.pre_voted.get(source, ()):
@@ -547,6 +631,10 @@ class ConformanceChecker(InvariantChecker):
             self._check_pre_vote(group, message, source, sentence)
 
     def _check_read_index(self, group: Group, variant: Variant, message: RaftMessage, source: str) -> None:
+        """Check a leader's response to a read: a majority must have answered a heartbeat sent after the request.
+
+        The ``context`` identifies the read. Messages are numbered in the order of the recording.
+        """
         context = message.entries[0].data if message.entries else message.context  # etcd sends it in the first entry
         if context not in group.reads or not self.complete:
             return
@@ -593,4 +681,7 @@ def _entry_witness(known: KnownEntry) -> Witness:
 def _first_append(group: Group, term: int, index: int) -> list[Witness]:
     """Return the message by which the leader of a term first sent an entry. Empty if there is none."""
     entry = group.by_leader.get(term, {}).get(index)
-    return [] if entry is None else [fact_witness(entry[1], f", first sends entry {index}")]
+    if entry is None:
+        return []
+    _, first_sent = entry
+    return [fact_witness(first_sent, f", first sends entry {index}")]

@@ -10,23 +10,29 @@ from raftmon.monitor.raft.variant import Variant
 
 
 def may_be_majority(group: Group, variant: Variant, term: int, supporters: set[str], index: int | None) -> bool:
-    """Whether the leader of ``term`` and ``supporters`` may be a majority. ``index`` is as in ``Voters.electorate``."""
+    """Whether the leader of ``term`` and ``supporters`` may be a majority. True if the recording cannot tell.
+
+    ``index`` is the entry to be committed, 0 for any time in the term, or None for the election.
+    """
     if not group.voters.can_count(term):
         return True
 
     leader = group.voters.elected[term].node
     voters, learners, unknown_changes = group.voters.electorate(term, index)
+    # A node whose messages to the leader were not captured may have supported it.
     unrecorded = {node for node in group.nodes if not group.voters.is_recorded(node, leader)}
     in_favour = ((supporters | unrecorded) - learners) | {leader}
     against = voters - in_favour
 
+    half_of_max_voters = variant.most_voters // 2
     if unknown_changes:
         # Each change may have removed a voter, and so may one more that the leader has not sent yet.
         return len(in_favour) > 1 or len(against) <= unknown_changes + 1
     if len(in_favour) == len(against) and variant.change_types and index is not None:
         # A removal takes effect before it is sent. It makes the majority smaller if the number of voters was even.
-        return bool(group.voters.changes) or len(group.nodes) % 2 == 0 or len(in_favour) > variant.most_voters // 2
-    return len(in_favour) > min(len(against), variant.most_voters // 2)
+        may_have_been_even = bool(group.voters.changes) or len(group.nodes) % 2 == 0
+        return may_have_been_even or len(in_favour) > half_of_max_voters
+    return len(in_favour) > min(len(against), half_of_max_voters)
 
 
 def acknowledgers(group: Group, term: int, index: int, *, with_dropped: bool) -> set[str]:
@@ -39,7 +45,7 @@ def may_be_elected(group: Group, variant: Variant, term: int) -> bool:
     """Whether a majority may have voted for the leader of ``term``, whose candidacy was recorded."""
     granted = group.voters.elected[term].granted
     if not variant.asks_voters and (granted or not group.voters.has_responses):
-        return True
+        return True  # this system does not show who the voters are, so any one vote may be enough
     return may_be_majority(group, variant, term, granted, None)
 
 
@@ -47,7 +53,7 @@ def may_be_replicated(group: Group, variant: Variant, term: int, index: int) -> 
     """Whether a majority may have the entry that the leader of ``term`` created at ``index``."""
     copies = acknowledgers(group, term, index, with_dropped=True)
     if copies and not variant.asks_voters:
-        return True
+        return True  # this system does not show who the voters are, so any one copy may be enough
     return may_be_majority(group, variant, term, copies, index)
 
 

@@ -11,25 +11,32 @@ from raftmon.monitor.raft.violations import FACT_KIND, FACT_OPENED_NS, FACT_TIME
 
 
 def shown_entries(group: Group, variant: Variant, node: str) -> Iterator[KnownEntry]:
-    """Yield the last entry that a node has shown in each of the three ways. Later leaders may have replaced them."""
+    """Yield the last entries that a node's messages prove to be in its log. Later leaders may have replaced them."""
     if node in group.known:
-        yield group.known[node]
+        yield group.known[node]  # the last one that it acknowledged
     if node in group.log_ends:
-        yield group.log_ends[node]
+        yield group.log_ends[node]  # the one in its last request for a vote
 
+    # The last one that it created and sent as a leader.
     term = group.leading.get(node)
-    if term is not None and variant.acks_match:
-        index = max(group.sent.get((term, node, follower), 0) for follower in group.nodes)
-        entry = group.by_leader.get(term, {}).get(index)
-        if entry is not None and entry[0] == term and group.leader_of(term) == node:
-            yield KnownEntry(term, index, term, entry[1])
+    if term is None or not variant.acks_match:
+        return
+    index = max(group.sent.get((term, node, follower), 0) for follower in group.nodes)
+    leader_log = group.by_leader.get(term, {})
+    if index in leader_log:
+        entry_term, first_sent = leader_log[index]
+        if entry_term == term and group.leader_of(term) == node:
+            yield KnownEntry(term, index, entry_term, first_sent)
 
 
 def kept_entries(group: Group, variant: Variant, node: str, message: RaftMessage) -> Iterator[KnownEntry]:
     """Yield the entries that a node must still have when it sends ``message``, which is about a later term."""
     for known in shown_entries(group, variant, node):
-        if not group.reached.get(node, 0) <= known.term < message.term:
+        met_later_leader = group.reached.get(node, 0) > known.term  # which may have replaced the entry
+        if met_later_leader or message.term <= known.term:
             continue
+
+        # A restart may lose an entry, unless the message that showed it is sent only after a sync.
         kind = known.fact[FACT_KIND]
         is_on_disk = kind == "MsgAppResp" or kind in variant.stores_before
         if is_on_disk or _is_same_process(group, known, message):
@@ -41,6 +48,7 @@ def _is_same_process(group: Group, known: KnownEntry, message: RaftMessage) -> b
 
     The time of that earlier message proves nothing, because the kernel still sends what a killed process wrote.
     """
+    # Find the latest time at which the process that showed the entry was certainly running.
     running_ns = known.fact[FACT_OPENED_NS]
     if known.fact[FACT_KIND] == "MsgApp" and known.term in group.leaders:
         running_ns = max(running_ns, group.leaders[known.term][FACT_TIME_NS])
@@ -53,10 +61,11 @@ def conflicting_entry(group: Group, variant: Variant, node: str, append: RaftMes
         return None
 
     for known in shown_entries(group, variant, node):
-        if known.term < group.overwritten.get(node, 0) or known.term >= append.term or known.index < append.index:
+        may_be_replaced = known.term < group.overwritten.get(node, 0)
+        if may_be_replaced or known.term >= append.term or known.index < append.index:
             continue
         # Up to that entry, the node's log equals that of the leader that created the entry.
-        own_term = group.held(known.entry_term, append.index)
+        own_term = group.held(known.entry_term, append.index)  # 0 if unknown
         if append.log_term > known.entry_term or own_term not in (0, append.log_term):
             return known
     return None

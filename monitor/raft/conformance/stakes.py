@@ -36,10 +36,11 @@ _OF_PARTITIONS = ("named_leader", "in_sync_leader", "in_sync_complete", "no_cut_
 
 
 def applicable_rules(variant: Variant, channel: Channel) -> set[str]:
-    """Return the invariants and rules of which a system's messages can show that they were at stake."""
+    """Return the names of the invariants and rules that can be checked on a system's messages."""
     if not variant.is_raft:
         return {*INVARIANTS, SENT_ALL} - {*_OF_PARTITIONS, *OCCASIONS}
 
+    # Rule -> whether the system has the feature that it needs. The other rules always apply.
     conditions = {
         **dict.fromkeys(_OF_PARTITIONS, variant.in_sync),
         **dict.fromkeys(("old_term", "ack_true", "previous_entry", "log_kept"), variant.acks_match),
@@ -77,17 +78,18 @@ class Stakes:
         return totals
 
     def count(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
-        """Count the occasions that a message shows. Call this before the group learns from the message."""
+        """Count the occasions to break a rule that a message shows. Call this before the group learns from it."""
         kind = message.kind
         term = message.term
         if term and message.channel.name in variant.sends_connected:
             self._count_connection(group, message, source, target)
 
-        if kind == "MsgVote" and (term, source) not in group.voters.candidacies:
+        if kind == "MsgVote" and (term, source) not in group.voters.candidacies:  # a new candidate
             self.occasions["leader_majority"] += 1  # until it wins
             if any((term, node) in group.voters.candidacies for node in group.nodes):
-                self.occasions["election_safety"] += 1
+                self.occasions["election_safety"] += 1  # the term has a second candidate
         elif kind in LEADER_KINDS and term not in group.leaders and term in group.voters.elected:
+            # The candidate has won, so it had no occasion to lead without a majority.
             self.occasions["leader_majority"] -= 1
             self.occasions["learner_passive"] += len(group.voters.electorate(term, None).learners)
         elif kind == "MsgVoteResp" and message.reject:
@@ -96,16 +98,23 @@ class Stakes:
             self._count_response(group, variant, message, source, target)
 
     def _count_connection(self, group: Group, message: RaftMessage, source: str, target: str) -> None:
+        """Count a reconnection, which may follow a restart: an occasion to have forgotten a term or an entry."""
         stream = message.channel.stream
         link = (source, target, message.channel.name)
-        if stream > group.streams.setdefault(link, stream):
+        newest_stream = group.streams.setdefault(link, stream)  # streams are numbered as they are opened
+        if stream > newest_stream:
             group.streams[link] = stream
             self.occasions["term_remembered"] += 1
-            self.occasions["ack_kept"] += (message.term, target, source) in group.answered
+            if (message.term, target, source) in group.answered:
+                self.occasions["ack_kept"] += 1
 
     def _count_refused_vote(
         self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str
     ) -> None:
+        """Count a refused vote for the rule that required it.
+
+        The voter was a candidate itself, had voted already, or had a newer log than the candidate.
+        """
         candidacy = group.voters.candidacies.get((message.term, target))
         if candidacy is None:
             return
@@ -120,14 +129,19 @@ class Stakes:
             self.occasions["vote_log"] += any(log_end < (known.entry_term, known.index) for known in entries)
 
     def _count_response(self, group: Group, variant: Variant, message: RaftMessage, source: str, target: str) -> None:
+        """Count the occasions to break a rule that a follower's response to the leader ``target`` shows."""
         term = group.leading.get(target, 0)
         index = message.index
         if 0 < term < message.term:
+            # The follower was contacted by the leader of an earlier term.
             self.occasions["old_term"] += 1
             self.occasions["no_stale_append"] += 1
-        elif (
-            not message.reject and message.term in (0, term) and group.commit < index <= group.older_up_to.get(term, 0)
-        ):
+            return
+
+        is_acknowledgement = not message.reject and message.term in (0, term)
+        is_uncommitted_old_entry = group.commit < index <= group.older_up_to.get(term, 0)
+        if is_acknowledgement and is_uncommitted_old_entry:
+            # The leader must not commit an entry of an earlier term, even if a majority has it.
             copies = majorities.acknowledgers(group, term, index, with_dropped=False) | {source}
             if group.voters.can_count(term) and majorities.may_be_majority(group, variant, term, copies, index):
                 self.occasions["commit_own_term"] += 1

@@ -61,8 +61,11 @@ class Intervention(NamedTuple):
         """Whether a correct node may seem to break this rule afterwards."""
         if self.how == REDELIVERED:
             return rule in _RELY_ON_LOSS.get(self.kind, ())
-        kinds = [self.kind] if self.kind else _RELY_ON_CONTENT
-        return rule == "pre_vote" or any(rule in _RELY_ON_CONTENT.get(kind, ()) for kind in kinds)
+        if rule == "pre_vote":
+            return True  # any changed message can raise a term
+
+        affected_kinds = [self.kind] if self.kind else list(_RELY_ON_CONTENT)
+        return any(rule in _RELY_ON_CONTENT.get(kind, ()) for kind in affected_kinds)
 
 
 @dataclass(slots=True)

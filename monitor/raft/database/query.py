@@ -180,7 +180,8 @@ def _count_puts(connection: sqlite3.Connection, effects: Mapping[str, str]) -> i
     """
     writing = {"put", "txn_put", *(name for name, effect in effects.items() if effect == WRITE)}
     conditional = {name for name, effect in effects.items() if effect == CONDITIONAL} - writing
-    writing_marks, conditional_marks = (", ".join("?" * len(operations)) for operations in (writing, conditional))
+    writing_marks = ", ".join("?" * len(writing))
+    conditional_marks = ", ".join("?" * len(conditional))
     query = f"""
         SELECT COUNT(*) FROM (
             SELECT DISTINCT COALESCE(request_id, log_index), key, value FROM entries
@@ -192,6 +193,7 @@ def _count_puts(connection: sqlite3.Connection, effects: Mapping[str, str]) -> i
 
 
 def _count_by_link(connection: sqlite3.Connection, seconds: float) -> list[dict[str, Any]]:
+    """Return the number, bytes and rate of messages for each sender, receiver and kind."""
     rows = connection.execute(
         'SELECT source AS "from", target AS "to", kind, COUNT(*) AS messages, SUM(size) AS bytes FROM messages '
         "GROUP BY 1, 2, 3 ORDER BY 1, 2, 3"
@@ -252,7 +254,7 @@ def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
             if len(unanswered) < _MAX_UNANSWERED:
                 unanswered.append((last_index, time_ns))
             waiting[source, target, group] = (channel, unanswered)
-        elif (target, source, group) in waiting:
+        elif (target, source, group) in waiting:  # a response, which goes from the follower to the leader
             append_channel, unanswered = waiting[target, source, group]
             still_open = []
             for sent_index, sent_ns in unanswered:
@@ -265,22 +267,24 @@ def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
 
 
 def _heartbeat_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
-    sent: dict[tuple[Any, ...], int] = {}
+    """Return the time from the oldest unanswered heartbeat to the response with its context, per link, in ms."""
+    sent_ns: dict[tuple[Any, ...], int] = {}  # by (leader, follower, context, group)
     times: list[tuple[str, float]] = []
-    for row in connection.execute(
+    for time_ns, kind, source, target, context, group in connection.execute(
         "SELECT time_ns, kind, source, target, context, grp FROM messages "
         "WHERE kind IN ('MsgHeartbeat', 'MsgHeartbeatResp') ORDER BY id"
     ):
-        if row["kind"] == "MsgHeartbeat":
-            sent.setdefault((row["source"], row["target"], row["context"], row["grp"]), row["time_ns"])
+        if kind == "MsgHeartbeat":
+            sent_ns.setdefault((source, target, context, group), time_ns)
         else:
-            start = sent.pop((row["target"], row["source"], row["context"], row["grp"]), None)
-            if start is not None:
-                times.append((f"{row['target']}->{row['source']}", (row["time_ns"] - start) / 1e6))
+            start_ns = sent_ns.pop((target, source, context, group), None)
+            if start_ns is not None:
+                times.append((f"{target}->{source}", (time_ns - start_ns) / 1e6))
     return _summarise_by_link(times)
 
 
 def _list_elections(connection: sqlite3.Connection, start_ns: int) -> list[dict[str, Any]]:
+    """Return the elections in their order. ``at_s`` counts from ``start_ns``."""
     rows = connection.execute(
         'SELECT grp AS "group", term, candidate, ROUND((start_ns - ?) / 1e9, 6) AS at_s, cause, silent_ms, '
         "ROUND((end_ns - start_ns) / 1e6, 3) AS took_ms, winner, votes FROM elections ORDER BY start_ns",
@@ -292,10 +296,12 @@ def _list_elections(connection: sqlite3.Connection, start_ns: int) -> list[dict[
 def _list_state_changes(connection: sqlite3.Connection, start_ns: int) -> dict[str, list[dict[str, Any]]]:
     """Return how each node's term, role, commit and match index changed, by node, and group if there are several."""
     timelines: dict[str, list[dict[str, Any]]] = defaultdict(list)
+    last_states: dict[str, dict[str, Any]] = {}
     for row in connection.execute("SELECT * FROM states ORDER BY time_ns"):
         name = f"{row['node']} {row['grp']}".strip()
         state = _state(row)
-        if not timelines[name] or {key: timelines[name][-1][key] for key in state} != state:
+        if state != last_states.get(name):
+            last_states[name] = state
             timelines[name].append({"at_s": round((row["time_ns"] - start_ns) / 1e9, 6), **state})
     return dict(timelines)
 

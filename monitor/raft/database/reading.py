@@ -135,6 +135,7 @@ def open_store(path: Path) -> sqlite3.Connection:
 
 @functools.cache
 def _columns() -> dict[str, tuple[str, ...]]:
+    """Return the columns of each table in the current schema."""
     with contextlib.closing(sqlite3.connect(":memory:")) as empty:
         empty.executescript(TABLES)
         names = [name for (name,) in empty.execute("SELECT name FROM sqlite_master WHERE type = 'table'")]
@@ -146,17 +147,17 @@ def _columns_of(connection: sqlite3.Connection, table: str) -> tuple[str, ...]:
 
 
 def _adapt_or_find_foreign_table(connection: sqlite3.Connection, *, older: bool) -> str | None:
-    """Return a table that is a view (which may be endless) or lacks columns, because raftmon did not create it.
+    """Compare the tables with the current schema, and return the first that raftmon cannot have created, or None.
 
-    Returns None if all tables are as expected. In an older database, missing columns are read as NULL, and missing
-    tables as empty.
+    If the database is ``older``, temporary views supply missing columns as NULL, and missing tables as empty.
     """
     kinds = dict(connection.execute("SELECT name, type FROM sqlite_master").fetchall())
     for table, columns in _columns().items():
         present = _columns_of(connection, table) if kinds.get(table) == "table" else ()
         if set(columns) <= set(present):
             continue
-        if not older or (table in kinds and not present):
+        is_not_a_table = table in kinds and not present  # such as a view, which may be endless
+        if not older or is_not_a_table:
             return table
 
         if not present:
@@ -211,10 +212,8 @@ def _decode_candidates(capture: Path, row: sqlite3.Row, codecs: Sequence[Codec])
         if ends is not None and not _may_be_between(packet.data, ends):
             continue
         for message in decoder.packet(packet.number, packet.time_ns, packet.data):
-            packets = message.first_packet, message.last_packet
-            if packets == (row["first_packet"], row["last_packet"]) and (
-                message.channel.source_address == row["source_address"]
-            ):
+            has_same_packets = (message.first_packet, message.last_packet) == (row["first_packet"], row["last_packet"])
+            if has_same_packets and message.channel.source_address == row["source_address"]:
                 yield message
 
 
@@ -232,9 +231,11 @@ def _ends(row: sqlite3.Row) -> frozenset[bytes] | None:
 
 def _may_be_between(data: bytes, ends: frozenset[bytes]) -> bool:
     """Whether a packet may belong to the connection with these ends. True for all that is not IPv4."""
-    if len(data) < IPV4_HEADER_BYTES + 4 or data[0] >> 4 != 4:
+    if len(data) < IPV4_HEADER_BYTES + 4 or data[0] >> 4 != 4:  # too short for the ports, or another IP version
         return True
     addresses = address_pair(data)
     start, _ = locate_transport(data)
     ports = data[start : start + 4]
-    return {addresses[:4] + ports[:2], addresses[4:] + ports[2:]} == ends
+    source = addresses[:4] + ports[:2]
+    target = addresses[4:] + ports[2:]
+    return {source, target} == ends

@@ -132,17 +132,17 @@ class MessageStore:
         self.path = path
         self._live = live
         self._in_transaction = False
-        self._committed = 0
+        self._committed = 0  # the number of messages at the last COMMIT
         self.messages = 0
         self.waiting = 0  # messages that readers cannot see yet
         self.entries_left_out = 0
         self._labels: set[str | None] = set()  # the sources and targets that were written
         self._effects: dict[str, str] = {}  # of operations, by name, as far as codecs report them
-        self._times_written: dict[tuple[str, int, int], int] = {}
-        self._exhausted_entries: tuple[Entry, ...] = ()
-        self._queued: list[tuple[str, tuple[Any, ...]]] = []
+        self._times_written: dict[tuple[str, int, int], int] = {}  # by an entry's (group, index, term)
+        self._exhausted_entries: tuple[Entry, ...] = ()  # the last message's, if all of them were left out
+        self._queued: list[tuple[str, tuple[Any, ...]]] = []  # (SQL, parameters) for the next COMMIT
         self.ranges: dict[tuple[str, str | None], tuple[int, int]] = {}  # see ``_update_ranges``
-        self.skips = False
+        self.skips = False  # whether the entries that were sent to some node have a gap
         self.set_meta({"schema_version": SCHEMA_VERSION, **(meta or {})})
 
     def add(self, message: RaftMessage, verdict: str | None = None, delivered: bool | None = None) -> int:
@@ -154,7 +154,7 @@ class MessageStore:
                 self._begin()
             self._labels.add(message.source)
             self._labels.add(message.target)
-            self._connection.insert(0, message_row(message_id, message, verdict, delivered))
+            self._connection.insert(0, message_row(message_id, message, verdict, delivered))  # 0: INSERT_MESSAGE
             if message.entries:
                 self._add_entries(message_id, message)
             if message.entries or message.snapshot_index:
@@ -164,15 +164,15 @@ class MessageStore:
         return message_id
 
     def _update_ranges(self, message: RaftMessage) -> None:
-        """Update ``ranges``: the index before the first entry that each node was sent, and the last entry's.
+        """Extend the range of log indexes that the message's receiver has been sent, by entries or by a snapshot.
 
-        ``skips`` is set if a node is sent entries, but was not sent those right before them.
+        A range is (index before the first entry, index of the last). ``skips`` is set if the entries leave a gap.
         """
         receiver = (message.group, message.target)
         previous = last = message.snapshot_index
         if message.entries:
             if message.kind != "MsgApp":
-                return
+                return  # only appends add their entries to the receiver's log
             previous = message.index or message.entries[0].index - 1
             last = message.entries[-1].index
 
@@ -190,13 +190,14 @@ class MessageStore:
             return
 
         for position, entry in enumerate(entries):
-            if entry.index:
+            if entry.index:  # a proposed entry has no index yet
                 entry_key = (group, entry.index, entry.term)
                 self._times_written[entry_key] = times = self._times_written.get(entry_key, 0) + 1
                 if times > MOST_TIMES:
                     left_out += 1
                     continue
 
+            # An entry has one row for each of its operations.
             for part, operation in enumerate(entry.reader(entry.type, entry.data)):
                 value = operation.value
                 if operation.effect:
@@ -214,8 +215,9 @@ class MessageStore:
                     f"{operation.request_id:x}" if operation.request_id else None,
                     operation.detail or None,
                 )
-                self._connection.insert(1, row)
+                self._connection.insert(1, row)  # 1: INSERT_ENTRY
 
+        # Forget the counts of the oldest entries, to limit the memory.
         if len(self._times_written) > MAX_SENT:
             for entry_key in list(self._times_written)[: MAX_SENT // 2]:
                 del self._times_written[entry_key]
@@ -335,6 +337,8 @@ class MessageStore:
                         self._connection.execute(f"UPDATE {table} SET {side} = ? WHERE {side} = ?", (new, old))
                 for table in ("states", "changes"):
                     self._connection.execute(f"UPDATE {table} SET node = ? WHERE node = ?", (new, old))
+
+            # A message that was written before its sender or receiver was known gets that of its channel.
             for side in ("source", "target") if None in self._labels else ():  # this reads every message
                 self._connection.execute(
                     f"UPDATE messages SET {side} = (SELECT {side} FROM channels WHERE channels.id = messages.channel) "

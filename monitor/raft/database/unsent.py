@@ -38,11 +38,11 @@ class Spans:
         """Add all integers from ``first`` to ``last``."""
         starts = self._starts
         stops = self._stops
-        if not starts or first > stops[-1] + 1:
+        if not starts or first > stops[-1] + 1:  # the new range follows all others
             starts.append(first)
             stops.append(last)
             return
-        if first >= starts[-1]:
+        if first >= starts[-1]:  # it extends the last range
             stops[-1] = max(stops[-1], last)
             return
 
@@ -138,9 +138,11 @@ class Coverage:
         if commit > leadership.commit:
             leadership.commit = commit
 
-        node = self._nodes.get(follower) or self._nodes.setdefault(follower, _Node())
+        node = self._nodes.get(follower)
+        if node is None:
+            node = self._nodes[follower] = _Node()
         if node.known_from is None:
-            node.known_from = previous or first - 1
+            node.known_from = previous or first - 1  # its log up to here is older than the recording
         node.received.add(first, last)
 
     def commits(self, term: int, commit: int) -> None:
@@ -174,6 +176,8 @@ class Coverage:
         """Yield the committed entries that a node has acknowledged but was never sent, if there are any."""
         first = (node.known_from or 0) + 1
         last = min(node.acked_index, node.received.last)
+
+        # Collect what other leaders sent to any node and committed, but this node did not receive.
         unsent_entries = Spans()
         for leadership in self._terms.values():
             if leadership.leader == name:
@@ -204,17 +208,24 @@ _QUERY = """
 
 
 def unsent(path: Path, renamed: Mapping[str, str], incarnations: Incarnations) -> tuple[list[Violation], int]:
-    """Return the violations of the rule in a database, and the number of checks. ``renamed`` has nodes' later names."""
+    """Check in a database that nodes were sent the committed entries that they acknowledged.
+
+    Returns the violations and the number of checks. ``renamed`` maps ids to the names that nodes got later.
+    """
     groups: defaultdict[str, Coverage] = defaultdict(Coverage)
     with contextlib.closing(open_store(path)) as connection:
-        gaps = list(_feed(connection, groups, renamed, incarnations))
+        gaps = list(_feed(connection, groups, renamed, incarnations))  # those found at snapshots
         gaps += [(name, missed) for name, group in groups.items() for missed in group.missed()]
         violations = [_violation(connection, group, missed) for group, missed in gaps]
     return violations, sum(group.checked for group in groups.values())
 
 
 def continuous(ranges: Mapping[tuple[str, str | None], tuple[int, int]], renamed: Mapping[str, str]) -> bool:
-    """Whether no node was sent entries without those right before them, from the store's ``ranges``."""
+    """Whether the entries that each node was sent have no gap.
+
+    ``ranges`` maps (group, receiver) to (index before the first entry, index of the last). A node that was ``renamed``
+    has one range under each name, and these must join.
+    """
     reached: dict[tuple[str, str | None], int] = {}
     for (group, name), (previous_index, last) in ranges.items():
         receiver = group, renamed.get(name or "", name)
@@ -233,7 +244,7 @@ def _feed(
     """Pass each group its messages, and yield what a node had missed when it was sent a snapshot."""
     cursor = connection.cursor()
     cursor.row_factory = None
-    replacements = incarnations.began()
+    replacements = incarnations.began()  # (time, name) of nodes that were replaced, oldest first
     for row in cursor.execute(_QUERY, (_MAX_MESSAGES,)):
         message_id, time_ns, kind, source, target, term, index, commit, first, last, snapshot, name = row
         while replacements and replacements[0][0] <= time_ns:
@@ -252,7 +263,7 @@ def _feed(
             # Some systems name no index. The snapshot has at most what is committed.
             for missed in group.snapshot(target, snapshot or commit):
                 yield name, missed
-        elif first:
+        elif first:  # an append with entries
             group.append(renamed.get(source, source), target, term, index, first, last, commit)
         else:
             group.commits(term, commit)

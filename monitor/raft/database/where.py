@@ -68,9 +68,11 @@ class _SqlTranslator(FilterParser[str]):
         return self._either(forward, self._build_link(targets, sources)) if both_ways else forward
 
     def _match_hosts(self, column: str, hosts: Hosts) -> str:
+        """Return SQL that tests whether the node in ``column`` is one of ``hosts``. None matches every node."""
         if hosts is None:
             return "1"
         tests = [f"{column} IN ({self._bind(sorted(hosts))})"]
+        # "leader" and "follower" mean roles at the time of the message, unless a host has that name.
         for role in sorted(hosts & ROLES):
             is_no_host = f"NOT EXISTS (SELECT 1 FROM channels WHERE source = {self._bind([role])})"
             operator = "=" if role == "leader" else "!="
@@ -81,6 +83,7 @@ class _SqlTranslator(FilterParser[str]):
         return f"m.kind IN ({self._bind(kinds)})"
 
     def _build_comparison(self, comparison: FieldComparison) -> str:
+        """Return the SQL of a comparison. A field of log entries matches if any entry of the message does."""
         sql = self._compare(comparison, comparison.operator.removeprefix("!"))
         if comparison.operator.startswith("!"):
             sql = f"(NOT {sql})"  # false for NULL, unlike _negate: an entry without a key has no other key
@@ -89,6 +92,7 @@ class _SqlTranslator(FilterParser[str]):
         return sql
 
     def _compare(self, comparison: FieldComparison, operator: str) -> str:
+        """Return the SQL of a comparison with an operator that is not negated. ``~`` searches for a part of a text."""
         field = self.fields[comparison.field]
         column = field.sql
         if comparison.field in ("from", "to") and operator == "=":

@@ -97,6 +97,7 @@ class ExpressionReader(Generic[T]):
         return self._both(*parts)
 
     def _not_part(self) -> T:
+        """Parse a negation, a condition in parentheses, or a single condition. Fails if they nest too deeply."""
         self._depth += 1
         if self._depth > self._deepest:
             self.fail(self._too_deep)

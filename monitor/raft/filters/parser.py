@@ -67,7 +67,7 @@ class FilterParser(ExpressionReader[T]):
         super().__init__(line, tokenize(line))
         self.names = tuple(names)
         self.fields = fields
-        self._of_messages = fields is MESSAGE_FIELDS
+        self._filters_messages = fields is MESSAGE_FIELDS
 
     def _build_link(self, sources: Hosts, targets: Hosts, *, both_ways: bool = False) -> T:
         """Return the condition for traffic from any of ``sources`` to any of ``targets``."""
@@ -87,7 +87,7 @@ class FilterParser(ExpressionReader[T]):
     def _starts_match(self) -> bool:
         if self.at("not", "(") or self._starts_field():
             return True
-        return self._of_messages and (self.at("all") or self._starts_kind() or self._starts_link())
+        return self._filters_messages and (self.at("all") or self._starts_kind() or self._starts_link())
 
     def _starts_field(self) -> bool:
         return self.here.kind == "name" and OTHER_NAMES.get(self.here.text, self.here.text) in self.fields
@@ -96,6 +96,7 @@ class FilterParser(ExpressionReader[T]):
         return self.here.kind == "name" and self.here.text not in self.names and bool(kinds_named(self.here.text))
 
     def _starts_link(self) -> bool:
+        """Whether a link such as ``n1->n2`` or ``n1,n2<->*`` begins at the next token."""
         if self.at("*") or self.here.kind == "string":
             return True
         if self._starts_kind() and self.here.text[0].isupper():  # as in MsgSnap -> n3
@@ -104,7 +105,8 @@ class FilterParser(ExpressionReader[T]):
         return self.here.kind == "name" and following.kind == "sign" and following.text in ("->", "<->", ",")
 
     def _single(self) -> T:
-        if self._of_messages:
+        """Parse one condition without and, or, not: a link, a kind of message, ``all``, or a comparison."""
+        if self._filters_messages:
             if self._starts_link():
                 return self._parse_link()
             if self._starts_kind():
@@ -115,7 +117,7 @@ class FilterParser(ExpressionReader[T]):
             return self._parse_field()
 
         expected = f"one of {', '.join(self.fields)}"
-        if self._of_messages:
+        if self._filters_messages:
             expected += ", a kind such as MsgVote or a link such as n1->n2"
         return self.fail(f"expected {expected}, not {self.here}")
 
@@ -133,6 +135,7 @@ class FilterParser(ExpressionReader[T]):
                 return frozenset(names)
 
     def _parse_link(self) -> T:
+        """Parse a link such as ``n1->n2``, or a single ``*``. None represents every host."""
         sources = self.hosts()
         if sources is None and not self.at("->", "<->"):
             return self._build_link(None, None)
@@ -150,6 +153,7 @@ class FilterParser(ExpressionReader[T]):
         return self._build_link(hosts, None) if field == "from" else self._build_link(None, hosts)
 
     def _parse_field(self) -> T:
+        """Parse a condition that begins with a field: ``from n1``, ``reject``, ``term > 3``, ``term not in (1, 2)``."""
         token = self.take()
         name = OTHER_NAMES.get(token.text, token.text)
         if name in ("from", "to") and not self.at(*_OPERATORS):
@@ -160,7 +164,7 @@ class FilterParser(ExpressionReader[T]):
         compares = self.at("in", "between") if negated else self.at(*_OPERATORS)
         if not compares and self.fields[name].type == "flag":
             self.position = after_name  # a "not" belongs to the next condition
-            return self._build_comparison(FieldComparison(name, "=", (1,), token))
+            return self._build_comparison(FieldComparison(name, "=", (1,), token))  # a bare flag means flag = 1
         if not compares and negated:
             self.fail(f"expected in or between, not {self.here}")
 
@@ -168,12 +172,13 @@ class FilterParser(ExpressionReader[T]):
         return self._negate(condition) if negated else condition
 
     def _parse_comparison(self, name: str, token: Token) -> T:
+        """Parse the operator and the values that follow the field ``name``, which is at ``token``."""
         field_type = self.fields[name].type
         is_text = field_type in ("text", "bytes")
 
         def compare(operator: str, *values: Value) -> T:
             comparison = FieldComparison(name, operator, values, token)
-            if name == "kind" and self._of_messages:
+            if name == "kind" and self._filters_messages:
                 return self._compare_kind(comparison)
             return self._build_comparison(comparison)
 
@@ -211,6 +216,7 @@ class FilterParser(ExpressionReader[T]):
         return self._negate(condition) if comparison.operator.startswith("!") else condition
 
     def _parse_value(self, name: str) -> Value:
+        """Parse and validate a value with which the field ``name`` is compared."""
         token = self.here
         if self.fields[name].type in ("number", "flag"):
             return self._parse_number(name, _LARGEST)
@@ -222,7 +228,7 @@ class FilterParser(ExpressionReader[T]):
             self.fail("expected an even number of hexadecimal digits behind 0x", token)
         if name in ("from", "to"):
             self._check_host(token)
-        if name == "kind" and self._of_messages and not kinds_named(text.decode(errors="replace")):
+        if name == "kind" and self._filters_messages and not kinds_named(text.decode(errors="replace")):
             hint = suggestion(token.text, (*ALL_KINDS, *PAPER_NAMES))
             known = ", ".join((*KINDS, *PAPER_NAMES))
             self.fail(f"there is no such kind of message; {hint}expected one of {known}", token)
@@ -235,6 +241,7 @@ class FilterParser(ExpressionReader[T]):
         return unescape(token.text + token.unit)
 
     def _parse_number(self, name: str, largest: int) -> int | float:
+        """Parse a value of the numeric field ``name``, such as ``-3``, ``0x1f``, ``2kB``, or ``true`` for a flag."""
         field = self.fields[name]
         if field.type == "flag" and self.at("true", "false"):
             return int(self.take().text.lower() == "true")

@@ -21,6 +21,8 @@ from raftmon.monitor.raft.codecs.http import http_taps_of
 from raftmon.monitor.raft.variant import Variant
 from raftmon.setup.plugins.raft_wire import NAME, WireSettings, parse_settings
 
+_CLIENT = 0
+_SERVER = 1
 _BEGINNINGS = {
     transports.GRPC: re.compile(rb"PRI \* HT"),
     transports.NET_RPC: re.compile(rb"CONNECT |.{2,3}\x03\x01\x01\x07R", re.DOTALL),  # gob defines the type Request
@@ -60,6 +62,7 @@ def named_codec(text: str) -> Codec:
 
 
 def _choose_editor(habits: Habits, start: bytes) -> CallEditor | None:
+    """Return the editor for the transport that a connection's first bytes show, or None."""
     match find_transport(start):
         case transports.GRPC:
             return GrpcEditor()
@@ -75,10 +78,12 @@ def _choose_editor(habits: Habits, start: bytes) -> CallEditor | None:
 
 
 def _configure(base: type, **attributes: object) -> Any:
+    """Return a subclass of ``base`` with these class attributes."""
     return type(base.__name__, (base,), attributes)
 
 
 def _create_taps(settings: WireSettings, output: Output) -> PairTaps:
+    """Return the factory of each connection's two parsers. All transports of a capture share one ``NamedReader``."""
     configure = partial(_configure, reader=NamedReader(settings, output.taps.inferences))
     by_transport = {
         transports.GRPC: grpc_taps_of(configure(transports.NamedGrpc, descriptor=settings.descriptor))(output),
@@ -90,7 +95,7 @@ def _create_taps(settings: WireSettings, output: Output) -> PairTaps:
 
     def pair(client: Flow, server: Flow, *, joined: bool) -> tuple[Consumer, Consumer]:
         connection = _Connection(output, by_transport, client, server)
-        return _Side(connection, 0), _Side(connection, 1)
+        return _Side(connection, _CLIENT), _Side(connection, _SERVER)
 
     return pair
 
@@ -99,21 +104,26 @@ class _Connection:
     """Keeps the first bytes of a connection until they show its transport. Side 0 is the opener."""
 
     def __init__(self, output: Output, by_transport: dict[str, PairTaps], client: Flow, server: Flow) -> None:
-        self.taps: tuple[Consumer, ...] = ()
+        self.taps: tuple[Consumer, ...] = ()  # the parser of each side, once the transport is known
         self._output = output
         self._by_transport = by_transport
         self._flows = (client, server)
-        self._early: list[tuple[int, bytes, int]] = []
+        self._early: list[tuple[int, bytes, int]] = []  # (side, payload, packet number) until then
         self._size = 0
 
     def begin(self, side: int, payload: bytes, mark: int) -> None:
+        """Keep early bytes.
+
+        Once the client's show the transport, create its parsers and pass them all that was kept.
+        """
         if self._size > MAX_SNIFFED:
             self._output.taps.foreign += len(payload)
             return
 
         self._size += len(payload)
         self._early.append((side, payload, mark))
-        transport = find_transport(b"".join(data for sender, data, _ in self._early if not sender))
+        client_bytes = b"".join(data for sender, data, _ in self._early if sender == _CLIENT)
+        transport = find_transport(client_bytes)
         if transport is not None:
             self.taps = self._by_transport[transport](*self._flows, joined=False)
             for sender, data, packet in self._early:

@@ -35,22 +35,31 @@ class EntryReader:
         self.read = lru_cache(maxsize=_CACHED_ENTRIES)(self._read)
 
     def _read(self, _type: int, data: bytes) -> tuple[LoggedOperation, ...]:
-        without_expected, conditions = _EXPECTED.subn(b"", data)
-        values = list(dict.fromkeys(find_marked(without_expected)))
+        """Return an entry's operations, by the marked values in it: raftmon's clients write values that name their key."""
+        # Remove the values in fields such as "expect" or "old", which a compare-and-set does not write.
+        without_expected, expected_count = _EXPECTED.subn(b"", data)
+        values = list(dict.fromkeys(find_marked(without_expected)))  # distinct (key, value) pairs
         if not values:
             return (_read_unmarked(data),)
 
         # The value that a compare-and-set expects was written by an earlier entry.
-        new_values = [value for value in values if self._first_entries.setdefault(value, hash(data)) == hash(data)]
+        entry_hash = hash(data)
+        new_values = []
+        for pair in values:
+            first_entry_hash = self._first_entries.setdefault(pair, entry_hash)
+            if first_entry_hash == entry_hash:
+                new_values.append(pair)
         while len(self._first_entries) > _MAX_VALUES:
             del self._first_entries[next(iter(self._first_entries))]
 
-        if not conditions and len({key for key, _ in values}) == len(values):
+        has_one_value_per_key = len({key for key, _ in values}) == len(values)
+        if not expected_count and has_one_value_per_key:
             return tuple(LoggedOperation("put", key, value, effect=WRITE) for key, value in values)
         return tuple(LoggedOperation("cas", key, value, effect=CONDITIONAL) for key, value in new_values or values[-1:])
 
 
 def _read_unmarked(data: bytes) -> LoggedOperation:
+    """Return the operation of the first JSON object with a ``key``. Only Maelstrom's write and cas have an effect."""
     for command in _nested_objects(json.loads(data)):
         key = command.get("key")
         if key is None or key == "":

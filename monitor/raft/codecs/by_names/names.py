@@ -81,7 +81,7 @@ _LABELS = (
     (APPEND, r"append|replicate|^log(request|response)"),
     (HEARTBEAT, r"heartbeat"),
 )
-_ANSWERS = re.compile(r"reply|respon|(res|resp|rsp|results?|ok|ack|voted|appended)$")
+_RESPONSE_LABEL = re.compile(r"reply|respon|(res|resp|rsp|results?|ok|ack|voted|appended)$")
 _ENVELOPES = frozenset({"payload", "body", "data", "args", "params", "msg", "message"})
 _CONTENTS = frozenset({"data", "state", "store", "kv", "command"})
 _MAX_DEPTH = 4
@@ -99,6 +99,7 @@ def normalise(name: str) -> str:
 
 @lru_cache(maxsize=_CACHED)
 def _usual_role(rpc: str, name: str) -> str | None:
+    """Return the usual meaning of a normalised field name in this kind of message, or None if it is unknown."""
     for role, pattern in {**_COMMON, **_PATTERNS.get(rpc, {})}.items():
         if re.fullmatch(pattern, name):
             return role
@@ -136,13 +137,14 @@ class Vocabulary:
     def role_of(self, rpc: str, name: str) -> str | None:
         """Return what a field means in a kind of message, or None."""
         name = normalise(name)
-        role = self._fields.get(name)
+        role = self._fields.get(name)  # from the user's corrections
         if role is None:
             return _usual_role(rpc, name)
         if role == IGNORE or role in _COMMON or role in _PATTERNS.get(rpc, ()):
             return role
 
-        # One name may serve requests for votes and appends alike.
+        # The user's role is one of another kind of message. One name may serve requests for votes and appends alike,
+        # so try its counterpart: lastLogIndex for prevLogIndex, success for voteGranted, and the reverse.
         for first, second in (("prevLog", "lastLog"), ("voteGranted", "success")):
             for counterpart in (role.replace(first, second), role.replace(second, first)):
                 if counterpart in _PATTERNS.get(rpc, ()):
@@ -160,6 +162,7 @@ class Vocabulary:
             elif role != IGNORE:
                 candidates.setdefault(role, []).append(name)
 
+        # Among several fields for one role, prefer the user's choice, then the name in the Raft paper.
         for role, names in candidates.items():
             corrected = [name for name in names if self.is_corrected(name)]
             as_in_paper = [name for name in names if normalise(name) == normalise(role)]
@@ -172,7 +175,10 @@ class Vocabulary:
         return fields
 
     def flatten(self, content: Mapping[Any, Any], labels: list[str], depth: int = 0) -> dict[str, Any]:
-        """Return a message's fields with those of its envelopes. Names that may state its kind are added to labels."""
+        """Return a message's fields with those of its envelopes. Names that may state its kind are added to labels.
+
+        ``{"Vote": {"term": 3}}`` becomes ``{"term": 3}``, with the label ``Vote``. Outer fields replace inner ones.
+        """
         outer: dict[str, Any] = {}
         inner: dict[str, Any] = {}
         has_term = any(self.role_of("", str(name)) == "term" for name in content)
@@ -181,6 +187,7 @@ class Vocabulary:
             plain = normalise(name)
             role = self.role_of(APPEND, name)
             nested = _open_envelope(value) if plain in _ENVELOPES and not has_term else value
+            # The application's data stays nested.
             is_content = role == "entries" or (has_term and plain in _CONTENTS)
 
             if not isinstance(nested, dict) or is_content or depth >= _MAX_DEPTH:
@@ -188,6 +195,7 @@ class Vocabulary:
                 if role == "type" and isinstance(value, str | int):
                     labels.append(str(value))
             elif plain.startswith(("prev", "last")):
+                # A position in the log: {"prev": {"index": 7}} becomes {"prev.index": 7}.
                 inner.update((f"{name}.{part}", number) for part, number in nested.items())
             else:
                 labels.append(name)
@@ -195,7 +203,11 @@ class Vocabulary:
         return inner | outer
 
     def recognise(self, labels: Iterable[str], content: Mapping[str, Any]) -> str | None:
-        """Return the kind of a flattened message (one of ``MESSAGE_ROLES``), or None."""
+        """Return the kind of a flattened message (one of ``MESSAGE_ROLES``), or None.
+
+        ``labels`` are texts that may name the kind, such as a method or a path. The user's corrections decide first,
+        then the usual words in labels, then the names of the fields.
+        """
         names = [normalise(last_part(label)) for label in labels]
         for name in names:
             if name in self._messages:
@@ -208,28 +220,36 @@ class Vocabulary:
         return self._recognise_fields(content)
 
     def _choose_side(self, rpc: str, label: str, content: Mapping[str, Any]) -> str | None:
-        asks = self.assign(rpc, content).names.keys()
-        answers = self.assign(rpc + RESPONSE, content).names.keys()
-        own_roles = asks - {*_COMMON, "preVote"}
-        if _ANSWERS.search(label) or (answers & {"voteGranted", "success"} and not own_roles):
-            return rpc + RESPONSE if answers & {"term", "voteGranted", "matchIndex", "success"} else None
-        return rpc if "term" in asks or own_roles else None  # a client's "append" has neither
+        """Return whether a message is the request ``rpc`` or its response, as that kind. None if it is neither."""
+        request_roles = self.assign(rpc, content).names.keys()
+        response_roles = self.assign(rpc + RESPONSE, content).names.keys()
+        has_request_fields = bool(request_roles - {*_COMMON, "preVote"})
+        has_outcome = bool(response_roles & {"voteGranted", "success"})
+
+        if _RESPONSE_LABEL.search(label) or (has_outcome and not has_request_fields):
+            has_raft_fields = has_outcome or response_roles & {"term", "matchIndex"}
+            return rpc + RESPONSE if has_raft_fields else None
+        return rpc if "term" in request_roles or has_request_fields else None  # a client's "append" has neither
 
     def _recognise_fields(self, content: Mapping[str, Any]) -> str | None:
-        names = {normalise(self._fields.get(normalise(name), name)) for name in content}
-        signs = {
+        """Return the kind of a message that has a term and the typical fields of exactly one kind, else None."""
+        names = {normalise(self._fields.get(normalise(name), name)) for name in content}  # with corrections
+        typical_fields = {
             APPEND: {"prevlogindex", "leadercommit"},
             SNAPSHOT: {"lastincludedindex"},
             VOTE: {"candidateid", "lastlogterm"},
             VOTE + RESPONSE: {"votegranted"},
             APPEND + RESPONSE: {"success"},
         }
-        fitting = [rpc for rpc, typical in signs.items() if typical & names]
+        fitting = [rpc for rpc, typical in typical_fields.items() if typical & names]
         return fitting[0] if len(fitting) == 1 and "term" in self.assign("", content).names else None
 
 
 def last_part(label: str) -> str:
-    """Return a method without its service, or a path without its folders and trailing ids."""
+    """Return a method without its service, or a path without its folders and trailing ids.
+
+    ``Raft.Vote`` gives ``Vote``, ``/raft/vote/n2`` gives ``vote``, and ``/raft/vote/reply`` gives ``vote/reply``.
+    """
     parts = [part for part in re.split(r"[/.]", label) if part]
     while len(parts) > 1 and re.fullmatch(r"[a-z]{0,4}-?\d+", parts[-1]):
         parts.pop()
@@ -245,6 +265,7 @@ def _open_envelope(value: Any) -> Any:
     if not isinstance(value, str | bytes):
         return value
     try:
+        # The base64 of '{"' begins so.
         return orjson.loads(base64.b64decode(value) if value[:2] == "ey" else value)
     except ValueError:
         return value

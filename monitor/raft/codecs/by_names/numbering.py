@@ -14,7 +14,10 @@ class Numbering:
         self._commits_from_minus_one = False
 
     def learn_append(self, previous: int, previous_term: int, commit: int, *, has_entries: bool) -> None:
-        """Learn from an append. Heartbeats do not show the first index, because some leave their fields at zero."""
+        """Learn the first log index from the first append with entries. ``previous`` is the index before them.
+
+        Heartbeats do not show the first index, because some leave their fields at zero.
+        """
         self._commits_from_minus_one |= commit < 0
         if self.first_index is None and has_entries:
             follows_nothing = previous < 0 or previous_term <= 0

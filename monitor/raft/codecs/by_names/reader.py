@@ -75,29 +75,33 @@ class NamedReader:
         self._numbering = Numbering(settings.first_index)
         self._entries = EntryReader()
         self._inferences = inferences
+        # By the keys that responses look up.
         self._requests: OrderedDict[Hashable, deque[_Request]] = OrderedDict()
-        self._roles_seen: set[tuple[str, str]] = set()
+        self._roles_seen: set[tuple[str, str]] = set()  # (kind of message, meaning of a field)
         self._known_entries: dict[int, tuple[object, Entry]] = {}  # by index, with the content as it was sent
-        self._entry_offset: int | None = None
+        self._entry_offset: int | None = None  # between the index in an entry and its position in the log
         self._rpcs_seen: set[str] = set()
-        self._responds_separately = False
-        self._has_termless_results = False
+        self._responds_separately = False  # whether a response came as a call of its own
+        self._has_termless_results = False  # whether a call's result without a term was taken as a response
 
     def read(self, envelope: Envelope, message: object) -> Reading | None:
         """Return a message's reading, or None if it is not one of Raft. Raises ValueError for a wrong value."""
         if not isinstance(message, dict):
             return None
+
+        # Remove the envelopes, and find the fields that every kind of message has. Labels may name the kind.
         labels = [envelope.label] if envelope.label and not envelope.answers else []
         content = self._vocabulary.flatten(message, labels)
         common = self._vocabulary.assign("", content)
         if "id" in message and message.keys() & {"method", "result"}:  # JSON-RPC
             common.values["requestId"] = message["id"]
         if "term" not in common.names and (content.get("error") or "error" in labels):
-            return None
+            return None  # an error of the transport, not a response of Raft
 
         rpc = self._vocabulary.recognise(labels, content)
         if rpc == IGNORE:
             return None
+        # The result of a call has no label, so its request decides its kind.
         is_call_result = envelope.answers and not labels
         if rpc is not None and not rpc.endswith(RESPONSE) and not is_call_result:
             return self._read_request(rpc, envelope, content, common)
@@ -106,10 +110,12 @@ class NamedReader:
         if waiting or (rpc is not None and not is_call_result):
             return self._read_response(rpc or "", envelope, content, waiting)
         if common.values.get("term") and not envelope.answers:
+            # It has a term, so it may be a message of Raft that is unknown here.
             self._doubt_message(labels, content)
         return None
 
     def _doubt_message(self, labels: list[str], content: Mapping[str, Any]) -> None:
+        """Exclude the rules that an unrecognised message may affect from the checks, with advice for the user."""
         label = names.last_part(labels[-1]) if labels else "NAME"
         self._inferences.doubt(
             doubts.OF_UNKNOWN_MESSAGES,
@@ -120,11 +126,12 @@ class NamedReader:
     # Requests.
 
     def _read_request(self, rpc: str, envelope: Envelope, content: Mapping[str, Any], common: Fields) -> Reading:
+        """Read a request of the kind ``rpc``, and remember it for its response."""
         fields = self._vocabulary.assign(rpc, content)
         if fields.values.get("preVote"):
             rpc = names.PRE_VOTE
-        self._describe(rpc, envelope, fields)
-        self._require(rpc, fields, ["term"], is_certain=envelope.typed)
+        self._report_reading(rpc, envelope, fields)
+        self._doubt_if_missing(rpc, fields, ["term"], is_certain=envelope.typed)
 
         request = _Request(rpc, fields.number("term"), str(fields.values.get("group") or ""))
         if rpc in _VOTES:
@@ -136,23 +143,29 @@ class NamedReader:
         else:
             reading = self._read_append(request, fields, typed=envelope.typed)
 
+        # A leader must have received votes, and a commit index needs acknowledgements.
         if rpc in (names.APPEND, names.HEARTBEAT):
-            self._require_responses(names.VOTE, doubts.OF_VOTES)
+            self._doubt_if_unanswered(names.VOTE, doubts.OF_VOTES)
         if reading.fields.get("commit"):
-            self._require_responses(names.APPEND, doubts.OF_ACKS)
+            self._doubt_if_unanswered(names.APPEND, doubts.OF_ACKS)
 
-        self._remember(request, envelope, common)
+        self._remember_request(request, envelope, common)
         reading.fields.update(term=request.term, group=request.group)
         return reading
 
     def _read_vote(self, request: _Request, fields: Fields, *, typed: bool) -> Reading:
+        """Read a request for a vote or a pre-vote, which states the candidate's last index or its log's length.
+
+        If the transport is ``typed``, a missing field cannot have been left out for being zero.
+        """
         role = "logLength" if "logLength" in fields.names and "lastLogIndex" not in fields.names else "lastLogIndex"
         last = fields.number(role)
         last_term = max(0, fields.number("lastLogTerm"))
-        self._require(request.rpc, fields, ["lastLogTerm"], is_certain=typed or last > 1)
+        self._doubt_if_missing(request.rpc, fields, ["lastLogTerm"], is_certain=typed or last > 1)
         if role == "lastLogIndex":
-            self._require(request.rpc, fields, [role], is_certain=typed)
+            self._doubt_if_missing(request.rpc, fields, [role], is_certain=typed)
 
+        # Convert it to the numbering of the Raft paper, in which an empty log ends at 0.
         if not last_term:
             self._numbering.learn_empty_vote(last)
             index = 0
@@ -172,13 +185,18 @@ class NamedReader:
         return Reading(kind, {"index": index, "log_term": last_term})
 
     def _read_snapshot(self, request: _Request, fields: Fields) -> Reading:
-        self._require(request.rpc, fields, ["lastIncludedIndex"], is_certain=True)
+        """Read a snapshot or a chunk of one. Only the response to the last chunk acknowledges its index."""
+        self._doubt_if_missing(request.rpc, fields, ["lastIncludedIndex"], is_certain=True)
         index = self._numbering.convert(fields.number("lastIncludedIndex"))
         if fields.values.get("done", True):
             request.end = index
         return Reading("MsgSnap", {"snapshot_index": index, "snapshot_term": max(0, fields.number("lastIncludedTerm"))})
 
     def _read_append(self, request: _Request, fields: Fields, *, typed: bool) -> Reading:
+        """Read an append, which is a heartbeat if it has no entries. Stores in ``request`` what it covers of the log.
+
+        If the transport is ``typed``, a missing field cannot have been left out for being zero.
+        """
         previous = fields.number("prevLogIndex")
         previous_term = max(0, fields.number("prevLogTerm"))
         commit = fields.number("leaderCommit")
@@ -190,8 +208,8 @@ class NamedReader:
             request.rpc = names.HEARTBEAT
             return Reading("MsgHeartbeat", {"commit": self._numbering.convert_commit(commit)})
         if request.rpc == names.APPEND or contents:
-            self._require(request.rpc, fields, ["prevLogIndex", "entries", "leaderCommit"], is_certain=typed)
-            self._require(request.rpc, fields, ["prevLogTerm"], is_certain=typed or previous > 1)
+            self._doubt_if_missing(request.rpc, fields, ["prevLogIndex", "entries", "leaderCommit"], is_certain=typed)
+            self._doubt_if_missing(request.rpc, fields, ["prevLogTerm"], is_certain=typed or previous > 1)
 
         entries = [self._read_entry(content, index) for index, content in enumerate(contents, previous + 1)]
         if entries and not entries[0].term and not previous_term and previous < 1:  # the log's dummy entry
@@ -199,14 +217,10 @@ class NamedReader:
             previous += 1
 
         self._numbering.learn_append(previous, previous_term, commit, has_entries=bool(entries))
-        for entry in entries:
-            entry.index = self._numbering.convert(entry.index)
         if entries:
-            self._inferences.note("first index", str(self._numbering.first_index))
-        if entries and not entries[0].index:
-            reason = "an append has entries before the first index"
-            self._inferences.doubt(doubts.OF_LOGS, reason, "give first_index = 0 or 1")
+            self._renumber(entries)
 
+        # Some heartbeats leave the previous entry's fields at zero. They say nothing about the log.
         if entries or previous_term or "prevLogTerm" not in fields.names:
             request.previous = self._numbering.convert(previous)
         if request.rpc == names.APPEND or "prevLogIndex" in fields.names:
@@ -214,6 +228,16 @@ class NamedReader:
         position = {"index": request.previous, "log_term": previous_term if request.previous else 0}
         log = {"commit": self._numbering.convert_commit(commit), "entries": entries}
         return Reading("MsgApp" if entries else "MsgHeartbeat", position | log)
+
+    def _renumber(self, entries: list[Entry]) -> None:
+        """Convert the entries' indexes from the server's numbering to the Raft paper's, which begins at 1."""
+        for entry in entries:
+            entry.index = self._numbering.convert(entry.index)
+
+        self._inferences.note("first index", str(self._numbering.first_index))
+        if entries[0].index == 0:
+            reason = "an append has entries before the first index"
+            self._inferences.doubt(doubts.OF_LOGS, reason, "give first_index = 0 or 1")
 
     def _read_entry(self, content: object, index: int) -> Entry:
         """Return an entry with the server's own index."""
@@ -227,6 +251,7 @@ class NamedReader:
         return Entry(entry.term, index, entry.data, 0, self._entries.read)
 
     def _parse_entry(self, content: object, index: int) -> Entry:
+        """Return the entry at ``index`` from its decoded content. If its form is unclear, rules on logs are doubted."""
         if isinstance(content, list):  # such as Python's tuple (term, command)
             numbers = [part for part in content if type(part) is int]
             if len(numbers) == 1:
@@ -238,19 +263,22 @@ class NamedReader:
 
         fields = self._vocabulary.assign(names.ENTRY, content)
         if index > 1:  # a dummy entry may have no term
-            self._require("an entry", fields, ["term"], is_certain=True, rules=doubts.OF_LOGS)
+            self._doubt_if_missing("an entry", fields, ["term"], is_certain=True, rules=doubts.OF_LOGS)
+
+        # If entries state an index, it must always have the same distance from their position.
         if own_index := fields.number("index"):
             if self._entry_offset not in (None, own_index - index):
                 advice = f'if it is not their position in the log, give fields.{fields.names["index"]} = "ignore"'
                 self._inferences.doubt(doubts.OF_LOGS, "the indexes of entries do not follow prevLogIndex", advice)
             self._entry_offset = own_index - index
 
+        # Leave out fields such as "applied", which differ between the nodes' copies of one entry.
         shared = {name: part for name, part in content.items() if self._vocabulary.role_of(names.ENTRY, name) != IGNORE}
         return Entry(max(0, fields.number("term")), index, encode_entry(shared), 0, self._entries.read)
 
     # Responses.
 
-    def _remember(self, request: _Request, envelope: Envelope, common: Fields) -> None:
+    def _remember_request(self, request: _Request, envelope: Envelope, common: Fields) -> None:
         """File a request under each key by which its response may look for it."""
         keys: list[Hashable] = [("call", envelope.call), ("link", envelope.ends, request.rpc in _VOTES)]
         if (identifier := common.values.get("requestId")) is not None:
@@ -264,10 +292,11 @@ class NamedReader:
 
     def _find_requests(self, rpc: str | None, envelope: Envelope, common: Fields) -> list[_Request]:
         """Return the requests that a message may answer, the most likely first."""
-        ends = envelope.ends[::-1]
+        # Best: the message has the id of its request.
+        request_ends = envelope.ends[::-1]
         identifier = common.values.get("inReplyTo")
         if identifier is not None:
-            return list(self._requests.get(("id", ends, str(identifier)), ()))[-1:]
+            return list(self._requests.get(("id", request_ends, str(identifier)), ()))[-1:]
 
         identifier = common.values.get("requestId")
         if identifier is not None and envelope.answers:
@@ -276,13 +305,15 @@ class NamedReader:
             if rpc is None and "term" not in common.names:
                 return []
 
+        # Otherwise, take the unanswered requests of the same call, or else of the same link.
         is_vote = rpc is not None and rpc.removesuffix(RESPONSE) in _VOTES
         requests = self._requests.get(("call", envelope.call)) if envelope.answers else None
         if requests is not None and envelope.typed:  # the responses of a stream come in the order of its requests
             return [request for request in requests if not request.answered][:1]
         if requests is None and rpc is not None:
-            requests = self._requests.get(("link", ends, is_vote))
+            requests = self._requests.get(("link", request_ends, is_vote))
 
+        # Prefer the newest, and those of the message's term.
         waiting = [request for request in reversed(requests or ()) if not request.answered]
         if rpc is not None:
             waiting = [request for request in waiting if (request.rpc in _VOTES) == is_vote]
@@ -291,19 +322,25 @@ class NamedReader:
     def _read_response(
         self, rpc: str, envelope: Envelope, content: Mapping[str, Any], waiting: list[_Request]
     ) -> Reading | None:
-        request = waiting[0] if waiting else _Request(rpc.removesuffix(RESPONSE), 0, "")
+        """Read a response, or return None if it only confirms a delivery.
+
+        ``waiting`` are the requests that it may answer, the most likely first. ``rpc`` is its kind, or empty if only
+        the request shows that.
+        """
+        request = waiting[0] if waiting else _Request(rpc.removesuffix(RESPONSE), term=0, group="")
+        # The request is certain only if the transport or an id links the two.
         is_paired = len(waiting) == 1 and (
             envelope.answers or "inReplyTo" in self._vocabulary.assign("", content).names
         )
-        asked = request.rpc if is_paired or not rpc else rpc.removesuffix(RESPONSE)
-        fields = self._vocabulary.assign(asked + RESPONSE, content)
+        request_rpc = request.rpc if is_paired or not rpc else rpc.removesuffix(RESPONSE)
+        fields = self._vocabulary.assign(request_rpc + RESPONSE, content)
         if self._is_receipt(envelope, fields):
             return None
 
         request.answered = True
-        self._describe(asked + RESPONSE, envelope, fields)
+        self._report_reading(request_rpc + RESPONSE, envelope, fields)
         term = max(0, fields.number("term")) if "term" in fields.names else request.term
-        accepts = self._accepts(asked, fields, is_current=term <= request.term, typed=envelope.typed)
+        accepts = self._accepts(request_rpc, fields, is_current=term <= request.term, typed=envelope.typed)
         if accepts and is_paired:
             term = max(term, request.term)  # some servers fill in the response before they adopt the request's term
 
@@ -312,12 +349,12 @@ class NamedReader:
         if not accepts and term <= request.term:
             reading.fields["extra"] = {"request_term": True}  # it may be a copy, and not the term of the sender
 
-        if asked in _VOTES:
-            is_pre_vote = asked == names.PRE_VOTE or fields.values.get("preVote", request.rpc == names.PRE_VOTE)
+        if request_rpc in _VOTES:
+            is_pre_vote = request_rpc == names.PRE_VOTE or fields.values.get("preVote", request.rpc == names.PRE_VOTE)
             reading.kind = "MsgPreVoteResp" if is_pre_vote else "MsgVoteResp"
-        elif asked == names.TIMEOUT_NOW:
+        elif request_rpc == names.TIMEOUT_NOW:
             reading.kind = "MsgTimeoutNowResp"
-        elif request.end is None and asked != names.APPEND:
+        elif request.end is None and request_rpc != names.APPEND:  # the request covered no entry
             reading.kind = "MsgHeartbeatResp"
         elif accepts:
             reading.fields["index"] = self._find_acknowledged(fields, waiting, is_paired=is_paired)
@@ -327,30 +364,39 @@ class NamedReader:
 
     def _is_receipt(self, envelope: Envelope, fields: Fields) -> bool:
         """Whether a result without a term only confirms the delivery, and the response comes as a call of its own."""
-        self._responds_separately |= not envelope.answers
+        if not envelope.answers:
+            self._responds_separately = True
         if self._responds_separately and self._has_termless_results:
             self._inferences.doubt(doubts.OF_VOTES, "the receipts of the first requests look like responses")
         if not envelope.answers or "term" in fields.names:
             return False
 
+        # A bare "ok" is a receipt. A flag with another name may be the outcome of the request.
         name = fields.names.get("voteGranted") or fields.names.get("success") or ""
         has_unknown_flag = any(isinstance(value, bool) for value in fields.unknown.values())
-        if self._responds_separately or (names.normalise(name) in ("", "ok", "status") and not has_unknown_flag):
+        is_bare_ok = names.normalise(name) in ("", "ok", "status") and not has_unknown_flag
+        if self._responds_separately or is_bare_ok:
             return True
         self._has_termless_results = True
         return False
 
     def _accepts(self, asked: str, fields: Fields, *, is_current: bool, typed: bool) -> bool:
+        """Whether a response grants the request of the kind ``asked``. An unclear value makes rules doubted.
+
+        Responses that need no flag accept if ``is_current``, which means that their term is not above the request's.
+        """
         role = "voteGranted" if asked in _VOTES else "success"
         if role not in fields.names:
             if "reject" in fields.names:
                 return not fields.values["reject"]
             if asked not in (*_VOTES, names.APPEND):
                 return is_current
-        self._require(asked + RESPONSE, fields, [role], is_certain=typed)
+        self._doubt_if_missing(asked + RESPONSE, fields, [role], is_certain=typed)
 
         value = fields.values.get(role)
+        # "VOTE_OK" is "ok".
         truth = _TRUTHS.get(value.lower().rpartition("_")[2] if isinstance(value, str) else value)
+        # In a numeric status, 0 may mean success as well as failure.
         is_code = type(value) is int and names.normalise(fields.names[role]) in ("status", "result")
         if truth is None or (is_code and not self._vocabulary.is_corrected(fields.names[role])):
             reason = f"the field {fields.names[role]} of {asked}{RESPONSE} is {value!r}, neither true nor false"
@@ -358,6 +404,7 @@ class NamedReader:
         return bool(truth)
 
     def _find_acknowledged(self, fields: Fields, waiting: list[_Request], *, is_paired: bool) -> int:
+        """Return the index that a response acknowledges: the end of its request, or its own matchIndex if unpaired."""
         if not is_paired and "matchIndex" in fields.names:
             return self._numbering.convert(fields.number("matchIndex"))
         if len({request.end for request in waiting}) != 1:
@@ -367,7 +414,7 @@ class NamedReader:
 
     # What is reported.
 
-    def _require(
+    def _doubt_if_missing(
         self, rpc: str, fields: Fields, roles: Iterable[str], *, is_certain: bool, rules: Iterable[str] = ()
     ) -> None:
         """Doubt the rules that rely on missing fields. Unless ``is_certain``, they may be left out for being zero."""
@@ -377,7 +424,7 @@ class NamedReader:
                 self._inferences.withdraw((rpc, role))
                 continue
             if (rpc, role) in self._roles_seen:
-                continue
+                continue  # an earlier message had the field, so here it is zero
 
             affected = rules or doubts.BY_ROLE[role]
             suspects = [name for name, value in fields.unknown.items() if _may_have_role(value, role)]
@@ -388,7 +435,7 @@ class NamedReader:
             elif is_certain:
                 self._inferences.doubt(affected, f"{rpc} has no {role}", subject=(rpc, role))
 
-    def _require_responses(self, rpc: str, rules: Iterable[str]) -> None:
+    def _doubt_if_unanswered(self, rpc: str, rules: Iterable[str]) -> None:
         """Doubt rules because requests have had their effect, and no response to any of them was recognised."""
         response = rpc + RESPONSE
         if rpc in self._rpcs_seen and response not in self._rpcs_seen:
@@ -397,7 +444,7 @@ class NamedReader:
             )
             self._inferences.doubt(rules, f"no response to {rpc} was recognised", advice, subject=response)
 
-    def _describe(self, rpc: str, envelope: Envelope, fields: Fields) -> None:
+    def _report_reading(self, rpc: str, envelope: Envelope, fields: Fields) -> None:
         """Report how a message was read, and doubt what an unknown field of it may change."""
         self._rpcs_seen.add(rpc)
         self._inferences.withdraw(rpc)
@@ -421,6 +468,7 @@ class NamedReader:
 
 
 def _may_have_role(value: object, role: str) -> bool:
+    """Whether a field with this value could have this meaning, judged by its type."""
     if role == "entries":
         return isinstance(value, list | bytes)
     if role in ("voteGranted", "success"):
@@ -432,6 +480,7 @@ def _find_affected(rpc: str, name: str, value: object) -> tuple[str, ...]:
     """Return the rules that an unknown field may affect if it is set. Hints and ids affect none."""
     if _MAY_BE_GROUP.search(name):
         return doubts.ALL
+    # A flag or a mode may turn a vote into a pre-vote, and an append into a snapshot.
     if rpc == names.VOTE and (value is True or name in ("phase", "mode", "stage") or name.endswith("type")):
         return doubts.OF_VOTES
     if rpc == names.APPEND and (value is True or "snapshot" in name or "included" in name):

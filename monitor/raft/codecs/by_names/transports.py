@@ -38,11 +38,13 @@ class _NamedMessages:
     out: Output
 
     def _wrap(self, channel: Channel, label: str, call: Hashable, *, answers: bool) -> Envelope:
+        """Return what the transport knows about a message. ``answers`` is whether the server's side sent it."""
         if answers and self.transport in (GRPC, NET_RPC, HTTP):
             channel.name = RESULTS
         source = _without_port(channel.source or channel.source_address)
         target = _without_port(channel.target or channel.target_address)
-        return Envelope(self.transport, label, (source, target), call, answers, self.transport in (GRPC, NET_RPC))
+        has_all_fields = self.transport in (GRPC, NET_RPC)
+        return Envelope(self.transport, label, ends=(source, target), call=call, answers=answers, typed=has_all_fields)
 
     def _pass_on(self, envelope: Envelope, content: object, channel: Channel, *position: Any) -> None:
         """``position`` is the message's bytes, its first packet and its last packet."""
@@ -76,16 +78,17 @@ def _convert_protobuf(message: Any) -> dict[str, Any]:
         value = getattr(message, field.name)
         if field.message_type is not None and field.message_type.GetOptions().map_entry:
             content[field.name] = sorted((key, str(item)) for key, item in value.items())
-        elif hasattr(value, "extend"):
+        elif hasattr(value, "extend"):  # a repeated field
             content[field.name] = [_convert_value(field, item) for item in value]
         elif field.message_type is None or message.HasField(field.name):
             content[field.name] = _convert_value(field, value)
         elif field.containing_oneof is None or len(field.containing_oneof.fields) == 1:
-            content[field.name] = None
+            content[field.name] = None  # an unset message; the unused alternatives of a oneof are left out
     return content
 
 
 def _convert_value(field: Any, value: Any) -> Any:
+    """Return a protobuf value as plain data: a message as a dict, an enum as its name."""
     if field.message_type is not None:
         return _convert_protobuf(value)
     if field.enum_type is not None and value in field.enum_type.values_by_number:
@@ -104,6 +107,7 @@ class NamedHttp(_NamedMessages, HttpCalls):
         self._calls = 0
 
     def read(self, head: Request | Response, body: bytes, channel: Channel, first: int, mark: int) -> None:
+        """Pass a request's or response's fields to the reader. ``first`` and ``mark`` are its first and last packet."""
         if head.headers.get("content-encoding") == "gzip":
             body = unpacked(body, self.max_message)
         content = orjson.loads(body) if body.lstrip().startswith(b"{") else {}
@@ -114,7 +118,7 @@ class NamedHttp(_NamedMessages, HttpCalls):
             path, _, query = head.path.partition("?")
             content = content or dict(parse_qsl(query))
         elif head.status >= _FIRST_ERROR_STATUS and b"term" not in body.lower():
-            return
+            return  # an error page, not a refusal of Raft
 
         envelope = self._wrap(channel, path, (self.requests.stream, self._calls), answers=isinstance(head, Response))
         self._pass_on(envelope, content, channel, body, first, mark)
@@ -127,6 +131,7 @@ class NamedNetRpc(_NamedMessages, NetRpcTap):
     with_zeros = True
 
     def read(self, call: NetRpcCall, raw: bytes, first: int, mark: int) -> None:
+        """Pass an argument or a reply to the reader. The connection and the sequence number identify their call."""
         if not call.error:
             opener = self if call.request else self.peer
             identity = (opener.channel.stream, call.seq)

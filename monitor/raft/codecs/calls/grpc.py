@@ -26,7 +26,11 @@ _END_HEADERS = 4
 _PADDED = 8
 _PRIORITY = 0x20
 
-_HEAD = 9
+# A frame's header has the payload's length (3 bytes), the type, the flags, and the stream id (4 bytes).
+_TYPE_OFFSET = 3
+_FLAGS_OFFSET = 4
+_STREAM_OFFSET = 5
+_HEADER_BYTES = 9
 _PRIORITY_BYTES = 5
 _MAX_PAYLOAD = 1 << 14
 _MAX_TABLE = 1 << 20
@@ -47,24 +51,27 @@ class GrpcEditor(CallEditor):
     def measure(self, forth: bool, data: bytearray, progress: UnitProgress) -> int | None:
         """Return the size of a frame, or of a header block with its continuations."""
         start = 0
-        while len(data) - start >= _HEAD:
-            size = frame_unit(data[start : start + _HEAD])
+        while len(data) - start >= _HEADER_BYTES:
+            size = frame_unit(data[start : start + _HEADER_BYTES])
             assert size is not None
-            if data[start + 3] not in (_HEADERS, _CONTINUATION) or data[start + 4] & _END_HEADERS:
+            is_header_block = data[start + _TYPE_OFFSET] in (_HEADERS, _CONTINUATION)
+            if not is_header_block or data[start + _FLAGS_OFFSET] & _END_HEADERS:
                 return start + size
             start += size
         return None
 
     def detach(self, forth: bool, unit: bytes, *, editable: bool, is_message: bool) -> Piece:
-        kind = unit[3]
+        """Return a frame in a form that can be delayed or dropped. ``forth`` is whether the client sent it."""
+        kind = unit[_TYPE_OFFSET]
         if unit == PREFACE or kind not in (_DATA, _HEADERS, _RST_STREAM):
-            return Piece(unit, 0)
+            return Piece(unit, lane=0)  # it belongs to the connection, not to a call
 
-        stream = int.from_bytes(unit[5:_HEAD], "big")
+        stream = int.from_bytes(unit[_STREAM_OFFSET:_HEADER_BYTES], "big")
         if kind != _HEADERS:
-            is_partial = kind == _DATA and len(unit) > _HEAD and not is_message
+            is_partial = kind == _DATA and len(unit) > _HEADER_BYTES and not is_message
             return Piece(unit, stream, cancels=forth and kind == _RST_STREAM, is_partial=is_partial)
 
+        # HPACK refers to earlier headers, so every block is decoded. An editable one is written again as literals.
         try:
             fields = self._decoders[forth].decode(_join_block(unit), raw=True)
         except (HPACKError, IndexError) as error:
@@ -74,7 +81,8 @@ class GrpcEditor(CallEditor):
 
         # With a deadline, the server would discard a request that is held. The caller still cancels its call in time.
         literals = [b"\0" + _encode(name) + _encode(value) for name, value in fields if name != b"grpc-timeout"]
-        return Piece(_frame_block(_EMPTY_TABLE + b"".join(literals), unit[4] & _END_STREAM, stream), stream)
+        block = _EMPTY_TABLE + b"".join(literals)
+        return Piece(_frame_block(block, unit[_FLAGS_OFFSET] & _END_STREAM, stream), stream)
 
     def fail(self, piece: Piece) -> Failure:
         return Failure(
@@ -83,10 +91,10 @@ class GrpcEditor(CallEditor):
         )
 
     def refund(self, piece: Piece) -> bytes:
-        size = len(piece.data) - _HEAD
-        if piece.data[3] != _DATA or not size:
+        size = len(piece.data) - _HEADER_BYTES
+        if piece.data[_TYPE_OFFSET] != _DATA or not size:
             return b""
-        return _frame(_WINDOW_UPDATE, 0, 0, size.to_bytes(4, "big"))
+        return _frame(_WINDOW_UPDATE, flags=0, stream=0, payload=size.to_bytes(4, "big"))
 
 
 def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
@@ -102,19 +110,23 @@ def _join_block(frames: bytes) -> bytes:
     payloads = []
     start = 0
     while start < len(frames):
-        end = start + _HEAD + int.from_bytes(frames[start : start + 3], "big")
-        payloads.append(frames[start + _HEAD : end])
+        payload_size = int.from_bytes(frames[start : start + _TYPE_OFFSET], "big")
+        end = start + _HEADER_BYTES + payload_size
+        payloads.append(frames[start + _HEADER_BYTES : end])
         start = end
 
     first = payloads[0]
-    if frames[4] & _PADDED:
-        first = first[1 : len(first) - first[0]]
-    if frames[4] & _PRIORITY:
+    flags = frames[_FLAGS_OFFSET]
+    if flags & _PADDED:
+        padding_size = first[0]
+        first = first[1 : len(first) - padding_size]
+    if flags & _PRIORITY:
         first = first[_PRIORITY_BYTES:]
     return first + b"".join(payloads[1:])
 
 
 def _frame_block(block: bytes, flags: int, stream: int) -> bytes:
+    """Return a header block as a HEADERS frame with ``flags``, and as many CONTINUATION frames as it needs."""
     frames = []
     kind = _HEADERS
     for start in range(0, len(block), _MAX_PAYLOAD):

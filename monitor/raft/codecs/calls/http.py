@@ -23,14 +23,15 @@ class HttpEditor(CallEditor):
     """A connection is one lane, because responses follow in the order of the requests."""
 
     def __init__(self) -> None:
-        self._answers_head = False
-        self._expecting = b""  # the header of a request whose body waits for "100 Continue"
+        self._request_was_head = False
+        self._header_awaiting_body = b""  # the header of a request whose body waits for "100 Continue"
 
     def measure(self, forth: bool, data: bytearray, progress: UnitProgress) -> int | None:
-        if forth and self._expecting:
-            return _measure_body(self._expecting, data, 0, progress)
+        """Return the size of the first request (if ``forth``) or response, or None if more bytes are needed."""
+        if forth and self._header_awaiting_body:
+            return _measure_body(self._header_awaiting_body, data, 0, progress)
         if data[:1].isspace():
-            return len(data) - len(data.lstrip())
+            return len(data) - len(data.lstrip())  # white space between messages is a unit of its own
 
         end = data.find(b"\r\n\r\n", 0, _MAX_HEAD)
         if end < 0:
@@ -41,32 +42,36 @@ class HttpEditor(CallEditor):
         head = bytes(data[:end]).lower()
         if head.startswith(b"http/1.1 101") or b"text/event-stream" in head:
             raise Malformed("the connection continues with another protocol")
-        if _expects(head) or _WITHOUT_BODY.match(head) or (not forth and self._answers_head):
-            return end + 4
-        return _measure_body(head, data, end + 4, progress)
+
+        body_start = end + len(b"\r\n\r\n")
+        if _expects_continue(head) or _WITHOUT_BODY.match(head) or (not forth and self._request_was_head):
+            return body_start
+        return _measure_body(head, data, body_start, progress)
 
     def detach(self, forth: bool, unit: bytes, *, editable: bool, is_message: bool) -> Piece:
+        """Return the unit unchanged. Of a request (``forth``), remember what decides the size of the next units."""
         if forth:
             head = unit[:_MAX_HEAD].partition(b"\r\n\r\n")[0].lower()
-            self._answers_head = head.startswith(b"head ")
-            self._expecting = head if _expects(head) else b""
-        return Piece(unit, 0, is_partial=forth and bool(self._expecting))
+            self._request_was_head = head.startswith(b"head ")
+            self._header_awaiting_body = head if _expects_continue(head) else b""
+        return Piece(unit, 0, is_partial=forth and bool(self._header_awaiting_body))
 
     def fail(self, piece: Piece) -> Failure:
         return Failure(reset=True)
 
 
-def _expects(head: bytes) -> bool:
+def _expects_continue(head: bytes) -> bool:
     return b"\r\nexpect: 100-continue" in head
 
 
 def _measure_body(head: bytes, data: bytearray, start: int, progress: UnitProgress) -> int | None:
+    """Return the end of the body that begins at ``start``, or None if it is not known yet. ``head`` is lower case."""
     if _CHUNKED.search(head):
         return _measure_chunks(data, progress.resume or start, progress)
     if length := _LENGTH.search(head):
         return start + int(length[1])
     if not head.startswith(b"http/"):
-        return start
+        return start  # a request without a length has no body
 
     # The body ends with the connection. If it is JSON, its end is known earlier.
     if data[start : start + 1] != b"{":
@@ -77,15 +82,16 @@ def _measure_body(head: bytes, data: bytearray, start: int, progress: UnitProgre
 
 
 def _measure_chunks(data: bytearray, start: int, progress: UnitProgress) -> int | None:
+    """Return the end of a chunked body, or None if it is incomplete. ``progress`` keeps the next chunk's offset."""
     while (line_end := data.find(b"\r\n", start)) >= 0:
         digits = _CHUNK_SIZE.match(bytes(data[start:line_end]))
         if digits is None:
             raise Malformed("no chunk header where one must be")
         size = int(digits[0], 16)
-        if not size:
+        if not size:  # the last chunk, which is followed by trailers and an empty line
             end = data.find(b"\r\n\r\n", line_end)
             return None if end < 0 else end + 4
-        start = line_end + size + 4
+        start = line_end + size + 4  # with the line ends before and after the chunk
         progress.resume = start
     return None
 

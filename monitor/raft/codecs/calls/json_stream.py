@@ -42,14 +42,22 @@ class JsonEditor(CallEditor):
         return self._unit(data)
 
     def detach(self, forth: bool, unit: bytes, *, editable: bool, is_message: bool) -> Piece:
+        """Give each JSON object a lane of its own, so that it can be reordered, and learn how the protocol calls.
+
+        ``forth`` is whether the client sent the unit. White space stays in the lane of the object before it.
+        """
         if not unit.isspace():
             self._lanes[forth] += 1
-            self._habits.answers |= is_message and not forth
-            self._habits.pipelines |= is_message and forth and self._is_waiting
-            self._is_waiting = is_message and forth
+            is_request = is_message and forth
+            if is_message and not forth:
+                self._habits.answers = True
+            if is_request and self._is_waiting:
+                self._habits.pipelines = True
+            self._is_waiting = is_request
         return Piece(unit, self._lanes[forth])
 
     def fail(self, piece: Piece) -> Failure:
+        """End a dropped message's call: by an error in JSON-RPC, else by a reset if its caller waits for a response."""
         if piece.data.startswith(b"{") and self._habits.answers:
             content = orjson.loads(piece.data)
             if content.get("id") is not None and content.keys() & {"params", "result"}:

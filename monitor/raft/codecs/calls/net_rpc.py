@@ -21,27 +21,31 @@ _UINT_TYPE = 3
 _STRING_TYPE = 6
 
 
-def _number(value: int) -> bytes:
+def _encode_uint(value: int) -> bytes:
     if value < 0x80:
         return bytes((value,))
     size = (value.bit_length() + 7) // 8
     return bytes((0x100 - size,)) + value.to_bytes(size, "big")
 
 
-def _sized(content: bytes) -> bytes:
-    return _number(len(content)) + content
+def _prefix_length(content: bytes) -> bytes:
+    return _encode_uint(len(content)) + content
 
 
-def _named(name: bytes, type_id: int) -> bytes:
-    return b"\1" + _sized(name) + b"\1" + _number(2 * type_id) + b"\0"
+def _encode_name_and_type(name: bytes, type_id: int) -> bytes:
+    return b"\1" + _prefix_length(name) + b"\1" + _encode_uint(2 * type_id) + b"\0"
 
 
 # The server may not have defined its type Response yet. gob matches fields by name, so this one serves as well.
-_RESPONSE_FIELDS = b"\1\2" + _named(b"Seq", _UINT_TYPE) + _named(b"Error", _STRING_TYPE)
-_RESPONSE_TYPE = _sized(
-    _number(2 * _OWN_TYPE - 1) + b"\3\1" + _named(b"Response", _OWN_TYPE) + _RESPONSE_FIELDS + b"\0\0"
+_RESPONSE_FIELDS = b"\1\2" + _encode_name_and_type(b"Seq", _UINT_TYPE) + _encode_name_and_type(b"Error", _STRING_TYPE)
+_RESPONSE_TYPE = _prefix_length(
+    _encode_uint(2 * _OWN_TYPE - 1)
+    + b"\3\1"
+    + _encode_name_and_type(b"Response", _OWN_TYPE)
+    + _RESPONSE_FIELDS
+    + b"\0\0"
 )
-_EMPTY_BODY = _sized(_number(2 * _OWN_TYPE) + b"\0")
+_EMPTY_BODY = _prefix_length(_encode_uint(2 * _OWN_TYPE) + b"\0")
 
 
 @dataclass(slots=True)
@@ -61,9 +65,10 @@ class NetRpcEditor(CallEditor):
     def __init__(self) -> None:
         self._types = (GobTypes(), GobTypes())
         self._calls = [_Call(), _Call()]
-        self._has_defined = False
+        self._has_defined_response = False
 
     def measure(self, forth: bool, data: bytearray, progress: UnitProgress) -> int | None:
+        """Return the size of the HTTP greeting, or of a call's header and content. None if more bytes are needed."""
         if data.startswith(_GREETINGS):
             end = data.find(b"\n\n")
             return None if end < 0 else end + 2
@@ -79,27 +84,32 @@ class NetRpcEditor(CallEditor):
 
     @staticmethod
     def _read(call: _Call, types: GobTypes, raw: bytes) -> None:
+        """Add the gob message ``raw`` to the call's type definitions or to its values.
+
+        The first value is the header.
+        """
         try:
             value = types.read(raw)
         except IncompleteValue:
-            return
+            return  # it is read again together with the next message
         call.start = call.end
         if value is None:
             call.definitions.append(raw)
             return
 
         # Definitions inside the value become messages of their own.
-        _, offset = gob_uint(raw, 0, len(raw))
+        _, offset = gob_uint(raw, 0, len(raw))  # skips the message's length
         parts = []
         for start, end, resumes in types.inner_definitions:
-            call.definitions.append(_sized(raw[start:end]))
+            call.definitions.append(_prefix_length(raw[start:end]))
             parts.append(raw[offset:start])
             offset = resumes
         if not call.values:
-            call.header = value[1]
-        call.values.append(_sized(b"".join(parts) + raw[offset:]))
+            _type_name, call.header = value
+        call.values.append(_prefix_length(b"".join(parts) + raw[offset:]))
 
     def detach(self, forth: bool, unit: bytes, *, editable: bool, is_message: bool) -> Piece:
+        """Return the call that ``measure`` has read. Its type definitions always pass, because later calls use them."""
         if unit.startswith(_GREETINGS):
             return Piece(unit, _GREETING_LANE)
 
@@ -110,7 +120,8 @@ class NetRpcEditor(CallEditor):
         return Piece(b"".join(call.values), call.header.get("Seq", 0), shared=b"".join(call.definitions))
 
     def fail(self, piece: Piece) -> Failure:
-        definition = b"" if self._has_defined else _RESPONSE_TYPE
-        self._has_defined = True
-        fields = b"\1" + _number(piece.lane) + b"\1" + _sized(b"raftmon dropped the message") + b"\0"
-        return Failure(to_caller=definition + _sized(_number(2 * _OWN_TYPE) + fields) + _EMPTY_BODY)
+        definition = b"" if self._has_defined_response else _RESPONSE_TYPE
+        self._has_defined_response = True
+        # Seq and Error. In gob, each field follows the difference of its number (1), and 0 ends the struct.
+        fields = b"\1" + _encode_uint(piece.lane) + b"\1" + _prefix_length(b"raftmon dropped the message") + b"\0"
+        return Failure(to_caller=definition + _prefix_length(_encode_uint(2 * _OWN_TYPE) + fields) + _EMPTY_BODY)
