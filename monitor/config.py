@@ -159,10 +159,12 @@ class MonitorConfig:
 
 
 def _check_host(host: MonitoredHost) -> None:
+    """Raise InputError if an address or the port is invalid, or if a presented address is of the other IP family."""
     try:
         for real, presented in ((host.address, host.presented), (host.address6, host.presented6)):
             if presented is None:
-                ipaddress.ip_address(real or "::")
+                if real:
+                    ipaddress.ip_address(real)  # raises ValueError if it is invalid
                 continue
             versions = {ipaddress.ip_address(real or "").version, ipaddress.ip_address(presented).version}
             if len(versions) > 1:

@@ -10,14 +10,15 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
 _INTERRUPTS = Path("/proc/interrupts")
 _STAT = Path("/proc/stat")
 _ALLOWED = frozenset(os.sched_getaffinity(0))  # the processors that this process may use, read before threads choose
-_TICKS = os.sysconf("SC_CLK_TCK")
-_QUIET = 0.1  # a processor is quiet if it serves at most this share of the busiest one's interrupts
+_TICKS_PER_S = os.sysconf("SC_CLK_TCK")
+_QUIET_SHARE = 0.1  # a processor is quiet if it serves at most this share of the busiest one's interrupts
 # CPUs count as partly idle from the first share of idle time on, until it falls below the second.
 _ENOUGH = 0.10
 _LITTLE = 0.08
@@ -32,13 +33,16 @@ def interrupts(table: str) -> dict[int, int]:
     Rows with a name instead of a number (timers, calls between CPUs) are not counted.
     """
     header, _, rows = table.partition("\n")
-    cpus = [int(word[3:]) for word in header.split() if word.startswith("CPU") and word[3:].isdigit()]
+    cpus = [int(number) for number in re.findall(r"\bCPU(\d+)\b", header)]
     served = dict.fromkeys(cpus, 0)
     for row in rows.splitlines():
-        name, *counts = row.split()[: len(cpus) + 1] or [""]
-        if name.removesuffix(":").isdigit():
-            for cpu, count in zip(cpus, counts, strict=False):
-                served[cpu] += int(count) if count.isdigit() else 0
+        # A device's row is its interrupt's number, a count per CPU, and a description: "24:  310  0  PCI-MSI nvme".
+        name, *columns = row.split() or [""]
+        if not name.removesuffix(":").isdigit():
+            continue
+        for cpu, count in zip(cpus, columns, strict=False):
+            if count.isdigit():
+                served[cpu] += int(count)
     return served
 
 
@@ -60,7 +64,7 @@ def quiet_processor(spread: int, allowed: Iterable[int] = _ALLOWED, table: str |
 
     least = min(served.values())
     most = max(served.values())
-    quiet = sorted(cpu for cpu, count in served.items() if count <= max(least, most * _QUIET))
+    quiet = sorted(cpu for cpu, count in served.items() if count <= max(least, most * _QUIET_SHARE))
     return quiet[spread % len(quiet)]
 
 
@@ -82,9 +86,9 @@ class IdleMeter:
         own_s: Callable[[], float] = float,
     ) -> None:
         self._read = read
-        self._rows = frozenset(f"cpu{number}" for number in allowed)
+        self._cpu_names = frozenset(f"cpu{number}" for number in allowed)
         self._last_idle = self._last_total = 0.0
-        self._bounds = enough, little
+        self._bounds = enough, little  # the idle shares at which ``enough`` turns on and off
         self._own_s = own_s
         self.enough = False
 
@@ -95,12 +99,18 @@ class IdleMeter:
         except OSError:
             return
 
-        times = [[int(word) for word in row[_TIME_COLUMNS]] for row in rows if row[0] in self._rows]
-        idle = sum(row[_IDLE] + row[_IOWAIT] for row in times) + self._own_s() * _TICKS
-        total = float(sum(map(sum, times)))
+        # Each row has a CPU's name, and the clock ticks that it has spent in each state.
+        idle = self._own_s() * _TICKS_PER_S
+        total = 0.0
+        for row in rows:
+            if row[0] in self._cpu_names:
+                ticks = [int(word) for word in row[_TIME_COLUMNS]]
+                idle += ticks[_IDLE] + ticks[_IOWAIT]
+                total += sum(ticks)
 
         if self._last_total and total > self._last_total:
             share = (idle - self._last_idle) / (total - self._last_total)
+            # Two thresholds keep the result from flapping.
             enough, little = self._bounds
             self.enough = share >= (little if self.enough else enough)
         self._last_idle = idle

@@ -36,7 +36,7 @@ from raftmon.monitor.recorder.process import RecorderProcess
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.node_signals import NodeSignals
-from raftmon.monitor.rules.rule import RuleSet, named_roles
+from raftmon.monitor.rules.rule import Rule, RuleSet, named_roles
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import Scripts, Watchdog
 from raftmon.monitor.rules.verdict import Task
@@ -76,6 +76,7 @@ class Monitor:
         self.links = self._book.links
         started_ns = time.monotonic_ns()
 
+        # What rules act with: signals to nodes, raw sockets, and the editor of single messages.
         self.nodes = NodeSignals(
             possible=config.mode != "attach",
             on_act=lambda act: self._log.warning(f"node-{act.what}-by-rule", **asdict(act)),
@@ -104,18 +105,14 @@ class Monitor:
             self.engine.clock.zero_ns = started_ns
 
         self._scripts = self._load_scripts()
-        rules = ruleset_from_items(list(config.rules), names)  # type: ignore[arg-type]
-        self._role_rules = tuple(rule for rule in rules if named_roles(rule, names))  # inactive until there is a leader
-        self.rules_waiting = {rule.name: "a leader" for rule in self._role_rules}
+        self.rules_waiting: dict[str, str] = {}
         self.rules_refused: dict[str, str] = {}
-        initial_rules = RuleSet(
-            tuple(rule for rule in rules if rule not in self._role_rules), rules.names, rules.numbered
-        )
-        self.engine.load(self._scripts.apply(initial_rules), started_ns)
+        self._role_rules = self._load_initial_rules(started_ns)
         self.clients = ClientLinks(clients, self._book.by_pair.values()) if config.wanted_clients else None
         if self.clients is not None:
             self.clients.follow(self.engine.ruleset)
 
+        # The path of a packet: the loop passes it to the handler, which asks the engine and then the delivery.
         self._tasks = TaskPool(self._task_ended, config.task_limit_s)
         self.delivery = Delivery(config.hold_max, self._raw_sender.send, self._tasks, self._counters)
         self._dialers = None
@@ -145,6 +142,16 @@ class Monitor:
         self._server = ControlServer(
             Path(config.control), lambda: Control(self, self._scripts, self._log, self._role_rules)
         )
+
+    def _load_initial_rules(self, now_ns: int) -> tuple[Rule, ...]:
+        """Activate the configured rules and scripts. Return the rules that name a role, which wait for a leader."""
+        rules = ruleset_from_items(list(self._config.rules), self.names)  # type: ignore[arg-type]
+        role_rules = tuple(rule for rule in rules if named_roles(rule, self.names))
+        self.rules_waiting.update({rule.name: "a leader" for rule in role_rules})
+
+        other_rules = tuple(rule for rule in rules if rule not in role_rules)
+        self.engine.load(self._scripts.apply(RuleSet(other_rules, rules.names, rules.numbered)), now_ns)
+        return role_rules
 
     def _connect_loop(self, recorder: RecorderProcess | None, config_path: Path) -> None:
         """Connect the queue loop to the recorder, the timers of messages, the heartbeats and the kernel's counters."""
@@ -222,9 +229,10 @@ class Monitor:
         serving_future.result()  # raises the exception of ``serving``
 
     def _begin(self, serving: Callable[[], None]) -> None:
+        """Call ``serving`` while the loop runs, then start the control server. A failure stops the monitor."""
         try:
             if self._dialers is not None:
-                self._dialers.foresee()
+                self._dialers.foresee()  # finds the nodes of the connections that are already open
             if not self._stopped:
                 serving()
         except BaseException:
@@ -234,6 +242,7 @@ class Monitor:
             self._server.start()
 
     def _serve(self) -> None:
+        """Run the queue loop between the scripts' start and end hooks, and complete the files however it ends."""
         try:
             self._scripts.started()
             self._watchdog.start()
@@ -311,6 +320,7 @@ class Monitor:
         print(f"raftmon monitor: rule {rule} failed; its packets pass.\n{text}", file=sys.stderr, flush=True)
 
     def _finish(self) -> None:
+        """Close all parts, and write the final counters to ``monitor.json``."""
         self._server.close()
         self._tasks.close()
         self.nodes.close()

@@ -47,6 +47,7 @@ def parse_hosts(nodes: Sequence[str], presented: Sequence[str] = ()) -> tuple[Mo
 
 
 def _parse_host(text: str, option: str) -> tuple[str, str, int | None]:
+    """Parse ``NAME=ADDRESS[:PORT]`` into its three parts. ``option`` is the flag that errors name."""
     match = _HOST.fullmatch(text)
     try:
         if match is None:
@@ -125,20 +126,23 @@ def plan(
     jump = ["-j", "NFQUEUE", "--queue-num", str(queue), *([] if presented else ["--queue-bypass"])]
 
     for version, command in ((4, "iptables"), (6, "ip6tables")):
-        rules = dict.fromkeys(
-            _list_matches([host for host in hosts if ipaddress.ip_address(host.address).version == version], local)
-        )
-        hooks = dict.fromkeys(hook for hook, _ in rules)
+        family_hosts = [host for host in hosts if ipaddress.ip_address(host.address).version == version]
+        matches_by_hook: dict[str, list[tuple[str, ...]]] = {}
+        for hook, match in dict.fromkeys(_list_matches(family_hosts, local)):  # without duplicates
+            matches_by_hook.setdefault(hook, []).append(match)
+
         base = (command, "-w", "-t", "mangle")
-        for hook in hooks:
+        for hook, matches in matches_by_hook.items():
+            # Each hook gets a chain that skips the monitor's own packets and queues those of the links.
             chain = f"RAFTMON-{queue}-{hook}"
             install.append((*base, "-N", chain))
             install.append((*base, "-A", chain, "-m", "mark", "--mark", hex(INJECT_MARK), "-j", "RETURN"))
-            for match in (match for rule_hook, match in rules if rule_hook == hook):
+            for match in matches:
                 if several_bridges and hook == "FORWARD":
                     install.append((*base, "-A", chain, *match, "-j", "MARK", "--set-mark", hex(INJECT_MARK)))
                 install.append((*base, "-A", chain, *match, *jump))
             install.append((*base, "-I", hook, "-j", chain))
+
             remove.append((*base, "-D", hook, "-j", chain))
             remove.append((*base, "-F", chain))
             remove.append((*base, "-X", chain))
@@ -161,10 +165,12 @@ def _list_matches(hosts: Sequence[MonitoredHost], local: frozenset[str]) -> Iter
 
 
 def _choose_hook(source: MonitoredHost, target: MonitoredHost, local: frozenset[str]) -> str:
+    """Return the netfilter hook at which a link's packets are queued. ``local`` are this namespace's addresses."""
+
     def is_local(host: MonitoredHost) -> bool:
         return host.address in local or ipaddress.ip_address(host.address).is_loopback
 
-    if target.presented is not None:
+    if target.presented is not None:  # the monitor changes the destination, which routing must see
         return "OUTPUT" if is_local(source) else "PREROUTING"
     if is_local(target):
         return "INPUT"

@@ -154,6 +154,7 @@ class MonitorClient:
             self._socket.close()
 
     def _ask(self, operation: str, **fields: Any) -> Any:
+        """Send a request to the monitor, wait for the response, and return its result."""
         with self._lock:
             self._serial += 1
             request = {"id": self._serial, "op": operation, "author": self._author, **fields}
@@ -177,7 +178,8 @@ def _parse_response(line: bytes) -> Any:
     response = orjson.loads(line)
     if response["ok"]:
         return response["result"]
-    raise (InputError if response.get("status") == EXIT_USAGE else RaftmonError)(response["error"])
+    error_class = InputError if response.get("status") == EXIT_USAGE else RaftmonError
+    raise error_class(response["error"])
 
 
 def wait_until_ready(path: Path, author: str, timeout_s: float, alive: Any = lambda: True) -> MonitorClient:
@@ -285,10 +287,11 @@ class TakenMessages:
         request = {"id": 0, "op": "take", "author": author, "group": group, "messages": takes, "in_order": in_order}
         try:
             self._socket.sendall(orjson.dumps(request) + b"\n")
+            # The first line is the response. Reports of messages may follow it in the buffer.
             while b"\n" not in self._buffer:
                 self._receive()
             line, _, self._buffer = self._buffer.partition(b"\n")
-            _parse_response(line)
+            _parse_response(line)  # raises if the monitor refuses
         except BaseException:
             self.close()
             raise
@@ -315,11 +318,16 @@ class TakenMessages:
         if len(self._buffer) == size_before:
             return []
 
-        *lines, self._buffer = self._buffer.split(b"\n")
-        reports = [orjson.loads(line) for line in lines]
-        self.stops += [Stop(**fields) for fields in reports if "stopped" in fields]
-        taken = [{**fields, "raw": bytes.fromhex(fields["raw"])} for fields in reports if "message" in fields]
-        return [TakenMessage(**fields) for fields in taken]
+        *lines, self._buffer = self._buffer.split(b"\n")  # an incomplete line stays
+        messages = []
+        for line in lines:
+            report = orjson.loads(line)
+            if "stopped" in report:  # a rule has frozen the nodes
+                self.stops.append(Stop(**report))
+            if "message" in report:
+                report["raw"] = bytes.fromhex(report["raw"])
+                messages.append(TakenMessage(**report))
+        return messages
 
     def close(self) -> None:
         """Stop taking messages, and wait until the monitor has seen it, so that the next program can take them."""
@@ -330,6 +338,7 @@ class TakenMessages:
                 pass
 
     def _receive(self) -> int:
+        """Append the socket's next bytes to the buffer, and return their number."""
         try:
             data = self._socket.recv(_READ_BYTES)
         except (BlockingIOError, TimeoutError):

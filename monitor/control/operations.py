@@ -99,7 +99,7 @@ class Control:
             try:
                 self._activate_role_rules()
                 if self._scripts.poll(time.monotonic_ns()):
-                    self._change(self._scripts.apply, "scripts-loaded", {"author": "file"})
+                    self._change_rules(self._scripts.apply, "scripts-loaded", {"author": "file"})
             except InputError as error:  # the new version needs something impossible; the active rules stay
                 self._log.warning("script", text=f"{error}\nthe version before stays in force")
             except RaftmonError as error:
@@ -128,6 +128,7 @@ class Control:
             MessageRules(why_not=ENCRYPTED).check(RuleSet(added, ruleset.names))
 
         engine.load(ruleset, time.monotonic_ns())
+        # The kernel queues a client's packets only while a rule names it. If it cannot, restore the old rules.
         if clients is not None:
             try:
                 clients.follow(ruleset)
@@ -153,8 +154,11 @@ class Control:
             time.sleep(_POLL_S)
         return with_roles(rule, *roles)
 
-    def _change(self, make: Callable[[RuleSet], RuleSet], event: str, request: Request, **fields: Any) -> RuleSet:
-        """Replace the active rules. Concurrent changes are made one after the other."""
+    def _change_rules(self, make: Callable[[RuleSet], RuleSet], event: str, request: Request, **fields: Any) -> RuleSet:
+        """Replace the active rules by ``make(active rules)``, log ``event``, and return the new rules.
+
+        Concurrent changes are made one after the other.
+        """
         with self._change_lock:
             # Parsing a thousand rules takes a while. It does not block the loop's thread or other users.
             after = make(self._ruleset)
@@ -172,25 +176,10 @@ class Control:
             raise InputError("when takes a trigger as text and a rule as text or object")
         trigger = parse_trigger(text, self._monitor.names)
         self._check_waiting_rule(rule)
-
-        def add_rule(armed: ArmedTrigger, item: str | Request) -> None:
-            try:
-                new_rule = self._with_current_roles(rule_from_item(item, self._ruleset.names))
-                new_rule = new_rule if new_rule.name else dataclasses.replace(new_rule, name=armed.name)
-                if any(active.name == new_rule.name for active in self._ruleset):  # it fired before
-                    self._change(
-                        lambda rules: rules.without(new_rule.name), "rule-removed", request, name=new_rule.name
-                    )
-                self._change(lambda rules: rules.with_rule(new_rule), "trigger-fired", request, trigger=text)
-                armed.reaction_ns = time.monotonic_ns() - (armed.fired_ns or 0)
-            except InputError as error:
-                if armed.reaction_ns is None:  # otherwise it took effect when the trigger fired earlier
-                    self._monitor.rules_refused[armed.name] = str(error)
-                self._log.warning("trigger-failed", trigger=text, error=str(error))
-
-        signal_rule = None if rule is None else self._parse_signal_rule(rule)
+        signal_rule = None if rule is None else self._parse_signal_rule(rule)  # it only kills or pauses a node
 
         def on_fire(armed: ArmedTrigger) -> None:
+            """Kill or pause the node at once, or have another thread add the rule."""
             self._monitor.rules_waiting.pop(armed.name, None)
             if signal_rule is not None:  # on the loop's thread: no rule has to take effect first
                 name = signal_rule.name or armed.name
@@ -198,7 +187,7 @@ class Control:
                     self._monitor.nodes.act(signal_rule.action, signal_rule.action.node, name, armed.fired_ns or 0)
                     armed.reaction_ns = time.monotonic_ns() - (armed.fired_ns or 0)
             elif rule is not None:
-                self._trigger_actions.put(functools.partial(add_rule, armed, rule))
+                self._trigger_actions.put(functools.partial(self._add_triggered_rule, armed, rule, request))
 
         def arm() -> str:
             armed = self._monitor.messages.arm(trigger, time.monotonic_ns(), on_fire)
@@ -209,13 +198,31 @@ class Control:
 
         return self._on_loop(arm)
 
+    def _add_triggered_rule(self, armed: ArmedTrigger, item: str | Request, request: Request) -> None:
+        """Add the rule ``item`` of a trigger that has fired. ``request`` armed it. A failure is logged, not raised."""
+        trigger_text = request["trigger"]
+        try:
+            rule = self._with_current_roles(rule_from_item(item, self._ruleset.names))
+            if not rule.name:
+                rule = dataclasses.replace(rule, name=armed.name)
+
+            has_fired_before = any(active.name == rule.name for active in self._ruleset)
+            if has_fired_before:
+                self._change_rules(lambda rules: rules.without(rule.name), "rule-removed", request, name=rule.name)
+            self._change_rules(lambda rules: rules.with_rule(rule), "trigger-fired", request, trigger=trigger_text)
+            armed.reaction_ns = time.monotonic_ns() - (armed.fired_ns or 0)
+        except InputError as error:
+            if armed.reaction_ns is None:  # otherwise it took effect when the trigger fired earlier
+                self._monitor.rules_refused[armed.name] = str(error)
+            self._log.warning("trigger-failed", trigger=trigger_text, error=str(error))
+
     def _check_waiting_rule(self, rule: str | Request | None) -> None:
         """Raise InputError if no trigger can fire here, or if its rule could not take effect."""
         if self._monitor.sees_tls:
             raise InputError(f"triggers wait for single messages, which is impossible here: {ENCRYPTED}")
         if rule is not None:
             checked = rule_from_item(rule, self._ruleset.names)
-            if not named_roles(checked, self._monitor.names):
+            if not named_roles(checked, self._monitor.names):  # "leader" is resolved only when the trigger fires
                 self._monitor.messages.check(with_items(self._ruleset, [checked]))
                 self._monitor.nodes.check(RuleSet((checked,)))
 
@@ -225,6 +232,7 @@ class Control:
             self._trigger_actions.get()()
 
     def _triggers(self, _request: Request) -> Any:
+        """Return the state of every trigger, after expiring those whose time is over."""
         watch = self._monitor.messages.watch
 
         def states() -> list[dict[str, Any]]:
@@ -244,19 +252,25 @@ class Control:
                 self._monitor.rules_waiting.pop(rule.name, None)
 
             try:
-                self._change(lambda before: before.with_rules(resolved), "rule-added", {"author": "start"}, rule=lines)
+                self._change_rules(
+                    lambda before: before.with_rules(resolved), "rule-added", {"author": "start"}, rule=lines
+                )
             except InputError as error:
                 self._monitor.rules_refused.update({rule.name: str(error) for rule in waiting})
                 raise
 
     def _parse_signal_rule(self, item: str | Request) -> Rule | None:
-        """Return a rule that only kills or pauses a node, whatever passes, as it needs no packet. Else None."""
+        """Return the rule if it unconditionally kills or pauses a named node, which needs no packet. Else None."""
         rule = rule_from_item(item, self._ruleset.names)
-        is_unconditional = isinstance(rule.match, Always) and rule == Rule(rule.name, rule.match, rule.action)
-        signals_named_node = isinstance(rule.action, Kill | Pause) and rule.action.node not in ("source", "target")
-        return rule if is_unconditional and signals_named_node and not named_roles(rule, self._monitor.names) else None
+        has_modifiers = rule != Rule(rule.name, rule.match, rule.action)
+        if has_modifiers or not isinstance(rule.match, Always):
+            return None
+        if not isinstance(rule.action, Kill | Pause) or rule.action.node in ("source", "target"):
+            return None
+        return None if named_roles(rule, self._monitor.names) else rule
 
     def _set(self, request: Request) -> Any:
+        """Replace all rules except those of user scripts, and return the names of the active rules."""
         items = request.get("rules")
         if not isinstance(items, list):
             raise InputError('"set" needs "rules", a list of rules')
@@ -270,7 +284,7 @@ class Control:
             # Numbered from the start: setting the same lines again gives the same names, so their counts continue.
             return with_items(dataclasses.replace(_script_rules(before), numbered=0), rules)
 
-        after = self._change(make, "rules-set", request, items=items[:_MAX_LOGGED_ITEMS])
+        after = self._change_rules(make, "rules-set", request, items=items[:_MAX_LOGGED_ITEMS])
         return [rule.name for rule in after]
 
     def _add(self, request: Request) -> Any:
@@ -279,6 +293,8 @@ class Control:
         items: list[Any] = request["rules"] if several else [request.get("rule")]
         if not all(isinstance(item, str | dict) for item in items):
             raise InputError('"add" needs "rule", an object or one line of text, or "rules", a list of them')
+
+        # A line "when TRIGGER: RULE" arms a trigger instead.
         if not several and isinstance(items[0], str) and (waiting := split_waiting(items[0])) is not None:
             trigger, rule_text = waiting
             return self._arm_trigger({**request, "trigger": trigger, "rule": rule_text})
@@ -299,11 +315,12 @@ class Control:
         else:  # the log names the nodes that the roles were resolved to
             details = write_rule(rules[0])
 
-        after = self._change(make, "rules-added" if several else "rule-added", request, rule=details)
+        after = self._change_rules(make, "rules-added" if several else "rule-added", request, rule=details)
         names = [rule.name for rule in after if rule.name not in old_names]
         return names if several else names[0]
 
     def _remove(self, request: Request) -> Any:
+        """Remove the rule or the trigger with the request's ``name``, and return that name."""
         name = request.get("name")
         if not isinstance(name, str):
             raise InputError('"remove" needs "name", the name of a rule')
@@ -315,12 +332,12 @@ class Control:
                 self._log.info("trigger-removed", author=author(request), name=name)
                 return name
 
-        self._change(lambda before: before.without(name), "rule-removed", request, name=name)
+        self._change_rules(lambda before: before.without(name), "rule-removed", request, name=name)
         return name
 
     def _heal(self, request: Request) -> Any:
         count = len(self._ruleset)
-        after = self._change(_script_rules, "rules-healed", request)
+        after = self._change_rules(_script_rules, "rules-healed", request)
         return count - len(after)
 
     def _flush(self, request: Request) -> Any:
@@ -394,6 +411,7 @@ class Control:
                 )
         assert target is not None
 
+        # The recording will not show this delivery, so the checks of Raft's rules learn of it from the log.
         self._log.info(UNRECORDED, how=REDELIVERED if target == message.target else FORGED, kind=message.kind)
         redeliver = functools.partial(self._monitor.messages.deliver_again, message, target, time.monotonic_ns())
         self._on_loop(redeliver)

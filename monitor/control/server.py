@@ -60,6 +60,7 @@ class ControlServer:
             self._path.unlink()
 
     def _accept(self) -> None:
+        """Accept clients until the monitor ends, and serve each on its own thread. Other users are turned away."""
         control = self._make_control()
         threading.Thread(target=control.follow_scripts, args=(self._ending,), name="scripts", daemon=True).start()
         while not self._ending.is_set():
@@ -77,6 +78,7 @@ class ControlServer:
             thread.start()
 
     def _serve(self, control: Control, client: socket.socket) -> None:
+        """Answer a client's requests until it disconnects, then end its subscriptions to messages."""
         subscriptions: list[Callable[[], Any]] = []  # the functions that end them
         try:
             with client:  # closed last: a client that waits for it knows that its subscriptions have ended
@@ -101,7 +103,7 @@ class ControlServer:
                 response, watches = _answer(control, line, client, subscriptions)
                 if response is not None:
                     send(response)
-                while watches and not self._ending.wait(_WATCH_S):
+                while watches and not self._ending.wait(_WATCH_S):  # "watch" repeats the counters from now on
                     send({**(response or {}), "result": control.stats()})
 
 
@@ -116,6 +118,7 @@ def _answer(
             raise InputError("a request is one JSON object on one line")
         request_id = request.get("id")
         if request.get("op") == "take":
+            # The connection becomes a stream of messages. The queue loop writes them, and must never block.
             if subscriptions:
                 raise InputError("this connection already receives messages: take messages on a new one")
             client.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _SEND_BUFFER_BYTES)
@@ -140,6 +143,7 @@ def _is_owner(connection: socket.socket) -> bool:
 
 
 def _listen(path: Path) -> socket.socket:
+    """Return a listening Unix socket at ``path`` that only its owner can use. Raises InputError."""
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     old_umask = os.umask(0o177)
     try:

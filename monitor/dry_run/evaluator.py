@@ -118,6 +118,7 @@ class _DryStage(MessageRules):
         self._actions = []
         self._released = []
 
+        # ``_ask`` collects the actions. Of carrying them out, only the bookkeeping is done here.
         bound, action = self._ask(sample.link, sample.head) or (None, None)
         if bound is not None and isinstance(action, Hold):
             bound.held.append(KeptMessage(sample.time_ns, sample.link, sample.head))
@@ -188,7 +189,7 @@ class DryRun:
         plain_items = []
         triggered = []
         for item in items:
-            if isinstance(item, str) and (parts := split_waiting(item)):
+            if isinstance(item, str) and (parts := split_waiting(item)):  # "when TRIGGER: RULE"
                 triggered.append(self._arm(*parts, names))
             else:
                 plain_items.append(item)
@@ -197,12 +198,16 @@ class DryRun:
         if scripts is not None:
             ruleset = scripts.apply(ruleset)
         self._scripts = scripts
+        # Rules about "leader" or "follower" stay inactive until a message shows a leader.
         self._waiting = {rule.name: rule for rule in ruleset if named_roles(rule, self.names)}
 
         all_rules = (*ruleset, *triggered)
         self._stage.check(RuleSet(all_rules, tuple(names)))
         self.rule_names = [rule.name for rule in all_rules]
-        self.stages = {rule.stage for rule in all_rules if not (rule in triggered and self._acts_at_once(rule))}
+
+        # Decide whether packets, messages or both have to be evaluated. Triggers wait for messages.
+        self.stages = {rule.stage for rule in ruleset}
+        self.stages |= {rule.stage for rule in triggered if not self._acts_at_once(rule)}
         if triggered:
             self.stages.add("message")
 
@@ -230,6 +235,7 @@ class DryRun:
             self._waiting[rule.name] = rule
 
     def _activate_waiting_rules(self, now_ns: int) -> None:
+        """Activate the rules whose triggers have fired, and those about roles as soon as a leader is known."""
         leader = self._stage.leader
         for name, rule in list(self._waiting.items()):
             if named_roles(rule, self.names):

@@ -55,6 +55,7 @@ class RecordedTraffic:
         ).fetchone()
         self.codec = next((codec for codec in codecs if busiest and codec.name == busiest["system"]), None)
 
+        # A capture has wall-clock times, and a run's database monotonic ones.
         self._wall_offset_ns = self._meta.get("wall_offset_ns", 0) if self._meta.get("clock") == "monotonic" else 0
         self.start_ns = first_time(database)
         if capture is not None and (first_packet := next(iter(read_capture(capture)), None)):
@@ -75,6 +76,7 @@ class RecordedTraffic:
         if with_packets and self._capture is None:
             raise InputError("a rule on packets needs the packets: give a run's folder or a capture")
 
+        # The packets are decoded again only if the database lacks parts of log entries.
         decoder = Decoder(codecs=self._codecs, forgiving=True) if self._lacks_entries() else None
         rows = select_messages(self._database, Filter())
         row = next(rows, None)
@@ -99,6 +101,7 @@ class RecordedTraffic:
         return bool(long_value.fetchone() or self._meta.get("counters", {}).get("entries_left_out"))
 
     def _decode(self, decoder: Decoder, packet: CapturedPacket) -> None:
+        """Decode a packet, and keep the complete log entries of its messages until their rows are read."""
         for message in decoder.packet(packet.number, packet.time_ns, packet.data):
             if message.entries:
                 self._decoded.setdefault(message.last_packet, []).append(message.entries)
@@ -109,6 +112,7 @@ class RecordedTraffic:
         return self._hosts.get(f"{address}:{port}") or self._hosts.get(address or "")
 
     def _read_packet(self, packet: CapturedPacket) -> Iterator[Sample]:
+        """Yield the packet as a sample, unless it is not between two known nodes."""
         view = PacketView(packet.data)
         source = self._find_host(view.source_address, view.source_port)
         target = self._find_host(view.target_address, view.target_port)
@@ -119,6 +123,7 @@ class RecordedTraffic:
         yield Sample(Link(source, target), time_ns, packet.data, packet.number)
 
     def _read_message(self, row: sqlite3.Row) -> Iterator[MessageSample]:
+        """Yield a row of the table ``messages`` as a sample, unless its sender or receiver is unknown."""
         head = MessageHead(
             kind=row["kind"],
             carrier=row["channel"],
@@ -149,13 +154,15 @@ class RecordedTraffic:
 
     def _read_operations(self, row: sqlite3.Row) -> list[LoggedOperation]:
         """Return the operations of a message: from the database if they are complete there, else from its packets."""
+        # The messages that end in one packet were decoded in the order of their rows.
         waiting = self._decoded.get(row["last_packet"])
         decoded = waiting.pop(0) if waiting else ()
 
         query = "SELECT * FROM entries WHERE message = ? ORDER BY position, part"
         stored = self._database.execute(query, (row["id"],)).fetchall()
         is_cut = any(entry["value_size"] > KEPT_VALUE for entry in stored)
-        if is_cut or len({entry["position"] for entry in stored}) < row["entries"]:
+        lacks_entries = len({entry["position"] for entry in stored}) < row["entries"]
+        if is_cut or lacks_entries:
             if decoded:
                 return [operation for entry in decoded for operation in entry.operations]
             self.gaps["messages whose entries are incomplete without their packets"] += 1

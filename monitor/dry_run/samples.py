@@ -48,24 +48,34 @@ def craft(
     version: int = 4,
 ) -> bytes:
     """Return a packet with correct lengths and checksums. A host's address comes from the digits in its name."""
-    ends = b"".join(port.to_bytes(2, "big") for port in ports)
+    # The checksums are placeholders, which ``ip_packet`` replaces.
+    port_bytes = b"".join(port.to_bytes(2, "big") for port in ports)
     if protocol == TCP:
-        head = ends + seq.to_bytes(4, "big") + ack.to_bytes(4, "big") + bytes((0x50, flags)) + b"\xff\xff\0\0\0\0"
+        numbers = seq.to_bytes(4, "big") + ack.to_bytes(4, "big")
+        size_and_flags = bytes((5 << 4, flags))  # a header of five words
+        window = b"\xff\xff"
+        header = port_bytes + numbers + size_and_flags + window + bytes(4)
     elif protocol == UDP:
-        head = ends + (8 + len(payload)).to_bytes(2, "big") + b"\0\1"
+        header = port_bytes + (8 + len(payload)).to_bytes(2, "big") + b"\0\1"  # a checksum of 0 would mean none
     elif protocol == ICMP:
-        head = b"\x08\0\0\0\0\0\0\0"
+        header = b"\x08" + bytes(7)  # an echo request
     else:
-        head = b""
-    body = head + payload
-    source, target = (
-        int("".join(filter(str.isdigit, name)) or "0") % 250 or 250 for name in (link.source, link.target)
-    )
+        header = b""
+
+    source = _derive_host_number(link.source)
+    target = _derive_host_number(link.target)
     if version == 6:
-        return ip_packet(
-            b"\xfd" + bytes(14) + bytes((source,)) + b"\xfd" + bytes(14) + bytes((target,)), protocol, body
-        )
-    return ip_packet(bytes((10, 77, source, 2, 10, 78, target, 2)), protocol, body)
+        network = b"\xfd" + bytes(14)
+        addresses = network + bytes((source,)) + network + bytes((target,))
+    else:
+        addresses = bytes((10, 77, source, 2)) + bytes((10, 78, target, 2))
+    return ip_packet(addresses, protocol, header + payload)
+
+
+def _derive_host_number(name: str) -> int:
+    """Return a number from 1 to 250 for a host's address, from the digits in its name: 3 for ``n3``."""
+    digits = "".join(filter(str.isdigit, name))
+    return int(digits or "0") % 250 or 250
 
 
 def _parse_start(cursor: Cursor, time_ns: int) -> tuple[Link, int]:
@@ -81,29 +91,34 @@ def _parse_start(cursor: Cursor, time_ns: int) -> tuple[Link, int]:
 
 
 def parse_packet(line: str, time_ns: int = 0) -> Sample:
-    """Parse a packet. ``time_ns`` is its time if the line gives none. Raises InputError with the column."""
+    """Parse a packet. ``time_ns`` is its time if the line gives none. Raises InputError with the column.
+
+    An example with all parts: ``5ms n1->n2 tcp 40000->2380 psh ack "hello"``. Only the link is required.
+    """
     cursor = Cursor(line)
     link, time_ns = _parse_start(cursor, time_ns)
+
     options: dict[str, Any] = {}
     if cursor.at("tcp", "udp", "icmp"):
         options["protocol"] = {"tcp": TCP, "udp": UDP, "icmp": ICMP}[cursor.take().text]
     if cursor.at_number(""):
-        first = cursor.whole("a port", 0, 65535)
+        source_port = cursor.whole("a port", 0, 65535)
         cursor.expect_text("->")
-        options["ports"] = (first, cursor.whole("a port", 0, 65535))
+        options["ports"] = (source_port, cursor.whole("a port", 0, 65535))
     while cursor.at(*FLAGS):
         options["flags"] = options.get("flags", 0) | FLAGS[cursor.take().text]
     if cursor.here.kind == "string":
         options["payload"] = cursor.literal()
     elif cursor.accept("bytes"):
         options["payload"] = b"x" * cursor.whole("a number of bytes", 0, 65000)
+
     if cursor.here.kind != "end":
         cursor.fail(f'expected ports, TCP flags, "payload", bytes N or a kind such as MsgApp, not {cursor.here}')
     return Sample(link, time_ns, craft(link, **options))
 
 
 def _parse_message(cursor: Cursor) -> MessageHead:
-    """Parse a kind, and the fields and entries after it. Numbers that are not given are 0."""
+    """Parse a message such as ``MsgApp term 2 index 7 put "k1" "23"``. Numbers that are not given are 0."""
     head = MessageHead(kinds_named(cursor.take().text)[0], "message", reject=False)
     numbers = dict.fromkeys(_NUMBERS, 0)
     while cursor.here.kind != "end":
@@ -116,7 +131,7 @@ def _parse_message(cursor: Cursor) -> MessageHead:
             head.context = cursor.literal()
         elif word == "group":
             head.group = cursor.literal().decode(errors="replace")
-        else:
+        else:  # an entry: "put" or "op NAME", then an optional key and value
             name = word if word == "put" else cursor.expect("name", "an operation such as lease_revoke").text
             key = cursor.literal() if cursor.here.kind == "string" else b""
             value = cursor.literal() if cursor.here.kind == "string" else b""

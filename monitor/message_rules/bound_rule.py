@@ -154,7 +154,7 @@ class ForgedElections:
         self._forged: dict[tuple[str, str], tuple[RuleGate, int]] = {}
 
     def load(self, rules: RuleSet, now_ns: int) -> None:
-        """Wait for the elections that the current rules may cause."""
+        """Watch for the elections that rules which forge MsgTimeoutNow may cause, and forget removed rules."""
         current = {rule.name: rule for rule in rules}
         for key, (rule, armed) in list(self._armed.items()):
             if current.get(rule.name) != rule:
@@ -164,13 +164,21 @@ class ForgedElections:
 
         for rule in rules:
             if isinstance(rule.action, Forge) and rule.action.kind == "MsgTimeoutNow":
-                within_ns = None if rule.after_ms or rule.from_ms is not None else self._within_ns
                 for target in targets(rule, rules.names):
-                    if (key := (rule.name, target)) not in self._armed:
-                        votes = both(Links(frozenset((target,)), None), _ASKS_FOR_VOTES)
-                        text = f"{target} asks for votes"
-                        trigger = Trigger(text, "message", message_seen(votes), within_ns=within_ns, repeat=True)
-                        self._armed[key] = rule, self._watch.arm(trigger, now_ns, partial(self._on_vote_request, key))
+                    if (rule.name, target) not in self._armed:
+                        self._watch_for_election(rule, target, now_ns)
+
+    def _watch_for_election(self, rule: Rule, target: str, now_ns: int) -> None:
+        """Arm a trigger that fires when ``target`` asks any node for a vote."""
+        starts_later = rule.after_ms or rule.from_ms is not None
+        within_ns = None if starts_later else self._within_ns
+        vote_request = both(Links(sources=frozenset((target,)), targets=None), _ASKS_FOR_VOTES)
+        text = f"{target} asks for votes"
+        trigger = Trigger(text, "message", message_seen(vote_request), within_ns=within_ns, repeat=True)
+
+        key = (rule.name, target)
+        armed = self._watch.arm(trigger, now_ns, partial(self._on_vote_request, key))
+        self._armed[key] = (rule, armed)
 
     def forged(self, gate: RuleGate, link: Link, action: Forge, now_ns: int) -> None:
         """Record that a rule has sent its message on a link. MsgTimeoutNow counts when the target asks for votes."""
@@ -213,11 +221,11 @@ class MessageTable:
     def __init__(self, deliver: Callable[[KeptMessage], None]) -> None:
         self._deliver = deliver
         self.on_lost: Callable[[KeptMessage], None] = lambda _message: None
-        self._send: Send | None = None
-        self._group = ""
+        self._send: Send | None = None  # writes to the program that takes the messages, if there is one
+        self._group = ""  # the prefix of the Raft groups whose messages it takes
         self._takes = True
-        self._kept: dict[int, KeptMessage] = {}
-        self._unsent: deque[bytes] = deque()
+        self._kept: dict[int, KeptMessage] = {}  # by number, the oldest first
+        self._unsent: deque[bytes] = deque()  # lines that did not fit into its connection yet
         self._unsent_bytes = 0
         self._last_number = 0
 
@@ -317,6 +325,7 @@ class MessageTable:
 
 
 def _describe_taken(number: int, message: KeptMessage) -> dict[str, Any]:
+    """Return a taken message as the JSON object that its program receives. Unknown fields are zero or empty."""
     head = message.head
     return {
         "message": number,

@@ -60,17 +60,17 @@ class CallDirection:
     def __init__(self, owner: CallStage, connection: CallConnection, link: Link, *, forth: bool) -> None:
         self.connection = connection
         self.link = link
-        self.forth = forth
-        self.lanes: dict[int, deque[WaitingPiece]] = {}
-        self.outbox = bytearray()
+        self.forth = forth  # whether this is the direction from the connection's opener
+        self.lanes: dict[int, deque[WaitingPiece]] = {}  # by call; the pieces of one call keep their order
+        self.outbox = bytearray()  # bytes to be inserted into the stream
         self.carries = False  # whether messages were read
-        self.unread = 0
+        self.unread = 0  # bytes that passed without being decoded
         self.began_unit = False  # whether the last bytes may belong to a message that is not complete
         self._owner = owner
-        self._buffer = bytearray()
+        self._buffer = bytearray()  # the beginning of an incomplete unit
         self._progress = UnitProgress()
-        self._is_editing = False
-        self._lost_lanes: deque[int] = deque(maxlen=_MAX_LOST_LANES)
+        self._is_editing = False  # whether units are withheld until the rules have decided
+        self._lost_lanes: deque[int] = deque(maxlen=_MAX_LOST_LANES)  # the calls that were dropped
 
     @property
     def reverse(self) -> CallDirection:
@@ -88,9 +88,12 @@ class CallDirection:
         return self._is_editing or not self._buffer
 
     def feed(self, data: bytes) -> list[Edit]:
+        """Take the stream's next bytes, and return the edits that turn them into what the receiver gets now."""
         connection = self.connection
-        if not self._buffer and (self.forth or connection.editor is not None):
-            self._is_editing |= self._owner.is_wanted(self.link)
+        # Editing can begin only between two units, and for responses only when the transport is known.
+        can_begin_editing = not self._buffer and (self.forth or connection.editor is not None)
+        if can_begin_editing and self._owner.is_wanted(self.link):
+            self._is_editing = True
         self._buffer += data
 
         passing = bytearray()
@@ -103,19 +106,12 @@ class CallDirection:
                 self._owner.failed(error)
             connection.is_foreign = True
 
-        if connection.is_foreign:
+        if connection.is_foreign:  # the protocol is not understood, so everything passes
             self.unread += len(self._buffer) if self._is_editing else 0
             passing += self._buffer
             self._buffer.clear()
         self.began_unit = self._is_editing and (self.began_unit or bool(self._buffer))
-        if not self._is_editing or passing == data:
-            return [Keep(len(data))]
-        if not passing:
-            return [Remove(len(data))]
-
-        # The first bytes travel in the packet itself, so that a packet rule which delays it holds back the rest too.
-        carried = bytes(passing[: len(data)])
-        return [Overwrite(carried), Insert(bytes(passing[len(data) :])), Remove(len(data) - len(carried))]
+        return _replace_bytes(data, passing) if self._is_editing else [Keep(len(data))]
 
     def finish(self) -> list[Edit]:
         """See ``EditPolicy.finish``. It inserts the beginning of a unit that never became complete."""
@@ -128,7 +124,10 @@ class CallDirection:
         self._take_units(bytearray())
 
     def _take_units(self, passing: bytearray) -> None:
-        """Remove the complete units from the buffer, and add to ``passing`` the bytes that the receiver gets now."""
+        """Remove the complete units from the buffer, and add to ``passing`` the bytes that the receiver gets now.
+
+        A unit is a frame of the transport, such as an HTTP request.
+        """
         editor = self.connection.editor
         while self._buffer and editor is not None and not self.connection.is_foreign:
             size = editor.measure(self.forth, self._buffer, self._progress)
@@ -141,6 +140,7 @@ class CallDirection:
             self.carries |= bool(messages)
             self.began_unit |= piece.is_partial
             if self._is_editing:
+                # Later units rely on the shared bytes, so these pass whatever the rules decide.
                 passing += piece.shared + self._route(piece, messages)
             del self._buffer[:size]
             self._progress.resume = None
@@ -149,18 +149,21 @@ class CallDirection:
             raise Malformed("a unit is too large")
 
     def _route(self, piece: Piece, messages: list[RaftMessage]) -> bytes:
-        """Return the bytes of a piece if it passes now. Otherwise it waits in its lane, or is discarded."""
+        """Return the bytes of a piece if it passes now. Otherwise it waits in its lane, or is discarded.
+
+        A lane is the pieces of one call, which keep their order.
+        """
         waiting = WaitingPiece(self, piece)
         if piece.lane in self._lost_lanes:
             self._owner.note_lost(messages)
         else:
             self._owner.decide(waiting, messages)
 
-        if piece.lane in self._lost_lanes:
+        if piece.lane in self._lost_lanes:  # also if a rule has just dropped this piece
             self._discard(piece)
         elif not waiting.blocked and piece.lane not in self.lanes:
             return waiting.piece.data
-        elif not piece.cancels:
+        elif not piece.cancels:  # a cancellation is discarded, so that the server still handles the held request
             self.lanes.setdefault(piece.lane, deque()).append(waiting)
         return b""
 
@@ -184,13 +187,26 @@ class CallDirection:
         self.reverse.outbox += self.connection.editor.refund(piece)
 
 
+def _replace_bytes(original: bytes, replacement: bytearray) -> list[Edit]:
+    """Return the edits that turn a packet's ``original`` payload into ``replacement``."""
+    if replacement == original:
+        return [Keep(len(original))]
+    if not replacement:
+        return [Remove(len(original))]
+
+    # The first bytes travel in the packet itself, so that a packet rule which delays it holds back the rest too.
+    in_packet = bytes(replacement[: len(original)])
+    overflow = bytes(replacement[len(original) :])
+    return [Overwrite(in_packet), Insert(overflow), Remove(len(original) - len(in_packet))]
+
+
 class CallConnection:
     """A splicer with its two directions, the opener's first. A ``joined`` connection cannot be read."""
 
     def __init__(self, owner: CallStage, link: Link, ports: tuple[int, int], *, joined: bool) -> None:
         self.editor: CallEditor | None = None
-        self.is_foreign = joined
-        self.server_port = ports[1]
+        self.is_foreign = joined  # whether it cannot be read, as when its start was not seen
+        client_port, self.server_port = ports
         self.directions = (
             CallDirection(owner, self, link, forth=True),
             CallDirection(owner, self, Link(link.target, link.source), forth=False),
@@ -198,7 +214,7 @@ class CallConnection:
         self.splicer = Splicer(*self.directions)
         self.splicer.delays_end = self._has_waiting
 
-        flow = Flow(link.source, ports[0], link.target, ports[1], True, not joined)
+        flow = Flow(link.source, client_port, link.target, self.server_port, opener=True, from_start=not joined)
         self._owner = owner
         self._taps = owner.reader.taps_for(owner.codec, flow, flow.reverse)
 
@@ -208,16 +224,23 @@ class CallConnection:
 
     def identify(self, start: bytearray) -> None:
         """Choose the editor by the opener's first bytes, unless that was done."""
-        if self.editor is None and not self.is_foreign and (len(start) >= _MIN_PREFIX_BYTES or start.endswith(b"\n")):
-            self.editor = self._owner.choose_editor(bytes(start[:MAX_SNIFFED]))
-            self.is_foreign = self.editor is None
-            self.directions[1].catch_up()
+        if self.editor is not None or self.is_foreign:
+            return
+        if len(start) < _MIN_PREFIX_BYTES and not start.endswith(b"\n"):
+            return
+
+        self.editor = self._owner.choose_editor(bytes(start[:MAX_SNIFFED]))
+        self.is_foreign = self.editor is None
+        _, responses = self.directions
+        responses.catch_up()  # the server may have sent first
 
     def read(self, forth: bool, unit: bytes) -> list[RaftMessage]:
         """Decode one unit, and return its messages."""
         reader = self._owner.reader
         reader.read.clear()
-        self._taps[not forth].data(unit, 0)
+        client_tap, server_tap = self._taps
+        tap = client_tap if forth else server_tap
+        tap.data(unit, 0)  # appends the messages to ``reader.read``
         return list(reader.read)
 
     def close(self) -> None:

@@ -46,10 +46,10 @@ class CallRules(SplicingRules):
         self.send = send
         self._connections: OrderedDict[Connection, CallConnection] = OrderedDict()
         self._active_connections: set[CallConnection] = set()  # these may have bytes to insert, or to send again
-        self._timers: list[tuple[int, int, Callable[[], None]]] = []
+        self._timers: list[tuple[int, int, Callable[[], None]]] = []  # a heap of (due_ns, serial number, callback)
         self._order = itertools.count()
-        self._released: deque[KeptMessage] = deque()
-        self._current: WaitingPiece | None = None
+        self._released: deque[KeptMessage] = deque()  # to be delivered at the next tick
+        self._current: WaitingPiece | None = None  # the piece for which the rules are being evaluated
         self._now_ns = 0
         self._is_one_way = False
 
@@ -73,6 +73,7 @@ class CallRules(SplicingRules):
         return self._apply
 
     def _connection(self, view: PacketView) -> CallConnection:
+        """Return the state of a packet's TCP connection, and create it if the connection is new."""
         link = view.link
         key = view.connection
         assert link is not None
@@ -98,7 +99,8 @@ class CallRules(SplicingRules):
     def _forget_connection(self) -> None:
         """Forget the oldest connection that has ended, or else the one that was silent for the longest time."""
         ended = (key for key, connection in self._connections.items() if connection.directions[0].ended)
-        connection = self._connections.pop(next(ended, next(iter(self._connections))))
+        least_recent = next(iter(self._connections))
+        connection = self._connections.pop(next(ended, least_recent))
         connection.splicer.closed = True
         connection.close()
 
@@ -118,7 +120,7 @@ class CallRules(SplicingRules):
                 continue
 
             bound, action = decision
-            if bound is None:  # the table has taken it
+            if bound is None:  # no rule, but a user's program has taken it
                 waiting.blocked = True
             else:
                 self._carry_out(bound, action, KeptMessage(self._packet.now_ns, link, head, waiting))
@@ -132,6 +134,7 @@ class CallRules(SplicingRules):
         do(KeptMessage(self._packet.now_ns, link, head, self._current, gate=self._acting))
 
     def _carry_out(self, bound: BoundRule, action: Action, message: KeptMessage) -> None:
+        """Apply a rule's action to a message. If that is impossible, the message passes and the reason is counted."""
         waiting: WaitingPiece = message.item
         now_ns = self._packet.now_ns
         if isinstance(action, Delay | Duplicate) and len(self._timers) >= MAX_WAITING:
@@ -172,6 +175,7 @@ class CallRules(SplicingRules):
 
     @property
     def due_ns(self) -> int | None:
+        """The time for the next ``tick``: 0 if work is waiting, None if there is none. Also drops idle connections."""
         times = [self._timers[0][0]] if self._timers else []
         for connection in list(self._active_connections):
             if any(direction.outbox and direction.between_units for direction in connection.directions):
@@ -183,6 +187,7 @@ class CallRules(SplicingRules):
         return 0 if self._released else min(times, default=None)
 
     def tick(self, now_ns: int) -> None:
+        """Deliver released messages, run the timers that are due, and send or retransmit the inserted bytes."""
         self._now_ns = now_ns
         while self._released:
             self._deliver(self._released.popleft())
@@ -207,10 +212,10 @@ class CallRules(SplicingRules):
         self._active_connections.add(direction.connection)
 
         is_copy = not waiting.blocked
-        has_lane = waiting.piece.lane in direction.lanes
+        has_lane = waiting.piece.lane in direction.lanes  # False if its call has been dropped meanwhile
         direction.unblock(waiting)
         if editor.is_one_way and (is_copy or direction.ended):
-            self._deliver_on_any(waiting, self._now_ns + _REDIAL_NS)
+            self._deliver_on_any(waiting, self._now_ns + _REDIAL_NS)  # no caller waits, so any connection will do
         elif is_copy and message.gate is not None:
             message.gate.could_not_act(NO_COPIES)
         elif not is_copy and direction.forth and (direction.ended or not has_lane):
@@ -220,7 +225,8 @@ class CallRules(SplicingRules):
     def _deliver_on_any(self, waiting: WaitingPiece, until_ns: int) -> None:
         """Deliver a one-way message on its own connection, or else on the newest one of its link."""
         own = waiting.direction
-        others = (connection.directions[not own.forth] for connection in reversed(self._connections.values()))
+        side = 0 if own.forth else 1
+        others = (connection.directions[side] for connection in reversed(self._connections.values()))
         for direction in itertools.chain([own], others):
             has_same_ends = (
                 direction.link == own.link and direction.connection.server_port == own.connection.server_port
@@ -236,6 +242,7 @@ class CallRules(SplicingRules):
             self.undeliverable += 1
 
     def _fail_call(self, waiting: WaitingPiece) -> None:
+        """Make the call of a dropped message fail at both ends, in its transport's way, so that no caller hangs."""
         connection = waiting.direction.connection
         assert connection.editor is not None
         failure = connection.editor.fail(waiting.piece)
@@ -248,6 +255,7 @@ class CallRules(SplicingRules):
         self._active_connections.add(connection)
 
     def _flush(self, direction: CallDirection) -> None:
+        """Insert a direction's outbox into its stream if no unit is half sent, then release a FIN that waited."""
         splicer = direction.connection.splicer
         if direction.outbox and direction.between_units:
             packets = splicer.insert(direction.forth, bytes(direction.outbox), self._now_ns)

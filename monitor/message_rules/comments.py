@@ -43,11 +43,13 @@ class FieldChange(NamedTuple):
         return f"{self.name} {self._format(self.old)} -> {self._format(self.new)}"
 
     def _format(self, value: int | bytes) -> str:
+        """Format a field's value for a comment. Bytes are quoted, escaped as in Python, and shortened."""
         if self.name == "reject":
             return "true" if value else "false"
         if isinstance(value, int):
             return str(value)
-        text = _ESCAPED.sub(lambda byte: b"\\x%02x" % byte[0][0], value[:_MAX_BYTES_SHOWN]).decode()
+        escaped = _ESCAPED.sub(lambda match: b"\\x%02x" % ord(match.group()), value[:_MAX_BYTES_SHOWN])
+        text = escaped.decode()
         return f'"{text}"' if len(value) <= _MAX_BYTES_SHOWN else f'"{text}..." of {len(value)} B'
 
 
@@ -79,6 +81,7 @@ class _Edit:
     left: int  # the number of such messages up to the edited one
 
     def may_be_of(self, message: RaftMessage) -> bool:
+        """Whether this edit may refer to the message. A term or index of None matches any."""
         return (
             message.first_packet <= self.packet <= message.last_packet
             and message.kind == self.kind
@@ -95,7 +98,10 @@ class EditLog:
         self._held: deque[int] = deque(maxlen=_MAX_OPEN)  # packets that ended within a header
 
     def note(self, packet: int, comment: str) -> str:
-        """Store the edits that a packet's comment describes, and return the rest of the comment."""
+        """Store the edits that a packet's comment describes, and return the rest of the comment.
+
+        An edit is a part such as ``drop MsgApp term 3 index 17``. It is kept until its message is complete.
+        """
         comment = comment.removesuffix(SAME).removesuffix(", ")
         if HELD in comment:
             self._held.append(packet)
@@ -110,15 +116,19 @@ class EditLog:
     def verdict(
         self, message: RaftMessage, comment: str | None, delivered: bool | None
     ) -> tuple[str | None, bool | None]:
-        """Return (comment, whether delivered) for one message. Its own edits precede those of its last packet."""
+        """Return the comment on one message, and whether it was delivered.
+
+        ``comment`` and ``delivered`` are those of its last packet. The stored edits of this message are added to them.
+        """
         same_kind = self.open.get(message.kind)
         if not same_kind:
             return comment, delivered
 
         own_edits: list[_Edit] = []
         for edit in same_kind:
-            # The packet completed the message's header. One that ends within a header is held.
-            if edit.may_be_of(message) and (message.first_packet == edit.packet or message.first_packet in self._held):
+            # An edit is noted on the packet that completes the header: the message's first one, unless that was held.
+            may_have_header = message.first_packet == edit.packet or message.first_packet in self._held
+            if may_have_header and edit.may_be_of(message):
                 # Several messages may look the same, and the edit is of the one with its ordinal number.
                 edit.left -= 1
                 if edit.left == 0:
@@ -127,8 +137,9 @@ class EditLog:
             same_kind.remove(edit)
 
         texts = [edit.text for edit in own_edits] + ([comment] if comment else [])
-        lost = any(edit.action in _LOSES for edit in own_edits)
-        return ", ".join(texts) or comment, False if lost else delivered
+        if any(edit.action in _LOSES for edit in own_edits):
+            delivered = False
+        return ", ".join(texts) or comment, delivered
 
 
 def _number(text: str) -> int | None:

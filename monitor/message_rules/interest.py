@@ -23,11 +23,13 @@ def kinds_matched(match: Match) -> frozenset[str]:
 
 
 def _may_result_in(result: bool, match: Match, kind: str) -> bool:
+    """Whether a condition can evaluate to ``result`` for a message of this kind, whatever its other fields are."""
     if isinstance(match, KindIs):
         return (match.kind == kind) == result
     if isinstance(match, Not):
         return _may_result_in(not result, match.part, kind)
     if isinstance(match, AllOf | AnyOf):
+        # "and" is true, and "or" is false, only if all their parts are.
         needs_all_parts = isinstance(match, AllOf) == result
         combine = all if needs_all_parts else any
         return combine(_may_result_in(result, part, kind) for part in match.parts)
@@ -41,7 +43,11 @@ def _required_key_parts(match: Match) -> frozenset[bytes]:
     if isinstance(match, AnyOf):
         return frozenset().union(*map(_required_key_parts, match.parts))
     if isinstance(match, AllOf):
-        return next((parts for parts in map(_required_key_parts, match.parts) if b"" not in parts), _ANY_KEY)
+        # All parts must hold, so the first one that restricts the key is enough.
+        for part in match.parts:
+            required = _required_key_parts(part)
+            if b"" not in required:
+                return required
     return _ANY_KEY
 
 
@@ -65,7 +71,7 @@ class RuleInterest:
 
     @classmethod
     def of(cls, rules: Iterable[Rule]) -> RuleInterest:
-        """Return the interest of the rules on messages among ``rules``."""
+        """Return which kinds of messages these rules may match, and how much of each they need to read."""
         matched: set[str] = set()
         detailed: set[str] = set()
         complete: set[str] = set()
@@ -76,10 +82,10 @@ class RuleInterest:
                 continue
             kinds = kinds_matched(rule.match)
             matched |= kinds
-            if isinstance(rule.action, MessageCall | RewriteMessage):
+            if isinstance(rule.action, MessageCall | RewriteMessage):  # a user's function may rewrite, too
                 rewritten |= kinds
                 key_parts |= _required_key_parts(rule.match)
-            elif fields_read(rule.match) - _FIRST_FIELDS:
+            elif fields_read(rule.match) - _FIRST_FIELDS:  # it needs more than term, log term and index
                 detailed |= kinds
                 complete |= kinds & KINDS_WITH_WRITES  # the others are small
                 key_parts |= _required_key_parts(rule.match)

@@ -100,7 +100,9 @@ class SplicedRules(SplicingRules):
                 self._acting.could_not_act(f"the message could not be forged ({error})")
             return
 
-        head = MessageHead(action.kind, "spliced", None, None, action.term, action.log_term, action.index, 0)
+        head = MessageHead(
+            action.kind, "spliced", term=action.term, log_term=action.log_term, index=action.index, entries=0
+        )
         self._inserter.give(KeptMessage(self._packet.now_ns, link, head, (direction, unit)))
 
     def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
@@ -126,6 +128,7 @@ class SplicedRules(SplicingRules):
         return self._apply if is_needed or self._connections else None
 
     def _connection(self, view: PacketView) -> SplicedConnection | None:
+        """Return the state of a packet's TCP connection. A new one is followed only if its messages matter."""
         link = view.link
         key = view.connection
         assert link is not None
@@ -159,7 +162,7 @@ class SplicedRules(SplicingRules):
                 gate.could_not_act("a message was too large to be read, and passed")
 
     def decide(self, direction: EditedDirection, unit: bytes) -> UnitFate:
-        """Decide the fate of a unit: evaluate the rules for its messages."""
+        """Return whether a unit (a message with its framing) passes, is removed or replaced, according to the rules."""
         fate = self._evaluate_rules(direction, unit)
         if self._to_forge:  # this stream is followed, and is between two messages
 
@@ -168,13 +171,16 @@ class SplicedRules(SplicingRules):
 
             self._forge_what_waits(self._packet.now_ns, possible)
 
+        # If the protocol needs its order, a unit must not overtake those that wait. It joins their queue.
         if not self.codec.in_order or not direction.queue or fate is _QUEUED:
             return fate
-        if not fate.lost or fate.instead:  # it passes after the queued units
-            self._inserter.enqueue(direction, QueuedUnit(fate.instead if fate.lost else unit))
+        passing = fate.instead if fate.lost else unit
+        if not fate.lost or passing:
+            self._inserter.enqueue(direction, QueuedUnit(passing))
         return UnitFate(lost=True)
 
     def _evaluate_rules(self, direction: EditedDirection, unit: bytes) -> UnitFate:
+        """Decode a unit, and carry out the first decision on one of its messages. By default the unit passes."""
         self._current_unit = direction, unit
         try:
             heads = [head_of(message) for message in direction.read(unit)]
@@ -182,8 +188,11 @@ class SplicedRules(SplicingRules):
             self.failed(error)
             return UnitFate()
 
-        if not heads and (taken := direction.taken) is not None and not taken.lost:
-            taken.item = direction, taken.item[1] + unit  # it belongs after that message, which has not been delivered
+        # A unit without a message shares the fate of the message before it.
+        taken = direction.taken
+        if not heads and taken is not None and not taken.lost:
+            _, taken_bytes = taken.item
+            taken.item = direction, taken_bytes + unit
             return UnitFate(lost=True)
         if not heads and direction.dropped and unit.isspace():  # the end of that message's line
             return UnitFate(lost=True)
@@ -193,7 +202,7 @@ class SplicedRules(SplicingRules):
             if decision is None:
                 continue
             bound, action = decision
-            if bound is None:  # the table has taken it
+            if bound is None:  # no rule, but a user's program has taken it
                 direction.taken = self._last_kept if self.codec.in_order else None
                 return UnitFate(lost=True)
             return self._carry_out(
@@ -214,31 +223,46 @@ class SplicedRules(SplicingRules):
 
         if isinstance(action, Delay):
             due_ns = now_ns + draw_delay_ns(action, bound.gate.rng, bound.gate.drawn)
-            if self.codec.in_order:
-                self._inserter.enqueue(direction, QueuedUnit(unit, due_ns))
-                return _QUEUED
-            self._inserter.postpone(due_ns, direction, unit)
-        elif isinstance(action, Hold):
-            if len(bound.held) >= MAX_WAITING:
-                return self._pass_instead(bound, HOLDS_TOO_MANY)
-            if self.codec.in_order:
-                queued = QueuedUnit(unit, held=True)
-                message.item = direction, queued
-                bound.held.append(message)
-                self._inserter.enqueue(direction, queued)
-                return _QUEUED
-            bound.held.append(message)
-        elif isinstance(action, Duplicate):
-            if not action.gap_ms:
-                return UnitFate(copies=action.copies)
-            for number in range(1, action.copies + 1):
-                self._inserter.postpone(now_ns + int(number * action.gap_ms * 1e6), direction, unit)
-            return UnitFate()
-        else:
-            return self._drop(bound, message.head, unit)
+            return self._delay(direction, unit, due_ns)
+        if isinstance(action, Hold):
+            return self._hold(bound, message)
+        if isinstance(action, Duplicate):
+            return self._duplicate(direction, unit, action)
+        return self._drop(bound, message.head, unit)
+
+    def _delay(self, direction: EditedDirection, unit: bytes, due_ns: int) -> UnitFate:
+        """Take a unit out of its stream until ``due_ns``. If the protocol needs its order, later units wait too."""
+        if self.codec.in_order:
+            self._inserter.enqueue(direction, QueuedUnit(unit, due_ns))
+            return _QUEUED
+        self._inserter.postpone(due_ns, direction, unit)
         return UnitFate(lost=True)
 
+    def _hold(self, bound: BoundRule, message: KeptMessage) -> UnitFate:
+        """Take a message out of its stream until its release. If the protocol needs its order, later ones wait too."""
+        if len(bound.held) >= MAX_WAITING:
+            return self._pass_instead(bound, HOLDS_TOO_MANY)
+
+        bound.held.append(message)
+        if not self.codec.in_order:
+            return UnitFate(lost=True)
+
+        direction, unit = message.item
+        queued = QueuedUnit(unit, held=True)
+        message.item = direction, queued
+        self._inserter.enqueue(direction, queued)
+        return _QUEUED
+
+    def _duplicate(self, direction: EditedDirection, unit: bytes, action: Duplicate) -> UnitFate:
+        """Let a unit pass, followed by its copies: at once, or at intervals of ``action.gap_ms``."""
+        if not action.gap_ms:
+            return UnitFate(copies=action.copies)
+        for number in range(1, action.copies + 1):
+            self._inserter.postpone(self._packet.now_ns + int(number * action.gap_ms * 1e6), direction, unit)
+        return UnitFate()
+
     def _drop(self, bound: BoundRule, head: MessageHead, unit: bytes) -> UnitFate:
+        """Remove a unit. If the protocol's receiver must get something, send the codec's replacement instead."""
         if self.codec.instead_of is None:
             return UnitFate(lost=True)
         try:

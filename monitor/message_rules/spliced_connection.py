@@ -82,7 +82,7 @@ class EditedDirection:
         self.link = link
         self.connection = connection
         self.forth = not connection.directions  # whether the first end sends it
-        self._synchronised = not joined
+        self._synchronised = not joined  # whether the boundaries of units (framed messages) are known
         self._buffer = bytearray()
         self._progress = UnitProgress()
         self._max_searched = _MAX_UNIT if isinstance(owner.unit, ResumableUnit) else _MAX_SEARCHED_AGAIN
@@ -90,7 +90,7 @@ class EditedDirection:
         self._oversized_remaining = 0  # remaining bytes of a message that is too large to buffer
         self.queue: deque[QueuedUnit] = deque()  # units that must not overtake each other
         self.taken: KeptMessage | None = None  # the last message that a table holds, if the order matters
-        self.last_unit = b""
+        self.last_unit = b""  # the model for forged messages
         self.carries = False  # whether messages were seen here; nodes may have other connections for other purposes
         self.began_unit = False  # whether the last bytes had the beginning of a unit, but not its end
         self.dropped = False  # whether the last unit was removed permanently
@@ -107,7 +107,9 @@ class EditedDirection:
         return self._synchronised and not self._oversized_remaining
 
     def feed(self, data: bytes) -> list[Edit]:
+        """Split the stream's next bytes into units (framed messages), and return the edits that the rules decide."""
         self.connection.begin_with(data, by_opener=self.forth)
+        # While the boundaries of units are unknown, everything passes until a segment begins with one.
         if not self._synchronised and not self._oversized_remaining:
             if not self._begins_with_unit(data):
                 self.unread += len(data)
@@ -115,7 +117,7 @@ class EditedDirection:
             self._synchronised = True
 
         edits: list[Edit] = []
-        if self._oversized_remaining:
+        if self._oversized_remaining:  # the rest of a unit that is too large passes unread
             skipped = min(self._oversized_remaining, len(data))
             self._oversized_remaining -= skipped
             data = data[skipped:]
@@ -187,7 +189,7 @@ class EditedDirection:
 
     def _take_unit(self, unit: bytes, *, readable: bool) -> list[Edit]:
         """Remove a unit from the buffer, and return its edits. The rules see it only if it is ``readable``."""
-        withheld = min(self._withheld, len(unit))
+        withheld = min(self._withheld, len(unit))  # its bytes that were removed from earlier segments
         self._withheld -= withheld
         del self._buffer[: len(unit)]
         self._progress.resume = None
@@ -216,6 +218,7 @@ class EditedDirection:
         self.dropped = fate.lost and not fate.instead
         if fate.lost:
             return [Insert(fate.instead), Remove(len(unit) - withheld)]
+        # The unit passes, so its withheld beginning is put back.
         copies = [Insert(unit)] * fate.copies
         return [Insert(unit[:withheld]), Keep(len(unit) - withheld), *copies]
 
@@ -236,11 +239,13 @@ class SplicedConnection:
         for directed_link in (link, Link(link.target, link.source)):
             self.directions += (EditedDirection(owner, directed_link, self, joined=joined),)
         self.splicer = Splicer(self.directions[0], self.directions[1])
-        flow = Flow(link.source, ports[0], link.target, ports[1], True, not joined)
-        self._taps = owner.reader.taps_for(owner.codec, flow, flow.reverse)
+
+        first_port, second_port = ports
+        flow = Flow(link.source, first_port, link.target, second_port, opener=True, from_start=not joined)
+        self._taps = owner.reader.taps_for(owner.codec, flow, flow.reverse)  # the decoder of each direction
         self._reader = owner.reader
         self._codec = owner.codec
-        self._begun = joined
+        self._begun = joined  # whether the connection's first bytes have passed
 
     def begin_with(self, data: bytes, *, by_opener: bool) -> None:
         """Check the first bytes of the connection. If the protocol is foreign, pass everything until a unit begins."""
@@ -270,22 +275,27 @@ class SplicedConnection:
 
 def head_of(message: RaftMessage) -> MessageHead:
     """Return the header of a complete message, with all fields that conditions use."""
-    head = MessageHead(
-        message.kind, "spliced", None, None, message.term, message.log_term, message.index, len(message.entries)
-    )
-    head.commit = message.commit
-    head.size = message.size
-    head.reject = message.reject
     operations = [operation for entry in message.entries for operation in entry.operations]
-    head.keys = [operation.key for operation in operations if operation.key]
-    head.operations = [operation.name for operation in operations]
-    head.context = message.context or None
-    head.group = message.group
-    head.logged = operations
-    head.reject_hint = message.reject_hint
-    head.snapshot_index = message.snapshot_index
-    head.channel = message.channel.name
-    head.system = message.channel.system
+    head = MessageHead(
+        kind=message.kind,
+        carrier="spliced",
+        term=message.term,
+        log_term=message.log_term,
+        index=message.index,
+        entries=len(message.entries),
+        commit=message.commit,
+        size=message.size,
+        reject=message.reject,
+        keys=[operation.key for operation in operations if operation.key],
+        operations=[operation.name for operation in operations],
+        context=message.context or None,
+        group=message.group,
+        logged=operations,
+        reject_hint=message.reject_hint,
+        snapshot_index=message.snapshot_index,
+        channel=message.channel.name,
+        system=message.channel.system,
+    )
     if message.entries and message.entries[0].index:
         head.first_index = message.entries[0].index
         head.last_index = message.entries[-1].index
@@ -314,15 +324,15 @@ class UnitInserter:
         moves: bool = True,
     ) -> None:
         self._may_change_connection = moves
-        self._unacknowledged: deque[tuple[EditedDirection, bytes, int]] = deque(
-            maxlen=MAX_WAITING
-        )  # until they are received
+        # Inserted units, with the stream offset at which each ends, until their receiver acknowledges them.
+        self._unacknowledged: deque[tuple[EditedDirection, bytes, int]] = deque(maxlen=MAX_WAITING)
+        # Units whose connection has ended, with the deadline for finding another one.
         self._orphans: deque[tuple[int, EditedDirection, bytes]] = deque(maxlen=MAX_WAITING)
         self._next_check_ns = 0  # when to check their connections
         self._connections = connections
         self._send = send
         self.undeliverable = 0
-        self._scheduled: list[tuple[int, int, EditedDirection, bytes]] = []
+        self._scheduled: list[tuple[int, int, EditedDirection, bytes]] = []  # a heap by time and serial number
         self._order = itertools.count()
         self._released: deque[KeptMessage] = deque()  # to be put back at the next tick
 
@@ -342,26 +352,16 @@ class UnitInserter:
             if connection.splicer.due_ns is not None
         ]
         if self._scheduled:
-            times.append(self._scheduled[0][0])
+            times.append(self._scheduled[0][0])  # the earliest time in the heap
         if self._orphans or any(direction.connection.splicer.closed for direction, _, _ in self._unacknowledged):
-            times.append(self._next_check_ns)
+            times.append(self._next_check_ns)  # to move units to another connection
         return 0 if self._released else min(times, default=None)
 
     def tick(self, now_ns: int) -> None:
         """Put back the messages that are due, and retransmit unacknowledged data."""
         self._reroute_orphans(now_ns)
         while self._released:
-            message = self._released.popleft()
-            direction, item = message.item
-            if direction.taken is message:
-                direction.taken = None
-            if isinstance(item, QueuedUnit):
-                item.held = False
-                self.drain(direction, now_ns)
-            elif direction.ended and self._may_change_connection:
-                self.put(self._find_successor(direction) or direction, item, now_ns)
-            else:
-                self.put(direction, item, now_ns)
+            self._put_back(self._released.popleft(), now_ns)
 
         while self._scheduled and self._scheduled[0][0] <= now_ns:
             _, _, direction, unit = heapq.heappop(self._scheduled)
@@ -374,6 +374,20 @@ class UnitInserter:
             if connection.splicer.due_ns is not None and connection.splicer.due_ns <= now_ns:
                 self._deliver(connection.splicer.tick(now_ns))
 
+    def _put_back(self, message: KeptMessage, now_ns: int) -> None:
+        """Put a released message into its stream, or into a newer stream of its link if its own has ended."""
+        direction, item = message.item
+        if direction.taken is message:
+            direction.taken = None
+
+        if isinstance(item, QueuedUnit):  # it has kept its position in the direction's queue
+            item.held = False
+            self.drain(direction, now_ns)
+        elif direction.ended and self._may_change_connection:
+            self.put(self._find_successor(direction) or direction, item, now_ns)
+        else:
+            self.put(direction, item, now_ns)
+
     def put(self, direction: EditedDirection, unit: bytes, now_ns: int, again: bytes | None = None) -> bool:
         """Put a unit into the stream, and return True. If that is impossible now, retry it later and return False.
 
@@ -383,7 +397,7 @@ class UnitInserter:
         if not direction.between_messages and not direction.ended:
             self.postpone(now_ns + _RETRY_NS, direction, unit if again is None else again)
             return False
-        if direction.ended and self._may_change_connection:
+        if direction.ended and self._may_change_connection:  # the unit waits for the link's next connection
             self._orphans.append((now_ns + _ORPHAN_TIMEOUT_NS, direction, unit))
             return True
 
@@ -393,12 +407,14 @@ class UnitInserter:
         else:
             self._deliver(packets)
             if self._may_change_connection:
+                # Keep it until it is acknowledged, in case this connection breaks first.
                 end_offset = splicer.through(direction.forth)[0]
                 self._unacknowledged.append((direction, unit, end_offset))
         return True
 
     def _reroute_orphans(self, now_ns: int) -> None:
         """Move messages from broken connections to the link's next connection."""
+        # An inserted unit becomes an orphan if its connection closes before the receiver has acknowledged it.
         for _ in range(len(self._unacknowledged)):
             direction, unit, end_offset = self._unacknowledged.popleft()
             splicer = direction.connection.splicer
@@ -410,6 +426,7 @@ class UnitInserter:
             else:
                 self._unacknowledged.append((direction, unit, end_offset))
 
+        # Each orphan goes into a newer stream, or waits for one until its deadline.
         for _ in range(len(self._orphans)):
             until_ns, direction, unit = self._orphans.popleft()
             orphaned_ns = until_ns - _ORPHAN_TIMEOUT_NS
@@ -436,7 +453,7 @@ class UnitInserter:
             return
         direction.queue.append(queued)
         if not queued.held:
-            self.postpone(queued.due_ns, direction, b"")
+            self.postpone(queued.due_ns, direction, b"")  # an empty unit is a reminder to drain the queue
 
     def drain(self, direction: EditedDirection, now_ns: int) -> None:
         """Put the queued units that are due into the stream, in order, up to the first that must wait longer."""

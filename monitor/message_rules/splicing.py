@@ -35,7 +35,7 @@ class SplicingRules(MessageRules):
         raise NotImplementedError
 
     def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
-        """See ``MessageRules.refuse``. The protocol may not support the action."""
+        """Raise InputError if the protocol does not support the action. ``whose`` names the rule in the error."""
         codec = self.codec
         keyword = type(action).__name__.lower()
         if (reason := codec.refuses.get(keyword)) is not None:
@@ -47,6 +47,7 @@ class SplicingRules(MessageRules):
             raise InputError(f"{whose}: a {action.kind} of {codec.name} cannot be forged (possible: {possible})")
 
     def refuse_rewrite(self, action: RewriteMessage, kinds: Collection[str], whose: str) -> None:
+        """Raise InputError unless the codec can write each of the action's fields in all these kinds of messages."""
         codec = self.codec
         if codec.rewriter is None:
             raise InputError(
@@ -76,9 +77,10 @@ class SplicingRules(MessageRules):
         if connection is None:
             return False
 
+        # The splicer feeds the payload to the direction, which evaluates the rules and fills in ``self._packet``.
         packet = self._packet = PacketAtHand(decision.now_ns)
         data = view.data if decision.data is None else decision.data
-        direction = connection.directions[view.link != connection.directions[0].link]
+        direction = connection.directions[0 if view.link == connection.directions[0].link else 1]
         unread_before = direction.unread
         direction.began_unit = False
         outcome = connection.splicer.packet(direction.forth, data, decision.now_ns)
@@ -91,6 +93,7 @@ class SplicingRules(MessageRules):
         decision.rules += packet.acted
         decision.inject = (*decision.inject, *(self._present(packet) for packet in outcome.extra))
 
+        # The packet itself is dropped, replaced by an edited one, or unchanged.
         if outcome.packet is None:
             decision.lose(", ".join(comments) or "spliced: comes again in order, or says nothing new")
             return True
@@ -102,6 +105,7 @@ class SplicingRules(MessageRules):
         return bool(packet.acted or outcome.extra)
 
     def _rewrite(self, bound: BoundRule, action: RewriteMessage, head: MessageHead, unit: bytes) -> UnitFate:
+        """Replace a message by one with the action's field values. It passes if it has them, or if encoding fails."""
         assert self.codec.rewriter is not None
         changes = []
         for name, new in action.changes:

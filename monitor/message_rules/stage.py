@@ -48,7 +48,7 @@ from raftmon.monitor.rules.conditions import Links, leaves
 from raftmon.monitor.rules.conditions.messages import KindIs, head_test
 from raftmon.monitor.rules.message_view import MessageView, call_with_view
 from raftmon.monitor.rules.node_signals import NodeSignals
-from raftmon.monitor.rules.rule import RuleGate, RuleSet
+from raftmon.monitor.rules.rule import Rule, RuleGate, RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
@@ -184,12 +184,12 @@ class MessageRules:
         self.nodes = nodes
         self.failed = _reraise
         self.watch = TriggerWatch()
-        self.table = MessageTable(self.deliver_kept)
-        self.reach: defaultdict[Link, Reach] = defaultdict(Reach)
+        self.table = MessageTable(self.deliver_kept)  # the messages that a user's program has taken
+        self.reach: defaultdict[Link, Reach] = defaultdict(Reach)  # how much of each link could be read
         self.undeliverable = 0
         self.paused = False  # whether the messages of the packet at hand pass, whatever the rules say
-        self._why_not = why_not
-        self._present = present or (lambda packet: packet)
+        self._why_not = why_not  # why rules on messages are impossible, if they are
+        self._present = present or (lambda packet: packet)  # gives a packet the addresses for its delivery
         self._clients = frozenset(clients)
         self._replays = Replays(self.watch, self.deliver_kept)
         self._elections = ForgedElections(self.watch, at_once=forges_at_once)
@@ -240,7 +240,11 @@ class MessageRules:
         raise NotImplementedError
 
     def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
-        """Raise InputError if an action is impossible here. ``snapshot`` is whether it is for a MsgSnap."""
+        """Raise InputError, because this base class can carry out no action on single messages.
+
+        Subclasses raise only for actions that their protocol does not support, which may depend on whether the message
+        is a ``snapshot``. ``whose`` names the rule in the error.
+        """
         is_function = isinstance(action, MessageCall)
         verb = "has message(view), which acts" if is_function else "acts"
         alternative = "packet(view)" if is_function else "a rule on the link's packets"
@@ -267,32 +271,38 @@ class MessageRules:
     def check(self, rules: RuleSet) -> None:
         """Raise InputError if a rule on messages could not be carried out. Called before the rules take effect."""
         for rule in rules:
-            if rule.stage != "message":
-                continue
+            if rule.stage == "message":
+                self._check_action(rule)
+                self._check_condition(rule, rules.names)
+                if isinstance(rule.action, Replay):
+                    trigger_of(rule.action, rules.names)  # raises if its trigger is invalid
 
-            conditions = list(leaves(rule.match))
-            snapshot = any(isinstance(leaf, KindIs) and leaf.kind == "MsgSnap" for leaf in conditions)
-            self.refuse(rule.action, f"the rule {rule.name!r}", snapshot=snapshot)
-            if not isinstance(rule.action, FATES | SIDE_EFFECTS | MessageCall):
-                raise InputError(
-                    f"the rule {rule.name!r}: a message can be accepted, dropped, delayed, duplicated, held, replayed "
-                    f"or forged, not {type(rule.action).__name__.lower()}"
-                )
-            if isinstance(rule.action, RewriteMessage):
-                self.refuse_rewrite(rule.action, kinds_matched(rule.match), f"the rule {rule.name!r}")
+    def _check_action(self, rule: Rule) -> None:
+        """Raise InputError if the rule's action cannot be applied to the messages that it matches."""
+        whose = f"the rule {rule.name!r}"
+        names_snapshots = any(isinstance(leaf, KindIs) and leaf.kind == "MsgSnap" for leaf in leaves(rule.match))
+        self.refuse(rule.action, whose, snapshot=names_snapshots)
 
-            for leaf in conditions:
-                if not isinstance(leaf, Links):
-                    head_test(leaf)  # raises if the condition does not apply to messages
+        if not isinstance(rule.action, FATES | SIDE_EFFECTS | MessageCall):
+            raise InputError(
+                f"{whose}: a message can be accepted, dropped, delayed, duplicated, held, replayed "
+                f"or forged, not {type(rule.action).__name__.lower()}"
+            )
+        if isinstance(rule.action, RewriteMessage):
+            self.refuse_rewrite(rule.action, kinds_matched(rule.match), whose)
 
-            nodes = sorted(set(rules.names) - self._clients)
-            if self._clients and nodes and not targets(rule, nodes):
-                raise InputError(
-                    f"the rule {rule.name!r} is about single messages of clients, and only nodes speak Raft: leave out "
-                    "the message kind, and it acts on packets"
-                )
-            if isinstance(rule.action, Replay):
-                trigger_of(rule.action, rules.names)
+    def _check_condition(self, rule: Rule, hosts: Sequence[str]) -> None:
+        """Raise InputError if the rule's condition is not one on messages, or matches no link between nodes."""
+        for leaf in leaves(rule.match):
+            if not isinstance(leaf, Links):
+                head_test(leaf)  # raises if the condition does not apply to messages
+
+        nodes = sorted(set(hosts) - self._clients)
+        if self._clients and nodes and not targets(rule, nodes):
+            raise InputError(
+                f"the rule {rule.name!r} is about single messages of clients, and only nodes speak Raft: leave out "
+                "the message kind, and it acts on packets"
+            )
 
     def load(self, rules: RuleSet, now_ns: int) -> None:
         """Prepare the state that is kept per rule, because these rules take effect. ``bind`` follows for each link."""
@@ -301,15 +311,16 @@ class MessageRules:
         self._elections.load(rules, now_ns)
 
     def bind(self, link: Link, gates: Sequence[RuleGate]) -> ActionEffect | None:
-        """Return the effect of the link's message rules on the decision about a packet, or None if there is none.
+        """Set a link's rules on messages. Return the function that applies them to a packet, or None if needless.
 
-        Called at each ``load``. An unchanged rule keeps its RuleGate object. The effect returns whether any rule acted.
-        If ``decision.ended``, an earlier packet rule accepted the packet: the effect may read it, to follow the stream,
+        ``gates`` are the rules with their state on this link. The function returns whether any rule acted. If
+        ``decision.ended``, an earlier packet rule accepted the packet: the function may read it, to follow the stream,
         but must not act.
         """
         if link.source in self._clients or link.target in self._clients:
             return None
 
+        # An unchanged rule has the same gate as before, and keeps the messages that it holds.
         old_bounds = self._rules.get(link, ())
         unmatched = {id(bound.gate): bound for bound in old_bounds}
         bounds = [
@@ -376,7 +387,8 @@ class MessageRules:
     def _ask(self, link: Link, head: MessageHead, ordinal: int = 1) -> tuple[BoundRule | None, Action] | None:
         """Evaluate the link's rules for a message. Return (the rule that decided, its action), or None if none did.
 
-        The rule is None if the message is dropped because the table took it. ``ordinal`` is as in ``describe``.
+        If a user's program takes the message (``table``), the result is (None, Drop). ``ordinal`` distinguishes equal
+        messages of one packet in its comment.
         """
         packet = self._packet
         self.reach[link].read += 1
@@ -392,6 +404,7 @@ class MessageRules:
             gate = bound.gate
             if isinstance(gate.rule.action, Forge) or not gate.in_window(packet.now_ns) or not bound.test(head):
                 continue
+            # The gate applies the rule's probability and counts.
             if not gate.fires() or not (actions := self._choose_actions(link, gate, head)):
                 continue
 
@@ -403,7 +416,7 @@ class MessageRules:
                 packet.acted.append(gate.name)
             for action in actions:
                 self._begin_action(link, gate, head, action, ordinal)
-            if isinstance(last, FATES):
+            if isinstance(last, FATES):  # side effects, such as a kill, leave the message to the next rule
                 return bound, last
 
         if not self.table.wants(head) or not self._can_deliver(head):
@@ -425,7 +438,7 @@ class MessageRules:
             gate = bound.gate
             action = bound.gate.rule.action
             assert isinstance(action, Forge)
-            is_active = bound in self._rules.get(link, ())
+            is_active = bound in self._rules.get(link, ())  # False if the rule has been removed meanwhile
             if is_active and not gate.in_window(now_ns):
                 continue
             if is_active and not possible(link, action):
@@ -447,6 +460,7 @@ class MessageRules:
         if not isinstance(action, MessageCall):
             return (action,)
 
+        # The action is a user's function. It may return actions, and assign fields of the view to rewrite them.
         view = MessageView.of(head, link, self._packet.now_ns, self._newest_leader.node)
         try:
             result, assigned = call_with_view(action.function, view)
@@ -460,13 +474,14 @@ class MessageRules:
         except (Exception, SystemExit) as error:  # an error in a user's code must never stop traffic
             gate.failed(error)
             return ()
+        # A release is left out if the rule holds nothing.
         return [chosen for chosen in actions if not isinstance(chosen, Release) or self._count_held(gate.name)]
 
     def _count_held(self, rule: str) -> int:
         return sum(len(bound.held) for bound in self._all_bound_rules() if bound.gate.name == rule)
 
     def _begin_action(self, link: Link, gate: RuleGate, head: MessageHead, action: Action, ordinal: int) -> None:
-        """Carry out a side effect, or describe a fate, which the caller of ``_ask`` carries out."""
+        """Carry out a side effect such as a kill. A drop, delay, hold or duplicate only gets its comment here."""
         comments = self._packet.comments
         if isinstance(action, Replay):
             self._when_whole(link, head, partial(self._replays.keep, gate.rule, action))

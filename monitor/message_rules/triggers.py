@@ -15,7 +15,7 @@ from raftmon.monitor.rules.language import parse_match
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
-_FLOWING_NS = 1_000_000_000
+_RECENTLY_SENT_NS = 1_000_000_000
 _UNITS_NS = {"ms": 1_000_000, "s": 1_000_000_000, "m": 60_000_000_000}
 _WHEN = re.compile(r"^\s*when\s+")
 _TRAILING_OPTION = re.compile(
@@ -87,33 +87,40 @@ def _parse_leader_change(text: str, _names: Sequence[str]) -> tuple[Happens, str
 
 
 def _parse_catching_up(text: str, names: Sequence[str]) -> tuple[Happens, str] | None:
+    """Parse ``n3 is catching up [by 100]`` into a condition and its node. None for any other text."""
     match = _BEHIND.fullmatch(text)
     if match is None:
         return None
-    node = match[1]
-    max_lag = int(match[2] or _DEFAULT_BEHIND)
+    node, lag_text = match.groups()
+    max_lag = int(lag_text or _DEFAULT_BEHIND)
     if names and node not in names:
         raise InputError(f"unknown host {node!r} in the trigger {text!r} (available: {', '.join(names)})")
 
     def happens(occasion: Occasion, _first: bool) -> bool:
+        """Whether the node's acknowledged index is too far behind, and it was sent entries in the last second."""
         if node not in (occasion.link.source, occasion.link.target):
             return False
         lag = occasion.last_index - occasion.match.get(node, occasion.last_index)
-        is_being_sent_to = occasion.now_ns - occasion.sent_ns.get(node, -_FLOWING_NS) < _FLOWING_NS
+        is_being_sent_to = occasion.now_ns - occasion.sent_ns.get(node, -_RECENTLY_SENT_NS) < _RECENTLY_SENT_NS
         return lag > max_lag and is_being_sent_to
 
     return happens, node
 
 
 def _parse_term(text: str, _names: Sequence[str]) -> tuple[Happens, str] | None:
+    """Parse ``term > 5`` into a condition and an empty node. None for any other text."""
     match = _TERM.fullmatch(text)
     if match is None:
         return None
 
     operator, number = match.groups()
     min_term = int(number) + 1 if operator == ">" else int(number)
-    # A term that was reached before the trigger was armed counts once, with the next message.
-    return lambda occasion, first: ("term" in occasion.changed or first) and occasion.term >= min_term, ""
+
+    def happens(occasion: Occasion, first: bool) -> bool:
+        # A term that was reached before the trigger was armed counts once, with the next message.
+        return ("term" in occasion.changed or first) and occasion.term >= min_term
+
+    return happens, ""
 
 
 def message_seen(match: Match) -> Happens:
@@ -129,6 +136,7 @@ def message_seen(match: Match) -> Happens:
 
 
 def _parse_message(text: str, names: Sequence[str]) -> tuple[Happens, str]:
+    """Parse a filter such as ``MsgSnap -> n3`` into a condition and an empty node. Raises InputError."""
     try:
         match = parse_match(text, list(names))
         if match.stage != "message":
@@ -136,7 +144,11 @@ def _parse_message(text: str, names: Sequence[str]) -> tuple[Happens, str]:
         for leaf in leaves(match):
             if not isinstance(leaf, Links):
                 head_test(leaf)  # raises if the condition does not apply to messages
-            elif roles := ROLES.intersection([*(leaf.sources or ()), *(leaf.targets or ())]).difference(names):
+                continue
+
+            link_ends = {*(leaf.sources or ()), *(leaf.targets or ())}
+            roles = (ROLES & link_ends) - set(names)  # "leader" and "follower", unless hosts have these names
+            if roles:
                 raise InputError(f"a trigger cannot name the {min(roles)}: name the nodes, or leave out the link")
     except InputError as error:
         raise InputError(
@@ -178,6 +190,7 @@ def parse_trigger(text: str, names: Sequence[str]) -> Trigger:
     nth = 1
     within_ns = None
     repeat = False
+    # Strip the options "nth 2", "within 10s" and "repeat" from the end.
     while (tail := _TRAILING_OPTION.search(rest)) is not None:
         if tail["nth"]:
             nth = int(tail["nth"])
@@ -189,16 +202,20 @@ def parse_trigger(text: str, names: Sequence[str]) -> Trigger:
     if not 1 <= nth <= 1 << 31:
         raise InputError(f"the trigger {text!r} waits for the {nth}th time: give nth 1 or more")
 
-    # The last row parses or raises, so there is always a result.
-    kind, (happens, node) = next((row.kind, parsed) for row in TRIGGERS if (parsed := row.parse(rest, names)))
-    return Trigger(text, kind, happens, node, nth, within_ns, repeat)
+    for row in TRIGGERS:
+        parsed = row.parse(rest, names)
+        if parsed is not None:
+            happens, node = parsed
+            return Trigger(text, row.kind, happens, node, nth, within_ns, repeat)
+    raise AssertionError("the last kind of trigger accepts every text, or raises InputError")
 
 
 def of_groups(text: str, names: Sequence[str], groups: str) -> str:
     """Restrict a trigger that waits for a message to the Raft groups whose names contain ``groups``."""
-    if not groups or parse_trigger(text, names).kind != TRIGGERS[-1].kind:
+    if not groups or parse_trigger(text, names).kind != "message":
         return text
 
+    # Options such as "nth 2" must stay at the end.
     rest = _WHEN.sub("", text).strip()
     options = ""
     while (option := _TRAILING_OPTION.search(rest)) is not None:
@@ -212,9 +229,10 @@ def split_waiting(line: str) -> tuple[str, str] | None:
     if not line.lstrip().startswith("when "):
         return None
     parts = _UP_TO_COLON.match(line)  # a key in quotes may contain a colon
-    if parts is None or not parts[2].strip():
+    trigger, rule = ("", "") if parts is None else parts.groups()
+    if not rule.strip():
         raise InputError(f"the line {line!r} lacks its rule: write when TRIGGER: RULE")
-    return parts[1].strip(), parts[2].strip()
+    return trigger.strip(), rule.strip()
 
 
 _MAX_ARMED = 1000
@@ -298,7 +316,7 @@ class TriggerWatch:
         """Arm a trigger. Raises InputError if too many are already waiting."""
         if len(self._waiting) >= _MAX_ARMED:
             raise InputError(f"{_MAX_ARMED} triggers wait already, the most there can be")
-        while len(self.armed) >= 2 * _MAX_ARMED:
+        while len(self.armed) >= 2 * _MAX_ARMED:  # it also lists triggers that have fired or expired
             self.armed.pop(next(iter(self.armed)))
 
         number = len(self.armed) + 1
@@ -363,6 +381,7 @@ class TriggerWatch:
                 changed.add("leader")
                 state.match.clear()
 
+        # Track how far each follower is behind, for the trigger "is catching up".
         if head.kind == "MsgApp" and head.index is not None:
             if head.entries != 0:
                 state.sent_ns[link.target] = now_ns

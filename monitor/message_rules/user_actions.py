@@ -18,9 +18,10 @@ SIDE_EFFECTS = kinds.Forge | kinds.Replay | kinds.Kill | kinds.Pause | kinds.Rel
 
 
 def collect_actions(result: object, assigned: Mapping[str, Any], hosts: Sequence[str]) -> list[kinds.Action]:
-    """Return the side effects in their order, followed by at most one fate. Raises InputError for any other result.
+    """Return the actions that a user's ``message(view)`` returned: its side effects, then at most one fate.
 
-    ``assigned`` are the fields that the function changed in its view. ``hosts`` are the known ones, if not empty.
+    A fate decides what happens to the message, as drop does. ``assigned`` are the fields that the function changed in
+    its view, which mean a rewrite. ``hosts`` are the known ones, if not empty. Raises InputError for other results.
     """
     items = result if isinstance(result, list | tuple) else [result]
     side_effects: list[kinds.Action] = []
@@ -55,6 +56,7 @@ def _rewrite_assigned(assigned: Mapping[str, Any]) -> kinds.RewriteMessage:
 
 
 def _check_side_effect(action: kinds.Action, hosts: Sequence[str]) -> None:
+    """Raise InputError if a replay has an invalid trigger, or if a kill or pause names an unknown node."""
     if isinstance(action, kinds.Replay):
         trigger_of(action, ())
     if not isinstance(action, kinds.Kill | kinds.Pause) or isinstance(action, kinds.Freeze):

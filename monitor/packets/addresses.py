@@ -70,6 +70,7 @@ def is_neutral(old: bytes, new: bytes) -> bool:
 def _update_checksum(checksum: bytes, old_sum: int, new_sum: int) -> bytes:
     """Return the updated checksum by RFC 1624, equation 3: HC' = ~(~HC + ~m + m')."""
     total = (0xFFFF - int.from_bytes(checksum, "big")) + (0xFFFF - old_sum) + new_sum
+    # Ones' complement addition adds the carry back, which may carry once more.
     total = (total & 0xFFFF) + (total >> 16)
     total = (total & 0xFFFF) + (total >> 16)
     return (0xFFFF - total).to_bytes(2, "big")
@@ -97,25 +98,32 @@ def readdress(data: bytes, addresses: bytes) -> bytes:
     packet[start:end] = addresses
     if is_ipv4:
         packet[IPV4_CHECKSUM] = _update_checksum(data[IPV4_CHECKSUM], old_sum, new_sum)
-        header_length = (data[0] & 15) * 4
-        protocol = data[9]
-        first_fragment = not is_later_ipv4_fragment(data)
+    if not (is_ipv4 and is_later_ipv4_fragment(data)):
+        _update_transport_checksum(packet, is_ipv4, old_sum, new_sum)
+    return bytes(packet)
+
+
+def _update_transport_checksum(packet: bytearray, is_ipv4: bool, old_sum: int, new_sum: int) -> None:
+    """Update the TCP or UDP checksum in place, after the word sum of the packet's addresses has changed."""
+    if is_ipv4:
+        header_length = (packet[0] & 0x0F) * 4
+        protocol = packet[9]
     else:
         header_length = 40
-        protocol = data[6]
-        first_fragment = True
+        protocol = packet[6]
+    if protocol not in _CHECKSUM_OFFSET:
+        return
 
-    offset = _CHECKSUM_OFFSET.get(protocol)
-    if offset is not None and first_fragment:
-        checksum_at = header_length + offset
-        checksum = data[checksum_at : checksum_at + 2]
-        absent = protocol == _UDP and checksum == b"\0\0"  # RFC 768: a UDP sender may leave it out
-        if len(checksum) == 2 and not absent:
-            repaired = _update_checksum(checksum, old_sum, new_sum)
-            if protocol == _UDP and repaired == b"\0\0":
-                repaired = b"\xff\xff"
-            packet[checksum_at : checksum_at + 2] = repaired
-    return bytes(packet)
+    start = header_length + _CHECKSUM_OFFSET[protocol]
+    checksum = bytes(packet[start : start + 2])
+    is_absent = protocol == _UDP and checksum == b"\0\0"  # RFC 768: a UDP sender may leave it out
+    if len(checksum) < 2 or is_absent:
+        return
+
+    updated = _update_checksum(checksum, old_sum, new_sum)
+    if protocol == _UDP and updated == b"\0\0":
+        updated = b"\xff\xff"  # the other form of zero, which does not mean "absent"
+    packet[start : start + 2] = updated
 
 
 class AddressBook:
@@ -130,7 +138,8 @@ class AddressBook:
 
     def __init__(self, config: MonitorConfig) -> None:
         self.links = config.links()
-        self.by_pair: dict[bytes, Route] = {}
+        self.by_pair: dict[bytes, Route] = {}  # by source and target address on arrival
+        # The routes of hosts that share an address: address pair -> (source name, target name) -> route.
         self._shared: dict[bytes, dict[tuple[str | None, str | None], Route]] = {}
         self._ports = {host.port: host.name for host in config.hosts if host.port is not None}
         self._dialled: dict[tuple[int, int], tuple[int | None, str | None]] = {}  # ports -> first sequence number, host
@@ -138,12 +147,13 @@ class AddressBook:
         shared = {address for address in addresses if addresses.count(address) > 1}
         self._recorded: dict[tuple[int, int], bytes] = {}  # link and IP version -> addresses in the recording
         hosts = {host.name: host for host in config.hosts}
-        self.to_itself = {
-            _pack(real, presented): _pack(presented, real)
-            for host in config.hosts
-            for real, presented in ((host.address, host.presented), (host.address6, host.presented6))
-            if real and presented and real != presented
-        }
+
+        # The addresses on arrival and on delivery of packets that a node sends to its own presented address.
+        self.to_itself: dict[bytes, bytes] = {}
+        for host in config.hosts:
+            for real, presented in ((host.address, host.presented), (host.address6, host.presented6)):
+                if real and presented and real != presented:
+                    self.to_itself[_pack(real, presented)] = _pack(presented, real)
 
         for link_id, link in enumerate(self.links):
             source = hosts[link.source]
@@ -165,22 +175,26 @@ class AddressBook:
         target: str,
         target_presented: str | None,
     ) -> None:
+        """Add a link's route for one IP version. A presented address is the one by which a node's peers know it."""
         real = _pack(source, target)
-        if (
-            source_presented is None or target_presented is None
-        ):  # a client has no presented address, and uses real ones
-            route = Route(link_id, link, real, real, real)
+        if source_presented is None or target_presented is None:  # a client uses real addresses
+            arrival = delivery = real
         else:
-            route = Route(link_id, link, _pack(source, target_presented), _pack(source_presented, target), real)
-        self.by_pair[route.arrival] = route
-        if route.moves:
-            self._recorded[link_id, 4 if len(real) == 8 else 6] = real
+            arrival = _pack(source, target_presented)
+            delivery = _pack(source_presented, target)
+
+        self.by_pair[arrival] = Route(link_id, link, arrival, delivery, recorded=real)
+        if arrival != delivery:
+            ip_version = 4 if len(real) == IPV4_PAIR_BYTES else 6
+            self._recorded[link_id, ip_version] = real
 
     def find(self, data: bytes, pair: bytes) -> Route | None:
         """Return the route of the packet ``data`` with the addresses ``pair``, or None if it belongs to no link."""
         route = self.by_pair.get(pair)
         if route is not None or pair not in self._shared:
             return route
+
+        # Several hosts share these addresses, so the ports decide.
         ports = _ports(data)
         if ports is None:
             return None
@@ -197,7 +211,7 @@ class AddressBook:
         return bool(self._shared)
 
     def undecided(self, data: bytes) -> DialledConnection | None:
-        """Return the packet's connection if it must be settled before ``find`` knows its route."""
+        """Return the packet's connection if hosts share its address and its opener is still unknown, else None."""
         _, protocol = locate_transport(data)
         ports = _ports(data) if address_pair(data) in self._shared and protocol == _TCP else None
         if ports is None:
@@ -207,7 +221,7 @@ class AddressBook:
             return None
 
         port, dialled = (source, target) if target in self._ports else (target, source)
-        known = self._dialled.get((port, dialled))
+        known = self._dialled.get((port, dialled))  # (sequence number of its SYN, host)
         syn_seq = _read_syn_seq(data)
         # A SYN with another sequence number opens a new connection, which may be another node's.
         if known is not None and syn_seq in (None, known[0]):
@@ -232,6 +246,7 @@ class AddressBook:
 
 
 def _ports(data: bytes) -> tuple[int, int] | None:
+    """Return the source and target port of a TCP or UDP packet. None for other protocols, or a short header."""
     start, protocol = locate_transport(data)
     if len(data) < start + _SHORTEST.get(protocol, len(data)):
         return None

@@ -51,8 +51,7 @@ class _Interface(NamedTuple):
 
 def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Sequence[CapturedPacket]]:
     """Yield the packets of a file, in batches. Its first four bytes must have been read already."""
-    order = "<"
-    kind = _SECTION
+    order = "<"  # the byte order, as in ``struct``
     is_first_block = True
     interfaces: list[_Interface] = []
     number = 0
@@ -72,6 +71,7 @@ def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Se
                 if not source.ends_in_a_block(order) or not source.more():
                     break  # another kind of block, or the end of the file
 
+        # Each block begins with its type and its total length, and ends with that length again.
         if is_first_block:
             header = _SECTION_MAGIC + file.read(4)
             is_first_block = False
@@ -81,7 +81,7 @@ def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Se
             return
 
         kind = struct.unpack(order + "I", header[:4])[0]
-        if kind == _SECTION:
+        if kind == _SECTION:  # a new section has its own byte order and interfaces
             magic = file.read(4)
             order = "<" if magic == _LITTLE_ENDIAN_MAGIC else ">"
             interfaces = []
@@ -101,7 +101,8 @@ def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Se
             fast_interfaces.append(_as_plain(interfaces[-1]))
         elif kind in _PACKET_BLOCKS:
             number += 1
-            if len(block) - 4 < (4 if kind == _SIMPLE else 20):
+            min_size = 4 if kind == _SIMPLE else _PACKET_HEADER_BYTES
+            if len(block) - 4 < min_size:
                 notes.broken = f"packet {number} is a block too short to hold one"
                 return
             packet = _parse_packet_block(kind, block[:-4], order, interfaces, number, notes)
@@ -113,6 +114,7 @@ def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Se
 
 
 def _parse_key_log(kind: int, block: bytes, order: str) -> bytes:
+    """Return the TLS key log in a block of decryption secrets. Empty for any other block."""
     if kind != _SECRETS or len(block) < 12:
         return b""
     secrets, size = struct.unpack_from(order + "II", block)
@@ -156,30 +158,33 @@ def _as_plain(interface: _Interface) -> tuple[int, int, str]:
 
 
 def _parse_options(raw: bytes, order: str) -> Iterator[tuple[int, bytes]]:
+    """Yield the code and value of each pcapng option. ``order`` is the byte order, as in ``struct``."""
     offset = 0
     while offset + 4 <= len(raw):
         code, size = struct.unpack_from(order + "HH", raw, offset)
         if code == _OPT_END:
             return
         yield code, raw[offset + 4 : offset + 4 + size]
-        offset += 4 + (size + 3 & ~3)
+        offset += 4 + (size + 3 & ~3)  # values are padded to 4 bytes
 
 
 def _parse_interface(block: bytes, order: str) -> _Interface:
+    """Parse an interface description block: 8 bytes that begin with the link type, then options."""
     link_type = struct.unpack_from(order + "H", block)[0] if len(block) >= 8 else -1
-    ticks = 1_000_000
+    ticks_per_s = 1_000_000
     name = ""
     for code, value in _parse_options(block[8:], order):
         if code == _OPT_IF_TSRESOL and value:  # the top bit selects the base of the exponent
-            ticks = 2 ** (value[0] & 0x7F) if value[0] & 0x80 else 10 ** value[0]
+            ticks_per_s = 2 ** (value[0] & 0x7F) if value[0] & 0x80 else 10 ** value[0]
         elif code == _OPT_IF_NAME:
             name = value.decode("utf-8", "replace")
-    return _Interface(LINK_TYPES.get(link_type), ticks, name, link_type)
+    return _Interface(LINK_TYPES.get(link_type), ticks_per_s, name, link_type)
 
 
 _SIMPLE = 3
 _OBSOLETE = 2
 _ENHANCED = 6
+_PACKET_HEADER_BYTES = 20  # of an enhanced or obsolete block, after its type and length
 _PACKET_BLOCKS = (_SIMPLE, _OBSOLETE, _ENHANCED)
 
 
@@ -195,26 +200,30 @@ def _parse_packet_block(
         return _make_packet(number, 0, block[4 : 4 + size], original_size > size, interfaces[0], "", notes)
 
     if kind == _OBSOLETE:
-        index, _drops, high, low, size, original_size = struct.unpack_from(order + "HHIIII", block)
+        interface_id, _drops, ticks_high, ticks_low, size, original_size = struct.unpack_from(order + "HHIIII", block)
     else:
-        index, high, low, size, original_size = struct.unpack_from(order + "IIIII", block)
-    if index >= len(interfaces):
+        interface_id, ticks_high, ticks_low, size, original_size = struct.unpack_from(order + "IIIII", block)
+    if interface_id >= len(interfaces):
         return None
 
-    interface = interfaces[index]
+    interface = interfaces[interface_id]
     comment = ""
-    options_offset = 20 + (size + 3 & ~3)
+    padded_size = (size + 3) & ~3
+    options_offset = _PACKET_HEADER_BYTES + padded_size
     if options_offset < len(block):
         for code, value in _parse_options(block[options_offset:], order):
             if code == _OPT_COMMENT:
                 comment = value.decode("utf-8", "replace")
-    time_ns = (high << 32 | low) * 1_000_000_000 // interface.ticks_per_s
-    return _make_packet(number, time_ns, block[20 : 20 + size], original_size > size, interface, comment, notes)
+    time_ns = (ticks_high << 32 | ticks_low) * 1_000_000_000 // interface.ticks_per_s
+    frame = block[_PACKET_HEADER_BYTES : _PACKET_HEADER_BYTES + size]
+    is_cut = original_size > size
+    return _make_packet(number, time_ns, frame, is_cut, interface, comment, notes)
 
 
 def _make_packet(
     number: int, time_ns: int, frame: bytes, cut: bool, interface: _Interface, comment: str, notes: CaptureNotes
 ) -> CapturedPacket:
+    """Return the IP packet in a frame. Its data is empty if the interface's link type is not supported."""
     if interface.strip is None:
         notes.packets += 1
         notes.other_interfaces[interface.link_type] += 1
@@ -277,6 +286,7 @@ def read_capture(path: Path, notes: CaptureNotes | None = None) -> Iterator[Capt
 
 
 def _read_batches(path: Path, notes: CaptureNotes) -> Iterator[Sequence[CapturedPacket]]:
+    """Open a capture, choose the reader by its magic number, and yield its packets in batches."""
     try:
         notes.file = path.open("rb")
         notes.size = os.fstat(notes.file.fileno()).st_size
@@ -304,6 +314,7 @@ def _read_batches(path: Path, notes: CaptureNotes) -> Iterator[Sequence[Captured
 
 
 def _decompress(file: IO[bytes]) -> IO[bytes]:
+    """Return a reader that unpacks the file if its magic number is that of gzip, zstd or lz4, else the file."""
     magic = file.read(4)
     file.seek(0)
     if magic[:2] == b"\x1f\x8b":
@@ -319,11 +330,13 @@ def _decompress(file: IO[bytes]) -> IO[bytes]:
 def _read_pcap(
     file: IO[bytes], order: str, tick_ns: int, record_header_size: int, path: Path, notes: CaptureNotes
 ) -> Iterator[Sequence[CapturedPacket]]:
+    """Yield the packets of a pcap file in batches. Its magic number must have been read already."""
     header = file.read(20)
     if len(header) < 20:
         raise InputError(f"{path} breaks off in its header; record it again")
 
-    link_type = struct.unpack(order + "HHiIII", header)[5] & 0x0FFFFFFF
+    *_, link_field = struct.unpack(order + "HHiIII", header)
+    link_type = link_field & 0x0FFFFFFF  # the top bits describe the frames' checksums
     strip = network_layer(link_type)
     link_header_size = capture_records.LINK_BYTES.get(link_type, -1)
 
@@ -331,6 +344,7 @@ def _read_pcap(
     buffer = b""
     offset = 0
     while True:
+        # Parse all complete records in the buffer. The lambda handles, and counts, those that are not plain TCP.
         packets, offset, uncounted = _read_pcap_records(
             buffer,
             offset,
@@ -345,6 +359,7 @@ def _read_pcap(
         number += len(packets)
         yield packets
 
+        # The next record is either incomplete, or states an impossible size.
         if len(buffer) - offset >= record_header_size:
             size = struct.unpack_from(order + "I", buffer, offset + 8)[0]
             if size + record_header_size > MAX_PACKET:

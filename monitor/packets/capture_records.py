@@ -19,6 +19,7 @@ _make = tuple.__new__  # a quarter of the time that CapturedPacket(...) takes
 
 
 def _u32(data: bytes, at: int, little: bool) -> int:
+    """Return the 32-bit number at the offset ``at``, which is little-endian if ``little``."""
     if little:
         value = data[at] | data[at + 1] << 8 | data[at + 2] << 16 | data[at + 3] << 24
     else:
@@ -29,8 +30,10 @@ def _u32(data: bytes, at: int, little: bool) -> int:
 def _is_plain(data: bytes, at: int, size: int, skipped: int) -> bool:
     """Whether the frame of ``size`` bytes at ``at`` holds TCP in IPv4 after ``skipped`` bytes."""
     start = at + skipped
+    # An IPv4 header has 20 bytes or more, its version in the first byte, and the protocol (6: TCP) in the tenth.
     if skipped < 0 or size < skipped + 20 or data[start] >> 4 != 4 or data[start + 9] != 6:
         return False
+    # If the link layer ends with an EtherType, it must be 0x0800, IPv4.
     return skipped not in _TYPED or (data[start - 2] == 8 and data[start - 1] == 0)
 
 
@@ -90,15 +93,15 @@ def pcapng(
         length = _u32(raw, offset + 4, little)
         index = _u32(raw, offset + 8, little)
         if _u32(raw, offset, little) != 6 or not 32 <= length <= min(MAX_PACKET, end - offset):
-            break
+            break  # another kind of block, or an incomplete one
         size = _u32(raw, offset + 20, little)
         if index >= len(interfaces) or _u32(raw, offset + 24, little) > size or length != 32 + (size + 3 & ~3):
-            break
+            break  # an unknown interface, a truncated packet, or options
 
         skipped, tick_ns, name = interfaces[index]
         ticks = _u32(raw, offset + 12, little) << 32 | _u32(raw, offset + 16, little)
         if not _is_plain(raw, offset + 28, size, skipped) or ticks > _MOST_TICKS // tick_ns:
-            break
+            break  # not TCP in IPv4, or the time would overflow
 
         number += 1
         data = raw[offset + 28 + skipped : offset + 28 + size]

@@ -41,6 +41,7 @@ def _strip_by_ethertype(ethertype: bytes, rest: bytes) -> bytes:
 
 
 def _strip_ethernet(frame: bytes) -> bytes:
+    """Return the IP packet in an Ethernet frame. The EtherType follows 12 bytes of addresses, and any VLAN tags."""
     ethertype = frame[12:14]
     offset = 12
     if ethertype in _IP:
@@ -70,9 +71,9 @@ def _strip_nflog(frame: bytes) -> bytes:
         size, kind = struct.unpack_from("<HH", frame, offset)
         if size < 4:
             return b""
-        if kind & 0x7FFF == _NFULA_PAYLOAD:
+        if kind & 0x7FFF == _NFULA_PAYLOAD:  # the top bit is a flag
             return frame[offset + 4 : offset + size]
-        offset += size + 3 & ~3
+        offset += size + 3 & ~3  # padded to 4 bytes
     return b""
 
 

@@ -20,6 +20,7 @@ _OPT_USERAPPL = 4
 _OPT_IF_TSRESOL = 9
 _PADDING = (b"", b"\0\0\0", b"\0\0", b"\0")
 _MAX_OPTION_BYTES = 65_535
+_PACKET_BLOCK_OVERHEAD = 32  # a header of seven words, and the length again at the end
 _pack_packet_header = struct.Struct("<IIIIIII").pack
 _pack_u32 = struct.Struct("<I").pack
 
@@ -39,7 +40,7 @@ class PcapngWriter:
     def __init__(self, interfaces: Iterable[str], wall_offset_ns: int, application: str) -> None:
         self.wall_offset_ns = wall_offset_ns
         self._names: list[str] = []
-        section = struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, -1)
+        section = struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, -1)  # version 1.0, unknown length
         section += _option(_OPT_USERAPPL, application.encode()) + _option(_OPT_END, b"")
         self.header = _block(_SECTION, section) + b"".join(self.interface(name) for name in interfaces)
 
@@ -47,6 +48,7 @@ class PcapngWriter:
         """Return the block that describes another interface. Interfaces are numbered from 0 in order of creation."""
         self._names.append(name)
         body = struct.pack("<HHI", LINKTYPE_RAW, 0, 0)  # a snap length of 0: packets are complete
+        # The time resolution 9 means nanoseconds.
         body += _option(_OPT_IF_NAME, name.encode()) + _option(_OPT_IF_TSRESOL, b"\x09") + _option(_OPT_END, b"")
         return _block(_INTERFACE, body)
 
@@ -55,12 +57,11 @@ class PcapngWriter:
         stamp = time_ns + self.wall_offset_ns
         size = len(data)
         padding = _PADDING[size & 3]
-        if not comment:
-            total = 32 + size + len(padding)
-            head = _pack_packet_header(_PACKET, total, interface, stamp >> 32, stamp & 0xFFFFFFFF, size, size)
-            return b"".join((head, data, padding, _pack_u32(total)))
+        options = b""
+        if comment:
+            options = _option(_OPT_COMMENT, comment.encode()[:_MAX_OPTION_BYTES]) + _option(_OPT_END, b"")
 
-        options = _option(_OPT_COMMENT, comment.encode()[:_MAX_OPTION_BYTES]) + _option(_OPT_END, b"")
-        total = 32 + size + len(padding) + len(options)
+        total = _PACKET_BLOCK_OVERHEAD + size + len(padding) + len(options)
+        # The time takes two words. The captured size equals the original one.
         head = _pack_packet_header(_PACKET, total, interface, stamp >> 32, stamp & 0xFFFFFFFF, size, size)
         return b"".join((head, data, padding, options, _pack_u32(total)))

@@ -57,30 +57,30 @@ def read_segment(packet: bytes) -> Segment | None:
     try:
         version = packet[0] >> 4
         if version == 4:
-            start = (packet[0] & 15) * 4
-            total = packet[2] << 8 | packet[3]
-            if packet[9] != TCP or is_ipv4_fragment(packet) or start < IPV4_HEADER_BYTES:
+            tcp_start = (packet[0] & 15) * 4
+            total_length = packet[2] << 8 | packet[3]
+            if packet[9] != TCP or is_ipv4_fragment(packet) or tcp_start < IPV4_HEADER_BYTES:
                 return None
             addresses = packet[IPV4_ADDRESSES]
         elif version == 6:
-            start, protocol = locate_transport(packet)
+            tcp_start, protocol = locate_transport(packet)
             if protocol != TCP:
                 return None
             payload_length = packet[4] << 8 | packet[5]
-            total = start + payload_length if payload_length else 0
+            total_length = tcp_start + payload_length if payload_length else 0
             addresses = packet[IPV6_ADDRESSES]
         else:
             return None
-        seq, ack, bits = struct.unpack_from(">IIH", packet, start + 4)
+        seq, ack, bits = struct.unpack_from(">IIH", packet, tcp_start + 4)
     except (IndexError, struct.error):
         return None
 
-    header = bits >> 10 & 0x3C  # the top 4 bits are TCP's header length in words, the lowest 6 its flags
-    if header < 20:
+    header_size = bits >> 10 & 0x3C  # the top 4 bits are TCP's header length in words, the lowest 6 its flags
+    if header_size < 20:
         return None
     # A capture shows the length 0 if the network card was still to split the packet.
-    payload = packet[start + header : total] if total else packet[start + header :]
-    return Segment(addresses + packet[start : start + 4], seq, ack, bits & 0x3F, payload)
+    payload = packet[tcp_start + header_size : total_length] if total_length else packet[tcp_start + header_size :]
+    return Segment(addresses + packet[tcp_start : tcp_start + 4], seq, ack, bits & 0x3F, payload)
 
 
 class HalfStream:
@@ -103,15 +103,15 @@ class HalfStream:
     )
 
     def __init__(self, limit: int = 4 << 20, budget: Budget | None = None) -> None:
-        self.next_seq: int | None = None
+        self.next_seq: int | None = None  # of the next byte to deliver
         self.limit = limit
         self.budget = budget or Budget(limit)
         # Sorted by offset: (sequence number, payload, mark).
         self.pending: list[tuple[int, bytes, int]] = []
         self.pending_bytes = 0
-        self.acked_to: int | None = None
-        self.stray_end: int | None = None
-        self.strays = 0
+        self.acked_to: int | None = None  # the receiver's last acknowledgement beyond ``next_seq``
+        self.stray_end: int | None = None  # where the last segment far beyond the window ended
+        self.strays = 0  # the number of such segments
         self.duplicate_bytes = 0
 
     def start(self, seq: int) -> None:
@@ -121,16 +121,19 @@ class HalfStream:
         self.acked_to = None
 
     def feed(self, seq: int, payload: bytes, mark: int) -> list[Item]:
-        """Take a segment, and return the items that can be delivered. Without ``start``, the stream begins with it."""
+        """Take a segment, and return the items that can be delivered. Without ``start``, the stream begins with it.
+
+        An item is (bytes, mark), or (None, size) for a hole. ``mark`` is the number of the packet.
+        """
         if not payload:
             return []
         if self.next_seq is None:
             self.next_seq = seq
 
         ahead = self._ahead(seq)
-        if ahead > 0:
+        if ahead > 0:  # bytes before it are missing
             return self._buffer_early(ahead, seq, payload, mark)
-        if ahead < 0:
+        if ahead < 0:  # its beginning was delivered before
             self.duplicate_bytes += min(-ahead, len(payload))
             payload = payload[-ahead:]
             if not payload:
@@ -143,12 +146,15 @@ class HalfStream:
         return items
 
     def acknowledge(self, ack: int) -> list[Item]:
-        """Return what follows holes that will not be filled: the receiver has everything before ``ack``."""
+        """Give up the holes before ``ack``, and return the items behind them.
+
+        The receiver has these bytes, so the capture missed them, and they will not be sent again.
+        """
         if self.next_seq is None or self._ahead(ack) <= 0:
             return []
         self.acked_to = ack
         items: list[Item] = []
-        while self.pending and self._ahead(self.pending[0][0]) <= self._ahead(ack):
+        while self.pending and self._ahead(self.pending[0][0]) <= self._ahead(ack):  # the first piece's seq
             self._skip_hole(items)
             if self._ahead(ack) <= 0:
                 break
@@ -174,24 +180,11 @@ class HalfStream:
 
     def _buffer_early(self, ahead: int, seq: int, payload: bytes, mark: int) -> list[Item]:
         """Buffer a segment that lies ``ahead`` bytes after a hole. Return the items behind holes that are given up."""
-        items: list[Item] = []
-        if ahead > self.limit and not (self.acked_to is not None and self._ahead(self.acked_to) >= ahead):
-            # This is beyond any buffered window: a stray segment, unless the receiver has acknowledged it, a second one
-            # follows it, or there are many.
-            self.strays += 1
-            if self.stray_end != seq and self.strays < _MANY_STRAYS:
-                self.stray_end = (seq + len(payload)) & _MASK
-                self.duplicate_bytes += len(payload)
-                return []
-            items = self.finish()
-            ahead = self._ahead(seq)
-            if ahead <= 0:
-                return items + self.feed(seq, payload, mark)
-            self.next_seq = (seq + len(payload)) & _MASK
-            self.stray_end = None
-            self.strays = 0
-            return [*items, (None, ahead), (payload, mark)]
+        is_hole_acknowledged = self.acked_to is not None and self._ahead(self.acked_to) >= ahead
+        if ahead > self.limit and not is_hole_acknowledged:
+            return self._handle_stray(seq, payload, mark)
 
+        # ``pending`` has (seq, payload, mark) in stream order. A repeated segment is kept only if it is longer.
         index = bisect_left(self.pending, ahead, key=lambda piece: self._ahead(piece[0]))
         if index < len(self.pending) and self.pending[index][0] == seq:
             if len(self.pending[index][1]) >= len(payload):
@@ -202,7 +195,9 @@ class HalfStream:
         self.pending_bytes += len(payload)
         self.budget.used += len(payload)
 
-        if self.acked_to is not None and self._ahead(self.acked_to) >= ahead:
+        # Stop waiting for a hole if the receiver already has its bytes, or if the buffers are full.
+        items: list[Item] = []
+        if is_hole_acknowledged:
             self._skip_hole(items)
         while self.pending and (
             self.pending_bytes > self.limit or self.budget.used > self.budget.limit or len(self.pending) > _MAX_PIECES
@@ -210,14 +205,33 @@ class HalfStream:
             self._skip_hole(items)
         return items
 
+    def _handle_stray(self, seq: int, payload: bytes, mark: int) -> list[Item]:
+        """Ignore a segment far ahead of the stream. If it continues the last such one, or many came, jump to it."""
+        self.strays += 1
+        end_seq = (seq + len(payload)) & _MASK
+        if self.stray_end != seq and self.strays < _MANY_STRAYS:
+            self.stray_end = end_seq
+            self.duplicate_bytes += len(payload)
+            return []
+
+        items = self.finish()  # everything that is buffered
+        hole_size = self._ahead(seq)
+        if hole_size <= 0:
+            return items + self.feed(seq, payload, mark)
+
+        self.next_seq = end_seq
+        self.stray_end = None
+        self.strays = 0
+        return [*items, (None, hole_size), (payload, mark)]
+
     def _skip_hole(self, items: list[Item]) -> None:
         """Give up the hole before the first buffered piece."""
         assert self.next_seq is not None
-        first = self.pending[0][0]
-        hole = self._ahead(first)
-        if hole > 0:
-            items.append((None, hole))
-            self.next_seq = first
+        first_seq, _, _ = self.pending[0]
+        hole_size = self._ahead(first_seq)
+        if hole_size > 0:
+            items.append((None, hole_size))
+            self.next_seq = first_seq
         self._drain(items)
 
     def _drain(self, items: list[Item]) -> None:
@@ -231,7 +245,7 @@ class HalfStream:
             taken += 1
             self.pending_bytes -= len(payload)
             self.budget.used -= len(payload)
-            fresh = payload[-ahead:] if ahead else payload
+            fresh = payload[-ahead:] if ahead else payload  # ``ahead`` is minus the size of the overlap
             self.duplicate_bytes += len(payload) - len(fresh)
             if fresh:
                 self.next_seq = (self.next_seq + len(fresh)) & _MASK
@@ -346,7 +360,7 @@ class StreamTable:
     ) -> None:
         self._open = open
         self._failed = failed
-        self._halves: dict[bytes, _Half] = {}
+        self._halves: dict[bytes, _Half] = {}  # each direction, by its addresses and ports
         self._closed: dict[bytes, _Half] = {}  # complete connections, in the order in which they ended
         self.forgotten = 0
         self._max_halves = 2 * max_connections
@@ -357,15 +371,18 @@ class StreamTable:
         self.duplicate_bytes = 0
 
     def packet(self, packet: bytes, number: Any) -> None:
-        """Take an IP packet; ``number`` is the consumers' ``mark``. Without TCP it counts in ``other_packets``."""
+        """Add an IP packet to its TCP stream, and pass the bytes that are now in order to that stream's consumer.
+
+        ``number`` is the consumers' ``mark``. A packet without TCP counts in ``other_packets``.
+        """
         if len(packet) >= 40 and packet[0] == 0x45 and packet[9] == 6 and not (packet[6] & 0x3F or packet[7]):
             # The common case, inlined from ``read_segment``: TCP in IPv4 without options or fragments.
-            key = packet[12:24]
-            _, _, seq, ack, bits = _TCP.unpack_from(packet, 20)
-            total = packet[2] << 8 | packet[3]
-            header = 20 + (bits >> 10 & 0x3C)
-            payload = packet[header:total] if total else packet[header:]
-            if header < 40:
+            key = packet[12:24]  # both addresses and both ports
+            _, _, seq, ack, bits = _TCP.unpack_from(packet, 20)  # ``bits`` has the header's length and the flags
+            total_length = packet[2] << 8 | packet[3]
+            payload_start = 20 + (bits >> 10 & 0x3C)
+            payload = packet[payload_start:total_length] if total_length else packet[payload_start:]
+            if payload_start < 40:
                 self.other_packets += 1
                 return
         else:
@@ -379,7 +396,7 @@ class StreamTable:
         half = self._halves.get(key)
         if half is None or bits & _SYN:
             half = self._find(key, seq, bits)
-        if bits & _ACK:
+        if bits & _ACK:  # it may show that the capture missed bytes of the other direction
             peer = half.peer
             if peer.pending:
                 self._deliver(peer, peer.acknowledge(ack))
@@ -387,7 +404,7 @@ class StreamTable:
                 peer.acknowledge(ack)
 
         if payload and not half.closed:
-            if seq == half.next_seq and not half.pending:
+            if seq == half.next_seq and not half.pending:  # in order, as nearly always
                 half.next_seq = (seq + len(payload)) & _MASK
                 try:
                     half.consumer.data(payload, number)
@@ -409,6 +426,7 @@ class StreamTable:
                 self._end(half)
 
     def _deliver(self, half: _Half, items: list[Item]) -> None:
+        """Pass items to a direction's consumer: (bytes, packet number), or (None, size) for a hole."""
         for data, mark in items:
             try:
                 if data is None:
@@ -435,6 +453,7 @@ class StreamTable:
                 consumer.end()  # releases what it kept
 
     def _close(self, key: bytes, half: _Half, end: int, bits: int) -> None:
+        """End both directions at a RST, or one at its FIN if all bytes up to the sequence number ``end`` have come."""
         if bits & _RST:
             for side in (half, half.peer):
                 if not side.closed:
@@ -444,6 +463,7 @@ class StreamTable:
             half.forget()
             self._end(half)
 
+        # Closed connections are kept for a while, so that their late packets do not open new ones.
         if half.closed and half.peer.closed:
             self._closed[key] = half
             if len(self._closed) > _MAX_CLOSED:
@@ -473,6 +493,7 @@ class StreamTable:
         return half
 
     def _open_connection(self, key: bytes, *, opener: bool, from_start: bool) -> _Half:
+        """Create both directions of a connection with their consumers, and return the direction of ``key``."""
         if len(self._halves) >= self._max_halves:
             self._remove(next(iter(self._halves)))
 
@@ -492,6 +513,7 @@ class StreamTable:
         return half
 
     def _remove(self, key: bytes) -> None:
+        """Forget a connection, and end those of its directions that are still open."""
         half = self._halves.pop(key)
         self._halves.pop(_reverse(key), None)
         self.forgotten += 1

@@ -123,6 +123,7 @@ class PacketView:
             self._parse_other()
 
     def _set_end(self, total: int, header: int) -> bool:
+        """Set the packet's end to its stated ``total`` length. If that is impossible, mark it and return False."""
         if total > self.size:
             self._mark_malformed(f"total length {total} in a packet of {self.size} bytes")
             return False
@@ -137,6 +138,7 @@ class PacketView:
         self.transport_offset = self.payload_offset = self.end
 
     def _parse_other(self) -> None:
+        """Parse a packet without a valid IPv4 header: it is IPv6, or malformed."""
         data = self.data
         if not data:
             self._mark_malformed("empty packet")
@@ -154,6 +156,7 @@ class PacketView:
             self._mark_malformed(f"IP version {version}")
 
     def _parse_ipv6(self) -> None:
+        """Parse the IPv6 header, skip the chain of extension headers, and parse the transport header."""
         data = self.data
         length, next_header, self.ttl = _IPV6(data)
         self.version = 6
@@ -176,7 +179,9 @@ class PacketView:
                 extension_size = 8
             else:
                 fragment = 0
-                extension_size = (data[offset + 1] + 2) * 4 if kind == _AUTHENTICATION else (data[offset + 1] + 1) * 8
+                # The length field leaves out the first 8 bytes. Its unit is 8 bytes, or 4 for authentication.
+                unit = 4 if kind == _AUTHENTICATION else 8
+                extension_size = 8 + data[offset + 1] * unit
             offset += extension_size
             if offset > self.end:
                 self._mark_malformed(f"IPv6 extension header {kind} reaches past the packet's end")
@@ -195,20 +200,21 @@ class PacketView:
             self._parse_transport(next_header, offset)
 
     def _parse_transport(self, protocol: int, offset: int) -> None:
+        """Read the TCP, UDP or ICMP header at ``offset``, and find the payload. A malformed packet has none."""
         end = self.end
         if protocol == TCP:
             if end - offset < 20:
                 self.malformed = f"short TCP header: {end - offset} bytes"
                 self.payload_offset = end
                 return
-            source, target, seq, ack, header, flags, window = _TCP(self.data, offset)
+            source, target, seq, ack, data_offset, flags, window = _TCP(self.data, offset)
             self.source_port = source
             self.target_port = target
             self.flags = flags
             self.seq = seq
             self.ack = ack
             self.window = window
-            header = (header >> 4) * 4
+            header = (data_offset >> 4) * 4  # in bytes
             if header < 20 or offset + header > end:
                 self.malformed = f"TCP header length of {header} bytes in a segment of {end - offset}"
                 self.payload_offset = end
@@ -330,8 +336,10 @@ def internet_checksum(data: bytes) -> int:
         data += b"\0"
     # 2**16 is 1 modulo 0xFFFF, so the data as one large integer has the same remainder as the sum of its words.
     total = int.from_bytes(data, "big")
-    rest = total % 0xFFFF
-    return 0xFFFF - (rest or (0xFFFF if total else 0))
+    word_sum = total % 0xFFFF
+    if word_sum == 0 and total != 0:
+        word_sum = 0xFFFF  # a ones' complement sum is zero only if all words are
+    return 0xFFFF - word_sum
 
 
 def _pseudo_header(data: bytes, version: int, protocol: int, length: int) -> bytes:
@@ -353,7 +361,7 @@ def transport_sum_is_valid(data: bytes) -> bool | None:
     start = view.transport_offset
     protocol = view.protocol or 0
     if protocol == UDP and data[start + 6 : start + 8] == b"\0\0":
-        return None
+        return None  # UDP's checksum is optional, and zero means none
     pseudo = _pseudo_header(data, view.version or 4, protocol, view.end - start)
     return internet_checksum(pseudo + data[start : view.end]) == 0
 
@@ -363,6 +371,7 @@ def completed(data: bytes) -> bytes:
 
     The kernel then stores only the sum of the pseudo header (CHECKSUM_PARTIAL, linux/skbuff.h).
     """
+    # Only complete TCP and UDP packets in IPv4 are considered.
     if len(data) < IPV4_HEADER_BYTES or data[0] >> 4 != 4 or is_ipv4_fragment(data):
         return data
     start, protocol = locate_transport(data)
@@ -377,6 +386,7 @@ def completed(data: bytes) -> bytes:
     if int.from_bytes(data[offset : offset + 2], "big") != partial_sum:
         return data
 
+    # The field already holds the pseudo header's sum, so the segment's own bytes are enough.
     checksum = internet_checksum(data[start:])
     if protocol == UDP and checksum == 0:  # RFC 768: zero would mean "none"
         checksum = 0xFFFF

@@ -86,6 +86,7 @@ class TaskPool:
         return expired
 
     def _work(self) -> None:
+        """Run waiting tasks in a worker thread, until it receives None."""
         cpu.unpin()  # the loop's thread, which started this one, may have kept to a processor
         while True:
             task = self._waiting.get()
@@ -108,9 +109,8 @@ class TaskPool:
                 return
 
 
-_HeldPacket = tuple[
-    QueuedPacket | None, bytes | None
-]  # (None, data): a copy for the raw socket; (packet, None): unchanged
+# (None, data) is a copy for the raw socket, and (packet, None) an unchanged packet.
+_HeldPacket = tuple[QueuedPacket | None, bytes | None]
 
 
 class Delivery:
@@ -120,9 +120,8 @@ class Delivery:
         self, hold_max: int, send: Callable[[bytes], bool], tasks: TaskPool, counters: MonitorCounters
     ) -> None:
         self._hold_max = hold_max
-        self._hold_heap: list[
-            tuple[int, int, _HeldPacket]
-        ] = []  # a heap; the serial numbers keep the order of equal times
+        # (due_ns, serial number, packet). The serial numbers keep the order of equal times.
+        self._hold_heap: list[tuple[int, int, _HeldPacket]] = []
         self._serial = 0
         self.most_held = 0  # by delays, at the same time
         self._send = send
@@ -135,8 +134,10 @@ class Delivery:
         """Return when the next held packet is due or the next task times out. None if there is neither."""
         due_ns = self._hold_heap[0][0] if self._hold_heap else None
         deadline_ns = self._tasks.next_deadline_ns
-        if due_ns is None or deadline_ns is None:
-            return due_ns if deadline_ns is None else deadline_ns
+        if deadline_ns is None:
+            return due_ns
+        if due_ns is None:
+            return deadline_ns
         return min(due_ns, deadline_ns)
 
     @property
@@ -147,8 +148,8 @@ class Delivery:
     def perform(self, packet: QueuedPacket, data: bytes, route: Route, verdict: Verdict, now_ns: int) -> PipeFrame:
         """Carry out the verdict on a packet that arrived as ``data``, and return the frame for the recorder."""
         counters = self._counters
-        copies = verdict.copies
-        sent: bytes | None = None
+        copies = verdict.copies  # what leaves, and when; none for a dropped packet
+        sent: bytes | None = None  # the new content, if a rule changed it
         waits_for_task = verdict.task is not None and self._start(verdict.task, now_ns)
         if not copies:
             packet.drop()
@@ -164,7 +165,7 @@ class Delivery:
                     sent = content
                     counters.modified += 1
                 if payload is data:
-                    payload = None
+                    payload = None  # the kernel already has these bytes
             else:
                 counters.copied += 1
 
@@ -178,7 +179,7 @@ class Delivery:
 
         for forged in verdict.inject:
             counters.injected += self.send(forged)
-        return PipeFrame(now_ns, route.link_id, data, verdict.comment, bool(copies), sent)
+        return PipeFrame(now_ns, route.link_id, data, verdict.comment, delivered=bool(copies), sent=sent)
 
     def send(self, packet: bytes) -> bool:
         """Send an IP packet, with delivery addresses, past the queue. Return whether it was sent."""
@@ -206,7 +207,8 @@ class Delivery:
         """Release all delayed packets in the order in which they are due, and return their number."""
         count = len(self._hold_heap)
         while self._hold_heap:
-            self._release(heapq.heappop(self._hold_heap)[2])
+            _, _, item = heapq.heappop(self._hold_heap)
+            self._release(item)
         return count
 
     def drain(self) -> None:
@@ -229,6 +231,7 @@ class Delivery:
         return True
 
     def _wait_for(self, task: Task, due_ns: int, item: _HeldPacket) -> None:
+        """Hold a packet until a task ends. If too many are held, it leaves at once."""
         if self.held >= self._hold_max:
             self._counters.hold_overflow += 1
             self._release(item)
@@ -244,6 +247,7 @@ class Delivery:
                 self._hold_until(due_ns, item)
 
     def _hold_until(self, due_ns: int, item: _HeldPacket) -> None:
+        """Hold a packet until ``due_ns``. If too many are held, it leaves at once."""
         if len(self._hold_heap) >= self._hold_max:
             self._counters.hold_overflow += 1
             self._release(item)
@@ -254,6 +258,7 @@ class Delivery:
         self._counters.delayed += 1
 
     def _release(self, item: _HeldPacket) -> None:
+        """Accept a queued packet, with new content if there is any, or send an extra copy through the raw socket."""
         packet, payload = item
         if packet is not None:
             if payload is not None:
@@ -286,6 +291,7 @@ class RawSender:
     def send(self, packet: bytes) -> bool:
         """Send an IP packet with delivery addresses. Return False if that failed (no route, too long, full buffer)."""
         try:
+            # The IP version decides the socket, and the offset of the destination address in the header.
             if packet[0] >> 4 == 4:
                 self._v4.sendto(packet, (socket.inet_ntop(socket.AF_INET, packet[16:20]), 0))
             elif self._v6 is not None:

@@ -116,12 +116,14 @@ class PortOwners:
 
     def owners(self, connections: Collection[Connection]) -> dict[Connection, str | None]:
         """Return the node that has each connection, or None if no node has it."""
+        # A connection from a node's listening port is that node's. The others are found by their sockets' inodes.
         owners = {(local, remote): self._nodes.get(local) for local, remote in connections}
         unknown, listening = self._inodes({connection for connection, node in owners.items() if node is None})
 
         # Scanning all processes is slow. It is needed only if a listening socket is not in its node's known process.
         node_by_inode = self._read_socket_owners()
-        if any(node_by_inode.get(inode) != node for inode, node in listening.items() if inode not in self._ownerless):
+        misplaced = {inode for inode, node in listening.items() if node_by_inode.get(inode) != node}
+        if misplaced - self._ownerless:
             self._find_nodes(listening)
             node_by_inode = self._read_socket_owners()
             self._ownerless = frozenset(inode for inode, node in listening.items() if node_by_inode.get(inode) != node)
@@ -130,13 +132,13 @@ class PortOwners:
 
     def present(self) -> dict[Connection, str | None]:
         """Return the node that opened each current connection to a node, or None if no node did."""
-        return self.owners(
-            {
-                (int(row["local"], 16), int(row["remote"], 16))
-                for row in self._rows()
-                if int(row["remote"], 16) in self._nodes and int(row["local"], 16) not in self._nodes
-            }
-        )
+        dialled = set()
+        for row in self._rows():
+            local_port = int(row["local"], 16)
+            remote_port = int(row["remote"], 16)
+            if remote_port in self._nodes and local_port not in self._nodes:
+                dialled.add((local_port, remote_port))
+        return self.owners(dialled)
 
     def _rows(self) -> Iterator[re.Match[str]]:
         for table in ("tcp", "tcp6"):

@@ -63,8 +63,8 @@ class FastPath:
         self._full_path = full_path
         self._slow = slow
         self._clock_ns = clock_ns
-        self._routes: dict[bytes, FastRoute] = {}
-        self._own_time = [0] * _OWN_TIME_STEPS
+        self._routes: dict[bytes, FastRoute] = {}  # of the links without rules, by source and target address
+        self._own_time = [0] * _OWN_TIME_STEPS  # a histogram of the time spent per packet
 
     def set_routes(self, routes: Mapping[bytes, FastRoute]) -> None:
         """Replace the links whose packets are plain. Keys are the 8 bytes of source and target address."""
@@ -96,13 +96,15 @@ class FastPath:
         next_periodic_work_ns = 0
 
         def handle(packet: QueuedPacket) -> None:
+            """Accept a plain packet of a link without rules, or evaluate any other. Then do the work that is due."""
             nonlocal last_id, next_periodic_work_ns
             now_ns = clock()
             data = packet.get_payload()
             route = find_route(data[12:20])  # the source and target address of IPv4
+            # Plain means IPv4 without options, and with a correct total length.
             if route is not None and data[0] == _NO_OPTIONS and data[2:4] == lengths[len(data)]:
                 addresses, link_id = route
-                if addresses is not None:
+                if addresses is not None:  # translate between real and presented addresses
                     packet.set_payload(data[:12] + addresses + data[20:])
                 packet.accept()
                 keep((now_ns, link_id, data))
@@ -110,7 +112,7 @@ class FastPath:
                 full_path(packet, data, now_ns)
                 due_ns = delivery.next_due_ns
                 if due_ns is not None and due_ns < next_periodic_work_ns:
-                    next_periodic_work_ns = 0
+                    next_periodic_work_ns = 0  # a rule has delayed the packet: plan again below
 
             # The kernel numbers the queued packets, so a gap means that it dropped some.
             packet_id = packet.id
@@ -144,11 +146,8 @@ class FastPath:
 
     def take_own_time(self) -> Iterable[tuple[int, int]]:
         """Return (ns, number of packets that took this time) since the last call, in steps of 256 ns, rounded up."""
-        histogram = [
-            ((step << _OWN_TIME_SHIFT) + (1 << _OWN_TIME_SHIFT) - 1, count)
-            for step, count in enumerate(self._own_time)
-            if count
-        ]
+        step_ns = 1 << _OWN_TIME_SHIFT
+        histogram = [((step + 1) * step_ns - 1, count) for step, count in enumerate(self._own_time) if count]
         self._own_time[:] = [0] * _OWN_TIME_STEPS
         return histogram
 
@@ -182,7 +181,7 @@ class PacketHandler(FastPath):
             pair for pair, route in book.by_pair.items() if len(pair) == 8 and is_neutral(pair, route.delivery)
         }
         self._drops_malformed = config.malformed == "drop"
-        self._chains: list[Chain | None] = []
+        self._chains: list[Chain | None] = []  # the rules of each link by its id, None if it has none
         self._keep = self.frames.append
         self.link_packets: Counter[int] = Counter()
         self.failure: RaftmonError | None = None
@@ -200,6 +199,8 @@ class PacketHandler(FastPath):
         links = range(len(self._book.links))
         chain_of = self._engine.paused_chain if self.paused else self._engine.chain
         self._chains = [chain_of(link_id) for link_id in links]
+
+        # Links without rules take the fast path, or are even forwarded by the kernel.
         routes = [(pair, self._book.by_pair[pair]) for pair in self._checksum_neutral_pairs]
         fast_routes = {
             pair: (route.delivery if route.moves else None, route.link_id)
@@ -229,7 +230,7 @@ class PacketHandler(FastPath):
         """Return and count the packets since the last call. None if there are none."""
         if self.tls_share is not None:
             for frame in self.frames[:_SAMPLED_PER_BATCH]:
-                self.tls_share.sample(frame[2])
+                self.tls_share.sample(frame[2])  # the packet's bytes
 
         batch = self.take()
         if self.kernel_path is not None:
@@ -275,6 +276,7 @@ class PacketHandler(FastPath):
             self._accept_after_error(packet, data, now_ns, NO_LINK, "not judged: the monitor failed")
 
     def _accept_after_error(self, packet: QueuedPacket, data: bytes, now_ns: int, link_id: int, comment: str) -> None:
+        """Accept and record a packet whose evaluation failed, with the addresses that its receiver expects."""
         try:
             packet.set_payload(self._book.present(data))
             packet.accept()
@@ -284,6 +286,7 @@ class PacketHandler(FastPath):
             self._keep(PipeFrame(now_ns, link_id, data, comment))
 
     def _decide(self, packet: QueuedPacket, data: bytes, now_ns: int) -> None:
+        """Find a packet's link, apply that link's rules, and keep the packet for the recorder."""
         route, header_error = self._find_route(data)
         counters = self._counters
         if header_error == "truncated":
@@ -292,26 +295,13 @@ class PacketHandler(FastPath):
             self._keep(PipeFrame(now_ns, route.link_id if route else NO_LINK, data, "truncated"))
             return
         if header_error is not None:
-            counters.malformed += 1
-            if self._drops_malformed:
-                packet.drop()
-                counters.dropped += 1
-            else:
-                packet.accept()
-            self._keep(PipeFrame(now_ns, NO_LINK, data, f"malformed: {header_error}", not self._drops_malformed))
+            self._handle_malformed(packet, data, now_ns, header_error)
             return
 
         if self._dialers is not None and self._dialers.holds(packet, data):
             return  # it comes here again once it is known which node dialled
         if route is None:
-            own_addresses = self._book.to_itself.get(address_pair(data))
-            if own_addresses is not None:  # a node dialled itself, which is neither evaluated nor recorded
-                packet.set_payload(readdress(data, own_addresses))
-                packet.accept()
-                return
-            counters.unknown_link += 1
-            packet.accept()
-            self._keep((now_ns, NO_LINK, data))
+            self._accept_without_link(packet, data, now_ns)
             return
 
         chain = self._chains[route.link_id]
@@ -320,7 +310,7 @@ class PacketHandler(FastPath):
             counters.judged += 1
             verdict = chain(data, now_ns)
         if verdict is ACCEPT:
-            if route.moves:
+            if route.moves:  # its receiver knows the nodes by other addresses
                 packet.set_payload(readdress(data, route.delivery))
             packet.accept()
             self._keep((now_ns, route.link_id, data))
@@ -330,6 +320,28 @@ class PacketHandler(FastPath):
         if verdict.record is not False:
             self._keep(frame)
 
+    def _handle_malformed(self, packet: QueuedPacket, data: bytes, now_ns: int, error: str) -> None:
+        """Drop or accept a packet with an invalid IP header, as configured, and record it."""
+        self._counters.malformed += 1
+        if self._drops_malformed:
+            packet.drop()
+            self._counters.dropped += 1
+        else:
+            packet.accept()
+        self._keep(PipeFrame(now_ns, NO_LINK, data, f"malformed: {error}", delivered=not self._drops_malformed))
+
+    def _accept_without_link(self, packet: QueuedPacket, data: bytes, now_ns: int) -> None:
+        """Accept a packet that is not between two known hosts."""
+        own_addresses = self._book.to_itself.get(address_pair(data))
+        if own_addresses is not None:  # a node dialled itself, which is not recorded
+            packet.set_payload(readdress(data, own_addresses))
+            packet.accept()
+            return
+
+        self._counters.unknown_link += 1
+        packet.accept()
+        self._keep((now_ns, NO_LINK, data))
+
     def _find_route(self, data: bytes) -> tuple[Route | None, str | None]:
         """Return the packet's route, None outside of the topology, and the error in its header, if any."""
         size = len(data)
@@ -337,20 +349,20 @@ class PacketHandler(FastPath):
         if version == 4:
             if size < IPV4_HEADER_BYTES:
                 return None, "shorter than an IPv4 header"
-            header_size = (data[0] & 0x0F) * 4
-            total = (data[2] << 8) | data[3]
-            if not IPV4_HEADER_BYTES <= header_size <= total:
+            header_size = (data[0] & 0x0F) * 4  # the field counts 32-bit words
+            total_length = (data[2] << 8) | data[3]
+            if not IPV4_HEADER_BYTES <= header_size <= total_length:
                 return None, "a wrong header length"
             pair = data[IPV4_ADDRESSES]
         elif version == 6:
             if size < IPV6_HEADER_BYTES:
                 return None, "shorter than an IPv6 header"
-            total = ((data[4] << 8) | data[5]) + IPV6_HEADER_BYTES
+            total_length = ((data[4] << 8) | data[5]) + IPV6_HEADER_BYTES  # from the payload length
             pair = data[IPV6_ADDRESSES]
         else:
             return None, "neither IPv4 nor IPv6"
 
         route = self._book.find(data, pair)
-        if total > size:
+        if total_length > size:
             return route, "truncated"
-        return route, None if total == size else "a wrong total length"
+        return route, None if total_length == size else "a wrong total length"

@@ -46,7 +46,7 @@ from raftmon.setup.network.nftables import (
 from raftmon.setup.speedups.loader import twin
 from raftmon.setup.topology import CLIENT_NET, NODE_NET
 
-_MESSAGE = struct.Struct("=IHHII")  # nlmsghdr
+_NETLINK_HEADER = struct.Struct("=IHHII")  # nlmsghdr
 _ATTRIBUTE = struct.Struct("=HH")  # nlattr
 _LOGGED_PACKET = 4 << 8  # NFNL_SUBSYS_ULOG, NFULNL_MSG_PACKET
 _NFGENMSG_BYTES = 4
@@ -66,10 +66,10 @@ class CopiesInPython:
     def __init__(self, links: Mapping[bytes, int]) -> None:
         self._links = dict(links)
         self._frames: list[PlainFrame] = []
-        self._next_number = 0
+        self._next_number = 0  # the sequence number that the kernel's next copy should have
         self.last_ns = 0
-        self.lost = 0
-        self.cut = 0
+        self.lost = 0  # copies that never arrived
+        self.cut = 0  # copies that arrived truncated
 
     @property
     def waiting(self) -> bool:
@@ -83,12 +83,14 @@ class CopiesInPython:
         """
         offset = 0
         end = len(messages)
-        while offset + _MESSAGE.size <= end:
-            size, kind, _, _, _ = _MESSAGE.unpack_from(messages, offset)
-            if size < _MESSAGE.size or offset + size > end:
+        while offset + _NETLINK_HEADER.size <= end:
+            size, kind, _, _, _ = _NETLINK_HEADER.unpack_from(messages, offset)
+            if size < _NETLINK_HEADER.size or offset + size > end:
                 return
             if kind == _LOGGED_PACKET:
-                self._add_packet(messages[offset + _MESSAGE.size + _NFGENMSG_BYTES : offset + size], offset_ns, now_ns)
+                self._add_packet(
+                    messages[offset + _NETLINK_HEADER.size + _NFGENMSG_BYTES : offset + size], offset_ns, now_ns
+                )
             offset += (size + 3) & ~3  # aligned to 4 bytes
 
     def _add_packet(self, attributes: memoryview, offset_ns: int, now_ns: int) -> None:
@@ -110,8 +112,9 @@ class CopiesInPython:
                 data = value
             elif kind == _NFULA_SEQ and len(value) == 4:
                 number = int.from_bytes(value, "big")
-            offset += (size + 3) & ~3
+            offset += (size + 3) & ~3  # aligned to 4 bytes
 
+        # The kernel numbers its copies with 32 bits, so a gap means that some were lost.
         if number is not None:
             self.lost += (number - self._next_number) & 0xFFFFFFFF
             self._next_number = (number + 1) & 0xFFFFFFFF
@@ -122,7 +125,7 @@ class CopiesInPython:
         if int.from_bytes(data[IPV4_TOTAL_LENGTH], "big") != len(data):
             self.cut += 1
         self.last_ns = max(self.last_ns, min(time_ns, now_ns))
-        self._frames.append((self.last_ns, link, completed(data)))
+        self._frames.append((self.last_ns, link, completed(data)))  # with its checksum filled in
 
     def take(self) -> Batch | None:
         """Return the packets since the last call, or None if there are none."""
@@ -208,7 +211,7 @@ class PacketLog:
         for kind, value in settings:
             self._socket.send(message(_CONFIG, REQUEST | ACK, group, attribute(kind, value)))
             reply = self._socket.recv(4096)
-            (code,) = struct.unpack_from("=i", reply, _MESSAGE.size)  # a negative errno, or 0
+            (code,) = struct.unpack_from("=i", reply, _NETLINK_HEADER.size)  # a negative errno, or 0
             if code:
                 raise OSError(-code, f"packet log: {errno.errorcode.get(-code, -code)}")
 
@@ -250,9 +253,10 @@ class WallClock:
         self._monotonic_ns = monotonic_ns
         self._wall_ns = wall_ns
         self.sets = 0
-        lower, upper = min(
-            (self._bounds() for _ in range(_CALIBRATION_SAMPLES)), key=lambda bounds: bounds[1] - bounds[0]
-        )
+
+        # The narrowest bounds are those of the measurement that was interrupted least.
+        samples = [self._bounds() for _ in range(_CALIBRATION_SAMPLES)]
+        lower, upper = min(samples, key=lambda bounds: bounds[1] - bounds[0])
         self._ahead_ns = (lower + upper) // 2
 
     def _bounds(self) -> tuple[int, int]:
@@ -263,7 +267,7 @@ class WallClock:
     def ahead_ns(self) -> int:
         """Return the difference between the wall clock and the monotonic clock."""
         lower, upper = self._bounds()
-        difference_ns = min(max(self._ahead_ns, lower), upper)
+        difference_ns = min(max(self._ahead_ns, lower), upper)  # the previous one, moved into the bounds
         if abs(difference_ns - self._ahead_ns) > _CLOCK_JUMP_NS:
             self.sets += 1
         self._ahead_ns = difference_ns
@@ -292,6 +296,8 @@ def _find_passable_routes(routes: Mapping[bytes, Route]) -> list[Route]:
     passable = []
     for pair, route in routes.items():
         if len(pair) == IPV4_PAIR_BYTES and pair.startswith(_NODE_NETWORK):
+            # An address has two bytes for the network and two for the host. A packet arrives from a real address for a
+            # presented one, and leaves from a presented address for a real one.
             real, presented = _networks(route)
             source_host = pair[2:4]
             target_host = pair[6:8]
@@ -316,8 +322,8 @@ class KernelPath:
         self._links = {route.arrival: route.link_id for route in passable}
         self._copies = Copies(self._links)
         self._clock = WallClock()
-        self._log = PacketLog(_GROUP)
-        self._flush_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+        self._log = PacketLog(_GROUP)  # receives the copies of forwarded packets
+        self._flush_socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)  # makes the kernel send them
         try:
             self._table = PassingLinks(*_networks(passable[0]), _GROUP, _COPIES_PER_BATCH, _FLUSH_ADDRESS)
         except OSError:
@@ -328,7 +334,7 @@ class KernelPath:
         self._flows: PassingFlows | None = None
         with contextlib.suppress(OSError):  # links with rules are then queued completely
             self._flows = PassingFlows(*_networks(passable[0]), _GROUP, _COPIES_PER_BATCH)
-        self._passing: frozenset[bytes] = frozenset()
+        self._passing: frozenset[bytes] = frozenset()  # the address pairs that the kernel forwards now
         self._ended = False
         self._deferred: Batch | None = None  # queued packets that are newer than the last copy read
         self.passed = 0
@@ -358,6 +364,7 @@ class KernelPath:
                 self._flows.add(addresses, ports)
 
     def _end_bypasses(self) -> None:
+        """Queue all connections again that ``bypass`` exempted. If that fails, remove their table for good."""
         if self._flows is None:
             return
         try:
@@ -374,6 +381,7 @@ class KernelPath:
         """
         began_ns = time.monotonic_ns()
         if whole:
+            # A packet to this address makes the kernel flush its log.
             with contextlib.suppress(OSError):  # the kernel drops the call, and reports that as an error
                 self._flush_socket.sendto(b"", (_FLUSH_ADDRESS, _DISCARD_PORT))
 
@@ -391,14 +399,14 @@ class KernelPath:
 
         Queued packets that are newer than the last available copy are returned by the next call.
         """
-        if self._deferred is not None:
-            judged = (
-                self._deferred if judged is None else self._deferred.joined(judged, self._deferred.chunk + judged.chunk)
-            )
+        if self._deferred is not None and judged is not None:
+            judged = self._deferred.joined(judged, self._deferred.chunk + judged.chunk)
+        elif self._deferred is not None:
+            judged = self._deferred
 
-        has_all_copies = self.gather(
-            whole=judged is not None, patient=judged is not None and judged.size > _MAX_DEFERRED_BYTES
-        )
+        # Queued (``judged``) packets can only be put in order when all older copies have been read.
+        is_too_large_to_defer = judged is not None and judged.size > _MAX_DEFERRED_BYTES
+        has_all_copies = self.gather(whole=judged is not None, patient=is_too_large_to_defer)
         copies = self._copies.take()
         self.passed += copies.packets if copies is not None else 0
 
@@ -454,18 +462,20 @@ class ClientLinks:
         self._routes = [
             route
             for route in routes
-            if len(route.arrival) == 8 and (route.link.source in clients or route.link.target in clients)
+            if len(route.arrival) == IPV4_PAIR_BYTES and (route.link.source in clients or route.link.target in clients)
         ]
         self._table: LinkTable | None = None
 
     def follow(self, rules: RuleSet) -> None:
         """Queue the packets of the links that these rules name. Raises InputError if the kernel cannot do that."""
-        hosts_by_rule = {rule.name: hosts for rule in rules if (hosts := hosts_named(rule.match, self._clients))}
+        clients_by_rule = {rule.name: hosts for rule in rules if (hosts := hosts_named(rule.match, self._clients))}
+
+        # A link is queued if one of its rules names the client at one of its ends.
         wanted = set()
-        if hosts_by_rule:
+        if clients_by_rule:
             for route in self._routes:
                 ends = {route.link.source, route.link.target}
-                if any(ends.intersection(hosts_by_rule.get(rule.name, ())) for rule in rules.for_link(route.link)):
+                if any(ends.intersection(clients_by_rule.get(rule.name, ())) for rule in rules.for_link(route.link)):
                     wanted.add(route.arrival)
         if not wanted and self._table is None:
             return
@@ -476,7 +486,7 @@ class ClientLinks:
                 self._table = LinkTable("raftmon-wanted", (("mark", FORWARD, [marks]),))  # it goes with this process
             self._table.set(wanted)
         except OSError as error:
-            named_hosts = sorted(frozenset().union(*hosts_by_rule.values()))
+            named_hosts = sorted(frozenset().union(*clients_by_rule.values()))
             raise InputError(
                 f"a rule names {', '.join(named_hosts)}, and this Linux cannot bring "
                 f"clients' packets to the monitor during a run ({error}): add --fault client-from-node, which queues "

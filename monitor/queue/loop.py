@@ -68,6 +68,7 @@ class QueueLoop:
         self.backlog: Backlog | None = None  # where packets go to be recorded; to be set before ``run``
 
         handle = handler.callback(self._flush, self._periodic_work, self._posted, delivery)
+        # If this kernel cannot replace a queued packet's content, a changed packet is sent as a new one.
         replaceable = content_can_be_replaced()
         send = delivery.send
         try:
@@ -118,6 +119,7 @@ class QueueLoop:
             raise self._handler.failure
 
     def _process_until_stopped(self) -> None:
+        """Wait for queued packets, for copies of forwarded ones, and for calls of other threads, and process them."""
         queue_fd = self.descriptor
         kernel_path = self._handler.kernel_path
         sources = [queue_fd, self._wakeup_fd]
@@ -158,8 +160,9 @@ class QueueLoop:
         cpu.unpin()
 
     def _drain(self) -> None:
-        """Process the packets in the queue. While they follow each other closely, recv itself waits for the next one,
-        which saves two system calls per packet. Returns after a pause, or if other work is due.
+        """Process the packets in the queue, until there is a pause or other work is due.
+
+        Unless a packet is held, recv itself waits briefly for the next one, which saves two system calls per packet.
         """
         self._draining = True
         with contextlib.suppress(_StopDraining):
@@ -178,6 +181,7 @@ class QueueLoop:
             self._choose_processor()
 
     def _choose_processor(self) -> None:
+        """Pin the loop to its CPU while it runs as SCHED_BATCH and CPUs are partly idle. Otherwise unpin it."""
         should_pin = self._uses_sched_batch and self._idle_cpu.enough
         if should_pin != self._is_pinned:
             self._is_pinned = should_pin
@@ -195,13 +199,16 @@ class QueueLoop:
         timer_ns = self.timers.due_ns if self.timers is not None else None
         if timer_ns is not None and timer_ns < until_ns:
             until_ns = timer_ns
-        if (self._handler.waiting or (self.backlog and self.backlog.waiting_bytes)) and self._next_flush_ns < until_ns:
+        has_unrecorded = self._handler.waiting or (self.backlog and self.backlog.waiting_bytes)
+        if has_unrecorded and self._next_flush_ns < until_ns:
             until_ns = self._next_flush_ns
         return max(until_ns - now_ns, 0) / 1e9
 
     def _periodic_work(self, now_ns: int) -> None:
+        """Do what is due between packets: the heartbeat, delayed packets and messages, posted calls, and recording."""
         self.on_pass(now_ns)
         if self._last_pass_ns is not None:
+            # The loop never sleeps longer than _HEARTBEAT_NS, so any time beyond that is a stall.
             self._handler.stalled(now_ns - self._last_pass_ns - _HEARTBEAT_NS, self._last_pass_ns)
         self._last_pass_ns = now_ns
 
@@ -221,18 +228,23 @@ class QueueLoop:
 
         if now_ns >= self._next_second_ns:
             self._next_second_ns = now_ns + _SECOND_NS
-            self._handler.settle_counts()
-            self._handler.settle_links(now_ns)  # what was due by now has left, above
-            self.on_second()
-            if self._processor is not None:
-                self._idle_cpu.look()
-                self._choose_processor()
-            gc.collect(1)
+            self._work_each_second(now_ns)
 
+        # Only an exception ends NetfilterQueue.run while packets keep arriving.
         if self._draining and (self._stopping or self._handler.failure is not None):
             raise _StopDraining
         if self._last_drain_until_ns is not None and now_ns > self._last_drain_until_ns:
             raise _StopDraining
+
+    def _work_each_second(self, now_ns: int) -> None:
+        """Update the counters, return idle links to the fast path, choose the CPU, and collect young garbage."""
+        self._handler.settle_counts()
+        self._handler.settle_links(now_ns)  # the caller has released the packets that were due
+        self.on_second()
+        if self._processor is not None:
+            self._idle_cpu.look()
+            self._choose_processor()
+        gc.collect(1)
 
     def _run_posted(self) -> None:
         while self._posted:
@@ -243,6 +255,7 @@ class QueueLoop:
                 future.set_exception(error)
 
     def _flush(self) -> None:
+        """Send the new packets to the recorder, or else the bytes that did not fit into its pipe earlier."""
         batch = self._handler.take_batch()
         if self.backlog is None:
             return
@@ -308,6 +321,7 @@ class QueueCounters:
                 self.user_dropped = int(row[_USER_DROPPED])
 
     def _read_socket_drops(self) -> None:
+        """Read how many packets did not fit into the queue's socket, if the kernel reports that."""
         if self._descriptor is None:
             return
         try:

@@ -68,13 +68,13 @@ class LinkState:
         self.rng = random.Random(f"{seed}/{link}")
         self.message_rng = random.Random(f"{seed}/{link}/messages")
         self.scene = ActionContext(link, self.rng, present, nodes)
-        self.order = Order()
+        self.order = Order()  # keeps packets behind the delayed ones of their connection
         self.connections = ConnectionTable(listening)
         self.rules: tuple[Rule, ...] = ()
-        self.bound: dict[str, PacketRule] = {}
-        self.gates: dict[str, RuleGate] = {}
+        self.bound: dict[str, PacketRule] = {}  # the compiled packet rules, by name
+        self.gates: dict[str, RuleGate] = {}  # the rules on messages, by name
         self.message_effect: ActionEffect | None = None
-        self.chain: Chain | None = None
+        self.chain: Chain | None = None  # evaluates a packet; None if no rule concerns the link
         self.only_orders = False  # the chain has no rule, and only prevents packets from overtaking held ones
 
 
@@ -189,6 +189,7 @@ class Engine:
             return None
 
         def follow(data: bytes, now_ns: int) -> Verdict:
+            """Pass a packet through the editor of its stream, with all rules switched off."""
             stage.paused = True
             try:
                 decision = self._apply_message_rules(effect, PacketView(data, link, now_ns), None)
@@ -234,31 +235,15 @@ class Engine:
         ]
 
     def _rebuild(self, state: LinkState, ruleset: RuleSet, now_ns: int) -> None:
-        """Compile the rules of a link. One that did not change keeps its object, and so its state."""
+        """Compile the rules of a link into its ``chain``, the function that evaluates a packet."""
         rules = ruleset.for_link(state.link)
         stage = self._message_stage
+        # A rule is unchanged if it still has the same object for its counters.
         is_unchanged = state.chain is not None and stage is None and rules and state.rules == rules
         if is_unchanged and all(bound.counters is self.tallies[name] for name, bound in state.bound.items()):
             return  # most changes affect only a few links
 
-        state.rules = rules
-        old_rules = state.bound
-        old_gates = state.gates
-        state.bound = {}
-        state.gates = {}
-        for rule in rules:
-            name = rule.name
-            counters = self.tallies[rule.name]
-            if rule.stage == "message":
-                gate = old_gates.get(name)
-                if gate is None or gate.counters is not counters:
-                    gate = RuleGate(rule, counters, state.message_rng, self.user_error, self.clock)
-                state.gates[name] = gate
-            else:
-                packet_rule = old_rules.get(name)
-                if packet_rule is None or packet_rule.counters is not counters:
-                    packet_rule = PacketRule(rule, counters, state, self.clock)
-                state.bound[name] = packet_rule
+        self._bind_rules(state, rules)
 
         effect = None if stage is None else stage.bind(state.link, list(state.gates.values()))
         state.message_effect = effect
@@ -269,7 +254,28 @@ class Engine:
         else:
             state.chain = None
 
-    def _build_chain(self, state: LinkState, stage: ActionEffect | None, tracks: bool) -> Chain:
+    def _bind_rules(self, state: LinkState, rules: tuple[Rule, ...]) -> None:
+        """Give each rule its state on a link. An unchanged rule, which has the same counters, keeps its old one."""
+        state.rules = rules
+        old_packet_rules = state.bound
+        old_gates = state.gates
+        state.bound = {}
+        state.gates = {}
+
+        for rule in rules:
+            counters = self.tallies[rule.name]
+            if rule.stage == "message":
+                gate = old_gates.get(rule.name)
+                if gate is None or gate.counters is not counters:
+                    gate = RuleGate(rule, counters, state.message_rng, self.user_error, self.clock)
+                state.gates[rule.name] = gate
+            else:
+                packet_rule = old_packet_rules.get(rule.name)
+                if packet_rule is None or packet_rule.counters is not counters:
+                    packet_rule = PacketRule(rule, counters, state, self.clock)
+                state.bound[rule.name] = packet_rule
+
+    def _build_chain(self, state: LinkState, message_effect: ActionEffect | None, tracks: bool) -> Chain:
         """Return a function from bytes to a verdict. It applies the packet rules, then the rules on messages.
 
         ``tracks``: a rule needs to know which host opened a connection, so all packets are observed.
@@ -280,12 +286,14 @@ class Engine:
         apply_rule = self._apply_rule
         apply_message_rules = self._apply_message_rules
         observe = state.connections.observe if tracks else None
-        entries = tuple((rule, rule.test, rule.windowed) for rule in state.bound.values())
+        packet_rules = tuple((rule, rule.test, rule.windowed) for rule in state.bound.values())
+        # With rules on messages only, a cheap test can let most packets pass without parsing them.
         needs_no_rule = None
-        if stage is not None and self._message_stage is not None and not entries and not tracks:
+        if message_effect is not None and self._message_stage is not None and not packet_rules and not tracks:
             needs_no_rule = self._message_stage.skimmer(link)
 
         def evaluate(data: bytes, now_ns: int) -> Verdict:
+            """Return the verdict on a packet. Until ``order.horizon_ns``, earlier packets of the link are held."""
             if needs_no_rule is not None and now_ns >= order.horizon_ns and needs_no_rule(data):
                 return ACCEPT
 
@@ -293,14 +301,14 @@ class Engine:
             if observe is not None:
                 observe(view)
 
-            decision = None
-            for rule, test, windowed in entries:
+            decision = None  # until a rule acts
+            for rule, test, windowed in packet_rules:
                 if (test is None or test(view)) and (not windowed or rule.in_window(now_ns)):
                     decision = apply_rule(rule, view, decision)
                     if decision is not None and decision.ended:
                         break
-            if stage is not None and (decision is None or not decision.lost):
-                decision = apply_message_rules(stage, view, decision)
+            if message_effect is not None and (decision is None or not decision.lost):
+                decision = apply_message_rules(message_effect, view, decision)
 
             if decision is not None:
                 return decision.finish(order)
@@ -322,12 +330,13 @@ class Engine:
             rule.acted(view.size)
             decision.rules.append(rule.name)
 
+            # Count changes that reach the receiving program, because no server has to tolerate those.
             damaged = len(decision.corrupts) > corrupts_before and rule.delivers_damage
             replaced = decision.data is not data_before or decision.verdict is not None
             if damaged or (replaced and _changes_payload(decision)):
                 rule.changed_data()
             if replaced and view.protocol == TCP and len(decision.payload()) != view.payload_size:
-                rule.counters.resized += 1
+                rule.counters.resized += 1  # this damages the TCP stream
         return decision if decision.rules else None
 
     def _apply_message_rules(self, stage: ActionEffect, view: PacketView, decision: Decision | None) -> Decision | None:
@@ -338,7 +347,7 @@ class Engine:
 
     def _run_effect(self, rule: PacketRule, effect: ActionEffect, decision: Decision) -> bool:
         """Apply an effect, and return whether it acted. Mistakes in user code never stop traffic."""
-        watched = rule.user_code or rule is self._message_placeholder
+        watched = rule.user_code or rule is self._message_placeholder  # which represents all rules on messages
         if watched:
             self._watchdog.enter(rule.name)
         try:

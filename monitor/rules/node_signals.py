@@ -69,8 +69,8 @@ class NodeSignals:
         self._pids: dict[str, int] = {}
         self._reports = ThreadPoolExecutor(1, "node-acts")
         self.acts: deque[NodeAct] = deque(maxlen=_MAX_ACTS)
-        self.missed = 0
-        self.keeper: StopListener | None = None
+        self.missed = 0  # actions that could not be carried out
+        self.keeper: StopListener | None = None  # the program that can resume frozen nodes
 
     def check(self, rules: RuleSet) -> None:
         """Raise InputError if a rule acts on nodes and that is impossible."""
@@ -91,7 +91,7 @@ class NodeSignals:
         """Set the current process of a node. Raises InputError if there is no such process."""
         try:
             pidfd = syscalls.pidfd_open(pid)
-            if start_ticks(pid) != started:
+            if start_ticks(pid) != started:  # the pid has been reused
                 os.close(pidfd)
                 raise ProcessLookupError(f"pid {pid} is another process")
         except OSError as error:
@@ -125,6 +125,7 @@ class NodeSignals:
         return True
 
     def _freeze(self, rule: str, packet_ns: int) -> bool:
+        """Stop all nodes, and tell the program that will resume them. Return False if none is connected."""
         if self.keeper is None or not self.keeper.open:
             self.missed += 1
             return False
@@ -149,6 +150,7 @@ class NodeSignals:
             self._report(NodeAct(node, "resumed", rule, now_ns, now_ns))
 
     def _send(self, node: str, number: signal.Signals) -> bool:
+        """Send a signal to a node's process group. Return False if its process is unknown or has ended."""
         pidfd = self._pidfds.get(node)
         if pidfd is None:
             return False
@@ -157,7 +159,8 @@ class NodeSignals:
             syscalls.pidfd_send_signal(pidfd, number, _SIGNAL_PROCESS_GROUP)
         except ProcessLookupError:
             return False
-        except OSError:  # an older kernel: the group's leader is alive, so the group still belongs to it
+        except OSError:
+            # Before Linux 6.9, a pidfd cannot signal a group. Signal 0 proves that the pid is still the node's.
             with contextlib.suppress(ProcessLookupError):
                 syscalls.pidfd_send_signal(pidfd, 0)
                 os.killpg(self._pids[node], number)

@@ -122,7 +122,7 @@ class RuleSet:
 
         A rule without a name gets a free one of r1, r2, … Raises InputError for a taken name, or above MAX_RULES.
         """
-        written = [existing for existing in self.rules if existing.action.parsable]
+        written = [existing for existing in self.rules if existing.action.parsable]  # given as text, not as Python
         scripted = [existing for existing in self.rules if not existing.action.parsable]
         taken = {existing.name for existing in self.rules}
         number = self.numbered
@@ -138,7 +138,10 @@ class RuleSet:
             if len(taken) >= MAX_RULES:
                 raise InputError(f"there are already {MAX_RULES} rules, the most there can be: remove some")
             taken.add(rule.name)
-            (written if rule.action.parsable else scripted).append(rule)
+            if rule.action.parsable:
+                written.append(rule)
+            else:
+                scripted.append(rule)
         return RuleSet((*written, *scripted), self.names, number)
 
     def without(self, name: str) -> RuleSet:
@@ -151,15 +154,14 @@ class RuleSet:
 
     def for_link(self, link: Link) -> tuple[Rule, ...]:
         """Return the rules that can match on ``link``, with their conditions specialised for it (cached)."""
-        rules = self._by_link.get(link)
-        if rules is None:
-            rules = tuple(
-                rule if specialised == rule.match else replace(rule, match=specialised)
-                for rule in self.rules
-                if not isinstance(specialised := rule.match.specialise(link), Never)
-            )
-            self._by_link[link] = rules
-        return rules
+        if link not in self._by_link:
+            rules = []
+            for rule in self.rules:
+                match = rule.match.specialise(link)
+                if not isinstance(match, Never):
+                    rules.append(rule if match == rule.match else replace(rule, match=match))
+            self._by_link[link] = tuple(rules)
+        return self._by_link[link]
 
     def __iter__(self) -> Iterator[Rule]:
         return iter(self.rules)
@@ -198,6 +200,7 @@ def with_roles(rule: Rule, leader: str, followers: Collection[str]) -> Rule:
 
 
 def _resolve_roles(match: Match, nodes_by_role: dict[str, frozenset[str]]) -> Match:
+    """Return the condition with "leader" and "follower" in its links replaced by the nodes in these roles."""
     if isinstance(match, Links):
         return replace(
             match,
@@ -226,11 +229,12 @@ class RunClock:
 
     def window(self, rule: Rule, since_ns: int) -> tuple[int, int]:
         """Return when a rule that took effect at ``since_ns`` begins and ends to act, or ``_NEVER_NS``."""
-        if rule.from_ms is None:
+        if rule.from_ms is None:  # "after 8s for 5s" counts from the rule's own start
             start_ns = since_ns + round(rule.after_ms * 1e6)
             stop_ns = _NEVER_NS if rule.for_ms is None else start_ns + round(rule.for_ms * 1e6)
             return start_ns, stop_ns
 
+        # "@8s..13s" counts from the start of the workload, which may be still to come.
         if self.zero_ns is None:
             return _NEVER_NS, _NEVER_NS
         stop_ns = _NEVER_NS if rule.until_ms is None else self.zero_ns + round(rule.until_ms * 1e6)
@@ -283,11 +287,12 @@ class RuleCounters:
         return {key: count + getattr(self, key) for key, count in self._earlier.items()}
 
     def window(self, removed_ns: int | None, now_ns: int, clock: RunClock) -> RuleWindow | None:
-        """Return the period since the rule last changed. None if it did not act, or if it has a ``count``."""
+        """Return (rule, start, end or None, hits) of its active period. None without hits, or with a ``count``."""
         if not self.hits or self.rule.count is not None:
             return None
         start_ns, stop_ns = clock.window(self.rule, self.since_ns)
-        return self.rule, start_ns, stop_ns if stop_ns <= now_ns else removed_ns, self.hits
+        end_ns = stop_ns if stop_ns <= now_ns else removed_ns
+        return self.rule, start_ns, end_ns, self.hits
 
 
 class RuleGate:
@@ -308,6 +313,8 @@ class RuleGate:
         self.counters = counters
         self.rng = rng
         self._clock = clock or RunClock()
+
+        # A window such as "@8s..13s" (``from_ms``) is computed later, because it depends on the workload's start.
         self.windowed = bool(rule.after_ms) or rule.for_ms is not None or rule.from_ms is not None
         self._window = self._clock.window(rule, counters.since_ns) if rule.from_ms is None else None
         self._skips_some = rule.every_nth > 1 or rule.probability < 1 or rule.count is not None
@@ -375,6 +382,8 @@ class Tallies:
     def load(self, ruleset: RuleSet, now_ns: int) -> None:
         """Replace the active rules. A rule that is equal before and after keeps its counters."""
         rules = {rule.name: rule for rule in ruleset}
+
+        # Close the counters of rules that were removed or changed.
         for name, tally in list(self._tallies.items()):
             if tally.in_force and tally.rule != rules.get(name):
                 tally.in_force = False
@@ -383,11 +392,13 @@ class Tallies:
                 if name not in rules:  # to the end, so that removed rules are in the order of their removal
                     self._tallies[name] = self._tallies.pop(name)
 
+        # New and changed rules get new counters, which include the sums of their name's earlier ones.
         for name, rule in rules.items():
             before = self._tallies.get(name)
             if before is None or not before.in_force:
                 self._tallies[name] = RuleCounters(rule, now_ns, before)
 
+        # Forget the oldest removed rules.
         removed = [name for name, tally in self._tallies.items() if not tally.in_force]
         for name in removed[: max(0, len(removed) - self._most_removed)]:
             del self._tallies[name]
@@ -416,10 +427,12 @@ class Tallies:
         Three more are present only if they are not empty. ``unable`` counts by reason the items on which the rule could
         not act. ``changed`` counts the items whose content it changed. ``first_error`` is its first exception.
         """
-        return {
-            name: tally.sums()
-            | tally.remarks()
-            | ({} if tally.rule.action.parsable else {"scripted": True})
-            | ({} if tally.in_force else {"removed": True})
-            for name, tally in self._tallies.items()
-        }
+        stats = {}
+        for name, tally in self._tallies.items():
+            counts: dict[str, Any] = {**tally.sums(), **tally.remarks()}
+            if not tally.rule.action.parsable:
+                counts["scripted"] = True
+            if not tally.in_force:
+                counts["removed"] = True
+            stats[name] = counts
+        return stats

@@ -65,7 +65,7 @@ def _find_action_names(module: ast.Module) -> set[str]:
                 names |= _ACTION_NAMES
             elif origin in _API_MODULES and alias.name in _ACTION_NAMES:
                 names.add(local_name)
-            elif alias.name in _API_MODULES or f"{origin}.{alias.name}" in _API_MODULES:
+            elif alias.name in _API_MODULES or f"{origin}.{alias.name}" in _API_MODULES:  # the module itself
                 names.update(f"{local_name}.{action}" for action in _ACTION_NAMES)
 
     own_functions = {node.name for node in ast.walk(module) if isinstance(node, ast.FunctionDef)}
@@ -81,6 +81,7 @@ def _find_discarded_actions(function: ast.FunctionDef, action_names: set[str]) -
 
 
 def _find_misuse_of_view(function: ast.FunctionDef, view: str) -> Iterator[Mistake]:
+    """Yield the uses of the parameter named ``view`` that cannot work, such as NetfilterQueue's methods."""
     for node in ast.walk(function):
         if isinstance(node, ast.Compare) and ast.unparse(node.left) == f"{view}.kind":
             yield from _find_paper_names_in_set(node.comparators[0])

@@ -111,11 +111,13 @@ class Watchdog:
             call = self._current_call
             if call is not None and _is_importing_scapy(self._thread_id):
                 self._importing_ns = self._clock_ns()
+            # It may just have returned.
             if self.overdue() is None or call is None or call is not self._current_call:
                 interrupted = None
                 continue
             if call is interrupted:  # interrupt it again only after another limit
-                self._current_call = (call[0], self._clock_ns())
+                rule_name, _ = call
+                self._current_call = (rule_name, self._clock_ns())
                 interrupted = None
                 continue
 
@@ -126,10 +128,14 @@ class Watchdog:
 def _is_importing_scapy(thread_id: int) -> bool:
     """Whether the thread executes the top level of a module of scapy."""
     innermost = sys._current_frames().get(thread_id)
-    return innermost is not None and any(
-        frame.f_code.co_name == "<module>" and frame.f_globals.get("__name__", "").partition(".")[0] == "scapy"
-        for frame, _line in traceback.walk_stack(innermost)
-    )
+    if innermost is None:
+        return False
+
+    for frame, _line in traceback.walk_stack(innermost):
+        is_top_level = frame.f_code.co_name == "<module>"
+        if is_top_level and frame.f_globals.get("__name__", "").partition(".")[0] == "scapy":
+            return True
+    return False
 
 
 def script_code(path: str | os.PathLike[str]) -> CodeType:
@@ -181,6 +187,7 @@ def _find_words(code: CodeType) -> set[str]:
 
 
 def _first_rule(lines: Iterable[str]) -> str | None:
+    """Return the first line that is a valid one-line rule, or None."""
     for text in map(str.strip, lines):
         if text and not text.startswith("#"):
             with contextlib.suppress(InputError):
@@ -259,6 +266,7 @@ class Scripts:
     def _check_options(self) -> None:
         """Raise InputError for an option that no ``configure`` has read, and that no file could read later."""
         requested = self._options.requested
+        # A file that uses ``options`` may later read any name or string that occurs in its code.
         mentioned = {word for script in self._scripts if "options" in script.words for word in script.words}
         for name in self._options:
             if name not in requested and name not in mentioned:
@@ -312,6 +320,7 @@ class Scripts:
         return changed
 
     def _reload(self, script: _Script) -> bool:
+        """Replace a script by its file's new version, and run both versions' hooks. Return False if it is broken."""
         old = replace(script)
         script.stamp = _stamp(script.path)  # a broken version is tried, and noted, only once
         try:
@@ -340,7 +349,7 @@ class Scripts:
         try:
             with known_module(module, path):
                 exec(code, module.__dict__)
-                parts = dict(_find_parts(module, path.stem))
+                parts = dict(_find_parts(module, path.stem))  # the module itself, or objects with hooks
                 if not parts:
                     raise InputError(f"the rules file {path} has neither packet(view) nor message(view): add one")
                 for name, part in parts.items():
@@ -359,11 +368,13 @@ class Scripts:
         script.words = words
 
     def _make_rules(self, name: str, part: Any) -> Iterator[Rule]:
+        """Yield a rule for each of ``packet`` and ``message`` that a user's module or object ``part`` defines."""
         condition = getattr(part, "match", None)
         if isinstance(condition, list | tuple | set | bytes):
             raise InputError(f"match = {condition!r} is not a string: write one, and join alternatives with or")
         match = parse_match(condition, self._names) if isinstance(condition, str) else ALWAYS
-        has_packet, has_message = (callable(getattr(part, hook, None)) for hook in _RULE_HOOKS)
+        has_packet = callable(getattr(part, "packet", None))
+        has_message = callable(getattr(part, "message", None))
         if named_roles(Rule(name, match, Accept()), self._names):
             raise InputError(
                 f"match = {condition!r} names a role, which only a rule in a line can (--rule): name the nodes, or "
@@ -383,6 +394,7 @@ class Scripts:
             yield Rule(name, match, MessageCall(part.message))
 
     def _configure(self, name: str, part: Any) -> None:
+        """Call ``configure`` of a user's module or object, if it has one, with the context if it takes an argument."""
         function = getattr(part, "configure", None)
         if callable(function):
             context = Context(
@@ -394,6 +406,7 @@ class Scripts:
                 function()
 
     def _call_all(self, script: _Script, hook: str) -> None:
+        """Call a hook of each object in a script. A failure is noted, or raised in a strict run."""
         for name, part in script.parts.items():
             function = getattr(part, hook, None)
             if not callable(function):
@@ -417,7 +430,11 @@ def _stamp(path: Path) -> tuple[int, int] | None:
 
 
 def _find_parts(module: ModuleType, stem: str) -> Iterable[tuple[str, Any]]:
-    """Yield the objects that evaluate packets or messages, with the names of their rules."""
+    """Yield the objects that evaluate packets or messages, with the names of their rules.
+
+    They are the file's list ``addons`` if it has one. Otherwise they are the module itself and an instance of each of
+    its public classes, as far as these define ``packet`` or ``message``.
+    """
     addons = getattr(module, "addons", None)
     if addons is not None:
         for number, addon in enumerate(addons, 1):

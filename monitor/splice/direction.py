@@ -68,7 +68,6 @@ _MSS = 2
 _SCALE = 3
 _SACK = 5
 _TIMESTAMPS = 8
-_U32 = struct.Struct("!I")
 _TCP_HEADER_BYTES = 20  # without options
 _MAX_SCALE = 14
 
@@ -115,10 +114,10 @@ def parse(packet: bytes) -> OutgoingSegment | None:
         elif kind == _SCALE and len(body) == 1:
             segment.scale = min(body[0], _MAX_SCALE)
         elif kind == _TIMESTAMPS and len(body) == 8:
-            segment.stamps = (_U32.unpack_from(body)[0], _U32.unpack_from(body, 4)[0])
+            value, echo = struct.unpack("!II", body)
+            segment.stamps = (value, echo)
         elif kind == _SACK and len(body) % 8 == 0:
-            edges = [edge for (edge,) in _U32.iter_unpack(body)]
-            segment.sack = tuple(zip(edges[::2], edges[1::2], strict=True))
+            segment.sack = tuple(struct.iter_unpack("!II", body))  # the left and right edge of each block
     return segment
 
 
@@ -126,6 +125,7 @@ def _parse_options(options: bytes) -> Iterator[tuple[int, int, bytes]]:
     """Yield the offset, kind and content of each TCP option, up to the first that is cut off."""
     offset = 0
     while offset < len(options) and options[offset] != _END:
+        # A NOP is one byte. Any other option has its kind, its total size, and its content.
         size = 1
         if options[offset] != _NOP:
             size = options[offset + 1] if offset + 1 < len(options) else 0
@@ -142,7 +142,8 @@ def options_with(options: bytes, sack: tuple[tuple[int, int], ...]) -> bytes:
         if kind == _SACK:
             blocks = b"".join(struct.pack("!II", left & MASK, right & MASK) for left, right in sack)
             option = bytes((_SACK, 2 + len(blocks))) + blocks if sack else b""
-            edited[offset : offset + 2 + len(body)] = bytes([_NOP]) * (2 + len(body) - len(option)) + option
+            old_size = 2 + len(body)  # with the bytes for kind and size
+            edited[offset : offset + old_size] = option.rjust(old_size, bytes([_NOP]))
     return bytes(edited)
 
 
@@ -198,8 +199,8 @@ class EditMap:
 
     def __init__(self) -> None:
         self.edits: list[AppliedEdit] = []
-        self.base = self.edited_base = 0
-        self.next = self.edited_next = 0
+        self.base = self.edited_base = 0  # where the acknowledged part ends, in the original and the edited stream
+        self.next = self.edited_next = 0  # where the decided part ends, in both streams
         self.overwritten: deque[tuple[int, bytes]] = deque()  # (offset in the original stream, new bytes)
         self.owned = 0
         """The number of inserted bytes that are not acknowledged yet."""
@@ -217,19 +218,20 @@ class EditMap:
     def apply_overwrites(self, start: int, payload: bytes) -> bytes:
         """Return the original bytes from offset ``start`` on, with what overwrites them."""
         for offset, data in reversed(self.overwritten):
+            # The overlap of this overwrite with the payload, in offsets of the stream.
             first = max(offset, start)
             last = min(offset + len(data), start + len(payload))
             if first < last:
                 payload = payload[: first - start] + data[first - offset : last - offset] + payload[last - start :]
             if offset <= start:
-                break
+                break  # earlier overwrites end before the payload
         return payload
 
     def remove(self, size: int) -> None:
         """Remove the next ``size`` bytes."""
         last = self.edits[-1] if self.edits else None
         if last is not None and last.removed and last.original + last.removed == self.next:
-            last.removed += size
+            last.removed += size  # it continues the previous removal
         elif size:
             self.edits.append(AppliedEdit(self.next, self.edited_next, removed=size))
         self.next += size
@@ -253,7 +255,7 @@ class EditMap:
             if edit.edited > edited or (least and edit.removed and edit.edited == edited):
                 break
             if edit.inserted and edited < edit.edited_end:
-                return edit.original
+                return edit.original  # the offset is inside an insertion
             original_anchor = edit.original + edit.removed
             edited_anchor = edit.edited_end
         return original_anchor + edited - edited_anchor
@@ -304,11 +306,14 @@ class EditMap:
 
         if self.edits and self.edits[0].inserted and self.edits[0].edited <= edited:
             edited = self.edits[0].edited  # an insertion is kept until all of it is acknowledged
-        if edited > self.edited_base:
+        if edited > self.edited_base:  # the bytes since the last edit are the same in both streams
             self.base = self.base + edited - self.edited_base
             self.edited_base = edited
 
-        while self.overwritten and self.overwritten[0][0] + len(self.overwritten[0][1]) <= self.base:
+        while self.overwritten:
+            offset, data = self.overwritten[0]
+            if offset + len(data) > self.base:
+                break
             self.overwritten.popleft()
 
 
@@ -329,11 +334,11 @@ class Direction:
         self.policy = policy
         self.map = EditMap()
         self.first: int | None = None  # the sequence number of offset 0
-        self.template: bytes | None = None
+        self.template: bytes | None = None  # the sender's latest packet, whose headers own segments copy
         self.stamp: int | None = None  # the latest timestamp of the sender
         self.mss = DEFAULT_MSS
         self.scale: int | None = 0  # of windows that the sender announces; None if unknown
-        self.finished = False
+        self.finished = False  # whether its FIN has passed
         self.acked = 0  # by the receiver, as an offset in the edited stream
         self.confirmed = False  # whether the receiver has acknowledged offset 0
         self.right = 0  # the right edge of the receiver's window, in the edited stream
@@ -342,7 +347,7 @@ class Direction:
         self.sent = 0  # the end of the inserted bytes sent so far, in the edited stream
         self.overdue = 0  # the value of ``sent`` at the last timeout
         self.repeated = 0  # the end of the inserted bytes that were sent again since that timeout
-        self.rto_ns = FIRST_RTO_NS
+        self.rto_ns = FIRST_RTO_NS  # the retransmission timeout of inserted bytes
         self.due_ns: int | None = None
 
     def offset(self, number: int, near: int) -> int:
@@ -357,12 +362,17 @@ class Direction:
     def translate(self, offset: int) -> int:
         """Return the offset in the edited stream of a segment without payload, wherever it is."""
         edits = self.map
-        if offset > edits.next:
+        if offset > edits.next:  # beyond the decided bytes, the shift is that at their end
             return offset - edits.next + edits.edited_next
-        return edits.to_edited(offset) if offset >= edits.base else offset - edits.base + edits.edited_base
+        if offset < edits.base:  # the edits of acknowledged bytes are forgotten
+            return offset - edits.base + edits.edited_base
+        return edits.to_edited(offset)
 
     def back(self, edited: int, *, least: bool = False) -> int:
-        """Return the original offset for an edited one, which may be beyond the frontier."""
+        """Convert an offset of the edited stream to the original one, even beyond the bytes that are decided.
+
+        Bytes that were removed at exactly this offset are included, unless ``least`` is set.
+        """
         edits = self.map
         if edited > edits.edited_next:
             return edited - edits.edited_next + edits.next

@@ -45,7 +45,7 @@ _USUAL_SCALE = 7
 _MIN_MSS = 64
 _ETHERNET_MSS = 1460
 _TIMESTAMP_OPTION_BYTES = 12
-_BURST = 32
+_MAX_PACKETS_AT_ONCE = 32
 _MAX_IN_FLIGHT = 64 << 10
 """Each segment causes an acknowledgement that the monitor must handle. Without a limit, retransmissions swamp it."""
 
@@ -61,10 +61,10 @@ class Splicer:
         # Indexed by ``forth``.
         self._directions = (Direction(back), Direction(forth))
         self.delays_end: Callable[[bool], bool] = lambda _forth: False
-        self._withheld_ends: dict[bool, bytes] = {}
+        self._withheld_ends: dict[bool, bytes] = {}  # the FIN packets that wait, by direction
         self.closed = False
-        self.edited = False
-        self.dropped = self.refused = 0
+        self.edited = False  # whether any byte was changed, so that numbers need translating
+        self.dropped = self.refused = 0  # segments after a gap, and edits beyond the limits
 
     @property
     def due_ns(self) -> int | None:
@@ -90,7 +90,7 @@ class Splicer:
         return self.closed or self._directions[forth].finished
 
     def insert(self, forth: bool, data: bytes, now_ns: int) -> list[bytes] | None:
-        """Insert bytes at the frontier, between two calls of the policy. Returns the packets to send, or None."""
+        """Insert bytes after all that are decided. Return the packets to send, or None if that is impossible."""
         direction = self._directions[forth]
         if self.closed or direction.finished or direction.template is None or not self._insert(direction, data):
             return None
@@ -123,6 +123,7 @@ class Splicer:
         for forth in (False, True):
             direction = self._directions[forth]
             if direction.due_ns is not None and now_ns >= direction.due_ns:
+                # Start again at the acknowledged offset, and double the timeout, as TCP does.
                 direction.due_ns = None
                 direction.repeated = direction.acked
                 direction.overdue = direction.sent
@@ -142,10 +143,12 @@ class Splicer:
         if segment.flags & SYN:
             return SplicedPackets(packet)
 
+        # This copy of the header gets the numbers that the receiver expects.
         translated = OutgoingSegment(segment.seq, segment.ack, segment.flags, segment.window, b"", segment.options)
-        is_redundant = (
-            self._translate_ack(direction, reverse, segment, translated, now_ns) if segment.flags & ACK else False
-        )
+        is_redundant = False
+        if segment.flags & ACK:
+            is_redundant = self._translate_ack(direction, reverse, segment, translated, now_ns)
+
         if segment.flags & RST:
             self.closed = True
             self._directions[0].due_ns = self._directions[1].due_ns = None
@@ -155,26 +158,26 @@ class Splicer:
             return SplicedPackets(packet if not self.edited else build(packet, translated))
 
         outcome = self._edit_payload(forth, packet, segment, translated, is_redundant, now_ns)
-        if self.edited:
+        if self.edited:  # inserted bytes of both directions may fit into their windows now
             outcome.extra += self._send_pending(forth, now_ns) + self._send_pending(not forth, now_ns)
         return outcome
 
     def _learn(self, direction: Direction, reverse: Direction, packet: bytes, segment: OutgoingSegment) -> None:
         """Note the newest timestamp, and from a direction's first packet its sequence number, scale and MSS."""
         direction.template = packet
-        if segment.stamps is not None and (
-            direction.stamp is None or (segment.stamps[0] - direction.stamp) & MASK < HALF
-        ):
-            direction.stamp = segment.stamps[0]
+        if segment.stamps is not None:
+            stamp, _echo = segment.stamps
+            if direction.stamp is None or (stamp - direction.stamp) & MASK < HALF:  # not older, modulo 2**32
+                direction.stamp = stamp
 
         if segment.flags & SYN:
             if direction.first is None:
-                direction.first = (segment.seq + 1) & MASK
+                direction.first = (segment.seq + 1) & MASK  # a SYN takes one sequence number
                 direction.scale = segment.scale or 0
                 reverse.mss = max(_MIN_MSS, min(segment.mss or DEFAULT_MSS, _ETHERNET_MSS) - _TIMESTAMP_OPTION_BYTES)
-                if segment.scale is None:
+                if segment.scale is None:  # windows are scaled only if both ends offer it
                     reverse.scale = 0
-                reverse.right = max(reverse.right, segment.window)
+                reverse.right = max(reverse.right, segment.window)  # the right edge of the receive window
             return
 
         if direction.first is None:  # joined in the middle of the connection: the scale is unknown
@@ -192,32 +195,38 @@ class Splicer:
         translated: OutgoingSegment,
         now_ns: int,
     ) -> bool:
-        """Translate what the segment acknowledges. Return whether that has nothing new for the other end."""
+        """Convert the segment's ACK, window and SACK from the edited stream to the original, into ``translated``.
+
+        They refer to the bytes of the ``reverse`` direction. Returns whether the segment only acknowledges inserted
+        bytes, and so has nothing new for the other end.
+        """
         if reverse.first is None:
             return False
-        edited = reverse.offset(segment.ack, reverse.acked)
-        if edited > reverse.map.edited_next:  # of bytes that never passed here, so nothing was edited
-            translated.ack = reverse.number(reverse.back(edited))
+        acked_offset = reverse.offset(segment.ack, reverse.acked)
+        if acked_offset > reverse.map.edited_next:  # of bytes that never passed here, so nothing was edited
+            translated.ack = reverse.number(reverse.back(acked_offset))
             return False
 
-        advanced = edited > reverse.acked
-        if edited < reverse.acked and not reverse.confirmed:  # of bytes from before raftmon joined
+        advanced = acked_offset > reverse.acked
+        if acked_offset < reverse.acked and not reverse.confirmed:  # of bytes from before raftmon joined
             return False
-        if edited >= reverse.acked:
+        if acked_offset >= reverse.acked:
+            # Record the receiver's window and progress. Progress restarts the retransmission timer.
             reverse.confirmed = True
             scale = _USUAL_SCALE if direction.scale is None else direction.scale
-            reverse.right = max(reverse.right, edited + (segment.window << scale))
+            reverse.right = max(reverse.right, acked_offset + (segment.window << scale))
             if advanced:
-                reverse.acked = edited
+                reverse.acked = acked_offset
                 reverse.rto_ns = FIRST_RTO_NS
                 reverse.due_ns = None
-                reverse.sent = max(reverse.sent, edited)
+                reverse.sent = max(reverse.sent, acked_offset)
 
         # The other end counts in the original stream, both its acknowledged bytes and its window.
         last_reported = reverse.sender_acked, reverse.sender_window
         reverse.sender_acked = max(reverse.sender_acked, reverse.back(reverse.acked))
         window = segment.window
-        if direction.scale is not None and (reverse.map.edits or reverse.map.base != reverse.map.edited_base):
+        has_edits = reverse.map.edits or reverse.map.base != reverse.map.edited_base
+        if direction.scale is not None and has_edits:
             span = max(0, reverse.back(reverse.right, least=True) - reverse.sender_acked)
             window = min(0xFFFF, span >> direction.scale)
         reverse.sender_window = window
@@ -238,6 +247,7 @@ class Splicer:
             return segment.sack
         blocks = []
         for left, right in segment.sack:
+            # Sequence numbers become offsets of the edited stream, then of the original, then numbers again.
             first = reverse.offset(left, reverse.acked)
             last = reverse.offset(right, reverse.acked)
             if reverse.acked < first < last <= reverse.map.edited_next:
@@ -256,7 +266,11 @@ class Splicer:
         is_redundant: bool,
         now_ns: int,
     ) -> SplicedPackets:
-        """Edit the segment's payload. The policy decides about new bytes, and old ones get the same edits again."""
+        """Edit the segment's payload. The policy decides about new bytes, and old ones get the same edits again.
+
+        ``translated`` is the segment's header with the ACK converted. ``is_redundant`` means that this ACK has nothing
+        new. ``direction.map.next`` is the offset of the first undecided byte.
+        """
         direction = self._directions[forth]
         start = direction.offset(segment.seq, direction.map.next)
         end = start + len(segment.payload)
@@ -265,30 +279,19 @@ class Splicer:
             translated.seq = direction.number(direction.translate(start))
             if is_redundant:
                 return SplicedPackets(None)
-            is_unchanged = (translated.seq, translated.ack, translated.window, translated.options) == (
-                segment.seq,
-                segment.ack,
-                segment.window,
-                segment.options,
-            )
-            return SplicedPackets(packet if is_unchanged else build(packet, translated))
+            return SplicedPackets(packet if translated == segment else build(packet, translated))
 
         if start > direction.map.next:  # after a gap, and the policy needs the bytes in order
             self.dropped += 1
             return SplicedPackets(None)
 
-        is_retransmission = end < direction.map.next + fin
+        is_retransmission = end < direction.map.next + fin  # a FIN takes one sequence number
         if end > direction.map.next and not direction.finished:
             direction.mss = max(direction.mss, len(segment.payload))
-            self._apply_edits(direction, direction.policy.feed(segment.payload[direction.map.next - start :]), end)
-        if fin and not direction.finished and self.delays_end(forth):
-            self._withheld_ends[forth] = packet
-            self.edited = True
-            fin = False
-        if fin and end == direction.map.next and not direction.finished:
-            self._apply_edits(direction, direction.policy.finish(), end)
-            direction.finished = True
-            direction.map.keep(1)  # a FIN takes one sequence number
+            new_bytes = segment.payload[direction.map.next - start :]
+            self._apply_edits(direction, direction.policy.feed(new_bytes), end)
+        if fin and not direction.finished:
+            fin = self._handle_fin(forth, packet, end)
 
         if not self.edited:
             return SplicedPackets(packet)
@@ -305,6 +308,20 @@ class Splicer:
             packets = [build(packet, translated)]
         return SplicedPackets(packets[0] if packets else None, packets[1:] + own_acks)
 
+    def _handle_fin(self, forth: bool, packet: bytes, end: int) -> bool:
+        """End a direction's stream at the offset ``end``. Return False if the FIN must wait for bytes to insert."""
+        if self.delays_end(forth):
+            self._withheld_ends[forth] = packet
+            self.edited = True
+            return False
+
+        direction = self._directions[forth]
+        if end == direction.map.next:  # all bytes before the FIN are decided
+            self._apply_edits(direction, direction.policy.finish(), end)
+            direction.finished = True
+            direction.map.keep(1)  # a FIN takes one sequence number
+        return True
+
     def _build_passing_parts(
         self,
         direction: Direction,
@@ -316,12 +333,16 @@ class Splicer:
         fin: bool,
         window_edge: int | None,
     ) -> list[bytes]:
-        """Return the packets for the parts of the segment that pass. Inserted bytes may have used up the window."""
+        """Return the packets for the parts of the segment that pass. Inserted bytes may have used up the window.
+
+        ``start`` and ``end`` are the segment's offsets in the original stream. ``window_edge`` is where the receiver's
+        window ends in the edited stream, or None if that is unknown.
+        """
         packets = []
         payload = direction.map.apply_overwrites(start, segment.payload)
         pieces = direction.map.pieces(start, end)
         fin_offset = direction.translate(end)
-        fin = fin and end >= direction.map.base
+        fin = fin and end >= direction.map.base  # an acknowledged FIN is not sent again
 
         for first, last, edited_offset in pieces:
             # Cut the part at the end of the window. A single byte may be a window probe, and passes.
@@ -331,6 +352,7 @@ class Splicer:
                 if last == first:
                     break
 
+            # The FIN goes with the last part if it follows that directly, and otherwise in a packet of its own.
             flags = translated.flags & ~FIN
             if fin and edited_offset + last - first == fin_offset and last == pieces[-1][1]:
                 flags = flags | FIN
@@ -358,15 +380,18 @@ class Splicer:
                 continue
 
             size = min(edit.size, end - direction.map.next)
-            if isinstance(edit, Remove) and size and len(direction.map.edits) < MAX_EDITS:
+            wants_removal = isinstance(edit, Remove) and size > 0
+            if wants_removal and len(direction.map.edits) < MAX_EDITS:
                 self.edited = True
                 direction.map.remove(size)
             else:
-                self.refused += isinstance(edit, Remove) and size > 0
+                if wants_removal:
+                    self.refused += 1
                 direction.map.keep(size)
         direction.map.keep(end - direction.map.next)
 
     def _insert(self, direction: Direction, data: bytes) -> bool:
+        """Add an insertion to the stream. Return False if too many bytes or edits are still unacknowledged."""
         if direction.map.owned + len(data) > MAX_OWNED or len(direction.map.edits) >= MAX_EDITS:
             self.refused += 1
             return False
@@ -376,18 +401,20 @@ class Splicer:
         return True
 
     def _acknowledge_removed(self, forth: bool, *, emptied: bool) -> list[bytes]:
-        """Acknowledge removed bytes to the sender, if the receiver has everything before them."""
+        """Acknowledge removed bytes to the sender, if the receiver has everything before them.
+
+        ``emptied`` means that nothing of a retransmission passed. Its sender then needs the acknowledgement again.
+        """
         direction = self._directions[forth]
         reverse = self._directions[not forth]
         original_acked = direction.back(direction.acked)
         if reverse.template is None or not direction.confirmed:
             # The connection was joined, and its receiver has not been heard. It gets nothing to acknowledge while
             # bytes are withheld, so a keepalive probe requests its position and window (RFC 9293, 3.8.4).
-            return (
-                [self._build_segment(forth, -1, b"", ACK)]
-                if not direction.map.edited_next or direction.map.owned
-                else []
-            )
+            nothing_has_passed = not direction.map.edited_next
+            if nothing_has_passed or direction.map.owned:
+                return [self._build_segment(forth, offset=-1, data=b"", flags=ACK)]
+            return []
 
         if not (original_acked > direction.sender_acked or emptied):
             return []
@@ -402,12 +429,12 @@ class Splicer:
         assert direction.template is not None
         stamps = None if direction.stamp is None else (direction.stamp, reverse.stamp or 0)
         segment = OutgoingSegment(
-            direction.number(offset),
-            reverse.number(reverse.sender_acked),
-            flags,
-            reverse.sender_window,
-            data,
-            stamp_option(stamps),
+            seq=direction.number(offset),
+            ack=reverse.number(reverse.sender_acked),
+            flags=flags,
+            window=reverse.sender_window,
+            payload=data,
+            options=stamp_option(stamps),
         )
         return build(direction.template, segment)
 
@@ -420,12 +447,10 @@ class Splicer:
         packets = self._repeat_inserted(forth) + self._send_inserted(forth)
         if probe and not packets:  # the window is closed: one byte makes the receiver report whether it is open again
             edit = next(edit for edit in direction.map.edits if edit.inserted)
-            offset = max(0, direction.acked - edit.edited)
-            if edit.edited <= direction.acked:
-                packets.append(
-                    self._build_segment(forth, edit.edited + offset, edit.inserted[offset : offset + 1], ACK | PSH)
-                )
-        if direction.due_ns is None:
+            if edit.edited <= direction.acked:  # the receiver's next byte is one of this insertion
+                packets.append(self._make_inserted(forth, edit, direction.acked, direction.acked + 1))
+
+        if direction.due_ns is None:  # start the retransmission timer
             direction.due_ns = now_ns + direction.rto_ns
         return packets
 
@@ -439,12 +464,13 @@ class Splicer:
         for edit in direction.map.edits:
             if not edit.inserted:
                 continue
+            # The unacknowledged part of this insertion that fits into the receiver's window and the allowance.
             start = max(edit.edited, direction.acked)
             end = min(edit.edited_end, direction.right, start + allowance)
             allowance -= end - start
 
             for offset in range(max(start, direction.sent), end, direction.mss):
-                if len(packets) == _BURST:
+                if len(packets) == _MAX_PACKETS_AT_ONCE:
                     return packets
                 direction.sent = min(offset + direction.mss, end)
                 packets.append(self._make_inserted(forth, edit, offset, direction.sent))
@@ -464,11 +490,11 @@ class Splicer:
 
         for edit in direction.map.edits:
             if edit.edited > start or start >= direction.overdue:
-                break
+                break  # the receiver needs the sender's own bytes first, or nothing more is overdue
             end = min(edit.edited_end, direction.overdue)
 
             for offset in range(max(start, direction.repeated), end, direction.mss):
-                if len(packets) == _BURST:
+                if len(packets) == _MAX_PACKETS_AT_ONCE:
                     return packets
                 direction.repeated = min(offset + direction.mss, end)
                 packets.append(self._make_inserted(forth, edit, offset, direction.repeated))

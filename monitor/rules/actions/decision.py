@@ -29,10 +29,13 @@ class Order:
         self._last_ns: dict[bytes, int] = {}
 
     def clamp(self, view: PacketView, due_ns: int) -> int:
-        """Return the time at or after ``due_ns`` at which the packet may leave (0: immediately)."""
+        """Return when a packet that is due at ``due_ns`` may leave without overtaking its connection's earlier ones.
+
+        0 means immediately.
+        """
         last_due_ns = self._last_ns
         now_ns = view.now_ns
-        if now_ns >= self.horizon_ns:
+        if now_ns >= self.horizon_ns:  # no packet of this link is held any more
             if last_due_ns:
                 last_due_ns.clear()
             if due_ns <= now_ns:
@@ -63,17 +66,17 @@ class Decision:
         self.view = view
         self.now_ns = view.now_ns
         self.data: bytes | None = None  # None: unchanged
-        self.ended = False
-        self.lost = False
+        self.ended = False  # whether later rules are skipped
+        self.lost = False  # whether the packet is dropped
         self.keep_order = True
         self.delay_ns = 0
-        self.rules: list[str] = []
+        self.rules: list[str] = []  # the names of those that acted
         self.comments: list[str] = []
         self.duplicates: list[tuple[int, int]] = []  # copies, gap_ns
         self.corrupts: list[Callable[[Decision], None]] = []
-        self.rates: list[Callable[[int, int], int | None]] = []
-        self.inject: tuple[bytes, ...] = ()
-        self.record: bool | None = None
+        self.rates: list[Callable[[int, int], int | None]] = []  # token buckets: (time, size) -> departure time
+        self.inject: tuple[bytes, ...] = ()  # further packets to send, such as resets
+        self.record: bool | None = None  # None: as configured for the run
         self.verdict: Verdict | None = None  # returned by a user's function, and used unchanged
 
     def lose(self, comment: str) -> Literal[True]:
@@ -111,13 +114,13 @@ class Decision:
             for corrupt in self.corrupts:
                 corrupt(self)
             due_ns = self._compute_departure_ns()
-        if self.lost:
+        if self.lost:  # by a rule, or just now by a full queue of a rate limit
             return Verdict((), rule, ", ".join(self.comments), self.inject, self.record)
 
         if self.keep_order:
             due_ns = order.clamp(self.view, due_ns)
         elif due_ns <= self.now_ns:
-            due_ns = 0
+            due_ns = 0  # immediately
 
         copies = [Copy(due_ns, self.data)]
         for count, gap_ns in self.duplicates:

@@ -62,25 +62,29 @@ def _reset_header(source_port: int, target_port: int, seq: int, ack: int, flags:
 
 
 def _build_resets(view: PacketView, present: Callable[[bytes], bytes] | None) -> tuple[bytes, ...]:
+    """Return a TCP reset for a rejected segment's sender, and one for its target (RFC 9293, section 3.10.7).
+
+    ``present`` gives the second the addresses that its receiver expects. A reset itself gets no reply.
+    """
     flags = view.flags or 0
     if flags & RST:
         return ()
 
-    source = view.source_port or 0
-    target = view.target_port or 0
+    source_port = view.source_port or 0
+    target_port = view.target_port or 0
     seq = view.seq or 0
     ack = view.ack or 0
     if flags & ACK:
-        to_sender = _reset_header(target, source, ack, 0, RST)
+        to_sender = _reset_header(target_port, source_port, seq=ack, ack=0, flags=RST)
     else:
-        end = seq + view.payload_size + bool(flags & SYN) + view.fin
-        to_sender = _reset_header(target, source, 0, end, RST | ACK)
+        end = seq + view.payload_size + view.syn + view.fin  # each flag takes one sequence number
+        to_sender = _reset_header(target_port, source_port, seq=0, ack=end, flags=RST | ACK)
 
     packets = [ip_packet(_ends(view, back=True), TCP, to_sender)]
-    if not (flags & SYN and not flags & ACK):  # the target has not seen a first SYN yet
-        to_target = ip_packet(
-            _ends(view, back=False), TCP, _reset_header(source, target, seq, ack, RST | (flags & ACK))
-        )
+    opens_connection = flags & SYN and not flags & ACK
+    if not opens_connection:  # otherwise the target has no connection to reset
+        header = _reset_header(source_port, target_port, seq, ack, flags=RST | (flags & ACK))
+        to_target = ip_packet(_ends(view, back=False), TCP, header)
         packets.append(to_target if present is None else present(to_target))
     return tuple(packets)
 
@@ -122,6 +126,7 @@ class TokenBucket:
 
     def depart_ns(self, now_ns: int, size: int) -> int | None:
         """Return the time at which a packet of ``size`` bytes may leave. None if the queue would overflow."""
+        # Each packet postpones the time at which the bucket is full again. It may leave one burst before that.
         full_ns = max(self._full_ns, now_ns) + size * self._ns_per_byte
         depart_ns = max(now_ns, full_ns - self._burst_ns)
         if depart_ns - now_ns > self._queue_ns:
@@ -148,12 +153,13 @@ def draw_delay_ns(action: kinds.Delay, rng: random.Random, drawn: list[float] | 
 
 
 def _draw_correlated_ms(action: kinds.Delay, rng: random.Random, drawn: list[float]) -> float:
-    """Draw a delay in ms as netem does: from the average of a new number from 0 to 1 and the last one."""
+    """Draw a delay in ms as netem does: a random quantile is pulled towards the previous one, kept in ``drawn``."""
     quantile = rng.random()
     if drawn:
         quantile += (drawn.pop() - quantile) * action.correlation
     drawn.append(quantile)
 
+    # Convert the quantile by the inverse of the distribution function. Pareto's shape is 3.
     if action.distribution == "normal":
         from statistics import NormalDist  # a tenth of the monitor's start, and rarely needed
 
@@ -188,8 +194,9 @@ def _reject(_action: kinds.Reject, scene: ActionContext, decision: Decision) -> 
 
 
 def _bind_delay(action: kinds.Delay, scene: ActionContext) -> ActionEffect:
+    """Return the effect that adds a random delay to a packet."""
     rng = scene.rng
-    drawn: list[float] = []
+    drawn: list[float] = []  # the previous draw, for correlated delays
     if action.correlation:
         draw_delay_ns(action, random.Random(0), [])  # does the slow import before any packet waits for it
 
@@ -212,13 +219,16 @@ def _reorder(action: kinds.Reorder, _scene: ActionContext, decision: Decision) -
 
 
 def _bind_loss_bursts(action: kinds.LossBursts, scene: ActionContext) -> ActionEffect:
+    """Return the effect of Gilbert-Elliott loss: the link alternates between a good and a bad state at random."""
     rng = scene.rng
     is_bad = False
 
     def apply(decision: Decision) -> bool:
         nonlocal is_bad
-        lost = rng.random() < (action.bad if is_bad else action.good)
-        if rng.random() < (action.leave if is_bad else action.enter):
+        loss_probability = action.bad if is_bad else action.good
+        switch_probability = action.leave if is_bad else action.enter
+        lost = rng.random() < loss_probability
+        if rng.random() < switch_probability:
             is_bad = not is_bad
         return lost and decision.lose("loss burst")
 
@@ -232,9 +242,11 @@ def _duplicate(action: kinds.Duplicate, _scene: ActionContext, decision: Decisio
 
 
 def _bind_corrupt(action: kinds.Corrupt, scene: ActionContext) -> ActionEffect:
+    """Return the effect that flips random bits of a packet, after all other rules have rewritten it."""
     rng = scene.rng
 
     def flip(decision: Decision) -> None:
+        """Flip the bits: with ``repair`` in the payload, under a valid checksum, else anywhere after the IP header."""
         data = decision.view.data if decision.data is None else decision.data
         view = PacketView(data)
         start = view.payload_offset if action.repair else view.transport_offset
@@ -255,6 +267,7 @@ def _bind_corrupt(action: kinds.Corrupt, scene: ActionContext) -> ActionEffect:
             decision.data = bytes(damaged)
 
     def apply(decision: Decision) -> bool:
+        """Schedule the damage, unless there is nothing to damage, or no checksum that could be repaired."""
         view = decision.view
         empty = view.end == (view.payload_offset if action.repair else view.transport_offset)
         if empty or (action.repair and (view.malformed or view.is_fragment)):
@@ -301,9 +314,11 @@ def _record(action: kinds.Mirror | kinds.Unrecorded, _scene: ActionContext, deci
 
 
 def _bind_call(action: kinds.Call, scene: ActionContext) -> ActionEffect:
+    """Return the effect that calls a user's ``packet(view)``, and applies what that returns."""
     states: dict[kinds.Action, ActionEffect] = {}  # a rate or burst that is returned again keeps its state
 
     def effect_of(returned: Any) -> ActionEffect:
+        """Return the effect of an action or a scapy packet that the user's function has returned."""
         if not isinstance(returned, kinds.Action):
             return partial(replace_packet, returned)
         if not isinstance(returned, _STATEFUL):
@@ -315,6 +330,7 @@ def _bind_call(action: kinds.Call, scene: ActionContext) -> ActionEffect:
         return states[returned]
 
     def apply(decision: Decision) -> bool:
+        """Call the user's function, apply its verdict or its actions in order, and return whether any acted."""
         result = action.function(decision.view)
         if result is None:
             return False

@@ -282,6 +282,7 @@ class RewriteMessage(Action):
 
 
 def _check_field(name: str, value: object) -> int | bytes:
+    """Return the new value of a message's field, with text as bytes. Raises InputError if either is invalid."""
     if name in REWRITTEN_NUMBERS:
         if isinstance(value, int) and not isinstance(value, bool) and 0 <= value <= MAX_FIELD_NUMBER:
             return value

@@ -91,10 +91,8 @@ class AllOf(_Parts):
         specialised_parts = []
         for part in self.parts:
             specialised = part.specialise(link)
-            if isinstance(
-                specialised, Never
-            ):  # a quick exit for rules on other links, of which there may be a thousand
-                return NEVER
+            if isinstance(specialised, Never):
+                return NEVER  # a quick exit for rules on other links, of which there may be a thousand
             specialised_parts.append(specialised)
         return both(*specialised_parts)
 
@@ -303,6 +301,7 @@ def _compile_address(condition: Address, _connections: ConnectionTable) -> Test:
     wanted = int(network.network_address)
 
     def test(view: PacketView) -> bool:
+        """Whether the source or the target address, as ``end`` selects, is in the network."""
         if view.version != version or view.size < source_offset + 2 * width:
             return False
         data = view.data

@@ -32,6 +32,7 @@ class ConnectionTable:
         return self._newest[1]
 
     def _look_up(self, view: PacketView) -> tuple[str | None, int]:
+        """Return the opener of a packet's connection and when it was first seen. Adds a new connection to the table."""
         key = view.flow
         entry = self._seen.get(key)
         if entry is None or (view.flags or 0) & SYN:
@@ -49,19 +50,22 @@ class ConnectionTable:
         return entry
 
     def _infer_dialler(self, view: PacketView) -> str | None:
+        """Return the host that opened a packet's connection, by the handshake or by the ports. None if unclear."""
         flags = view.flags or 0
         if flags & SYN:
             return view.target if flags & ACK else view.source
 
-        source = view.source_port or 0
-        target = view.target_port or 0
-        for source_listens, target_listens in (
-            (source in self._listening, target in self._listening),
-            (source < _FIRST_EPHEMERAL, target < _FIRST_EPHEMERAL),
-        ):
-            if source_listens != target_listens:
-                return view.target if source_listens else view.source
-        return None
+        source_port = view.source_port or 0
+        target_port = view.target_port or 0
+        source_listens = source_port in self._listening
+        target_listens = target_port in self._listening
+        if source_listens == target_listens:  # the known ports do not decide it
+            source_listens = source_port < _FIRST_EPHEMERAL
+            target_listens = target_port < _FIRST_EPHEMERAL
+
+        if source_listens == target_listens:
+            return None
+        return view.target if source_listens else view.source
 
     def dialler(self, view: PacketView) -> str | None:
         """Return the name of the host that opened the packet's connection, or None if it is unknown."""

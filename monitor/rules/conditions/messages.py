@@ -51,6 +51,7 @@ class TextField(_OfMessages):
 
 
 def _compile_number(condition: Number, _connections: object) -> HeadTest:
+    """Return a test that compares a numeric field of a message. It is false if the field is unknown."""
     read = MESSAGE_FIELDS[condition.field].read
     assert read is not None
     compare = COMPARE[condition.operator]
@@ -59,6 +60,7 @@ def _compile_number(condition: Number, _connections: object) -> HeadTest:
 
 
 def _compile_text(condition: TextField, _connections: object) -> HeadTest:
+    """Return a test of a text field. A message can have several texts, such as keys, and one of them suffices."""
     field = MESSAGE_FIELDS[condition.field]
     read = field.read
     assert read is not None

@@ -15,10 +15,10 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
+from typing import Any, NoReturn
 
 from raftmon.monitor.raft.filters.parser import FieldComparison, Hosts, decode_values
-from raftmon.monitor.raft.filters.tokens import complain
+from raftmon.monitor.raft.filters.tokens import Token, complain
 from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_like
 from raftmon.monitor.rules import conditions as m
 from raftmon.monitor.rules.actions import kinds
@@ -98,7 +98,8 @@ def write_modifiers(rule: Rule) -> str:
     """Format the modifiers, which follow the action. Empty if there are none."""
     words = []
     if rule.probability != 1:  # after loss 10%, a bare percentage would be tc's correlation
-        words.append(f"{'probability ' * isinstance(rule.action, kinds.Loss)}{share(rule.probability)}")
+        keyword = "probability " if isinstance(rule.action, kinds.Loss) else ""
+        words.append(keyword + share(rule.probability))
     if rule.every_nth != 1:
         words.append(f"every {rule.every_nth}")
     if rule.count is not None:
@@ -142,6 +143,7 @@ class Parser(Cursor):
         return self.at(*CONDITIONS) or super()._starts_match()
 
     def _single(self) -> Match:
+        """Parse one condition: a keyword of the rule language, or one of a filter. Otherwise fail with advice."""
         token = self.here
         if self.at(*CONDITIONS) and not self._starts_link():
             self.take()
@@ -168,6 +170,7 @@ class Parser(Cursor):
         return either(*map(KindIs, kinds))
 
     def _build_comparison(self, comparison: FieldComparison) -> Match:
+        """Return the rule's condition for a comparison such as ``term > 3``. Of several values, any may match."""
         name = comparison.field
         operator = comparison.operator
         if name in ("kind", "from", "to"):
@@ -184,6 +187,8 @@ class Parser(Cursor):
         numbers = [value for value in comparison.values if not isinstance(value, bytes)]
         if name != "size":
             return either(*(Number(name, operator, number) for number in numbers))
+
+        # Packets have a size as well as messages, so it has a condition of its own.
         if not all(isinstance(number, int) for number in numbers):
             self.fail("expected a whole number of bytes", self.tokens[self.position - 1])
         return either(*(m.Size(operator, int(number)) for number in numbers))
@@ -241,23 +246,30 @@ class Parser(Cursor):
                 self.expect_text("..")
                 if self.here.kind == "number" and not self.at_number("%"):
                     modifiers["until_ms"] = self.time_ms()
-            elif self.at(*ACTIONS):
-                tc_hint = "; tc's delay 10ms reorder 25% is delay 10ms unordered 75%" * (token.text == "reorder")
-                self.fail(f"a rule has one action: put {token.text} into a rule of its own{tc_hint}", token)
-            elif self._starts_match():
-                self.fail(f"a rule's conditions come before its action: put {token} … first", token)
             else:
-                hint = did_you_mean(token.text, MODIFIERS) if token.kind == "name" else ""
-                self.fail(f"expected 10%, {', '.join(MODIFIERS)} or the end of the line, not {token}{hint}")
+                self._fail_after_action(token)
 
             if key in modifiers:
-                tc_hint = "; tc's second percentage is a correlation, which only a delay has here" * (token.unit == "%")
+                tc_hint = ""
+                if token.unit == "%":
+                    tc_hint = "; tc's second percentage is a correlation, which only a delay has here"
                 self.fail(f"{token} is a second modifier of the same kind{tc_hint}", token)
             modifiers[key] = value
         return modifiers
 
+    def _fail_after_action(self, token: Token) -> NoReturn:
+        """Raise InputError, with advice, because the next token follows the action and is not a modifier."""
+        if self.at(*ACTIONS):
+            tc_hint = "; tc's delay 10ms reorder 25% is delay 10ms unordered 75%" if token.text == "reorder" else ""
+            self.fail(f"a rule has one action: put {token.text} into a rule of its own{tc_hint}", token)
+        if self._starts_match():
+            self.fail(f"a rule's conditions come before its action: put {token} … first", token)
+
+        hint = did_you_mean(token.text, MODIFIERS) if token.kind == "name" else ""
+        self.fail(f"expected 10%, {', '.join(MODIFIERS)} or the end of the line, not {token}{hint}")
+
     def rule(self) -> Rule:
-        """Parse the complete line. The rule's name is empty if the line gives none."""
+        """Parse ``[name:] [condition] action modifiers``. The rule's name is empty if the line gives none."""
         name = ""
         if self.here.kind in ("name", "string") and self.tokens[self.position + 1].text == ":":
             name = self.take().text
@@ -341,6 +353,7 @@ def _check_keys(item: dict[str, Any], keys: Sequence[str]) -> None:
 
 
 def _parse_hosts(value: Any, end: str, names: Sequence[str]) -> frozenset[str] | None:
+    """Return the hosts in a JSON rule's "source" or "target" (``end``), or None for all. Raises InputError."""
     if value is None or value == "*":
         return None
     hosts = [value] if isinstance(value, str) else value
@@ -353,6 +366,7 @@ def _parse_hosts(value: Any, end: str, names: Sequence[str]) -> frozenset[str] |
 
 
 def _parse_item_action(item: dict[str, Any]) -> kinds.Action:
+    """Return a JSON rule's action, which is ``{"action": "delay 5ms"}`` or ``{"action": "delay", "ms": 5}``."""
     word = _get_text(item, "action")
     fields = {key: value for key, value in item.items() if key not in _KEYS}
     if not fields:

@@ -11,6 +11,7 @@ _DISTRIBUTIONS = ("uniform", "normal", "pareto")
 
 
 def _parse_delay(cursor: Cursor, _word: str) -> kinds.Action:
+    """Parse what follows ``delay``: ``50ms [±10ms] [normal] [unordered]``, or tc's ``50ms 10ms 25%``."""
     options: dict[str, Any] = {"ms": cursor.time_ms()}
     if cursor.accept("±", "+-"):
         options["jitter_ms"] = cursor.time_ms()
@@ -29,24 +30,36 @@ def _parse_delay(cursor: Cursor, _word: str) -> kinds.Action:
 
 
 def _parse_loss(cursor: Cursor, _word: str) -> kinds.Action:
-    if cursor.accept("gemodel"):  # tc's name and order for the same model: p, r, 1-h, 1-k
-        shares = [cursor.share()]
-        while cursor.at_number("%") and len(shares) < 4:
-            shares.append(cursor.share())
-        return kinds.LossBursts(*shares) if len(shares) > 1 else kinds.LossBursts(shares[0], 1 - shares[0])
-
+    """Parse what follows ``loss``: a percentage, or a model of bursts."""
+    if cursor.accept("gemodel"):
+        return _parse_gemodel(cursor)
+    if cursor.accept("bursts"):
+        return _parse_loss_bursts(cursor)
     if cursor.at("state"):
         cursor.fail("tc's model with four states is not known here: write loss bursts enter 1% leave 30%")
-    if not cursor.accept("bursts"):
-        cursor.accept("random")
-        loss = kinds.Loss(cursor.share())
-        if cursor.at_number("%"):
-            cursor.fail(
-                "tc's second percentage is a correlation: write loss bursts enter 1% leave 30% for losses that come "
-                "together, or probability 25% for a rule that acts on a quarter of the packets"
-            )
-        return loss
 
+    cursor.accept("random")  # optional, as in tc
+    loss = kinds.Loss(cursor.share())
+    if cursor.at_number("%"):
+        cursor.fail(
+            "tc's second percentage is a correlation: write loss bursts enter 1% leave 30% for losses that come "
+            "together, or probability 25% for a rule that acts on a quarter of the packets"
+        )
+    return loss
+
+
+def _parse_gemodel(cursor: Cursor) -> kinds.LossBursts:
+    """Parse tc's form of loss bursts: one to four percentages, in the order enter, leave, bad, good."""
+    shares = [cursor.share()]
+    while cursor.at_number("%") and len(shares) < 4:
+        shares.append(cursor.share())
+    if len(shares) == 1:
+        return kinds.LossBursts(enter=shares[0], leave=1 - shares[0])
+    return kinds.LossBursts(*shares)
+
+
+def _parse_loss_bursts(cursor: Cursor) -> kinds.LossBursts:
+    """Parse ``enter 1% leave 30% [bad 90%] [good 1%]``."""
     options: dict[str, float] = {}
     for word in ("enter", "leave"):
         cursor.expect_text(word)
@@ -63,6 +76,7 @@ def _parse_duplicate(cursor: Cursor, _word: str) -> kinds.Action:
 
 
 def _parse_corrupt(cursor: Cursor, _word: str) -> kinds.Action:
+    """Parse what follows ``corrupt``: ``[3 bits] [repaired]``."""
     bits = 1
     if cursor.at_number(""):
         bits = cursor.whole("a number of bits", 1, 1000)
@@ -81,13 +95,14 @@ def _parse_reorder(cursor: Cursor, _word: str) -> kinds.Action:
 
 
 def _parse_rate(cursor: Cursor, _word: str) -> kinds.Action:
+    """Parse what follows ``rate``: ``512kbit [queue 128kB | latency 50ms] [burst 10kB]``."""
     options: dict[str, Any] = {"kbit_s": cursor.kbit_s()}
     while cursor.at("queue", "burst", "latency"):
         word = cursor.take().text
         token = cursor.here
         if word == "latency":  # tc's tbf: the longest waiting time in the queue
             word = "queue"
-            size = int(cursor.time_ms() * options["kbit_s"] / 8)
+            size = int(cursor.time_ms() * options["kbit_s"] / 8)  # ms times kbit/s are bits
         else:
             size = cursor.byte_count()
         if f"{word}_bytes" in options:
@@ -97,6 +112,7 @@ def _parse_rate(cursor: Cursor, _word: str) -> kinds.Action:
 
 
 def _parse_rewrite(cursor: Cursor, _word: str) -> kinds.Action:
+    """Parse what follows ``rewrite``: ``"old" to "new"`` for a payload, or fields such as ``commit 0 term = 3``."""
     if cursor.here.kind == "string":
         find = cursor.literal()
         cursor.expect_text("to")
@@ -131,6 +147,7 @@ def _write_rewritten_fields(action: kinds.RewriteMessage) -> str:
 
 
 def _parse_node(cursor: Cursor) -> str:
+    """Parse the one node that an action kills or pauses."""
     if cursor.at("source", "target"):
         return cursor.take().text
     token = cursor.here

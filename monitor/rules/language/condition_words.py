@@ -24,6 +24,7 @@ PROTOCOLS = {"tcp": packet.TCP, "udp": packet.UDP, "icmp": packet.ICMP, "icmp6":
 
 
 def _parse_ports(cursor: Cursor, end: End = "either") -> Match:
+    """Parse ports and ranges of ports, such as ``2379,8000..8080``."""
     ports: set[int] = set()
     while True:
         first = last = cursor.whole("a port", 0, 65535)
@@ -48,10 +49,12 @@ def _parse_source_or_target(cursor: Cursor, word: str) -> Match:
 
 
 def _parse_payload(cursor: Cursor, _word: str) -> Match:
+    """Parse what follows ``payload``: ``has "bytes"``, ``~ /regex/``, or a comparison of its size."""
     if cursor.accept("has"):
         return m.PayloadHas(cursor.literal())
     if cursor.accept("~"):
         pattern = cursor.expect("regex", r"a regular expression such as /vote\d+/").text
+        # An escaped slash becomes a slash. All other escapes belong to the regular expression.
         pattern = re.sub(r"\\(.)", lambda escape: "/" if escape[1] == "/" else escape[0], pattern)
         return m.PayloadMatches(pattern.encode("utf-8", "surrogatepass"))
     if not cursor.at("<", "<=", ">", ">=", "=", "!="):
@@ -73,15 +76,15 @@ def _write_end(end: str) -> str:
 
 def _write_port(port: m.Port) -> str:
     """Format the ports, with consecutive ones as a range."""
-    ranges: list[list[int]] = []
+    ranges: list[list[int]] = []  # [first, last]
     for number in sorted(port.ports):
         if ranges and ranges[-1][1] == number - 1:
             ranges[-1][1] = number
         else:
             ranges.append([number, number])
-    return f"{_write_end(port.end)}port " + ",".join(
-        str(first) if first == last else f"{first}..{last}" for first, last in ranges
-    )
+
+    texts = [str(first) if first == last else f"{first}..{last}" for first, last in ranges]
+    return f"{_write_end(port.end)}port {','.join(texts)}"
 
 
 def _write_protocol(protocol: m.ProtocolIs) -> str:

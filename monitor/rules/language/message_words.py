@@ -38,6 +38,7 @@ def _write_text(condition: TextField) -> str:
 
 
 def _parse_forge(cursor: Cursor, _word: str) -> Action:
+    """Parse what follows ``forge``: a kind and its fields, such as ``MsgVoteResp term 9 reject``."""
     token = cursor.expect("name", "a message kind such as MsgTimeoutNow")
     named = [kind for kind in kinds_named(token.text) if kind in KINDS]
     if not named:
@@ -57,6 +58,7 @@ def _write_forge(forge: Forge) -> str:
 
 
 def _parse_replay(cursor: Cursor, _word: str) -> Action:
+    """Parse what follows ``replay``: ``[last 5] when TRIGGER``."""
     options = {"last": cursor.whole("a number of messages", 1, 10_000)} if cursor.accept("last") else {}
     cursor.expect_text("when")
     # The trigger is kept as text. It ends at the first modifier.

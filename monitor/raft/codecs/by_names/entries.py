@@ -35,7 +35,7 @@ class EntryReader:
         self.read = lru_cache(maxsize=_CACHED_ENTRIES)(self._read)
 
     def _read(self, _type: int, data: bytes) -> tuple[LoggedOperation, ...]:
-        """Return an entry's operations, by the marked values in it: raftmon's clients write values that name their key."""
+        """Return an entry's operations, by the values in it. Those of raftmon's clients name their key."""
         # Remove the values in fields such as "expect" or "old", which a compare-and-set does not write.
         without_expected, expected_count = _EXPECTED.subn(b"", data)
         values = list(dict.fromkeys(find_marked(without_expected)))  # distinct (key, value) pairs
