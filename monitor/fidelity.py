@@ -31,10 +31,19 @@ PERIOD_NS = 100_000_000
 
 _CHECK_NS = PERIOD_NS // 2
 _COUNT = len(PROCESSES)
-_FIRST_START_CELL = _COUNT * (
-    _COUNT + 1
-)  # the cells hold the beats, then the lengths of stalls, and from here their starts
+# The cells hold the beats, then the lengths of stalls, and from here their starts.
+_FIRST_START_CELL = _COUNT * (_COUNT + 1)
 _BYTES = mmap.PAGESIZE
+
+
+def _locate_stall_length(observer: int, process: int) -> int:
+    """Return the cell with the length of the longest stall of ``process`` that ``observer`` saw."""
+    return _COUNT * (observer + 1) + process
+
+
+def _locate_stall_start(observer: int, process: int) -> int:
+    """Return the cell with the start of the longest stall of ``process`` that ``observer`` saw."""
+    return _FIRST_START_CELL + _COUNT * observer + process
 
 
 class Heartbeats:
@@ -74,12 +83,12 @@ class Heartbeats:
 
     def longest_ns(self, process: int) -> int:
         """Return the longest time for which another process saw no beat."""
-        return max(self.cells[_COUNT * (observer + 1) + process] for observer in range(_COUNT))
+        return max(self.cells[_locate_stall_length(observer, process)] for observer in range(_COUNT))
 
     def began_ns(self, process: int) -> int:
         """Return when the longest stall began, which is the last beat before it, or 0."""
-        observer = max(range(_COUNT), key=lambda observer: self.cells[_COUNT * (observer + 1) + process])
-        return self.cells[_FIRST_START_CELL + _COUNT * observer + process]
+        observer = max(range(_COUNT), key=lambda observer: self.cells[_locate_stall_length(observer, process)])
+        return self.cells[_locate_stall_start(observer, process)]
 
     def longest_ms(self) -> dict[str, float]:
         """Return ``longest_ns`` of every process by name, in ms."""
@@ -96,7 +105,7 @@ class Pulse:
         self._cells = beats.cells
         self._own = own
         self._watched = [
-            (process, _COUNT * (own + 1) + process, _FIRST_START_CELL + _COUNT * own + process) for process in watched
+            (process, _locate_stall_length(own, process), _locate_stall_start(own, process)) for process in watched
         ]
         self._next_check_ns = 0
 
@@ -109,9 +118,10 @@ class Pulse:
 
         self._next_check_ns = now_ns + _CHECK_NS
         for process, length_cell, start_cell in self._watched:
-            last_ns = cells[process]
-            if last_ns and now_ns - last_ns - PERIOD_NS > cells[length_cell]:
-                cells[length_cell] = now_ns - last_ns - PERIOD_NS
+            last_ns = cells[process]  # its last beat, or 0 if none is expected
+            stall_ns = now_ns - last_ns - PERIOD_NS
+            if last_ns and stall_ns > cells[length_cell]:  # the longest so far
+                cells[length_cell] = stall_ns
                 cells[start_cell] = last_ns
 
 
@@ -163,7 +173,8 @@ class Histogram:
         value = max(value, 0)
         # A bucket is identified by the value's octave, and by the 5 bits after its highest one.
         shift = max(value.bit_length() - _SUB_BITS - 1, 0)
-        self._counts[min((shift << _SUB_BITS) + (value >> shift), len(self._counts) - 1)] += times
+        bucket = (shift << _SUB_BITS) + (value >> shift)
+        self._counts[min(bucket, len(self._counts) - 1)] += times
         self.count += times
         if value > self.largest:
             self.largest = value
@@ -178,9 +189,10 @@ class Histogram:
         for index, count in enumerate(self._counts):
             seen += count
             if count and seen >= rank:
-                # The inverse of the index in ``add_many``.
+                # A bucket's values share their highest 6 bits, and differ in the ``shift`` bits below.
                 shift = max((index >> _SUB_BITS) - 1, 0)
-                upper = ((index - (shift << _SUB_BITS) + 1) << shift) - 1
+                high_bits = index - (shift << _SUB_BITS)
+                upper = ((high_bits + 1) << shift) - 1
                 return min(upper, self.largest)
         return 0
 
@@ -341,7 +353,7 @@ def _describe_delays(counters: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield (subject, sentence) for each time that exceeds its limit."""
     own_us = counters.get("own_time_us", {})
     late_ms = counters.get("hold_lateness_ms", {})
-    passed = counters.get("passed") or 0
+    passed = counters.get("passed") or 0  # forwarded by the kernel, and so not timed
     has_percentile = not passed or counters.get("packets", 0) - passed >= _ENOUGH_PACKETS
     if has_percentile and own_us.get("p99", 0) > BOUND_OWN_TIME_P99_US:
         yield (
@@ -423,6 +435,7 @@ def standstills(counters: Mapping[str, Any]) -> Iterator[Standstill]:
 
 
 def _describe_stalls(counters: Mapping[str, Any], run_ms: float | None, zero_ns: int | None) -> Iterator[Disturbance]:
+    """Yield the stalls beyond their limits. A long stall of the monitor spoils the recording, others only the times."""
     for name, ms, began_ns in standstills(counters):
         spoils = Spoils.TIMES
         bound = f"{BOUND_STALL_MAX_MS[name] / 1000:g} s"

@@ -17,11 +17,11 @@ from libc.string cimport memcmp, memcpy
 cdef enum:
     FIRST_ROOM = 1 << 16
     MESSAGE_HEAD = 16  # nlmsghdr
-    GENERIC = 4  # nfgenmsg
+    NFGENMSG_BYTES = 4  # nfgenmsg
     PACKET = 1024  # NFNL_SUBSYS_ULOG << 8 | NFULNL_MSG_PACKET
-    TIME = 3
-    PAYLOAD = 9
-    NUMBER = 12
+    NFULA_TIMESTAMP = 3
+    NFULA_PAYLOAD = 9
+    NFULA_SEQ = 12
     BLOCK_HEAD_BYTES = 28  # raftmon.monitor.packets.pcapng_writer
     ENHANCED_PACKET = 6
     TCP = 6
@@ -52,28 +52,28 @@ cdef struct Bytes:
     size_t used
 
 
-cdef inline uint8_t *room_for(Bytes *some, size_t more) except NULL:
-    """Where the next ``more`` bytes go; the caller adds them to ``used``."""
-    cdef size_t room = max(some.room, FIRST_ROOM)
+cdef inline uint8_t *room_for(Bytes *storage, size_t more) except NULL:
+    """Grow the storage for ``more`` bytes, and return where they go. The caller adds them to ``used``."""
+    cdef size_t room = max(storage.room, FIRST_ROOM)
     cdef uint8_t *data
-    if some.used + more > some.room:
-        while room < some.used + more:
+    if storage.used + more > storage.room:
+        while room < storage.used + more:
             room *= 2
-        data = <uint8_t *> realloc(some.data, room)
+        data = <uint8_t *> realloc(storage.data, room)
         if data == NULL:
             raise MemoryError
-        some.data, some.room = data, room
-    return some.data + some.used
+        storage.data, storage.room = data, room
+    return storage.data + storage.used
 
 
-cdef inline bytes taken(Bytes *some):
-    """All of them; none are left."""
-    found = PyBytes_FromStringAndSize(<char *> some.data, some.used)
-    some.used = 0
+cdef inline bytes take_bytes(Bytes *storage):
+    """Return all stored bytes, and empty the storage."""
+    found = PyBytes_FromStringAndSize(<char *> storage.data, storage.used)
+    storage.used = 0
     return found
 
 
-cdef inline uint64_t _big(const uint8_t *at, int size) noexcept nogil:
+cdef inline uint64_t _read_big_endian(const uint8_t *at, int size) noexcept nogil:
     cdef uint64_t value = 0
     cdef int step
     for step in range(size):
@@ -81,13 +81,13 @@ cdef inline uint64_t _big(const uint8_t *at, int size) noexcept nogil:
     return value
 
 
-cdef inline uint32_t _folded(uint64_t total) noexcept nogil:
+cdef inline uint32_t _fold_carries(uint64_t total) noexcept nogil:
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)
     return <uint32_t> total
 
 
-cdef uint64_t _words(const uint8_t *at, Py_ssize_t size) noexcept nogil:
+cdef uint64_t _sum_words(const uint8_t *at, Py_ssize_t size) noexcept nogil:
     """The sum of big-endian 16-bit words; an odd last byte is padded with zero."""
     cdef uint64_t total = 0
     cdef Py_ssize_t step
@@ -96,20 +96,22 @@ cdef uint64_t _words(const uint8_t *at, Py_ssize_t size) noexcept nogil:
     return total + (at[size - 1] << 8) if size & 1 else total
 
 
-cdef void _complete(uint8_t *packet, Py_ssize_t size) noexcept nogil:
-    """``raftmon.monitor.packets.view.completed``, in place."""
+cdef void _complete_checksum(uint8_t *packet, Py_ssize_t size) noexcept nogil:
+    """Fill in the TCP (6) or UDP (17) checksum if the sender left that to the network card. See ``view.completed``."""
     cdef Py_ssize_t start = (packet[0] & 15) * 4
     cdef int protocol = packet[9]
     cdef Py_ssize_t at = start + (16 if protocol == 6 else 6)
     cdef uint32_t value
+    # Only complete IPv4 packets that are not fragments are considered.
     if packet[0] >> 4 != 4 or start < 20 or (protocol != 6 and protocol != 17) or packet[6] & 0x3F or packet[7]:
         return
     if (packet[2] << 8 | packet[3]) != size or size - start < (20 if protocol == 6 else 8):
         return
-    value = _folded(_words(packet + 12, 8) + protocol + (size - start))
+    # An unfinished checksum holds the sum of the pseudo header alone.
+    value = _fold_carries(_sum_words(packet + 12, 8) + protocol + (size - start))
     if <uint32_t> (packet[at] << 8 | packet[at + 1]) != value:
         return
-    value = 0xFFFF ^ _folded(_words(packet + start, size - start))
+    value = 0xFFFF ^ _fold_carries(_sum_words(packet + start, size - start))
     if value == 0 and protocol == 17:
         value = 0xFFFF
     packet[at], packet[at + 1] = value >> 8, value & 0xFF
@@ -124,7 +126,7 @@ cdef class Copies:
     cdef Bytes _kept
     cdef Py_ssize_t _packets
     cdef int64_t _size
-    cdef uint32_t _next
+    cdef uint32_t _next_number
 
     def __dealloc__(self):
         free(self._kept.data)
@@ -139,6 +141,7 @@ cdef class Copies:
         return self._packets > 0
 
     def add(self, const uint8_t[::1] messages, int64_t offset_ns, int64_t now_ns):
+        """Keep the packets in these netlink messages. Each message begins with its size and its type."""
         cdef Py_ssize_t at = 0, end = messages.shape[0]
         cdef const uint8_t *data
         cdef uint32_t size
@@ -152,10 +155,11 @@ cdef class Copies:
             if size < MESSAGE_HEAD or at + size > end:
                 return
             if kind == PACKET:
-                self._packet(data + at + MESSAGE_HEAD + GENERIC, <Py_ssize_t> size - MESSAGE_HEAD - GENERIC, offset_ns, now_ns)
+                self._add_packet(data + at + MESSAGE_HEAD + NFGENMSG_BYTES, <Py_ssize_t> size - MESSAGE_HEAD - NFGENMSG_BYTES, offset_ns, now_ns)
             at += (size + 3) & ~3
 
-    cdef int _packet(self, const uint8_t *raw, Py_ssize_t end, int64_t offset_ns, int64_t now_ns) except -1:
+    cdef int _add_packet(self, const uint8_t *raw, Py_ssize_t end, int64_t offset_ns, int64_t now_ns) except -1:
+        """Keep the packet that these netlink attributes describe, if its addresses are those of a known link."""
         cdef Py_ssize_t at = 0, length = 0
         cdef const uint8_t *value
         cdef const uint8_t *packet = NULL
@@ -169,15 +173,15 @@ cdef class Copies:
             if size < 4 or at + size > end:
                 break
             value = raw + at + 4
-            if kind == TIME and size == 20:
-                time_ns = <int64_t> (_big(value, 8) * 1_000_000_000 + _big(value + 8, 8) * 1000) - offset_ns
-            elif kind == PAYLOAD:
+            if kind == NFULA_TIMESTAMP and size == 20:
+                time_ns = <int64_t> (_read_big_endian(value, 8) * 1_000_000_000 + _read_big_endian(value + 8, 8) * 1000) - offset_ns
+            elif kind == NFULA_PAYLOAD:
                 packet, length = value, size - 4
-            elif kind == NUMBER and size == 8:
-                number = <uint32_t> _big(value, 4)
-                if number != self._next:
-                    self.lost += <uint32_t> (number - self._next)
-                self._next = number + 1
+            elif kind == NFULA_SEQ and size == 8:
+                number = <uint32_t> _read_big_endian(value, 4)
+                if number != self._next_number:
+                    self.lost += <uint32_t> (number - self._next_number)
+                self._next_number = number + 1
             at += (size + 3) & ~3
         if length < 20:
             return 0
@@ -185,7 +189,7 @@ cdef class Copies:
         link = self._links.get(pair)
         if link is None:
             return 0
-        if <Py_ssize_t> _big(packet + 2, 2) != length:
+        if <Py_ssize_t> _read_big_endian(packet + 2, 2) != length:
             self.cut += 1
         if time_ns > now_ns:
             time_ns = now_ns
@@ -196,13 +200,14 @@ cdef class Copies:
         return 0
 
     cdef int _keep(self, uint16_t link, const uint8_t *packet, Py_ssize_t length) except -1:
+        """Append a packet as a frame for the recorder, and complete its checksum."""
         cdef uint8_t *at = room_for(&self._kept, sizeof(FrameHead) + length)
         cdef FrameHead head
         head.time_ns, head.link, head.size, head.sent, head.comment = self.last_ns, link, length, 0, 0
         head.flags = DELIVERED
         memcpy(at, &head, sizeof(FrameHead))
         memcpy(at + sizeof(FrameHead), packet, length)
-        _complete(at + sizeof(FrameHead), length)
+        _complete_checksum(at + sizeof(FrameHead), length)
         self._kept.used += sizeof(FrameHead) + length
         self._packets += 1
         self._size += length
@@ -211,14 +216,14 @@ cdef class Copies:
     def take(self):
         if not self._packets:
             return None
-        batch = Batch(taken(&self._kept), self._packets, self._size, self._counts, self.last_ns)
+        batch = Batch(take_bytes(&self._kept), self._packets, self._size, self._counts, self.last_ns)
         self._counts = {}
         self._packets = self._size = 0
         return batch
 
 
-cdef Py_ssize_t _frame(const uint8_t *data, Py_ssize_t at, Py_ssize_t end, uint64_t *time_ns) noexcept nogil:
-    """Where the frame that begins at ``at`` ends."""
+cdef Py_ssize_t _find_frame_end(const uint8_t *data, Py_ssize_t at, Py_ssize_t end, uint64_t *time_ns) noexcept nogil:
+    """Return the end of the frame at the offset ``at``, and store its time in ``time_ns``."""
     cdef FrameHead head
     if at >= end:
         return end
@@ -228,12 +233,13 @@ cdef Py_ssize_t _frame(const uint8_t *data, Py_ssize_t at, Py_ssize_t end, uint6
 
 
 def in_order(bytes copies, bytes judged):
+    """Merge the frames of two chunks by time. If times are equal, the copy comes first."""
     cdef const uint8_t *one = <const uint8_t *> PyBytes_AS_STRING(copies)
     cdef const uint8_t *other = <const uint8_t *> PyBytes_AS_STRING(judged)
     cdef Py_ssize_t ends = PyBytes_GET_SIZE(copies), other_ends = PyBytes_GET_SIZE(judged)
     cdef Py_ssize_t at = 0, other_at = 0
     cdef uint64_t time_ns = 0, other_ns = 0
-    cdef Py_ssize_t next_at = _frame(one, 0, ends, &time_ns), other_next = _frame(other, 0, other_ends, &other_ns)
+    cdef Py_ssize_t next_at = _find_frame_end(one, 0, ends, &time_ns), other_next = _find_frame_end(other, 0, other_ends, &other_ns)
     cdef bytes found = PyBytes_FromStringAndSize(NULL, ends + other_ends)
     cdef char *out = PyBytes_AS_STRING(found)
     while at < ends or other_at < other_ends:
@@ -241,16 +247,16 @@ def in_order(bytes copies, bytes judged):
             memcpy(out, one + at, next_at - at)
             out += next_at - at
             at = next_at
-            next_at = _frame(one, at, ends, &time_ns)
+            next_at = _find_frame_end(one, at, ends, &time_ns)
         else:
             memcpy(out, other + other_at, other_next - other_at)
             out += other_next - other_at
             other_at = other_next
-            other_next = _frame(other, other_at, other_ends, &other_ns)
+            other_next = _find_frame_end(other, other_at, other_ends, &other_ns)
     return found
 
 
-cdef struct Line:
+cdef struct LinkAddresses:
     uint8_t arrival[8]
     uint8_t recorded[8]
     uint8_t moves
@@ -262,6 +268,7 @@ cdef inline void _put32(uint8_t *at, uint32_t value) noexcept:
 
 
 cdef inline uint32_t _word_sum(const uint8_t *at) noexcept:
+    """Return the ones' complement sum of a pair of IPv4 addresses."""
     cdef uint32_t total = 0
     cdef int i
     for i in range(0, 8, 2):
@@ -269,7 +276,7 @@ cdef inline uint32_t _word_sum(const uint8_t *at) noexcept:
     return total % 0xFFFF
 
 
-cdef inline void _repair(uint8_t *at, uint32_t change) noexcept:
+cdef inline void _update_checksum(uint8_t *at, uint32_t change) noexcept:
     """RFC 1624, equation 3, as in raftmon.monitor.packets.addresses."""
     cdef uint32_t total = (0xFFFF ^ (<uint32_t> at[0] << 8 | at[1])) + change
     total = 0xFFFF ^ ((total & 0xFFFF) + (total >> 16))
@@ -277,28 +284,28 @@ cdef inline void _repair(uint8_t *at, uint32_t change) noexcept:
 
 
 cdef class RecordPath:
-    """The way into the record (``raftmon.monitor.recorder.pipe.RecordPathInPython``)."""
+    """Converts frames to pcapng blocks and recorded packets (``raftmon.monitor.recorder.pipe.RecordPathInPython``)."""
 
     cdef list _links
     cdef object _real, _writer
     cdef bytes _rest
-    cdef Line *_lines
+    cdef LinkAddresses *_addresses
     cdef uint32_t _count
     cdef int64_t _wall_offset_ns
     cdef Bytes _blocks
 
     def __cinit__(self, book, writer):
         self._count = len(book.links)
-        self._lines = <Line *> calloc(self._count + 1, sizeof(Line))
-        if self._lines == NULL:
+        self._addresses = <LinkAddresses *> calloc(self._count + 1, sizeof(LinkAddresses))
+        if self._addresses == NULL:
             raise MemoryError
 
     def __dealloc__(self):
-        free(self._lines)
+        free(self._addresses)
         free(self._blocks.data)
 
     def __init__(self, book, writer):
-        cdef Line *line
+        cdef LinkAddresses *line
         cdef bytes raw
         self._links = list(book.links)
         self._real = book.recorded
@@ -307,7 +314,7 @@ cdef class RecordPath:
         self._rest = b""
         for route in book.by_pair.values():
             if len(route.arrival) == 8:
-                line = &self._lines[route.link_id]
+                line = &self._addresses[route.link_id]
                 raw = route.arrival
                 memcpy(line.arrival, PyBytes_AS_STRING(raw), 8)
                 raw = route.recorded
@@ -324,13 +331,13 @@ cdef class RecordPath:
         return len(self._rest)
 
     cdef bint _is_simple(self, uint32_t link, const uint8_t *packet, uint32_t size) noexcept:
-        """Whether ``_readdress`` can do it: if its checksums are where they usually are."""
-        cdef Line *line
+        """Whether ``_readdress`` can handle the packet: IPv4 without options, and TCP if checksums must change."""
+        cdef LinkAddresses *line
         if link == NONE:
             return True
         if link >= self._count or size < 20 or packet[0] != 0x45:
             return False
-        line = &self._lines[link]
+        line = &self._addresses[link]
         if not line.moves:
             return True
         if memcmp(line.arrival, packet + 12, 8) != 0:
@@ -338,16 +345,18 @@ cdef class RecordPath:
         return line.change == 0 or (size >= 40 and packet[9] == TCP and not packet[6] & 0x1F and packet[7] == 0)
 
     cdef void _readdress(self, uint32_t link, uint8_t *packet) noexcept:
-        cdef Line *line
-        if link == NONE or not self._lines[link].moves:
+        """Write the real addresses into a packet, and update the checksums of IPv4 (offset 10) and TCP (36)."""
+        cdef LinkAddresses *line
+        if link == NONE or not self._addresses[link].moves:
             return
-        line = &self._lines[link]
+        line = &self._addresses[link]
         memcpy(packet + 12, line.recorded, 8)
         if line.change:
-            _repair(packet + 10, line.change)
-            _repair(packet + 36, line.change)
+            _update_checksum(packet + 10, line.change)
+            _update_checksum(packet + 36, line.change)
 
     def feed(self, bytes data, number, list packets):
+        """Convert the complete frames in a piece of the stream, and keep an incomplete one for the next call."""
         cdef bytes buffer = self._rest + data if self._rest else data
         cdef const uint8_t *raw = <const uint8_t *> PyBytes_AS_STRING(buffer)
         cdef Py_ssize_t at = 0, end = PyBytes_GET_SIZE(buffer), stop, found = 0, total = 0
@@ -380,6 +389,7 @@ cdef class RecordPath:
     cdef int _take_simple(
         self, int64_t number, uint64_t time_ns, uint32_t link, const uint8_t *packet, uint32_t size, list packets
     ) except -1:
+        """Write the pcapng block of an unchanged packet without a comment, and append the packet to ``packets``."""
         cdef uint32_t padding = -size & 3
         cdef uint32_t length = 32 + size + padding
         cdef uint64_t stamp = time_ns + <uint64_t> self._wall_offset_ns
@@ -414,6 +424,7 @@ cdef class RecordPath:
         self, int64_t number, uint64_t time_ns, uint32_t link, bytes arrived, bytes comment, bint delivered, bytes sent,
         list packets,
     ) except -1:
+        """Write the pcapng block of any packet by the functions in Python, and append the packet to ``packets``."""
         cdef bytes recorded = self._real(link, arrived)
         cdef bytes block
         text = comment.decode(errors="replace")
@@ -422,10 +433,10 @@ cdef class RecordPath:
             memcpy(room_for(&self._blocks, len(block)), PyBytes_AS_STRING(block), len(block))
             self._blocks.used += len(block)
         if packets is not None:
-            after = self._real(link, sent) if sent else sent
-            whose = NOBODY if link == NONE else self._links[link]
-            packets.append(RecordedPacket(number, time_ns, whose, recorded, text, delivered, after, link))
+            recorded_sent = self._real(link, sent) if sent else sent
+            recorded_link = NOBODY if link == NONE else self._links[link]
+            packets.append(RecordedPacket(number, time_ns, recorded_link, recorded, text, delivered, recorded_sent, link))
         return 0
 
     def take(self):
-        return taken(&self._blocks)
+        return take_bytes(&self._blocks)

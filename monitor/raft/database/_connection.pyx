@@ -1,5 +1,5 @@
 # cython: language_level=3, boundscheck=False, wraparound=False, cdivision=True
-"""``raftmon.monitor.raft.database.rows.Connection`` compiled: values go from Python's objects straight into SQLite.
+"""``raftmon.monitor.raft.database.store.PlainConnection`` compiled: values go from Python's objects straight into SQLite.
 
 The functions of SQLite are those of the very library that Python's sqlite3 module uses: two copies of it that open one
 file in one process would undo each other's locks (sqlite.org/howtocorrupt.html, section 2.2.1).
@@ -54,8 +54,8 @@ ctypedef int (*bind_null_t)(sqlite3_stmt *, int) noexcept nogil
 ctypedef int (*bind_bytes_t)(sqlite3_stmt *, int, const char *, int, void *) noexcept nogil
 
 
-cdef size_t _function(name) except 0:
-    """Where a function of the library lies that Python's own module is linked with."""
+cdef size_t _find_function(name) except 0:
+    """Return the address of a function in the SQLite library that Python's own module is linked with."""
     try:
         return ctypes.cast(getattr(_LIBRARY, name), ctypes.c_void_p).value
     except AttributeError as error:
@@ -63,20 +63,20 @@ cdef size_t _function(name) except 0:
 
 
 _LIBRARY = ctypes.CDLL(getattr(_sqlite3, "__file__", None))
-cdef open_t _open = <open_t> _function("sqlite3_open_v2")
-cdef close_t _close = <close_t> _function("sqlite3_close")
-cdef timeout_t _busy_timeout = <timeout_t> _function("sqlite3_busy_timeout")
-cdef message_t _errmsg = <message_t> _function("sqlite3_errmsg")
-cdef script_t _exec = <script_t> _function("sqlite3_exec")
-cdef prepare_t _prepare = <prepare_t> _function("sqlite3_prepare_v2")
-cdef statement_t _step = <statement_t> _function("sqlite3_step")
-cdef statement_t _reset = <statement_t> _function("sqlite3_reset")
-cdef statement_t _finalize = <statement_t> _function("sqlite3_finalize")
-cdef bind_int_t _bind_int = <bind_int_t> _function("sqlite3_bind_int64")
-cdef bind_real_t _bind_real = <bind_real_t> _function("sqlite3_bind_double")
-cdef bind_null_t _bind_null = <bind_null_t> _function("sqlite3_bind_null")
-cdef bind_bytes_t _bind_text = <bind_bytes_t> _function("sqlite3_bind_text")
-cdef bind_bytes_t _bind_blob = <bind_bytes_t> _function("sqlite3_bind_blob")
+cdef open_t _open = <open_t> _find_function("sqlite3_open_v2")
+cdef close_t _close = <close_t> _find_function("sqlite3_close")
+cdef timeout_t _busy_timeout = <timeout_t> _find_function("sqlite3_busy_timeout")
+cdef message_t _errmsg = <message_t> _find_function("sqlite3_errmsg")
+cdef script_t _exec = <script_t> _find_function("sqlite3_exec")
+cdef prepare_t _prepare = <prepare_t> _find_function("sqlite3_prepare_v2")
+cdef statement_t _step = <statement_t> _find_function("sqlite3_step")
+cdef statement_t _reset = <statement_t> _find_function("sqlite3_reset")
+cdef statement_t _finalize = <statement_t> _find_function("sqlite3_finalize")
+cdef bind_int_t _bind_int = <bind_int_t> _find_function("sqlite3_bind_int64")
+cdef bind_real_t _bind_real = <bind_real_t> _find_function("sqlite3_bind_double")
+cdef bind_null_t _bind_null = <bind_null_t> _find_function("sqlite3_bind_null")
+cdef bind_bytes_t _bind_text = <bind_bytes_t> _find_function("sqlite3_bind_text")
+cdef bind_bytes_t _bind_blob = <bind_bytes_t> _find_function("sqlite3_bind_blob")
 
 cdef int64_t LARGEST = 0x7FFFFFFFFFFFFFFF
 
@@ -135,7 +135,7 @@ cdef void *_write(void *given) noexcept nogil:
 
 
 cdef int _fill(Row *row, tuple values) except -1:
-    """Note the values, which must live until the row is written."""
+    """Convert the values to a row's cells. These point into the values, which must live until the row is written."""
     cdef int over
     cdef Py_ssize_t size
     cdef Cell *cell = row.cells
@@ -146,7 +146,7 @@ cdef int _fill(Row *row, tuple values) except -1:
             over = 0
             cell.kind, cell.number = INT_CELL, PyLong_AsLongLongAndOverflow(value, &over)
             if over > 0:
-                cell.number = LARGEST  # see ``_fitting``
+                cell.number = LARGEST  # as ``_clamp_integer`` does
         elif isinstance(value, str):
             cell.kind, cell.raw = TEXT_CELL, PyUnicode_AsUTF8AndSize(value, &size)
             cell.size = <int> size
@@ -168,12 +168,12 @@ cdef class Connection:
     cdef Batch *_batch
     cdef Batch *_written  # or being written
     cdef pthread_t _thread
-    cdef bint _aside, _busy
-    cdef list _kept, _kept_busy
+    cdef bint _uses_thread, _is_writing
+    cdef list _batch_values, _written_values
 
     def __init__(self, path, inserts, aside=False):
         cdef bytes name = os.fsencode(path)
-        self._inserts, self._kept, self._kept_busy = inserts, [], []
+        self._inserts, self._batch_values, self._written_values = inserts, [], []
         self._batches = <Batch *> calloc(2, sizeof(Batch))
         if self._batches == NULL:
             raise MemoryError
@@ -181,7 +181,7 @@ cdef class Connection:
         if _open(name, &self._db, READWRITE_CREATE_NOMUTEX, NULL) != OK:
             raise self._error()
         _busy_timeout(self._db, WAIT_MS)
-        self._aside = aside and sqlite3.threadsafety
+        self._uses_thread = aside and sqlite3.threadsafety
 
     def __dealloc__(self):
         self._end()
@@ -206,28 +206,28 @@ cdef class Connection:
         return sqlite3.OperationalError((<bytes> _errmsg(self._db)).decode(errors="replace"))
 
     cdef void _join(self) noexcept:
-        if self._busy:
+        if self._is_writing:
             with nogil:
                 pthread_join(self._thread, NULL)
-            self._busy = False
+            self._is_writing = False
 
     cdef int _wait(self) except -1:
-        """Until the batch that was handed over is written."""
+        """Wait until the previous batch is written, and empty it. Raises sqlite3.Error if a row failed."""
         cdef int code
         self._join()
         code, self._written.code, self._written.count = self._written.code, OK, 0
-        self._kept_busy.clear()
+        self._written_values.clear()
         if code != OK:
             raise self._error()
         return 0
 
     cdef int _hand_over(self) except -1:
-        """Have the batch at hand written, and begin another."""
+        """Write the current batch, in a thread if possible, and continue with the other batch."""
         self._wait()
         self._batch, self._written = self._written, self._batch
-        self._kept, self._kept_busy = self._kept_busy, self._kept
-        self._busy = self._aside and pthread_create(&self._thread, NULL, _write, self._written) == 0
-        if not self._busy:
+        self._batch_values, self._written_values = self._written_values, self._batch_values
+        self._is_writing = self._uses_thread and pthread_create(&self._thread, NULL, _write, self._written) == 0
+        if not self._is_writing:
             _write(self._written)
             self._wait()
         return 0
@@ -240,7 +240,7 @@ cdef class Connection:
             self._hand_over()
         return self._wait()
 
-    cdef sqlite3_stmt *_made(self, str sql) except NULL:
+    cdef sqlite3_stmt *_prepare_statement(self, str sql) except NULL:
         cdef bytes raw = sql.encode()
         cdef sqlite3_stmt *statement = NULL
         if _prepare(self._db, raw, -1, &statement, NULL) != OK:
@@ -264,7 +264,7 @@ cdef class Connection:
         if len(values) > MOST_COLUMNS:
             raise ValueError("too many parameters")
         self._flush()
-        row.statement, row.cells = self._made(sql), cells
+        row.statement, row.cells = self._prepare_statement(sql), cells
         try:
             _fill(&row, values)
             with nogil:
@@ -275,16 +275,17 @@ cdef class Connection:
             _finalize(row.statement)
 
     def insert(self, int number, tuple values):
+        """Add a row for the statement with this number to the current batch. A full batch is written first."""
         cdef Row *row
         if not 0 <= number < INSERTS or len(values) > MOST_COLUMNS or self._batches == NULL:
             raise ValueError("there is no such statement")
         if self._statements[number] == NULL:
             self._flush()
-            self._statements[number] = self._made(self._inserts[number])
+            self._statements[number] = self._prepare_statement(self._inserts[number])
         if self._batch.count == BATCH_ROWS:
             self._hand_over()
         row = &self._batch.rows[self._batch.count]
         row.statement, row.cells = self._statements[number], &self._batch.cells[self._batch.count * MOST_COLUMNS]
         _fill(row, values)
-        self._kept.append(values)
+        self._batch_values.append(values)
         self._batch.count += 1

@@ -57,6 +57,7 @@ def tokenize(line: str) -> list[Token]:
     """Return the line's tokens, followed by an ``end`` token. Raises InputError at a character that begins no token."""
     tokens: list[Token] = []
     for match in _TOKEN.finditer(line):
+        # The pattern has one named group per kind of token. A number also matches the group of its unit.
         kind = "number" if match.lastgroup == "unit" else match.lastgroup or ""
         text = match[kind]
         column = match.start()
