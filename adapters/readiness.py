@@ -50,8 +50,9 @@ class Readiness:
                 self._last_errors[node.name] = _HANGS
                 return False
 
+        # Keep the reason for a no: what ``ready`` raised, or else the last error of its own retries.
         result, raised = attempt(future.result)
-        serves, error = result or (False, raised)
+        serves, error = (False, raised) if result is None else result
         if not serves and error is not None:
             self._last_errors[node.name] = f"ready raised {with_place(error)}"
         return serves
@@ -94,7 +95,7 @@ def _wait_until_joinable(adapter: Joinable, node: Host, timeout_s: float, check:
 
     def call_adapter(left_s: float) -> bool:
         results.append(adapter.joinable(node, left_s))
-        return True
+        return True  # only an exception is retried
 
     def retry_until_it_returns() -> None:
         try:
@@ -103,6 +104,7 @@ def _wait_until_joinable(adapter: Joinable, node: Host, timeout_s: float, check:
             failures.append(error)
         ended.set()
 
+    # The adapter blocks, so it runs in a thread while this one calls ``check``.
     threading.Thread(target=retry_until_it_returns, name=f"joinable-{node.name}", daemon=True).start()
     while not ended.wait(_POLL_S):
         check(node)

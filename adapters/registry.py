@@ -90,10 +90,12 @@ def with_server(system: str, spec: str | None, options: Mapping[str, Any]) -> di
         )
 
     if kind.server is not None and not kind.server_is_library:
+        # A binary that raftmon installs.
         result["server"] = str(resolve(spec or kind.server).path)
     elif kind.server is not None and spec is not None and "/" not in spec:
         result["server"] = str(resolve(spec).path.parents[1])  # a version of the library
     elif spec is not None:
+        # The user's own command or path.
         result["server"] = shlex.join(locate_server(spec)) if kind.server_is_command else spec
     elif kind.server_is_command and system in SYSTEMS and "server" not in result:
         raise InputError(f"the system {system} runs your program: give --server PROGRAM")
@@ -119,6 +121,7 @@ def node_servers(system: str, servers: Mapping[str, str]) -> dict[str, str]:
 
 
 def _validate_adapter(adapter: Any) -> Adapter:
+    """Return the adapter. Raises InputError unless it has a name, and the required methods with their parameters."""
     missing = [name for name in _REQUIRED_METHODS if not callable(getattr(adapter, name, None))]
     if missing or not isinstance(getattr(adapter, "name", None), str):
         if not hasattr(adapter, "name"):
@@ -149,6 +152,7 @@ def _accepts_arguments(method: Any, count: int) -> bool:
 
 
 def _create_adapter(factory: Any, options: Mapping[str, Any] | None, fixed: Mapping[str, Any], name: str) -> Any:
+    """Call an adapter's factory with the user's ``options`` and the system's ``fixed`` keyword arguments."""
     try:
         takes_options = bool(inspect.signature(factory).parameters)
         if options and not takes_options:

@@ -44,13 +44,15 @@ def locate_program(words: Sequence[str], folder: Path) -> list[str]:
     Raises InputError if the program cannot be executed.
     """
     located = list(words)
-    first = next((index for index, word in enumerate(words) if not _ASSIGNMENT.match(word)), 0)
+    # Assignments such as LEVEL=debug may precede the program.
+    program_index = next((index for index, word in enumerate(words) if not _ASSIGNMENT.match(word)), 0)
     for index, word in enumerate(words):
-        if (index == first or word.endswith(_SCRIPT_SUFFIXES)) and os.path.isfile(folder / word):
+        if (index == program_index or word.endswith(_SCRIPT_SUFFIXES)) and os.path.isfile(folder / word):
             located[index] = os.path.abspath(folder / word)
 
-    program = located[first]
-    if "{" in program or shutil.which(program):
+    program = located[program_index]
+    has_placeholder = "{" in program  # it is filled in later, so the program cannot be checked yet
+    if has_placeholder or shutil.which(program):
         return located
     if os.path.isfile(program):
         raise InputError(f"{program} is not executable: use chmod +x, or put its interpreter before it")

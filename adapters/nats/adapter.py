@@ -31,8 +31,8 @@ MONITOR_PORT = 8222
 _MOST_REPLICAS = 5
 _ASK_AGAIN_S = 0.1
 _PAUSE_S = 0.05
-_DROPPED_S = 1.0
-_CHANGES_S = 2.0
+_REQUEST_TIMEOUT_S = 1.0
+_MEMBER_CHANGE_S = 2.0
 _TOO_PRECISE = re.compile(r"(\.\d{1,6})\d*")  # nanoseconds, which Python does not read
 _AT_LEAST_ONCE = dict.fromkeys(("deliveries", "delivery-order"), "total-queue")
 """A consumer whose leader changes may deliver a message again, out of order and without a mark."""
@@ -135,20 +135,23 @@ class NatsAdapter:
         if status is None:
             return None
 
-        streams = [
-            stream for account in status.get("account_details", []) for stream in account.get("stream_detail", [])
-        ]
-        leaders = {stream.get("name"): stream.get("cluster", {}).get("leader") for stream in streams}
-        workload_stream = next((name for name in _FIRST_STREAMS if name in leaders), None)
-        relevant_leaders = [leaders[workload_stream]] if workload_stream else leaders.values()
-        return Leadership(node.name in relevant_leaders, 0)
+        leader_by_stream = {}
+        for account in status.get("account_details", []):
+            for stream in account.get("stream_detail", []):
+                leader_by_stream[stream.get("name")] = stream.get("cluster", {}).get("leader")
+
+        for name in _FIRST_STREAMS:
+            if name in leader_by_stream:
+                return Leadership(leader_by_stream[name] == node.name, term=0)
+        return Leadership(node.name in leader_by_stream.values(), term=0)
 
     def node_time(self, node: Host, timeout_s: float) -> float | None:
         """See ``NodeClock``. The time is ``now`` of the monitoring endpoint ``/varz``."""
         status = http_json(_monitoring_address(node), "/varz", timeout_s)
         if status is None or "now" not in status:
             return None
-        return datetime.fromisoformat(_TOO_PRECISE.sub(r"\1", status["now"])).timestamp()
+        in_microseconds = _TOO_PRECISE.sub(r"\1", status["now"])
+        return datetime.fromisoformat(in_microseconds).timestamp()
 
     def move_leader(self, leader: Host, to: Host, timeout_s: float) -> str:
         """See ``MoveLeader``. The stream's leader steps down, and JetStream elects the next one."""
@@ -173,12 +176,14 @@ class NatsAdapter:
             info = ask("INFO")
             config = info["config"]
             cluster = info.get("cluster") or {}
-            current_replicas = max(1 + len(cluster.get("replicas") or ()), config["num_replicas"] - 1)
+            known_peers = 1 + len(cluster.get("replicas") or ())  # the leader is not in that list
+            current_replicas = max(known_peers, config["num_replicas"] - 1)
+            # First correct the configured number, then raise it.
             for replicas in (current_replicas, current_replicas + 1):
                 if config["num_replicas"] != replicas:
                     config["num_replicas"] = replicas
                     ask("UPDATE", config)
-        _poll_stream(through, lambda ask: len(_list_peers(ask)) > current_replicas, _CHANGES_S)
+        _poll_stream(through, lambda ask: len(_list_peers(ask)) > current_replicas, _MEMBER_CHANGE_S)
 
     def remove_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. The server leaves the stream's Raft group, and JetStream replaces it if it has another one.
@@ -189,13 +194,14 @@ class NatsAdapter:
         with _open_stream_api(through, timeout_s) as ask:
 
             def has_left() -> bool:
-                return bool(_poll_stream(through, lambda ask: node.name not in _list_peers(ask), _CHANGES_S))
+                return bool(_poll_stream(through, lambda ask: node.name not in _list_peers(ask), _MEMBER_CHANGE_S))
 
             try:
                 ask("PEER.REMOVE", {"peer": node.name})
             except Definite:
                 if has_left():
                     return
+                # The server is still a peer: configure one replica less, and remove it again if necessary.
                 config = ask("INFO")["config"]
                 ask("UPDATE", {**config, "num_replicas": config["num_replicas"] - 1})
                 if not has_left():
@@ -213,7 +219,7 @@ def _open_stream_api(through: Host, timeout_s: float) -> Iterator[Callable[..., 
 
 def _poll_stream(through: Host, read: Callable[[Callable[..., dict[str, Any]]], _T], timeout_s: float) -> _T | None:
     """Return the first true result of ``read(ask)``. A stream drops or refuses requests while it elects a leader."""
-    with _open_stream_api(through, _DROPPED_S) as ask:
+    with _open_stream_api(through, _REQUEST_TIMEOUT_S) as ask:
         return until(lambda: attempt(lambda: read(ask), not_yet=(Definite,))[0], timeout_s, _PAUSE_S)
 
 

@@ -59,10 +59,10 @@ class NatsClient:
     """JetStream counts deliveries, but a new leader of the consumer may not know the last ones."""
 
     def __init__(self, host: Host, timeout_s: float) -> None:
-        self.revision = 0
-        self._declared: set[str] = set()
-        self._next_sequence: dict[str, int] = {}
-        self._last_sent_sequence: dict[str, int] = {}
+        self.revision = 0  # of this client's last write to the bucket
+        self._declared: set[str] = set()  # the streams that are known to exist
+        self._next_sequence: dict[str, int] = {}  # by log: where the next poll begins
+        self._last_sent_sequence: dict[str, int] = {}  # by log
         self._host = host
         self._timeout_s = timeout_s
         self._connection: NatsConnection | None = None
@@ -80,7 +80,11 @@ class NatsClient:
     def _ask(
         self, subject: str, body: bytes = b"", headers: Mapping[str, Any] | None = None, *, read: bool = False
     ) -> dict[str, Any]:
-        """Send a request once, and return its response. It is empty if there is no such message."""
+        """Send a request once, and return its JSON response. It is empty if a requested message does not exist.
+
+        Raises Definite if the request certainly had no effect, which holds for every ``read``, and Indefinite
+        otherwise.
+        """
         connection = self._ensure_connection()
         try:
             (message,) = connection.responses([connection.send(subject, body, headers)])
@@ -88,13 +92,20 @@ class NatsClient:
             self.close()
             raise (Definite if read else Indefinite)(f"{type(error).__name__}: {error}") from error
 
-        reply: dict[str, Any] = {} if message.untaken else orjson.loads(message.body)
-        refusal = {"err_code": "NO_RESPONDERS"} if message.untaken else reply.get("error")
-        if refusal and refusal.get("err_code") != NO_MESSAGE:
+        if message.has_no_responders:
+            refusal: Any = {"err_code": "NO_RESPONDERS"}
+        else:
+            reply: dict[str, Any] = orjson.loads(message.body)
+            refusal = reply.get("error")
+            if not refusal:
+                return reply
+
+        if refusal.get("err_code") != NO_MESSAGE:
             code = str(refusal.get("err_code"))
             reason = str(refusal.get("description", subject))
-            raise_outcome(OUTCOMES, code, reason, read=read or subject.startswith("$JS.API"), cause=OSError(code))
-        return {} if refusal else reply
+            is_always_definite = read or subject.startswith("$JS.API")
+            raise_outcome(OUTCOMES, code, reason, read=is_always_definite, cause=OSError(code))
+        return {}
 
     def api(self, request: str, body: Any = None, *, read: bool = True) -> dict[str, Any]:
         """Return the response of JetStream's API. Raises Definite if it refuses, or does not answer a ``read``."""
@@ -148,6 +159,7 @@ class NatsClient:
                 raise Indefinite(f"{type(error).__name__}: {error}") from error
 
             if message is not None and message.reply is not None:
+                # Acknowledge the message at its reply subject, and wait for the server's confirmation.
                 try:
                     list(connection.responses([connection.send(message.reply, b"+ACK")], self._timeout_s / 2))
                 except (OSError, ValueError):
@@ -180,12 +192,14 @@ class NatsClient:
             self.close()
             raise Definite(f"{type(error).__name__}: {error}") from error
 
+        # A server that lacks this client's own record is out of date, so its empty result is not the log's end.
         if not records and last < self._last_sent_sequence.get(log, 0):
             raise Definite(
                 f"{log} ends at {last - 1}, before this client's own record {self._last_sent_sequence[log] - 1}"
             )
         if records:
-            self._next_sequence[log] = records[-1][0] + 2
+            last_offset, _ = records[-1]
+            self.seek(log, last_offset + 1)
         return records
 
     def seek(self, log: str, offset: int) -> None:
@@ -255,6 +269,7 @@ class BlockingProxy:
         self._timeout_s = timeout_s
 
     def __getattr__(self, name: str) -> Any:
+        """Return an attribute of the wrapped object. A method is replaced by one that waits for its result."""
         attribute = getattr(self._inner, name)
         if not callable(attribute) or isinstance(attribute, type):
             return self._wrap(attribute)

@@ -43,6 +43,8 @@ _VOTE_REQUEST_LAYOUT = struct.Struct("<QQQ8s")  # term, last term, last index, c
 _VOTE_RESPONSE_LAYOUT = struct.Struct("<Q8sB")  # term, voter, flags
 _APPEND_LAYOUT = struct.Struct("<8sQQQQH")  # leader, term, commit, previous term and index, number of entries
 _APPEND_RESPONSE_LAYOUT = struct.Struct("<QQ8sB")  # term, index, follower, success
+_PEER_HASH_BYTES = 8
+_MAX_VARINT_BYTES = 10
 
 
 def peer_hash(name: str) -> str:
@@ -61,8 +63,10 @@ def line_size(data: bytes | bytearray, place: int) -> int | None:
     """Return the size of the line at ``place`` with its payload, or None if it is incomplete. Raises Malformed."""
     end = data.find(b"\r\n", place)
     if end < 0:
+        # The line is incomplete. Wait for the rest only if it begins like a known verb.
         start = bytes(data[place : place + 8])
-        may_be_verb = any(verb.startswith(start.split(b" ")[0].rstrip(b"\r")) for verb in SIZED | _PLAIN)
+        first_word = start.split(b" ")[0].rstrip(b"\r")
+        may_be_verb = any(verb.startswith(first_word) for verb in SIZED | _PLAIN)
         if may_be_verb and len(data) - place < _MAX_LINE:
             return None
         raise Malformed("no line of a route")
@@ -72,6 +76,7 @@ def line_size(data: bytes | bytearray, place: int) -> int | None:
     if verb in _PLAIN:
         return line_bytes
 
+    # The last argument is the payload's size: "RMSG account subject 25".
     words = arguments.split()
     size = words[-1] if words else b""
     if verb not in SIZED or not size.isdigit() or len(size) > 9 or int(size) > _MAX_PAYLOAD:
@@ -97,19 +102,21 @@ def forged_after(kind: str, unit: bytes) -> bool:
 
 
 def forge(kind: str, fields: Mapping[str, int], like: bytes) -> bytes:
-    """See ``Codec.forge``. The message gets the group and the sender of ``like``."""
+    """Return a new Raft message with these fields, and with the group and sender of the real message ``like``."""
     term = fields["term"]
     index = fields["index"]
     if kind == "MsgAppResp" and (match := _APPEND_RESPONSE(like)) is not None:
-        peer = like[match.end() + 16 : match.end() + 24]
+        destination = match[1]
+        peer_offset = match.end() + struct.calcsize("<QQ")  # after the term and the index
+        peer = like[peer_offset : peer_offset + _PEER_HASH_BYTES]
         payload = _APPEND_RESPONSE_LAYOUT.pack(term, index, peer, not fields["reject"])
-        return b"RMSG %s 25\r\n" % match[1] + payload + b"\r\n"
+        return b"RMSG %s %d\r\n" % (destination, len(payload)) + payload + b"\r\n"
 
     match = _APPEND(like)
     if match is None or kind not in ("MsgHeartbeat", "MsgVote"):
         raise Malformed(f"of nats-server {', '.join(FORGED)} can be forged, after an append or an answer to one")
     account, group, inbox = match.groups()
-    sender = like[match.end() : match.end() + 8]
+    sender = like[match.end() : match.end() + _PEER_HASH_BYTES]
 
     if kind == "MsgVote":
         payload = _VOTE_REQUEST_LAYOUT.pack(term, fields["log_term"], index, sender)
@@ -118,9 +125,11 @@ def forge(kind: str, fields: Mapping[str, int], like: bytes) -> bytes:
         payload = _APPEND_LAYOUT.pack(sender, term, fields["commit"], fields["log_term"], index, 0)
         subject = b"$NRG.AE." + group
         *_, entry_count = _APPEND_LAYOUT.unpack_from(like, match.end())
-        if entry_count == 0:  # newer versions end it with one byte more
-            payload += like[match.end() + _APPEND_LAYOUT.size : -2][:1]
-        elif not account:
+        # Newer versions end an append with one byte more.
+        if entry_count == 0:  # ``like`` is a heartbeat, too: copy that byte if it has one
+            trailer = like[match.end() + _APPEND_LAYOUT.size : -len(b"\r\n")]
+            payload += trailer[:1]
+        elif not account:  # only 2.10 and newer leave the account out
             payload += b"\0"
     return b"RMSG %s%s %s %d\r\n" % (account, subject, inbox, len(payload)) + payload + b"\r\n"
 
@@ -136,7 +145,10 @@ _ENTRIES = (
     "catchup",
 )
 """What the entries do, by their type (``encodeStreamMsg`` in server/jetstream_cluster.go has that of a proposal)."""
-_MESSAGE = 4
+_PROPOSAL_ENTRY = _ENTRIES.index("proposal")
+_REMOVE_PEER_ENTRY = _ENTRIES.index("remove_peer")
+# The first byte of a proposal
+_STREAM_MESSAGE = 4
 _BATCH = 16
 _BATCH_END = 17
 
@@ -144,7 +156,7 @@ _BATCH_END = 17
 def read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     """Return the operation of an entry. A message to a stream has its subject as the key, and its headers as detail."""
     name = _ENTRIES[kind] if kind < len(_ENTRIES) else f"entry_{kind}"
-    if kind == 0:
+    if kind == _PROPOSAL_ENTRY:
         try:
             return (_parse_proposal(name, data),)
         except (IndexError, struct.error):
@@ -156,14 +168,16 @@ def _parse_proposal(name: str, data: bytes) -> LoggedOperation:
     """Return the message that a proposal adds to its stream. Raises IndexError or struct.error if it is another one."""
     offset = 0
     if data[0] in (_BATCH, _BATCH_END):  # the batch's id and a varint precede the message
-        offset = 3 + struct.unpack_from("<H", data, 1)[0]
-        while data[offset] & 0x80:
+        (batch_id_size,) = struct.unpack_from("<H", data, 1)
+        offset = struct.calcsize("<BH") + batch_id_size
+        while data[offset] & 0x80:  # this bit is set in all bytes of a varint except the last
             offset += 1
         offset += 1
-    if data[offset] != _MESSAGE:
+    if data[offset] != _STREAM_MESSAGE:
         raise IndexError
     offset += 17  # the type, the last sequence and the time
 
+    # Four parts follow, each after its size: the subject, the reply subject, the headers and the value.
     parts = []
     for size_format in ("<H", "<H", "<H", "<I"):
         (size,) = struct.unpack_from(size_format, data, offset)
@@ -174,7 +188,8 @@ def _parse_proposal(name: str, data: bytes) -> LoggedOperation:
         offset += size
 
     subject, _, headers, value = parts
-    detail = ", ".join(headers.decode("utf-8", "replace").split("\r\n")[1:]).strip(", ")
+    _version_line, *header_lines = headers.decode("utf-8", "replace").split("\r\n")
+    detail = ", ".join(header_lines).strip(", ")
     # The servers refuse a message if its subject has another last message than its headers expect.
     return LoggedOperation(name, subject, value, detail=detail, effect=CONDITIONAL)
 
@@ -204,21 +219,34 @@ class _RouteKnowledge:
         return self.names.get(text, text)
 
 
+def _parse_reply_subject(words: list[bytes]) -> bytes:
+    """Return the reply subject in ``account subject [reply | "+" reply queues | "|" queues] size``, or b""."""
+    _account, _subject, *optional, _size = words
+    if len(optional) >= 2 and optional[0] == b"+":
+        return optional[1]
+    if len(optional) == 1 and optional[0] != b"|":
+        return optional[0]
+    return b""
+
+
 class NatsTap(FramedTap):
     """One direction of a route."""
 
     def __init__(self, out: Output, flow: Flow, shared: _RouteKnowledge, *, joined: bool) -> None:
         super().__init__(out, out.channel("route", flow, _CODEC), joined=joined)
         self._shared = shared
-        self._introduced = joined
-        self._dedicated = False
+        self._has_greeted = joined
+        self._is_account_route = False
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
         match = JOIN.search(data, place)
         return -1 if match is None else match.start()
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
-        """See ``FramedTap``; ``resume`` is the size of a line with its payload, once the line has come."""
+        """Return the offset at which the message at ``place`` ends, or MORE if it is incomplete.
+
+        ``resume`` keeps the size of an incomplete message, so that its first line is parsed only once.
+        """
         if isinstance(self.resume, int):
             return place + self.resume if len(data) - place >= self.resume else MORE
         size = line_size(data, place)
@@ -230,6 +258,7 @@ class NatsTap(FramedTap):
         return place + size
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
+        """Decode a complete protocol message from the packets ``first`` to ``mark``. Return 0: no bytes are skipped."""
         verb, _, rest = raw[: raw.index(b"\r\n")].partition(b" ")
         if verb in SIZED:
             if not raw.endswith(b"\r\n"):
@@ -241,35 +270,34 @@ class NatsTap(FramedTap):
 
     def _read_payload(self, verb: bytes, words: list[bytes], raw: bytes, first: int, mark: int) -> None:
         """Read a line with a payload: a Raft message, or a server's periodic report with its name."""
-        if words[0].startswith(b"$NRG.") or (self._dedicated and words[0].startswith(b"$SYS.")):
+        if words[0].startswith(b"$NRG.") or (self._is_account_route and words[0].startswith(b"$SYS.")):
             words.insert(0, b"$SYS")  # the dedicated route of an account leaves its name out
         if len(words) < 3:
             return
 
-        if words[1].startswith(b"$NRG."):
-            # The words are: account, subject, [reply | "+" reply queues | "|" queues], size.
-            reply = b""
-            if words[2] == b"+" and len(words) > 4:
-                reply = words[3]
-            elif words[2] != b"|" and len(words) == 4:
-                reply = words[2]
+        subject = words[1]
+        if subject.startswith(b"$NRG."):  # the prefix of Raft's subjects
             payload = raw[raw.index(b"\r\n") + 2 : -2]
-            if verb != b"RMSG" or not self._read_raft_message(words[1], reply, payload, raw, first, mark):
+            is_understood = verb == b"RMSG" and self._read_raft_message(
+                subject, _parse_reply_subject(words), payload, raw, first, mark
+            )
+            if not is_understood:
                 self.out.taps.unparsed += len(raw)
-        elif verb == b"RMSG" and words[1].startswith(b"$SYS.SERVER."):
+        elif verb == b"RMSG" and subject.startswith(b"$SYS.SERVER."):
             match = _SERVER_NAME(raw)
             if match is not None:
                 self._learn_name(match[1].decode("utf-8", "replace"))
 
     def _read_info(self, info: bytes) -> None:
-        if not self._introduced and b'"route_account":"' in info:
-            self._dedicated = self.peer._dedicated = True
+        """Learn a server's name from an INFO line. The first one is the sender's greeting, and describes the route."""
+        if not self._has_greeted and b'"route_account":"' in info:
+            self._is_account_route = self.peer._is_account_route = True
         match = re.search(rb'"server_name":"([^"\\]{1,200})"', info)
         if match is not None:
             name = match[1].decode("utf-8", "replace")
             self._learn_name(name)
-            if not self._introduced:  # later INFO lines are about other servers
-                self._introduced = True
+            if not self._has_greeted:  # later INFO lines are about other servers
+                self._has_greeted = True
                 self._set_sender(name)
 
     def _learn_name(self, name: str) -> None:
@@ -302,6 +330,7 @@ class NatsTap(FramedTap):
                 is_reply = len(payload) in response_sizes or len(payload) >= _APPEND_LAYOUT.size
                 self.out.lost_at_join += is_reply
                 return is_reply
+            # An inbox's subject shows neither kind nor group. They were remembered from the request that named it.
             kind, group, request_term = request
             stored = kind == "AE"
 
@@ -333,7 +362,8 @@ class NatsTap(FramedTap):
             message.reject = not success
         elif kind in ("P", "RP"):
             message = self._create_message("MsgProp", self.channel.source, group, 0, first, mark, raw)
-            message.entries = (Entry(0, 0, payload, 0 if kind == "P" else 4, read_operations),)
+            entry_type = _PROPOSAL_ENTRY if kind == "P" else _REMOVE_PEER_ENTRY
+            message.entries = (Entry(term=0, index=0, data=payload, type=entry_type, reader=read_operations),)
         else:
             return False
 
@@ -359,10 +389,10 @@ class NatsTap(FramedTap):
             entry_end = offset + 4 + size
             if size < 1 or entry_end > len(payload):
                 return None
+            entry_type = payload[offset + 4]
+            data = payload[offset + 5 : entry_end]
             # All entries of one append have the same index.
-            entries.append(
-                Entry(term, previous_index + 1, payload[offset + 5 : entry_end], payload[offset + 4], read_operations)
-            )
+            entries.append(Entry(term, previous_index + 1, data, entry_type, read_operations))
             offset = entry_end
 
         extra = self._read_catchup_term(payload, offset)
@@ -393,9 +423,9 @@ class NatsTap(FramedTap):
         if offset == len(payload):
             return None
         value = 0
-        for index, byte in enumerate(payload[offset : offset + 10]):
-            value |= (byte & 0x7F) << 7 * index
-            if byte < 0x80:
+        for index, byte in enumerate(payload[offset : offset + _MAX_VARINT_BYTES]):
+            value |= (byte & 0x7F) << (7 * index)
+            if byte < 0x80:  # the varint's last byte
                 self.out.unknown_field_bytes += len(payload) - offset - index - 1
                 return {"catchup_term": value}
         self.out.unknown_field_bytes += len(payload) - offset
@@ -404,6 +434,7 @@ class NatsTap(FramedTap):
     def _create_message(
         self, kind: str, source: str | None, group: str, term: int, first: int, mark: int, raw: bytes
     ) -> RaftMessage:
+        """Return a group's message that arrived in the packets ``first`` to ``mark``, and remember its sender."""
         if source is not None and source != self.channel.source:
             self._set_sender(source)  # routes have one hop, so a message's author is the sender on this connection
         message = self.message(kind, term, first, mark, raw)
@@ -413,6 +444,7 @@ class NatsTap(FramedTap):
 
 
 def _taps(out: Output) -> PairTaps:
+    """Return a factory for the two decoders of a connection. All connections share what they learn."""
     shared = _RouteKnowledge()
 
     def pair(client: Flow, server: Flow, *, joined: bool) -> tuple[Consumer, Consumer]:
@@ -436,7 +468,10 @@ _WRITABLE = {
 
 
 def _write_fields(line: bytes, values: Mapping[int, int]) -> bytes:
-    """See ``UnitRewriter.write``. A location is an offset in the payload. Success is the lowest bit of a byte."""
+    """Return the message with ``values`` written at their offsets in the payload.
+
+    A number takes eight bytes. A bool replaces only the lowest bit of its byte.
+    """
     rewritten = bytearray(line)
     payload_start = line.index(b"\r\n") + 2
     for offset, value in values.items():

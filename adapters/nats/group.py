@@ -13,7 +13,7 @@ _LEADER = """SELECT source FROM messages
     WHERE grp = ?1 AND kind IN ('MsgApp', 'MsgHeartbeat') ORDER BY id DESC LIMIT 1"""
 _TERM = """SELECT max(term) FROM messages
     WHERE grp = ?1 AND kind IN ('MsgApp', 'MsgHeartbeat') AND source = coalesce(?2, source)"""
-LOST = """SELECT max(last_index) FROM messages
+LAST_DROPPED_INDEX = """SELECT max(last_index) FROM messages
     WHERE grp = ?1 AND source = ?2 AND kind = 'MsgApp' AND verdict LIKE 'drop%'"""
 """The last entry of a leader (?2) of a group (?1) whose append was dropped."""
 

@@ -28,12 +28,12 @@ _SNAPSHOT_S = 8.0
 _CHUNK_S = 15.0
 _TEMPORARILY_UNAVAILABLE = 10008
 """An error after which the request may be carried out all the same."""
-_NOT_YET = (10058, 10130, 10005)
+_RETRIED_ERRORS = (10058, 10130, 10005)
 """The errors of creating or restoring a stream while an older one still has its name, or a server is not back yet."""
 _NO_STREAM = 10059
 _CONSUMER = "c"
 """The name of each stream's durable consumer."""
-_WITH_DOMAIN = 11
+_ACK_WORDS_WITH_DOMAIN = 11
 """The number of words of ``$JS.ACK.DOMAIN.ACCOUNT.STREAM.CONSUMER.DELIVERED.SEQUENCE…``. Without a domain, it is 9."""
 _TRIES = 8
 _PAUSE_S = 0.5
@@ -55,7 +55,7 @@ class NatsMessage(NamedTuple):
     body: bytes
 
     @property
-    def untaken(self) -> bool:
+    def has_no_responders(self) -> bool:
         """Whether no server took the request."""
         return " 503" in self.head.partition("\r\n")[0]
 
@@ -64,17 +64,19 @@ class NatsConnection:
     """A connection on which requests are sent, and their responses awaited. ``socket`` shows whether it still lives."""
 
     def __init__(self, host: Host, timeout_s: float = _ASK_S) -> None:
+        """Connect, and subscribe to a unique inbox. The response to request N comes on the subject ``inbox.N``."""
         self.socket = socket.create_connection((host.address, CLIENT_PORT), _CONNECT_S)
         self.socket.settimeout(timeout_s)
         self._timeout_s = timeout_s
-        self._last_number = 0
-        self.early: dict[int, NatsMessage] = {}
+        self._last_request_number = 0
+        self.unclaimed_responses: dict[int, NatsMessage] = {}
         self._file = self.socket.makefile("rb")
         self._inbox = f"_INBOX.{time.monotonic_ns()}{id(self)}"
 
         try:
             options = b'{"verbose":false,"pedantic":false,"headers":true,"no_responders":true}'
             self.socket.sendall(b"CONNECT %s\r\nSUB %s.* 1\r\nPING\r\n" % (options, self._inbox.encode()))
+            # The server handles commands in order, so its PONG confirms the subscription.
             while (line := self._file.readline()) != b"PONG\r\n":
                 if not line:
                     raise ConnectionError(f"{host.name} closed the connection")
@@ -95,11 +97,12 @@ class NatsConnection:
 
     def send(self, subject: str, body: bytes = b"", headers: Mapping[str, Any] | None = None) -> int:
         """Send a request; return its number."""
-        self._last_number += 1
-        self._publish(subject, f"{self._inbox}.{self._last_number}", body, headers)
-        return self._last_number
+        self._last_request_number += 1
+        self._publish(subject, f"{self._inbox}.{self._last_request_number}", body, headers)
+        return self._last_request_number
 
     def _publish(self, subject: str, reply: str, body: bytes, headers: Mapping[str, Any] | None = None) -> None:
+        """Send a message: ``PUB subject reply size``, or ``HPUB subject reply header_size total_size`` with headers."""
         if headers is None:
             self.socket.sendall(f"PUB {subject} {reply} {len(body)}\r\n".encode() + body + b"\r\n")
             return
@@ -135,14 +138,18 @@ class NatsConnection:
         words_with_reply = 6 if has_headers else 5
         reply = words[3] if len(words) == words_with_reply else None
 
+        # The subject of a response ends in the number of its request.
         subject_suffix = words[1].rpartition(".")[2]
         number = int(subject_suffix) if subject_suffix.isdigit() else 0
         return NatsMessage(number, reply, data[:header_size].decode(), data[header_size:])
 
     def responses(self, numbers: Sequence[int], timeout_s: float | None = None) -> Iterator[NatsMessage]:
-        """Yield the responses to requests in the order of the numbers. ``early`` has those that wait for their turn."""
+        """Yield the responses to the requests with these numbers, in this order.
+
+        A response that arrives before its turn waits in ``unclaimed_responses``.
+        """
         deadline = time.monotonic() + (timeout_s or self._timeout_s)
-        arrived = self.early = {}
+        arrived = self.unclaimed_responses = {}
         for number in numbers:
             while number not in arrived:
                 message = self.next(deadline)
@@ -153,8 +160,11 @@ class NatsConnection:
         """Yield up to ``count`` messages of a durable consumer, as many as there are. Each asks to be acknowledged."""
         request = orjson.dumps({"batch": count, "no_wait": True})
         number = self.send(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{consumer}", request)
-        while count and (message := self.next(until)).number != number:  # else it is a status: there are no more
-            if message.reply is not None:  # else it is a late response
+        while count:
+            message = self.next(until)
+            if message.number == number:  # a status instead of a message: there are no more
+                return
+            if message.reply is not None:  # else it is a late response to an earlier request
                 count -= 1
                 yield message
 
@@ -162,7 +172,7 @@ class NatsConnection:
         """Return the response of JetStream's API as JSON. Raises NotDone if no server takes the request."""
         payload = b"" if body is None else orjson.dumps(body)
         (message,) = self.responses([self.send(f"$JS.API.{what}", payload)], timeout_s)
-        if message.untaken:
+        if message.has_no_responders:
             raise NotDone(f"no server takes {what}")
         return orjson.loads(message.body)
 
@@ -174,6 +184,7 @@ class NatsConnection:
         self.socket.sendall(f"SUB {request['deliver_subject']} 2\r\n".encode())  # a wildcard makes the server wait 2 s
         number = self.send(f"$JS.API.STREAM.SNAPSHOT.{stream}", orjson.dumps(request))
 
+        # The response has the description. The parts come separately, and an empty message ends them.
         description: dict[str, Any] | None = None
         is_complete = False
         while description is None or not is_complete:
@@ -214,7 +225,9 @@ class NatsRequests:
 
         A stream that refuses messages over its limit gets them one by one, as it checks concurrent ones in any order.
         """
-        if not calls[0][0].startswith("publish"):
+        first_request, _ = calls[0]
+        if not first_request.startswith("publish"):
+            # Each of these requests has a method of its name, such as ``_purge``.
             yield from (getattr(self, f"_{request}")(arguments) for request, arguments in calls)
         elif len(calls) > 1 and self._kept.get("refuses"):
             for call in calls:
@@ -223,18 +236,23 @@ class NatsRequests:
             yield from self._collect_acknowledgements([self._send(arguments) for _, arguments in calls])
 
     def _collect_acknowledgements(self, numbers: Sequence[int]) -> Iterator[Any]:
-        """Yield the responses to messages. During an election, a stream may drop one and store those that follow."""
+        """Yield for each published message its sequence in the stream, or ``["no", error code]``.
+
+        Raises Overtaken if only later messages got a response: during an election, a stream may drop one and store
+        those that follow.
+        """
         try:
             for message in self.wire.responses(numbers):
-                if message.untaken and len(numbers) == 1:
+                if message.has_no_responders and len(numbers) == 1:
                     raise NotDone("no server takes messages of the stream")
-                yield ["no", 503] if message.untaken else _parse_result(orjson.loads(message.body), "seq")
+                yield ["no", 503] if message.has_no_responders else _parse_result(orjson.loads(message.body), "seq")
         except OSError as error:
-            if self.wire.early.keys() & numbers:
+            if self.wire.unclaimed_responses.keys() & numbers:
                 raise Overtaken(f"only later messages got a response: {error}") from error
             raise
 
     def _send(self, arguments: Mapping[str, Any]) -> int:
+        """Publish a value, padded with ``size`` bytes, without waiting. Return the number of the request."""
         headers: dict[str, Any] = {EXPECTED: arguments["expect"]} if "expect" in arguments else {}
         if arguments.get("rollup"):
             headers["Nats-Rollup"] = "sub"
@@ -247,9 +265,10 @@ class NatsRequests:
         )
 
     def _create_key(self, arguments: Mapping[str, Any]) -> Any:
-        """Publish the first value of a key, or the one after its marker."""
+        """Publish a value only if its key is absent: never written, or with a deletion marker as its last message."""
         response = self.ask("publish", {**arguments, "expect": 0})
-        if not isinstance(response, list) or response[1] not in OTHER_LAST:
+        has_messages = isinstance(response, list) and response[1] in OTHER_LAST  # ["no", error code]
+        if not has_messages:
             return response
 
         last = self.wire.api(
@@ -306,9 +325,10 @@ class NatsRequests:
 
         messages = self.wire.pull(self._stream, _CONSUMER, arguments["count"], time.monotonic() + _ASK_S)
         replies = [message.reply or "" for message in messages]
+        # Acknowledge all messages, and wait until the server has confirmed each.
         for _ in self.wire.responses([self.wire.send(reply, b"+ACK") for reply in replies]):
             pass
-        return [delivery(reply)[1] for reply in replies]
+        return [sequence for _, sequence in map(delivery, replies)]
 
     def _backup(self, arguments: Mapping[str, Any]) -> Any:
         """Keep a backup for a later restore, if it agrees with the model. A deposed leader may send an older state."""
@@ -318,19 +338,21 @@ class NatsRequests:
             raise NotDone(f"no backup: {error}") from error
 
         model = arguments["held"]
-        shape = arguments["held"]["shape"]
-        expected = model["last"], len(model["messages"]), shape["max_msgs"], shape["max_msgs_per_subject"]
+        shape = model["shape"]
         state = description["state"]
         config = description["config"]
-        if (state["last_seq"], state["messages"], config["max_msgs"], config["max_msgs_per_subject"]) != expected:
+        expected = (model["last"], len(model["messages"]), shape["max_msgs"], shape["max_msgs_per_subject"])
+        actual = (state["last_seq"], state["messages"], config["max_msgs"], config["max_msgs_per_subject"])
+        if actual != expected:
             return ["no", "another state"]
         self._kept["backup"] = description, parts
         return "done"
 
     def _restore(self, arguments: Mapping[str, Any]) -> Any:
-        """Replace the stream by its backup, and its copy by a new one.
+        """Delete the stream, and restore it from the kept backup (``earlier``) or from a new one.
 
-        An old copy would rightly get all messages again: https://github.com/nats-io/nats-server/pull/8384
+        A stream that mirrors or sources it (its copy) is created again, because an old copy would rightly get all
+        messages again: https://github.com/nats-io/nats-server/pull/8384
         """
         description, parts = self._kept["backup"] if arguments.get("earlier") else self.wire.snapshot(self._stream)
         shape = arguments.get("shape", {})
@@ -340,6 +362,8 @@ class NatsRequests:
             response = self._create_stream(
                 "RESTORE", self._stream, {"config": description["config"], "state": description["state"]}
             )
+
+            # An empty part ends the upload. Its response has the result of the restore.
             for part in [*parts, b""]:
                 last_response = self._send_backup_part(response["deliver_subject"], part)
             if "error" in (reply := orjson.loads(last_response.body)):  # the old stream is deleted, so it is no refusal
@@ -353,7 +377,7 @@ class NatsRequests:
         """Send a part of a backup, and return the response. This server may not know yet who takes the subject."""
         for _ in range(_TRIES):
             (response,) = self.wire.responses([self.wire.send(subject, part)], _CHUNK_S)
-            if not response.untaken:
+            if not response.has_no_responders:
                 return response
             time.sleep(_PAUSE_S)
         raise RuntimeError("no server takes the parts of the backup")
@@ -373,7 +397,7 @@ class NatsRequests:
             response = self.wire.api(f"STREAM.{operation}.{name}", request, _CHANGE_S)
             if "error" not in response:
                 return response
-            if response["error"].get("err_code") not in _NOT_YET:
+            if response["error"].get("err_code") not in _RETRIED_ERRORS:
                 break
             time.sleep(_PAUSE_S)
         raise RuntimeError(response["error"]["description"])
@@ -401,7 +425,7 @@ def _parse_result(response: Mapping[str, Any], field: str | None = None) -> Any:
 def delivery(reply: str) -> tuple[int, int]:
     """Return how often a message was delivered, and its sequence, from the subject of its acknowledgement."""
     words = reply.split(".")
-    count_index = 6 if len(words) >= _WITH_DOMAIN else 4
+    count_index = 6 if len(words) >= _ACK_WORDS_WITH_DOMAIN else 4
     return int(words[count_index]), int(words[count_index + 1])
 
 

@@ -34,8 +34,8 @@ from raftmon.setup.topology import Host, Topology
 LIMITS = ["max_msgs", "max_msgs_per_subject"]
 _READ_S = 5.0
 _CATCHES_UP_S = 45.0
-_PAUSE_S = 0.3
 """How long a copy may be behind: nats-server waits 10 s, then 20 s, until it asks the origin again."""
+_PAUSE_S = 0.3
 _COUNTS = ("messages", "last_seq", "bytes", "num_subjects")
 """What all replicas must agree on. Where the first of the deleted messages begin is each one's own matter."""
 
@@ -49,9 +49,10 @@ def copy_cell(sequence: str) -> str:
 
 
 def replicas_of(host: Host, names: Sequence[str]) -> dict[str, Held | None]:
-    """Return the cells of streams on one server, or None for a stream of which it has no replica.
+    """Return the contents of streams on one server (see ``_read_replica``), or None if it has no replica of one.
 
-    If the leader reports a replica that clients do not find, this is its state, which differs from the others'.
+    If the leader reports a replica that clients do not find, the error becomes its state, so that it differs from the
+    other replicas.
     """
     status = http_json(f"{host.address}:{MONITOR_PORT}", "/jsz?accounts=true&streams=true&config=true", _READ_S)
     if status is None:
@@ -75,25 +76,31 @@ def replicas_of(host: Host, names: Sequence[str]) -> dict[str, Held | None]:
 
         deadline = time.monotonic() + _CATCHES_UP_S
         for name, cells in replicas.items():
-            if cells is None or not (copy_kind := streams[name].get("config", {}).get("description")):
+            if cells is None:
                 continue
+            # The description says whether a second stream copies this one: "mirror" or "source".
+            copy_kind = streams[name].get("config", {}).get("description")
+            if not copy_kind:
+                continue
+
             if streams[name]["config"]["num_replicas"] == server_count:  # so each server has a replica of the copy, too
-                cells["state"][1]["copy"] = _counts(streams.get(copy_of(name), {}))
+                _, counts = cells["state"]
+                counts["copy"] = _replica_counts(streams.get(copy_of(name), {}))
             if streams[name]["cluster"]["leader"] == host.name:
-                cells.update(
-                    _read_copy(wire, name, copy_kind, [int(cell) for cell in cells if cell != "state"], deadline)
-                )
+                sequences = [int(cell) for cell in cells if cell != "state"]
+                cells.update(_read_copy(wire, name, copy_kind, sequences, deadline))
     return replicas
 
 
-def _counts(stream: Mapping[str, Any]) -> dict[str, Any]:
+def _replica_counts(stream: Mapping[str, Any]) -> dict[str, Any]:
     return {count: stream.get("state", {}).get(count, 0) for count in _COUNTS}
 
 
 def _read_replica(wire: NatsConnection, server: str, stream: Mapping[str, Any]) -> Held:
-    """Return what a server reports of its replica; the leader's messages, too, as these are what clients get.
+    """Return a replica's counts and limits under "state", and on the leader also each message under its sequence.
 
-    Raises LookupError if there is no such stream for clients.
+    Each value is a pair: what the model predicts, and what is only compared between servers. Raises LookupError if
+    there is no such stream for clients.
     """
     name = stream["name"]
     state = stream["state"]
@@ -102,7 +109,7 @@ def _read_replica(wire: NatsConnection, server: str, stream: Mapping[str, Any]) 
         raise RuntimeError(f"{name} has no leader")
 
     limits = {limit: stream.get("config", {}).get(limit) for limit in LIMITS}
-    cells: Held = {"state": ("", {**_counts(stream), "config": limits})}
+    cells: Held = {"state": ("", {**_replica_counts(stream), "config": limits})}
     if leader == server:
         for message in stored_messages(wire, name, _sequences(state)):
             cells[str(message["seq"])] = (_content(message), None)
@@ -118,11 +125,16 @@ def _read_copy(wire: NatsConnection, name: str, kind: str, sequences: Sequence[i
 
         cells: Held = {}
         for message in stored_messages(wire, copy_of(name), _sequences(info["state"])):
-            origin = (header_of(message, "Nats-Stream-Source").split() or ["", "no message"])[1]
-            cell = copy_cell(str(message["seq"]) if kind == "mirror" else origin)
-            cells[f"{cell}, again" if cell in cells else cell] = (_content(message), None)
+            # A mirror keeps the origin's sequences. A source has them in a header: "STREAM SEQUENCE …".
+            source_header = header_of(message, "Nats-Stream-Source").split()
+            source_sequence = source_header[1] if source_header else "no message"
+            cell = copy_cell(str(message["seq"]) if kind == "mirror" else source_sequence)
+            if cell in cells:  # the message was copied twice
+                cell = f"{cell}, again"
+            cells[cell] = (_content(message), None)
 
-        if not sequences or copy_cell(str(max(sequences))) in cells or time.monotonic() > deadline:
+        has_caught_up = not sequences or copy_cell(str(max(sequences))) in cells
+        if has_caught_up or time.monotonic() > deadline:
             return cells
         time.sleep(_PAUSE_S)
 
@@ -137,7 +149,8 @@ def _content(message: Mapping[str, Any]) -> list[str]:
     return [message["subject"].rpartition(".")[2], value.rstrip("x") or header_of(message, OPERATION)]
 
 
-def _settings(shape: Mapping[str, Any]) -> str:
+def _script_settings(shape: Mapping[str, Any]) -> str:
+    """Return the arguments of nats-py's ``add_stream`` as source code. The script's ``s`` is the stream's name."""
     if shape.get("copy"):
         raise InputError("a script cannot show what is wrong with a mirror or a source, so there is no report")
     limits = [f"{name}={shape[name]}" for name in ("max_msgs", "max_msgs_per_subject") if shape[name] > 0]
@@ -147,35 +160,42 @@ def _settings(shape: Mapping[str, Any]) -> str:
     )
 
 
-def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None:
+def _script_line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None:
+    """Return a request as a line of a standalone Python script, or None if a script cannot express it.
+
+    In the script, ``js`` is nats-py's client, ``s`` is the stream's name, and ``do`` waits for a call.
+    """
     subject = prefixed_key("{s}.", arguments.get("subject"))
     if request in ("publish", "publish_if"):
         headers = {"Nats-Rollup": "sub"} if arguments.get("rollup") else {}
         if "expect" in arguments:
             headers[EXPECTED] = str(arguments["expect"])
-        more = f", headers={headers}" if headers else ""
-        return f"do(js.publish({subject}, bytes({arguments['size'] or 1}){more}))"
+        headers_argument = f", headers={headers}" if headers else ""
+        return f"do(js.publish({subject}, bytes({arguments['size'] or 1}){headers_argument}))"
     if request == "remove_key":
         headers = {OPERATION: MARKERS[arguments["purge"]], **({"Nats-Rollup": "sub"} if arguments["purge"] else {})}
         return f'do(js.publish({subject}, b"", headers={headers}))'
     if request == "delete":
         return f"do(js.delete_msg(s, {arguments['message']}))"
     if request == "purge":
-        only = "" if arguments["subject"] is None else f", subject={subject}"
-        return f"do(js.purge_stream(s{only}{', keep=' + str(arguments['keep']) if arguments['keep'] else ''}))"
+        subject_argument = "" if arguments["subject"] is None else f", subject={subject}"
+        keep_argument = f", keep={arguments['keep']}" if arguments["keep"] else ""
+        return f"do(js.purge_stream(s{subject_argument}{keep_argument}))"
     if request == "update":
-        return f"do(js.update_stream({_settings(arguments['shape'])}))"
+        return f"do(js.update_stream({_script_settings(arguments['shape'])}))"
     if request == "elect":
-        of = "CONSUMER.LEADER.STEPDOWN.{s}.c" if arguments.get("of") == "consumer" else "STREAM.LEADER.STEPDOWN.{s}"
-        return f'do(js._nc.request(f"$JS.API.{of}"))'
+        endpoint = (
+            "CONSUMER.LEADER.STEPDOWN.{s}.c" if arguments.get("of") == "consumer" else "STREAM.LEADER.STEPDOWN.{s}"
+        )
+        return f'do(js._nc.request(f"$JS.API.{endpoint}"))'
     return None
 
 
 SCRIPT = ApiScript(
     "nats-py",
     "nats-server in PATH, and nats-py; it uses the ports 422x, 622x and 822x of 127.0.0.1",
-    _line,
-    lambda shape: f"do(js.add_stream({_settings(shape)}))",
+    _script_line,
+    lambda shape: f"do(js.add_stream({_script_settings(shape)}))",
     lambda state: len(state["messages"]),
 )
 
@@ -271,7 +291,10 @@ class NatsDeclaration(Api):
         return {name: dict(part) if isinstance(part, dict) else part for name, part in state.items()}
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
-        """Choose sequences, values and the whole new configuration."""
+        """Return a request's arguments with concrete values for the model's state: "last" becomes a sequence.
+
+        ``number`` makes a published value unique.
+        """
         filled = dict(arguments)
         if "message" in filled:
             sequences = sorted(map(int, state["messages"])) or [0]
@@ -280,17 +303,19 @@ class NatsDeclaration(Api):
         if request in ("publish", "create_key"):
             filled["value"] = f"{number}."
         if request == "publish_if":
-            filled |= {
-                "value": f"{number}.",
-                "expect": _last_sequence_of(state, filled["subject"]) + (filled["expect"] == "wrong"),
-            }
+            filled["value"] = f"{number}."
+            last_sequence = _last_sequence_of(state, filled["subject"])
+            filled["expect"] = last_sequence + 1 if filled["expect"] == "wrong" else last_sequence
         if request == "update":
             filled["shape"] = {**state["shape"], filled["limit"]: filled["value"]}
         if request == "backup":
             filled["held"] = self.copied({name: state[name] for name in ("shape", "last", "messages")})
-        if request == "restore":  # the model of a copy does not go back with its origin
-            filled |= {"shape": state["shape"]} if "removed" in state else {}
-            filled["earlier"] = filled.get("earlier") and "backup" in state and "removed" not in state
+        if request == "restore":
+            has_copy = "removed" in state
+            if has_copy:
+                filled["shape"] = state["shape"]
+            # The model of a copy cannot go back to an earlier backup with its origin.
+            filled["earlier"] = filled.get("earlier") and "backup" in state and not has_copy
         return filled
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
@@ -303,14 +328,19 @@ class NatsDeclaration(Api):
         return documented
 
     def _apply_request(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
+        """Apply a request to the model of a stream, and return the expected response, or ANY if all are allowed.
+
+        ``response`` is the actual one. A refusal is ``["no", error code]``, and a message is ``[subject, value]``.
+        """
         error_code = response[1] if isinstance(response, list) and response[:1] == ["no"] else None
         if error_code == 503:  # no server took it
             return response
 
         if request == "create_key":  # only if the key is not there: its last message, if any, is a marker
             last = _last_sequence_of(state, arguments["subject"])
-            removed = not last or state["messages"][str(last)][1] in MARKERS
-            return _apply_publish(state, {**arguments, "expect": last if removed else -1}, response, error_code)
+            is_absent = not last or state["messages"][str(last)][1] in MARKERS
+            expected_sequence = last if is_absent else -1  # -1 never matches, so the request must be refused
+            return _apply_publish(state, {**arguments, "expect": expected_sequence}, response, error_code)
         if request == "remove_key":
             purge = arguments["purge"]
             return _apply_publish(state, {**arguments, "value": MARKERS[purge], "rollup": purge}, response, error_code)
@@ -319,12 +349,7 @@ class NatsDeclaration(Api):
 
         messages = state["messages"]
         if request in ("delete", "read"):
-            if (key := str(arguments["message"])) not in messages:
-                return ["no", ANY if error_code is None else error_code]
-            if request == "read":
-                return messages[key][0]
-            del messages[key]
-            return "done"
+            return _read_or_delete(messages, request, str(arguments["message"]), error_code)
         if request == "purge":
             return _apply_purge(messages, arguments)
 
@@ -333,7 +358,9 @@ class NatsDeclaration(Api):
         if request == "backup" and response == "done":
             state["backup"] = arguments["held"]
         if request == "restore":
-            state.update(self.copied(state["backup"]) if arguments.get("earlier") else {}, acknowledged=[])
+            if arguments.get("earlier"):
+                state.update(self.copied(state["backup"]))
+            state["acknowledged"] = []
         if request == "update":
             if error_code is not None:
                 return response  # by a rule that the model does not have
@@ -357,31 +384,55 @@ def _last_sequence_of(state: Mapping[str, Any], subject: str) -> int:
 
 def _apply_publish(state: dict[str, Any], arguments: Mapping[str, Any], response: Any, error_code: int | None) -> Any:
     """Add a message to the state, and return its sequence, or the refusal that the documentation requires."""
-    messages = state["messages"]
-    shape = state["shape"]
-    if "expect" in arguments and arguments["expect"] != _last_sequence_of(state, arguments["subject"]):
+    subject = arguments["subject"]
+    if "expect" in arguments and arguments["expect"] != _last_sequence_of(state, subject):
+        # Servers have several codes for "wrong last sequence", and each of them is right.
         return ["no", error_code if error_code in OTHER_LAST else OTHER_LAST[0]]
-    if shape["discard"] == "new" and shape["max_msgs"] > 0:
-        if (
-            error_code in _STREAM_FULL_ERRORS
-        ):  # the leader counts messages that are under way, so it may refuse below the limit
+
+    refuses_when_full = state["shape"]["discard"] == "new" and state["shape"]["max_msgs"] > 0
+    if refuses_when_full:
+        # The leader counts messages that are under way, so it may refuse below the limit.
+        if error_code in _STREAM_FULL_ERRORS:
             return response
-        replaces = (shape["max_msgs_per_subject"] > 0 or arguments.get("rollup")) and _last_sequence_of(
-            state, arguments["subject"]
-        )
-        if len(messages) >= shape["max_msgs"] and not replaces:
+        if not _has_room(state, arguments):
             return ["no", _STREAM_FULL_ERRORS[0]]
 
+    # The server may skip sequences, so any higher one is accepted.
     has_sequence = isinstance(response, int) and response > state["last"]
-    state["last"] = response if has_sequence else state["last"] + 1  # the server may leave some out
-    messages[str(state["last"])] = [arguments["subject"], arguments["value"]]
+    state["last"] = response if has_sequence else state["last"] + 1
+    state["messages"][str(state["last"])] = [subject, arguments["value"]]
     _trim(state)
-    if arguments.get("rollup"):  # it is stored, under all limits, and then the older ones of its subject are purged
-        new_seq = str(state["last"])
-        state["messages"] = {
-            seq: message for seq, message in messages.items() if seq == new_seq or message[0] != arguments["subject"]
-        }
+    if arguments.get("rollup"):  # only after the limits were applied
+        _roll_up(state, subject)
     return state["last"]
+
+
+def _has_room(state: Mapping[str, Any], arguments: Mapping[str, Any]) -> bool:
+    """Whether the stream is below its limit, or a new message may replace an older one of its subject."""
+    shape = state["shape"]
+    if len(state["messages"]) < shape["max_msgs"]:
+        return True
+    may_replace = shape["max_msgs_per_subject"] > 0 or bool(arguments.get("rollup"))
+    return may_replace and _last_sequence_of(state, arguments["subject"]) > 0
+
+
+def _roll_up(state: dict[str, Any], subject: str) -> None:
+    """Remove the messages of a subject, except the one that was just published."""
+    newest = str(state["last"])
+    for sequence, (message_subject, _) in list(state["messages"].items()):
+        if message_subject == subject and sequence != newest:
+            del state["messages"][sequence]
+
+
+def _read_or_delete(messages: dict[str, Any], request: str, sequence: str, error_code: int | None) -> Any:
+    """Apply "read" or "delete", and return the expected response. A missing message may be refused with any code."""
+    if sequence not in messages:
+        return ["no", ANY if error_code is None else error_code]
+    if request == "read":
+        subject, _ = messages[sequence]
+        return subject
+    del messages[sequence]
+    return "done"
 
 
 def _apply_purge(messages: dict[str, Any], arguments: Mapping[str, Any]) -> int:
@@ -394,9 +445,10 @@ def _apply_purge(messages: dict[str, Any], arguments: Mapping[str, Any]) -> int:
 
 
 def _apply_consume(state: dict[str, Any], response: Any) -> Any:
-    """Return what a durable consumer may deliver, whichever server leads it: nothing with a confirmed acknowledgement.
+    """Record the sequences that a consumer delivered (``response``), and return the expected response.
 
-    Its replicas are compared by that alone: a purge changes the state that the leader reports, and no other.
+    That is the actual one, unless a replicated stream delivered an acknowledged message again. The consumer's replicas
+    are checked by this alone, because a purge changes the state that the leader reports, and no other.
     """
     if not response:
         return response

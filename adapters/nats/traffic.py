@@ -46,8 +46,9 @@ class NatsConversation(Conversation):
 
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
-        self._waiting: dict[str, NatsRequest] = {}
-        self._ambiguous: set[str] = set()  # inboxes of several requests at once
+        self._request_by_inbox: dict[str, NatsRequest] = {}
+        self._shared_inboxes: set[str] = set()  # inboxes of several requests at once
+        # If the capture began in mid-connection, the login was missed, and the client's account is unknown.
         self._account = f"{UNCERTAIN}{self.client}" if joined else ""
         self.use_space(self._account)
 
@@ -61,7 +62,10 @@ class NatsConversation(Conversation):
         return _BEGINS.match(payload) is not None
 
     def message(self, side: int, data: bytes, offset: int) -> tuple[Any, int]:
-        """See ``Conversation``. Return (verb, subjects, header, body)."""
+        """Return the message at ``offset`` as (verb, subjects, header, body), and the offset after it.
+
+        A message is a line, or a line and a payload: ``PUB subject reply 5``, CRLF, ``hello``, CRLF.
+        """
         end = data.find(b"\r\n", offset)
         if end < 0:
             raise Incomplete
@@ -88,6 +92,7 @@ class NatsConversation(Conversation):
         return (verb, subjects, data[payload_start:body_start], data[body_start:payload_end]), payload_end + 2
 
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
+        """Process a login, request or response that arrived in the packets ``first`` to ``last``."""
         verb, subjects, head, body = message
         if verb == "CONNECT":
             self._log_in(orjson.loads(body))
@@ -95,10 +100,11 @@ class NatsConversation(Conversation):
             kind, target = classify(subjects[0])
             if kind:
                 request = NatsRequest(kind, target, parse_headers(head), body, self.capture.time_ns(last))
-                self._send(request, subjects[1] if len(subjects) > 1 else "")
-        elif subjects and subjects[0] in self._waiting:
+                inbox = subjects[1] if len(subjects) > 1 else ""
+                self._track_request(request, inbox)
+        elif subjects and subjects[0] in self._request_by_inbox:
             reply = NatsReply(parse_headers(head), body)
-            self._finish(self._waiting.pop(subjects[0]), reply, self.capture.time_ns(first))
+            self._finish(self._request_by_inbox.pop(subjects[0]), reply, self.capture.time_ns(first))
 
     def _log_in(self, options: dict[str, Any]) -> None:
         """Take the options of CONNECT. Different users may be in different accounts, each with its own buckets."""
@@ -108,16 +114,22 @@ class NatsConversation(Conversation):
             self._account = users.setdefault(credentials, f"{UNCERTAIN}user{len(users) + 1}")
             self.use_space(self._account)
 
-    def _send(self, request: NatsRequest, inbox: str) -> None:
-        if inbox in self._waiting:
-            self._ambiguous.add(inbox)
-            self._finish(self._waiting.pop(inbox), None, 0)
-        if inbox and inbox not in self._ambiguous:
-            self._waiting[inbox] = request
+    def _track_request(self, request: NatsRequest, inbox: str) -> None:
+        """Keep a request until a response arrives at its inbox.
+
+        Without an inbox, or with one that two requests used at once, no response can be attributed. The request is then
+        recorded as unanswered.
+        """
+        if inbox in self._request_by_inbox:
+            self._shared_inboxes.add(inbox)
+            self._finish(self._request_by_inbox.pop(inbox), reply=None, end_ns=0)
+        if inbox and inbox not in self._shared_inboxes:
+            self._request_by_inbox[inbox] = request
         else:
-            self._finish(request, None, 0)
+            self._finish(request, reply=None, end_ns=0)
 
     def _finish(self, request: NatsRequest, reply: NatsReply | None, end_ns: int) -> None:
+        """Record a request's outcome and its effects on keys. ``reply`` is None if no response was seen."""
         if reply is None:
             self.unanswered()
         outcome = outcome_of(request, reply)
@@ -126,6 +138,6 @@ class NatsConversation(Conversation):
         self.record(request.kind, effects, request.call_ns, end_ns, outcome)
 
     def close(self) -> None:
-        for request in self._waiting.values():
+        for request in self._request_by_inbox.values():
             self._finish(request, None, 0)
-        self._waiting.clear()
+        self._request_by_inbox.clear()

@@ -77,7 +77,8 @@ class BucketSettings:
         config = self.configs.get(bucket)
         if config is None or config.get("retention") != "limits":
             return 0
-        if config.get("discard") != "new" and max(config.get("max_msgs", 0), config.get("max_bytes", 0)) > 0:
+        has_size_limit = max(config.get("max_msgs", 0), config.get("max_bytes", 0)) > 0
+        if has_size_limit and config.get("discard") != "new":  # a full stream drops old messages at any time
             return 0
         max_age_ns = int(config.get("max_age", 0))
         return max(0, max_age_ns - _CLOCK_SLACK_NS) if max_age_ns else None
@@ -87,34 +88,46 @@ def parse_headers(raw: bytes) -> dict[str, str]:
     """Return a message's header fields, and its status under an empty name."""
     if not raw:
         return {}
-    first, *lines = raw.decode("latin-1").split("\r\n")
-    fields = {name: value.strip() for name, _, value in (line.partition(":") for line in lines) if name}
-    return {**fields, _STATUS: first.removeprefix("NATS/1.0").strip()[:3]}
+    status_line, *lines = raw.decode("latin-1").split("\r\n")
+    fields = {}
+    for line in lines:
+        name, _, value = line.partition(":")
+        if name:
+            fields[name] = value.strip()
+    fields[_STATUS] = status_line.removeprefix("NATS/1.0").strip()[:3]  # "404" of "NATS/1.0 404 Not Found"
+    return fields
 
 
 def classify(subject: str) -> tuple[str, str]:
-    """Return the kind and the target of a request. The kind is empty if it does not concern a bucket."""
+    """Return the kind and the target of a request. The kind is empty if it does not concern a bucket.
+
+    For example, ``$JS.API.STREAM.INFO.KV_users`` has the kind ``STREAM.INFO`` and the target ``users``.
+    """
     if _KEY.match(subject):
         return _PUT, subject
     if subject.startswith("$JS.SNAPSHOT.RESTORE."):
         return _OTHER, ""
     api = _API.match(subject)
-    if api is None or _HARMLESS.match(api[2]):
+    if api is None:
         return "", ""
-    on_stream = _ON_STREAM.match(api[2])
+    domain, endpoint = api.groups()
+    if _HARMLESS.match(endpoint):
+        return "", ""
+    on_stream = _ON_STREAM.match(endpoint)
     if on_stream is None:
         return _OTHER, ""
 
     kind, stream = on_stream.groups()
-    if api[1]:  # a domain, which may be the server's own or another one
-        return ("" if kind in (_DIRECT_GET, _GET, _INFO) else _OTHER), ""
+    if domain:  # it may be the server's own or another one, so the target is unknown
+        only_reads = kind in (_DIRECT_GET, _GET, _INFO)
+        return ("", "") if only_reads else (_OTHER, "")
     if not stream.startswith(_STREAM_PREFIX):
         return "", ""
     return kind, stream.removeprefix(_STREAM_PREFIX)
 
 
 def outcome_of(request: NatsRequest, reply: NatsReply | None) -> int:
-    """Return whether a request took effect."""
+    """Return OK if a request took effect, FAIL if it certainly did not, and INFO if that is unknown."""
     if reply is None:
         return INFO
     if reply.headers.get(_STATUS) == "503":  # no server took it
@@ -142,6 +155,7 @@ def read_effects(settings: BucketSettings, request: NatsRequest, reply: NatsRepl
         if reply is not None:
             yield from _get(request, reply)
     elif request.kind == _OTHER:
+        # An unknown request may have changed any configuration, key or sequence number.
         settings.configs.clear()
         yield BroadEffect(Impact.RENUMBERS, ALL_KEYS, all_spaces=True)
     else:
@@ -153,12 +167,13 @@ def _keys_of(bucket: str) -> Reach:
 
 
 def _manage_stream(settings: BucketSettings, request: NatsRequest, reply: NatsReply | None) -> Iterator[Effect]:
+    """Track a bucket's configuration through a request about its stream, and yield the effect on its keys."""
     bucket = request.target
     response = {} if reply is None else orjson.loads(reply.body)
     if "config" in response:
         settings.configs[bucket] = response["config"]
     elif reply is None and request.kind != _INFO:
-        settings.configs.pop(bucket, None)
+        settings.configs.pop(bucket, None)  # the request may have changed it
 
     # Clients create a bucket to open it, and that changes no existing one.
     if request.kind not in (_INFO, _CREATE):
@@ -166,6 +181,7 @@ def _manage_stream(settings: BucketSettings, request: NatsRequest, reply: NatsRe
 
 
 def _put(settings: BucketSettings, request: NatsRequest, reply: NatsReply | None) -> Iterator[Effect]:
+    """Yield the effects of a message to ``$KV.bucket.key``: a write or a deletion, and when the value may expire."""
     key = request.target
     bucket = key.split(".")[1]
     headers = request.headers
@@ -174,6 +190,7 @@ def _put(settings: BucketSettings, request: NatsRequest, reply: NatsReply | None
     has_wildcard = "*" in key or ">" in key
     has_known_headers = all(map(_KNOWN_HEADERS.match, headers)) and headers.get("Nats-Rollup", "sub") == "sub"
     if is_rewritten or has_wildcard or not has_known_headers:
+        # The effect cannot be predicted: any key of the bucket may have another value and version.
         yield BroadEffect(Impact.RENUMBERS, _keys_of(bucket))
         return
 
@@ -192,17 +209,25 @@ def _put(settings: BucketSettings, request: NatsRequest, reply: NatsReply | None
 
 
 def _requested_key(request: NatsRequest) -> str | None:
-    """Return the key whose newest value a get requests. None if it requests something else."""
+    """Return the key whose newest value a get requests. None if it requests something else.
+
+    The key is either in the subject, after the bucket's name, or in the body's ``last_by_subj``.
+    """
     bucket, _, key = request.target.partition(".")
     if request.body:
         options = {name: value for name, value in orjson.loads(request.body).items() if value}
         if key or options.keys() != {"last_by_subj"}:
             return None
         key = key_of(options["last_by_subj"].encode())
-    return key if key.startswith(f"$KV.{bucket}.") and "*" not in key and ">" not in key else None
+    has_wildcard = "*" in key or ">" in key
+    return key if key.startswith(f"$KV.{bucket}.") and not has_wildcard else None
 
 
 def _get(request: NatsRequest, reply: NatsReply) -> Iterator[Effect]:
+    """Yield the read that a get shows.
+
+    A direct get returns the stored message itself, the other kind wraps it in JSON.
+    """
     key = _requested_key(request)
     if key is None:
         return
@@ -219,7 +244,7 @@ def _get(request: NatsRequest, reply: NatsReply) -> Iterator[Effect]:
         version = stored.get("seq", 0)
         is_absent = response.get("error", {}).get("code") == HTTPStatus.NOT_FOUND
 
-    late = request.kind == _DIRECT_GET
+    late = request.kind == _DIRECT_GET  # any replica may answer it
     if is_absent or not _DELETION_HEADERS.isdisjoint(headers):
         yield ObservedEffect(READ, key, may_be_late=late)
     elif version:

@@ -49,24 +49,23 @@ def control(folder: Path, method: str, *arguments: str, timeout_s: float) -> str
             finally:
                 os.close(descriptor)
             connection.sendall(json.dumps({"id": 0, "method": method, "params": list(arguments)}).encode())
-
-            text = ""
-            while True:
-                data = connection.recv(1 << 16)
-                if not data:
-                    raise RaftmonError(f"ovsdb-server ended the answer to {method}")
-                text += data.decode("utf-8", "replace")
-                try:
-                    response = json.loads(text)
-                    break
-                except json.JSONDecodeError:
-                    continue
+            response = _receive_json(connection, method)
     except OSError as error:
         raise RaftmonError(f"no answer to {method} from the control socket in {folder}: {error}") from error
 
     if response.get("error"):
         raise RaftmonError(f"ovsdb-server refused {method}: {str(response['error']).strip()}")
     return str(response.get("result") or "").strip()
+
+
+def _receive_json(connection: socket.socket, method: str) -> Any:
+    """Return the response to ``method``. It has no delimiter, so this reads until the text is complete JSON."""
+    text = ""
+    while data := connection.recv(1 << 16):
+        text += data.decode("utf-8", "replace")
+        with contextlib.suppress(json.JSONDecodeError):
+            return json.loads(text)
+    raise RaftmonError(f"ovsdb-server ended the answer to {method}")
 
 
 def servers_in(status: str) -> dict[str, str]:
@@ -166,14 +165,18 @@ class OvsdbClient(RequestClient):
         response = self._exchange({"method": "transact", "params": [database, *steps]}, read=read)
         error = response.get("error")
         results = response.get("result") or []
-        failure = next((result for result in results if isinstance(result, dict) and result.get("error")), error)
+        # Either one operation fails, or the request as a whole. An error is an object or a plain text.
+        failed_operations = [result for result in results if isinstance(result, dict) and result.get("error")]
+        failure = failed_operations[0] if failed_operations else error
         if failure:
-            code = failure.get("error", "") if isinstance(failure, dict) else str(failure)
-            details = str(failure.get("details", "")) if isinstance(failure, dict) else ""
-            raise_outcome(OUTCOMES, str(code), details, read=read, cause=OSError(str(code)))
+            if not isinstance(failure, dict):
+                failure = {"error": failure}
+            code = str(failure.get("error", ""))
+            raise_outcome(OUTCOMES, code, str(failure.get("details", "")), read=read, cause=OSError(code))
         return [result for result in results if isinstance(result, dict)]
 
     def _next(self) -> dict[str, Any] | None:
+        """Remove the first JSON message from the buffer, and return it. Return None if it is incomplete."""
         text = self._buffer.decode("latin-1")  # one character per byte, so that offsets are equal
         try:
             _, stop = _DECODER.raw_decode(text)
@@ -286,7 +289,7 @@ class OvsdbAdapter:
         join_targets = (
             [peer for peer in topology.nodes if peer != node] if topology.established else [topology.nodes[0]]
         )
-        if node in join_targets:
+        if node in join_targets:  # the first node of a new cluster
             tool_arguments = f"--election-timer={self._election_ms} create-cluster {shlex.quote(str(database))} "
             tool_arguments += f"{shlex.quote(str(schema))} {address}"
         else:

@@ -23,6 +23,9 @@ from raftmon.monitor.raft.message import Entry, LoggedOperation
 
 _MAX_SERVERS = 4096
 _MAX_ROWS = 100_000
+# The types of entries
+_DATA_ENTRY = 0
+_MEMBERSHIP_ENTRY = 1
 
 
 class OvsdbServers:
@@ -40,23 +43,24 @@ class OvsdbServers:
             self._keys.clear()
         return _read_operations(kind, data, self._keys)
 
-    def asks(self, content: dict[str, Any]) -> None:
+    def record_vote_request(self, content: dict[str, Any]) -> None:
         """Record that a server requests another one's vote."""
         if len(self._vote_request_terms) >= _MAX_SERVERS:
             self._vote_request_terms.clear()
         self._vote_request_terms[str(content["from"]), str(content["to"])] = int(content["term"])
 
-    def was_asked(self, content: dict[str, Any]) -> int:
+    def requested_term(self, content: dict[str, Any]) -> int:
         """Return the term of the last vote request that this reply may answer, or 0 if none was seen."""
         return self._vote_request_terms.get((str(content["to"]), str(content["from"])), 0)
 
-    def met(self, uuid: str, address: str, since_ns: int = 0) -> None:
+    def record_address(self, uuid: str, address: str, since_ns: int = 0) -> None:
         """Record a server's address. ``since_ns`` is when its connection was opened, if the server itself sent it."""
         if uuid and address and len(self._labels) < _MAX_SERVERS:
-            name = self._out.directory.party(address.partition(":")[2])
+            _scheme, _, host_and_port = address.partition(":")
+            name = self._out.directory.party(host_and_port)
             self._out.directory.incarnations.identify(name, uuid, since_ns or self._out.now_ns)
             self._labels[uuid] = name
-            self._out.directory.renamed[uuid[:8]] = name
+            self._out.directory.renamed[uuid[:8]] = name  # earlier messages are labelled with the short uuid
 
     def label(self, uuid: str) -> str | None:
         """Return a server's name, or the beginning of its uuid. None if the uuid is empty."""
@@ -118,12 +122,16 @@ _LONGEST_METHOD = 40
 
 
 def _begins(start: bytes, _from_start: bool) -> bool | None:
-    """Whether a connection begins with notifications of ovsdb-server's Raft, according to the method's name."""
+    """Whether a connection begins with notifications of ovsdb-server's Raft, according to the method's name.
+
+    None means that more bytes are needed to decide.
+    """
     if not _BEGIN.match(start):
         may_be_cut_off = len(start) < _LONGEST_BEGIN and start.startswith((b'{"id"', b'{"method"', b'{"param'))
         return None if may_be_cut_off else False
     if _METHOD.search(start):
         return True
+    # A method's name near the end may be cut off, and still be one of Raft's.
     has_other_method = _ANY_METHOD.search(start, 0, len(start) - _LONGEST_METHOD) is not None
     return False if has_other_method else None
 
@@ -133,7 +141,7 @@ def _read_operations(kind: int, data: bytes, keys: dict[str, str]) -> tuple[Logg
 
     ``keys`` are those of known rows, by uuid. New ones are added.
     """
-    if kind:
+    if kind != _DATA_ENTRY:
         return (LoggedOperation("conf_change", value=data),)
     if not data:
         return (LoggedOperation("noop"),)
@@ -147,12 +155,14 @@ def _read_operations(kind: int, data: bytes, keys: dict[str, str]) -> tuple[Logg
         for table, rows in tables.items():
             if table.startswith("_") or not isinstance(rows, dict):
                 continue
-            for row, columns in rows.items():
+            for row_uuid, columns in rows.items():
                 if isinstance(columns, dict) and "key" in columns:
-                    keys[row] = str(columns["key"])
-                name = "delete" if columns is None else "update"
-                value = b"" if columns is None else orjson.dumps(columns)
-                operations.append(LoggedOperation(name, (keys.get(row) or str(row)).encode(), value, detail=table))
+                    keys[row_uuid] = str(columns["key"])
+                key = (keys.get(row_uuid) or str(row_uuid)).encode()
+                if columns is None:
+                    operations.append(LoggedOperation("delete", key, b"", detail=table))
+                else:
+                    operations.append(LoggedOperation("update", key, orjson.dumps(columns), detail=table))
         return tuple(operations) or (LoggedOperation("opaque", value=data),)
     except (ValueError, AttributeError, IndexError, TypeError):
         return (LoggedOperation("opaque", value=data),)
@@ -173,6 +183,7 @@ class OvsdbTap(JsonStreamTap):
         return -1 if match is None else match.start()
 
     def read(self, content: Any, raw: bytes, first: int, mark: int) -> None:
+        """Report the Raft message in a JSON-RPC notification. Keep-alives (echo) and their results are skipped."""
         method = content.get("method")
         if method == "echo" or "result" in content:
             return
@@ -187,17 +198,21 @@ class OvsdbTap(JsonStreamTap):
         sender = str(content.get("from", ""))
         receiver = str(content.get("to", ""))
         if isinstance(content.get("address"), str):
-            self._servers.met(sender, content["address"], self.channel.opened_ns)
+            self._servers.record_address(sender, content["address"], self.channel.opened_ns)
         elif sender and self.listens_at:
-            self._servers.met(sender, self.listens_at, self.channel.opened_ns)
+            # The server that accepted the connection is known by the address that was dialled.
+            self._servers.record_address(sender, self.listens_at, self.channel.opened_ns)
             self.listens_at = ""
 
+        # Snapshots and membership entries list all servers, as {uuid: address}.
         configurations = [content.get("last_servers")]
         configurations += [entry.get("servers") for entry in content.get("log") or () if isinstance(entry, dict)]
         for servers in configurations:
-            for uuid, address in servers.items() if isinstance(servers, dict) else ():
+            if not isinstance(servers, dict):
+                continue
+            for uuid, address in servers.items():
                 if isinstance(address, str):
-                    self._servers.met(uuid, address)
+                    self._servers.record_address(uuid, address)
 
         if sender:
             self.channel.source = self.peer.channel.target = self._servers.label(sender)
@@ -205,6 +220,7 @@ class OvsdbTap(JsonStreamTap):
             self.channel.target = self.peer.channel.source = self._servers.label(receiver)
 
     def _emit_message(self, method: str, content: dict[str, Any], raw: bytes, first: int, mark: int) -> None:
+        """Report a method and its parameters as a RaftMessage of the packets ``first`` to ``mark``."""
         if method not in _READERS:
             raise Malformed(f"no method of ovsdb-server's Raft: {method}")
         fields = {"term": int(content.get("term") or 0), **_READERS[method](content)}
@@ -213,8 +229,8 @@ class OvsdbTap(JsonStreamTap):
             entry.reader = self._servers.read_operations
 
         if message.kind == "MsgVote":
-            self._servers.asks(content)
-        elif message.kind == "MsgVoteResp" and message.term < self._servers.was_asked(content):
+            self._servers.record_vote_request(content)
+        elif message.kind == "MsgVoteResp" and message.term < self._servers.requested_term(content):
             # A server that knows a leader ignores the request, and replies with its own term and its vote in that term.
             message.reject = True
         self.out.message(message)
@@ -225,13 +241,14 @@ def _canonical_json(content: Any) -> bytes:
 
 
 def _append_request(request: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of the RaftMessage for an ``append_request``. Without entries, it is a heartbeat."""
     index = int(request["prev_log_index"])
     entries = []
     for entry_index, entry in enumerate(request["log"], start=index + 1):
-        kind = 0
+        kind = _DATA_ENTRY
         data = b""
         if "servers" in entry:
-            kind = 1
+            kind = _MEMBERSHIP_ENTRY
             data = _canonical_json(entry["servers"])
         elif "data" in entry:
             data = _canonical_json(entry["data"])
@@ -250,7 +267,7 @@ def _append_request(request: dict[str, Any]) -> dict[str, Any]:
 
 def _membership(request: dict[str, Any]) -> dict[str, Any]:
     data = orjson.dumps({name: request[name] for name in ("address", "sid") if name in request})
-    return {"kind": "MsgProp", "entries": (Entry(0, 0, data, 1),)}
+    return {"kind": "MsgProp", "entries": (Entry(term=0, index=0, data=data, type=_MEMBERSHIP_ENTRY),)}
 
 
 _READERS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
@@ -304,6 +321,7 @@ _READERS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
 
 
 def _taps(output: Output) -> PairTaps:
+    """Return a factory for the two decoders of a connection. All connections share one table of servers."""
     servers = OvsdbServers(output)
 
     def listens(tap: OvsdbTap, address: str) -> None:

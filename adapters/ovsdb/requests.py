@@ -15,6 +15,9 @@ _ASK_S = 4.0
 _TABLE = "things"
 _EXISTS = "constraint violation"
 _NAMES = ["a", "a", "b", "c"]
+# The columns of a row in the model
+_NUMBERS = 0
+_OPTIONS = 1
 
 
 _CONTROL = 'subprocess.run(["ovs-appctl", "-t", f"{HOME}/{node}.ctl", %s])'
@@ -39,6 +42,7 @@ def _operations(name: str, request: str, arguments: Mapping[str, Any]) -> list[d
             operation("mutate", arguments["to"], mutations=[add]),
         ]
     if request == "set":
+        # An insert into a map does not replace an existing key, so the key is deleted first.
         options = ["map", [[arguments["option"], str(arguments["number"])]]]
         mutations = [["options", "delete", ["set", [arguments["option"]]]], ["options", "insert", options]]
         return [operation("mutate", arguments["row"], mutations=mutations)]
@@ -70,10 +74,12 @@ def _source(value: Any) -> str:
 
 def _expected(state: Mapping[str, Any]) -> dict[str, Any]:
     """Return the rows as OVSDB writes them: a set of one member is that member."""
-    return {
-        row: [numbers[0] if len(numbers) == 1 else ["set", numbers], ["map", sorted(map(list, options.items()))]]
-        for row, (numbers, options) in state.items()
-    }
+    rows = {}
+    for row, (numbers, options) in state.items():
+        encoded_numbers = numbers[0] if len(numbers) == 1 else ["set", numbers]
+        option_pairs = sorted([name, value] for name, value in options.items())
+        rows[row] = [encoded_numbers, ["map", option_pairs]]
+    return rows
 
 
 class OvsdbRequests:
@@ -94,6 +100,7 @@ class OvsdbRequests:
         except (Definite, Indefinite) as error:
             if str(error.__cause__) != _EXISTS:
                 raise
+            # A node may refuse by its own stale data. A read through the log shows whether the row really exists.
             if self._name + arguments["row"] not in self.held(FENCE):
                 raise NotDone("the node refused the row by old data") from error
             return ["no", _EXISTS]
@@ -153,8 +160,11 @@ class OvsdbDeclaration(Api):
         """Return the rows of one node. A node answers transactions that only read by itself."""
         with contextlib.closing(OvsdbRequests(host, "")) as client:
             stored = client.held()
-        rows = dict.fromkeys(_NAMES)
-        return {name: {row: (stored[name + row], None) for row in rows if name + row in stored} for name in names}
+
+        contents = {}
+        for name in names:  # an object's rows are stored with its name as a prefix
+            contents[name] = {row: (stored[name + row], None) for row in _NAMES if name + row in stored}
+        return contents
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
         """Choose a new number, and one that the row has."""
@@ -162,10 +172,9 @@ class OvsdbDeclaration(Api):
         return {**arguments, "number": number, "moved": numbers[0] if numbers else 0}
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
-        """Apply a transaction to the state, and return the documented response."""
+        """Apply a transaction to the state, and return the documented response: the rows matched by each operation."""
         row = arguments["row"]
         number = arguments["number"]
-        # The columns of a row are [numbers, options].
         columns = state.get(row)
         if request == "insert":
             if columns is not None:
@@ -176,16 +185,20 @@ class OvsdbDeclaration(Api):
             return [int(state.pop(row, None) is not None)]
         if request == "move":
             target_columns = state.get(arguments["to"])
-            if columns is not None and arguments["moved"] in columns[0]:
-                columns[0].remove(arguments["moved"])
-            if target_columns is not None and arguments["moved"] not in target_columns[0]:
-                target_columns[0] = sorted([*target_columns[0], arguments["moved"]])
+            moved = arguments["moved"]
+            if columns is not None and moved in columns[_NUMBERS]:
+                columns[_NUMBERS].remove(moved)
+            if target_columns is not None and moved not in target_columns[_NUMBERS]:
+                target_columns[_NUMBERS] = sorted([*target_columns[_NUMBERS], moved])
             return [int(columns is not None), int(target_columns is not None)]
-        if columns is not None and request == "set":
-            columns[1][arguments["option"]] = str(number)
-        elif columns is not None:
-            columns[0] = sorted({*columns[0], number})
-        return [int(columns is not None)]
+
+        if columns is None:
+            return [0]
+        if request == "set":
+            columns[_OPTIONS][arguments["option"]] = str(number)
+        else:  # "add"
+            columns[_NUMBERS] = sorted({*columns[_NUMBERS], number})
+        return [1]
 
 
 API = OvsdbDeclaration()

@@ -44,11 +44,12 @@ def _load_pickle(data: bytes) -> Any:
     for opcode, argument, _ in pickletools.genops(data):
         name = opcode.name
         if "GET" in name:
+            # GET and PUT load and store the values that a pickle refers to again.
             stack.append(memo[argument])
         elif "PUT" in name or name == "MEMOIZE":
             memo[len(memo) if argument is None else argument] = stack[-1]
         elif name.startswith(("BIN", "SHORT_BIN", "LONG")) and argument is not None:
-            stack.append(argument)
+            stack.append(argument)  # a number, a text or bytes
         elif name in _CONSTANTS:
             stack.append(_CONSTANTS[name])
         elif name in _EMPTY:
@@ -56,11 +57,13 @@ def _load_pickle(data: bytes) -> Any:
         elif name == "MARK":
             marks.append(len(stack))
         elif name in _OPERAND_COUNTS or name in _TAKES_FROM_MARK:
+            # The operands are a fixed number of values, or all since the last MARK.
             first_operand = len(stack) - _OPERAND_COUNTS[name] if name in _OPERAND_COUNTS else marks.pop()
             parts = stack[first_operand:]
             del stack[first_operand:]
             _fill_container(stack, name, parts)
         elif name == "GLOBAL" and (argument == _ENCODE or argument in _BYTES):
+            # Protocol 2 writes bytes as a call (REDUCE) of ``encode(text, "latin1")``, and empty ones as ``bytes()``.
             stack.append(argument)
         elif name == "REDUCE" and stack[-2] == _ENCODE:
             text, _encoding = stack.pop()
@@ -80,10 +83,12 @@ def _fill_container(stack: list[Any], name: str, parts: list[Any]) -> None:
         stack.append(tuple(parts))
     elif name.startswith("APPEND"):
         stack[-1].extend(parts)
-    else:
-        if not all(isinstance(key, str) for key in parts[::2]):
+    else:  # SETITEM or SETITEMS
+        keys = parts[::2]
+        values = parts[1::2]
+        if not all(isinstance(key, str) for key in keys):
             raise Malformed("a pickle with a key that is no text")
-        stack[-1].update(zip(parts[::2], parts[1::2], strict=True))
+        stack[-1].update(zip(keys, values, strict=True))
 
 
 def read_frame(body: bytes) -> Any:
@@ -114,7 +119,10 @@ class PySyncObjTap(LengthPrefixedTap):
     decode = staticmethod(read_frame)
 
     def read(self, content: Any, raw: bytes, first: int, mark: int) -> None:
-        """See ``CodecTap``. Lists are administration by the syncobj_admin tool (add, remove, status)."""
+        """Handle a decoded frame. A text is the sender's greeting with its address, and a dict is a Raft message.
+
+        Lists are skipped: they are commands of the syncobj_admin tool (add, remove, status).
+        """
         if isinstance(content, str):
             if content != "readonly":
                 self.speaks(content[:200])
@@ -133,6 +141,7 @@ def _command_bytes(value: Any) -> bytes:
 
 
 def _read_append(message: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of the RaftMessage for ``append_entries``, which also carries snapshots and heartbeats."""
     fields: dict[str, Any] = {
         "kind": "MsgApp",
         "term": int(message["term"]),
@@ -184,14 +193,21 @@ _READERS: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
 
 
 def _begins(start: bytes, from_start: bool) -> bool | None:
-    """Whether a connection begins with a little-endian length and a zlib stream (RFC 1950) that contains a pickle."""
-    if not 8 <= int.from_bytes(start[:4], "little") <= _MAX_FRAME or not b"\x78".startswith(start[4:5]):
+    """Whether a connection begins with a little-endian length and a zlib stream (RFC 1950) that contains a pickle.
+
+    None means that more bytes are needed to decide.
+    """
+    frame_size = int.from_bytes(start[:4], "little")
+    body = start[4:]
+    may_be_zlib = not body or body[0] == 0x78
+    if not 8 <= frame_size <= _MAX_FRAME or not may_be_zlib:
         return False
+
     try:
-        content = zlib.decompressobj().decompress(start[4:], 2)
+        pickle_header = zlib.decompressobj().decompress(body, max_length=2)
     except zlib.error:
         return False
-    return content in _PICKLES if len(content) == 2 else None
+    return pickle_header in _PICKLES if len(pickle_header) == 2 else None
 
 
 _FORGED: dict[str, Callable[[Mapping[str, int]], dict[str, Any]]] = {
@@ -231,10 +247,10 @@ _WRITABLE = {
 
 
 def _write_fields(unit: bytes, values: Mapping[str, int]) -> bytes:
-    """See ``UnitRewriter.write``."""
-    content = {**read_frame(unit[4:]), **values}
+    """Return the frame ``unit`` with these fields replaced."""
+    content = {**read_frame(unit[4:]), **values}  # the first four bytes are the length
     if "next_node_idx" in values:
-        content["next_node_idx"] += 1
+        content["next_node_idx"] += 1  # a rule gives the acknowledged index, and the message has the next one
     return _write_frame(content)
 
 

@@ -31,7 +31,10 @@ class RabbitMqRequests:
         drop(self._connection)
 
     def ask(self, request: str, arguments: Mapping[str, Any]) -> Any:
-        """Send a request once."""
+        """Send a request once.
+
+        "get" removes the first message, and "give_back" fetches it and returns it to the queue.
+        """
         if request == "publish":
             message = amqp.Message(arguments["value"] + "x" * arguments["size"], delivery_mode=2)
             self.channel.basic_publish_confirm(message, routing_key=self.queue, mandatory=True, confirm_timeout=_ASK_S)
@@ -54,7 +57,8 @@ def _arguments(shape: Mapping[str, Any]) -> dict[str, Any]:
     return {"x-queue-type": "quorum", **({} if max_length is None else {"x-max-length": max_length})}
 
 
-def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None:
+def _script_line(request: str, arguments: Mapping[str, Any], _times: int) -> str | None:
+    """Return a request as a line of a standalone script, in which ``to`` is the channel and ``s`` the queue."""
     return {
         "publish": f"publish(s, {arguments.get('size')})",
         "get": "to.basic_get(s, no_ack=True)",
@@ -81,7 +85,7 @@ class RabbitMqDeclaration(Api):
     script = ApiScript(
         "amqp",
         "rabbitmq-server in PATH, and py-amqp; it uses the ports 567x and 2567x",
-        _line,
+        _script_line,
         lambda shape: f"to.queue_declare(s, durable=True, auto_delete=False, arguments={_arguments(shape)})",
         lambda state: len(state["messages"]),
     )
@@ -105,13 +109,17 @@ class RabbitMqDeclaration(Api):
         client.channel.queue_delete(target.name)
 
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
-        """Return a cell per message, by its value. Empty for other brokers than the first: all share the queues."""
+        """Return the messages of each queue, keyed by their values.
+
+        All brokers serve the same queues, so only the first one is read. The others' results are empty.
+        """
         queues: dict[str, dict[str, tuple[Any, Any]]] = {name: {} for name in names}
         if host.index != 1:
             return queues
         for name in names:
             with contextlib.closing(RabbitMqRequests(host, name)) as client:
                 _, message_count, _ = client.channel.queue_declare(name, passive=True)
+                # The messages are not acknowledged, so closing the channel puts them back.
                 messages = [client.channel.basic_get(name) for _ in range(message_count)]
                 queues[name] = {_value(message) or "": ("message", None) for message in messages if message is not None}
                 client.channel.close()  # it is answered once the messages are back
@@ -131,19 +139,19 @@ class RabbitMqDeclaration(Api):
         if request == "publish":
             messages.append(arguments["value"])
             if state["most"] is not None:
-                del messages[: -state["most"]]
+                del messages[: -state["most"]]  # a full queue drops its oldest messages
             return "done"
         if request == "purge":
             state["messages"] = []
             return len(messages)
-        if request == "give_back":
-            if response in messages:
-                return response
-            return messages[0] if messages else None
-        if response in messages:  # ``contents`` gives messages back, and their order after that is not promised
-            messages.remove(response)
-            return response
-        return messages.pop(0) if messages else None
+
+        # Messages that were given back have no promised order, so a fetch may return any message of the queue.
+        if not messages:
+            return None
+        fetched = response if response in messages else messages[0]
+        if request != "give_back":
+            messages.remove(fetched)
+        return fetched
 
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return a cell for each message."""

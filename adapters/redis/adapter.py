@@ -130,12 +130,14 @@ class RedisAdapter(RedisServers):
         def is_ready(left_s: float) -> bool:
             try:
                 role = role_of(node, left_s)
-                group = _query_sentinel(node, left_s) if self._sentinel else {}
-                peer_counts = {int(group[name]) for name in ("num-slaves", "num-other-sentinels") if self._sentinel}
+                knows_all_peers = True
+                if self._sentinel:
+                    group = _query_sentinel(node, left_s)
+                    peer_count = len(topology.nodes) - 1
+                    knows_all_peers = int(group["num-slaves"]) == int(group["num-other-sentinels"]) == peer_count
             except FAILURES:
                 return False
-            knows_all_peers = peer_counts <= {len(topology.nodes) - 1}
-            return knows_all_peers and (role[0] == b"master" or role[3] == b"connected")
+            return knows_all_peers and is_master_or_linked(role)
 
         return ask_until(is_ready, timeout_s, ASK_AGAIN_S)
 
@@ -185,10 +187,11 @@ class RedisAdapter(RedisServers):
             return None
 
     def contents(self, node: Host, limit: int, timeout_s: float, after: str = "") -> dict[str, list[Any]]:
-        """See ``Inspect``. Redis keeps no revisions."""
+        """Return the first ``limit`` keys after ``after``, each with [revision, value]. Redis has no revisions (0)."""
         try:
             all_keys = ask_once(node.address, CLIENT_PORT, timeout_s, "KEYS", "*")
-            keys = sorted(key for name in all_keys if (key := name.decode()) > after and key != CHANGED)[:limit]
+            names = [key.decode() for key in all_keys]
+            keys = sorted(name for name in names if name > after and name != CHANGED)[:limit]
             texts = ask_once(node.address, CLIENT_PORT, timeout_s, "MGET", *keys) if keys else []
         except FAILURES as error:
             raise RaftmonError(f"{node.name} did not tell its keys: {error}") from error
@@ -203,6 +206,11 @@ def _common_settings(node: Host, data: Path, port: int) -> list[str]:
 def role_of(node: Host, timeout_s: float, port: int = CLIENT_PORT) -> Any:
     """Return the response to ``ROLE``: [b"master", …] or [b"slave", address, port, state of the link, offset]."""
     return ask_once(node.address, port, timeout_s, "ROLE")
+
+
+def is_master_or_linked(role: Sequence[Any]) -> bool:
+    """Whether a result of ``role_of`` is that of a master, or of a replica that is connected to its master."""
+    return bool(role[0] == b"master" or role[3] == b"connected")
 
 
 def _query_sentinel(node: Host, timeout_s: float) -> dict[str, str]:

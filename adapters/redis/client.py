@@ -135,12 +135,16 @@ class RegistersClient(ABC):
         self._wait_for_replicas()
 
     def _compare_and_swap(self, expected: Mapping[str, Any], writes: Mapping[str, Any]) -> None:
+        """Set ``writes`` atomically if all keys have their ``expected`` values. Raises Definite otherwise."""
         texts = [orjson.dumps(value) for value in (*expected.values(), *writes.values())]
         script = _TRANSACT + self._script_suffix
-        mismatch = self._ask("EVAL", script, len(texts), *expected, *writes, len(expected), *texts)
+        keys = [*expected, *writes]
+        # The script gets the keys, the number of conditions, and a value per key. It returns the first mismatch.
+        mismatch = self._ask("EVAL", script, len(keys), *keys, len(expected), *texts)
         if mismatch:
-            key = mismatch[0].decode()
-            seen = orjson.loads(mismatch[1])
+            raw_key, raw_value = mismatch
+            key = raw_key.decode()
+            seen = orjson.loads(raw_value)
             raise Definite(f"{key} was {seen!r}, not {expected[key]!r}", seen=seen, has_seen=True)
         self._wait_for_replicas()
 
@@ -163,9 +167,9 @@ class RegistersClient(ABC):
         except (RedisError, OSError) as error:
             self.close()  # there may be a new master
             text = f"{type(error).__name__}: {error}"
-            row = judge(REFUSALS, type(error).__name__, str(error))
-            answered = isinstance(error, ResponseError | BusyLoadingError) and not written
-            if read or (answered and row is not None):
+            is_from_server = isinstance(error, ResponseError | BusyLoadingError)
+            is_refusal = is_from_server and judge(REFUSALS, type(error).__name__, str(error)) is not None
+            if read or (is_refusal and not written):
                 raise Definite(text) from error
             raise Indefinite(text) from error
 
@@ -191,6 +195,7 @@ class RedisClient(RegistersClient):
             master.disconnect()
 
     def _send(self, *words: str | int | bytes) -> Any:
+        """Send a command to the master. Without a connection, ask this node's sentinel for the master first."""
         if self._master is None:
             try:
                 master_address = ask_once(
@@ -200,7 +205,8 @@ class RedisClient(RegistersClient):
                 raise Definite(f"no master was reached, and nothing was sent: {error}") from error
             if master_address is None:
                 raise Definite("the sentinel knows no master, and nothing was sent")
-            self._master = _connect_to_master(master_address[0].decode(), int(master_address[1]), self._timeout_s)
+            host, port = master_address
+            self._master = _connect_to_master(host.decode(), int(port), self._timeout_s)
         return _send_command(self._master, *words)
 
 
@@ -219,11 +225,15 @@ class ClusterClient(RegistersClient):
             self._connections.popitem()[1].disconnect()
 
     def _send(self, *words: str | int | bytes) -> Any:
-        """See ``RegistersClient``. A server that redirects a command has not executed it."""
+        """Send a command to the master of its key's slot, and follow redirections.
+
+        MOVED names the slot's new master. ASK redirects only this command, while the slot migrates. A server that
+        redirects a command has not executed it.
+        """
         if words[0] == "WAIT" and self._last_connection is not None:  # it is about the last write of this connection
             return _send_command(self._last_connection, *words)
 
-        key = words[3] if words[0] == "EVAL" else words[1]
+        key = words[3] if words[0] == "EVAL" else words[1]  # EVAL script key_count key …, or GET key
         slot = key_slot(str(key).encode())
         server = self._masters.get(slot, (self._address, CLIENT_PORT))
         is_migrating = False

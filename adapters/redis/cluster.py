@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,7 +18,15 @@ from raftmon.adapters.base import Adapter, Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_until, why_not_yet
-from raftmon.adapters.redis.adapter import ASK_AGAIN_S, FAILURES, RedisAdapter, RedisServers, role_of, write_config_once
+from raftmon.adapters.redis.adapter import (
+    ASK_AGAIN_S,
+    FAILURES,
+    RedisAdapter,
+    RedisServers,
+    is_master_or_linked,
+    role_of,
+    write_config_once,
+)
 from raftmon.adapters.redis.client import CLIENT_PORT, ClusterClient, ask_once
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host, Topology, node_at
@@ -43,14 +52,24 @@ class ClusterServer(NamedTuple):
     def parse(cls, line: str) -> ClusterServer:
         """Read a line. Slots that are being moved are in brackets, and belong to their old master until the end."""
         identity, endpoint, _flags, master, _sent, _received, epoch, _link, *slots = line.split()
-        address, _, port = endpoint.partition("@")[0].rpartition(":")
-        bounds = [slot.partition("-") for slot in slots if not slot.startswith("[")]
-        ranges = tuple(range(int(first), int(last or first) + 1) for first, _, last in bounds)
-        return cls(identity, address, int(port), master, int(epoch), ranges)
+        address, _, port = endpoint.partition("@")[0].rpartition(":")  # address:port@bus_port
+
+        ranges = []
+        for slot in slots:
+            if not slot.startswith("["):
+                first, _, last = slot.partition("-")  # "0-5460", or a single slot
+                ranges.append(range(int(first), int(last or first) + 1))
+        return cls(identity, address, int(port), master, int(epoch), tuple(ranges))
+
+    @property
+    def is_replica(self) -> bool:
+        """Whether the server follows a master."""
+        return self.master != "-"
 
     def line(self, myself: ClusterServer) -> str:
         """Return the line in the file of the server ``myself``."""
-        flags = ("myself," if self == myself else "") + ("master" if self.master == "-" else "slave")
+        role = "slave" if self.is_replica else "master"
+        flags = f"myself,{role}" if self == myself else role
         slots = " ".join(f"{span.start}-{span.stop - 1}" for span in self.slots)
         endpoint = f"{self.address}:{self.port}@{self.port + _BUS_PORT_OFFSET}"
         return f"{self.identity} {endpoint} {flags} {self.master} 0 0 {self.epoch} connected {slots}".rstrip()
@@ -67,9 +86,11 @@ def first_servers(topology: Topology) -> list[ClusterServer]:
 
     endpoints = [(node.address, CLIENT_PORT) for node in nodes]
     if len(nodes) < 2 * _MASTERS:
+        # The list is rotated by one, so that no replica is on its master's node.
         endpoints += [(node.address, _SECOND_PORT) for node in (nodes[-1], *nodes[:-1])]
     master_count = len(endpoints) // 2
     identities = [hashlib.sha1(f"{address}:{port}".encode()).hexdigest() for address, port in endpoints]
+    # The masters get equal shares of the slots.
     bounds = [REDIS_CLUSTER_HASH_SLOTS * number // master_count for number in range(master_count + 1)]
 
     servers = []
@@ -81,6 +102,24 @@ def first_servers(topology: Topology) -> list[ClusterServer]:
             master = identities[index % master_count]
             servers.append(ClusterServer(identity, *endpoint, master=master, epoch=0, slots=()))
     return servers
+
+
+def _write_cluster_table(folder: Path, servers: Sequence[ClusterServer], myself: ClusterServer) -> None:
+    """Write ``nodes.conf`` of the server ``myself``, unless it exists."""
+    lines = [server.line(myself) for server in servers]
+    current_epoch = max(server.epoch for server in servers)
+    write_config_once(folder / "nodes.conf", [*lines, f"vars currentEpoch {current_epoch} lastVoteEpoch 0"])
+
+
+def _has_replica_at(servers: Sequence[ClusterServer], address: str, port: int) -> bool:
+    return any((server.address, server.port) == (address, port) and server.is_replica for server in servers)
+
+
+def _choose_master(servers: Sequence[ClusterServer], replica_node: Host) -> ClusterServer:
+    """Return the master with the fewest replicas. In a tie, one on another node than the new replica is preferred."""
+    replica_counts = Counter(server.master for server in servers)
+    masters = [server for server in servers if server.slots]
+    return min(masters, key=lambda master: (replica_counts[master.identity], master.address == replica_node.address))
 
 
 def _list_servers(address: str, port: int, timeout_s: float) -> list[ClusterServer]:
@@ -107,8 +146,9 @@ class RedisClusterAdapter(RedisServers):
         given.done()
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
-        """See ``Adapter``. A node's second server is its second program."""
+        """Write the files of the node's one or two servers, and return the command that starts them."""
         binary = program(self._server, "redis-server", self.name)
+        # A new cluster starts with a finished table of its servers. A node that joins later starts without one.
         servers = [] if topology.established else first_servers(topology)
         if servers:
             self._ports = tuple(sorted({server.port for server in servers}))
@@ -123,10 +163,12 @@ class RedisClusterAdapter(RedisServers):
                 f"cluster-announce-ip {node.address}",
             )
             commands.append((binary, self._write_server_config(node, server_folder, port, *settings)))
-            for myself in [server for server in servers if (server.address, server.port) == (node.address, port)]:
-                state = f"vars currentEpoch {max(server.epoch for server in servers)} lastVoteEpoch 0"
-                write_config_once(server_folder / "nodes.conf", [*(server.line(myself) for server in servers), state])
-        return NodeCommand(commands[0], data, beside=dict(zip(["second"], commands[1:], strict=False)))
+            for server in servers:
+                if (server.address, server.port) == (node.address, port):
+                    _write_cluster_table(server_folder, servers, myself=server)
+
+        second_server = {"second": commands[1]} if len(commands) > 1 else {}
+        return NodeCommand(commands[0], data, beside=second_server)
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """See ``Adapter``. The node's servers must see a master for every slot, and replicas must follow theirs."""
@@ -135,7 +177,7 @@ class RedisClusterAdapter(RedisServers):
             state = ask_once(node.address, port, left_s, "CLUSTER", "INFO").decode().split()
             role = role_of(node, left_s, port)
             served = {"cluster_state:ok", f"cluster_slots_ok:{REDIS_CLUSTER_HASH_SLOTS}"} <= set(state)
-            return served and (role[0] == b"master" or role[3] == b"connected")
+            return served and is_master_or_linked(role)
 
         return ask_until(lambda left_s: all(serves(port, left_s) for port in self._ports), timeout_s, ASK_AGAIN_S)
 
@@ -173,30 +215,23 @@ class RedisClusterAdapter(RedisServers):
             servers = _list_servers(through.address, CLIENT_PORT, timeout_s)
         except FAILURES as error:
             raise RaftmonError(f"{through.name} did not tell its members: {error}") from error
-        return {node_at(server.address): server.identity for server in servers if server.slots or server.master != "-"}
+        return {node_at(server.address): server.identity for server in servers if server.slots or server.is_replica}
 
     def add_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. The node's servers become replicas of the masters that have the fewest."""
 
-        def joined(port: int, left_s: float) -> bool:
-            def is_replica(servers: list[ClusterServer]) -> bool:
-                return any(
-                    (server.address, server.port) == (node.address, port) and server.master != "-" for server in servers
-                )
-
-            servers = _list_servers(through.address, CLIENT_PORT, left_s)
-            if not is_replica(_list_servers(node.address, port, left_s)):
+        def try_to_join(port: int, left_s: float) -> bool:
+            """Make the server at this port a replica, and return whether ``through`` already knows it as one."""
+            cluster_view = _list_servers(through.address, CLIENT_PORT, left_s)
+            own_view = _list_servers(node.address, port, left_s)
+            if not _has_replica_at(own_view, node.address, port):
                 ask_once(through.address, CLIENT_PORT, left_s, "CLUSTER", "MEET", node.address, port)
-                replica_counts = Counter(server.master for server in servers)
-                masters = [server for server in servers if server.slots]
-                master = min(
-                    masters, key=lambda server: (replica_counts[server.identity], server.address == node.address)
-                )
+                master = _choose_master(cluster_view, node)
                 ask_once(node.address, port, left_s, "CLUSTER", "REPLICATE", master.identity)
-            return is_replica(servers)
+            return _has_replica_at(cluster_view, node.address, port)
 
         for port in self._ports:
-            if not ask_until(lambda left_s, port=port: joined(port, left_s), timeout_s, ASK_AGAIN_S):  # type: ignore[misc]
+            if not ask_until(partial(try_to_join, port), timeout_s, ASK_AGAIN_S):
                 raise RaftmonError(f"{node.name} follows no master after {timeout_s:g} s: {why_not_yet()}")
 
     def remove_member(self, through: Host, node: Host, timeout_s: float) -> None:
@@ -204,18 +239,18 @@ class RedisClusterAdapter(RedisServers):
         try:
             servers = _list_servers(through.address, CLIENT_PORT, timeout_s)
             for master in [server for server in servers if server.address == node.address and server.slots]:
-                _fail_over(master, servers, through, through, timeout_s)
+                _fail_over(master, servers, through, to=through, timeout_s=timeout_s)
         except FAILURES as error:
             raise RaftmonError(f"the slots of {node.name} have no other master: {error}") from error
 
         def forget_node(left_s: float) -> bool:
-            references = [
-                (server, other.identity)
-                for server in servers
-                if server.address != node.address
-                for other in _list_servers(server.address, server.port, left_s)
-                if other.address == node.address
-            ]
+            """Make all other servers forget the node's servers. Return whether none of them knew one any more."""
+            references = []
+            for server in servers:
+                if server.address != node.address:
+                    known = _list_servers(server.address, server.port, left_s)
+                    references += [(server, other.identity) for other in known if other.address == node.address]
+
             for server, identity in references:
                 ask_once(server.address, server.port, left_s, "CLUSTER", "FORGET", identity)
             return not references
@@ -231,7 +266,7 @@ def _fail_over(
     replicas = [server for server in servers if server.master == master.identity and server.address != master.address]
     if not replicas:
         raise ValueError("there is none on another node")
-    successor = min(replicas, key=lambda server: server.address != to.address)
+    successor = next((server for server in replicas if server.address == to.address), replicas[0])
     ask_once(successor.address, successor.port, timeout_s, "CLUSTER", "FAILOVER")
 
     def has_taken_over(left_s: float) -> bool:

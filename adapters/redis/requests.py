@@ -23,7 +23,7 @@ _ASK_S = 2.0
 _EARLY_S = 0.01
 _LATE_S = 3.0
 """How much earlier or later than its time a key may expire, in s, because clocks differ."""
-_KEYS = {"string", "list", "hash", "set", "zset", "stream", "hll", "key", "other"}
+_KEY_ARGUMENTS = {"string", "list", "hash", "set", "zset", "stream", "hll", "key", "other"}
 _SCRIPTS = [
     "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('RPUSH', KEYS[2], ARGV[1])",
     "redis.call('SET', KEYS[1], redis.call('TIME')[2]) return 1",
@@ -87,7 +87,7 @@ _READ: Mapping[str, Sequence[Any]] = {
     "zset": ["ZRANGE", 0, -1, "WITHSCORES"],
     "stream": ["XINFO STREAM", "FULL", "COUNT", 0],
 }
-_OWN_COUNTS = ("radix-tree-keys", "radix-tree-nodes", "seen-time", "active-time")
+_SERVER_SPECIFIC_FIELDS = ("radix-tree-keys", "radix-tree-nodes", "seen-time", "active-time")
 """Fields about a stream that differ between servers."""
 
 
@@ -98,6 +98,7 @@ def _argument_kind(word: str) -> str | None:
 
 
 def _parse_declaration(line: str) -> tuple[str, RequestKind]:
+    """Parse a weight and a command, such as ``12 SET string value``. Lower-case words are its random arguments."""
     weight, _, command = line.strip().partition(" ")
     arguments = {word: _VALUES[kind] for word in command.split() if (kind := _argument_kind(word)) is not None}
     comes_in_bursts = command in (
@@ -109,9 +110,12 @@ def _parse_declaration(line: str) -> tuple[str, RequestKind]:
     return command, RequestKind(float(weight), arguments, times=(1, 1, 1, 1, 30) if comes_in_bursts else (1,))
 
 
-def _line(request: str, arguments: Mapping[str, Any], _times: int) -> str:
+def _script_line(request: str, arguments: Mapping[str, Any], _times: int) -> str:
+    """Return a command as a line of a standalone script, in which ``db`` is the client and ``s`` the keys' prefix."""
     words = [
-        prefixed_key("{s}:", arguments[word]) if _argument_kind(word) in _KEYS else repr(arguments.get(word, word))
+        prefixed_key("{s}:", arguments[word])
+        if _argument_kind(word) in _KEY_ARGUMENTS
+        else repr(arguments.get(word, word))
         for word in request.split()
     ]
     return f"db.execute_command({', '.join(words)})"
@@ -146,7 +150,10 @@ class RedisRequests:
         return next(self.ask_many([(request, arguments)]))
 
     def ask_many(self, calls: Sequence[Call]) -> Iterator[Any]:
-        """Send commands in one go, and yield their responses."""
+        """Send commands in one go, and yield their responses. An error becomes ``["no", its first word]``.
+
+        Raises NotDone if the server cannot serve at present, for example because it is a replica.
+        """
         commands = [[self._fill_word(word, arguments) for word in request.split()] for request, arguments in calls]
         try:
             for response in self._responses(commands):
@@ -161,7 +168,7 @@ class RedisRequests:
     def _fill_word(self, word: str, arguments: Mapping[str, Any]) -> Any:
         if word not in arguments:
             return word
-        return f"{self._name}:{arguments[word]}" if _argument_kind(word) in _KEYS else arguments[word]
+        return f"{self._name}:{arguments[word]}" if _argument_kind(word) in _KEY_ARGUMENTS else arguments[word]
 
 
 def _decode_response(response: Any) -> Any:
@@ -207,7 +214,9 @@ class RedisDeclaration(Api):
     alarming = r"(?:REDIS|VALKEY) BUG REPORT|ASSERTION FAILED|Bad file format|== CRITICAL =="
     finds_s = 1.0
     script = ApiScript(
-        "redis", "redis-server or valkey-server in PATH, and redis-py; it uses the ports 637x of 127.0.0.1", _line
+        "redis",
+        "redis-server or valkey-server in PATH, and redis-py; it uses the ports 637x of 127.0.0.1",
+        _script_line,
     )
 
     def options(self, settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -229,23 +238,29 @@ class RedisDeclaration(Api):
             client.own([["DEL", *keys]])
 
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
-        """Return the keys of one server, with their types and when they expire. A replica must follow its primary."""
+        """Return one server's keys by their prefix in ``names``, each with its value and [type, expiry times].
+
+        Raises ConnectionError if the server is a replica that does not follow its primary.
+        """
         with contextlib.closing(RedisRequests(host, "")) as client:
             objects: dict[str, dict[str, tuple[Any, Any]]] = {name: {} for name in names}
             all_keys, (role, *link) = client.own([["KEYS", "*"], ["ROLE"]])
-            if role == b"slave" and link[2] != b"connected":
+            if role == b"slave" and link[2] != b"connected":  # the link is: address, port, state, offset
                 raise ConnectionError("it does not follow its primary")
 
-            keys = _describe_keys(client, sorted(key for key in all_keys if key.decode().partition(":")[0] in objects))
+            prefixed_keys = sorted(key for key in all_keys if key.decode().partition(":")[0] in objects)
+            keys = _describe_keys(client, prefixed_keys)
             values = client.own([_read_command(kind, key) for key, kind, _ in keys])
-            hash_fields = {
-                key: value[::2] for (key, kind, _), value in zip(keys, values, strict=True) if kind == "hash"
-            }
+
+            hash_fields = {}
+            for (key, kind, _), value in zip(keys, values, strict=True):
+                if kind == "hash":
+                    hash_fields[key] = value[::2]  # names and values alternate
             field_expiries = _read_field_expiries(client, hash_fields)
 
         for (key, kind, expiry), value in zip(keys, map(_decode_response, values), strict=True):
             name, _, cell = key.decode().partition(":")
-            if value is not None and value != []:
+            if value is not None and value != []:  # otherwise the key has disappeared meanwhile
                 metadata = [
                     kind,
                     expiry if isinstance(expiry, int) else None,
@@ -264,33 +279,37 @@ class RedisDeclaration(Api):
         """Apply a command to the state, and return the documented response."""
         operands = [arguments[word] for word in request.split() if word in arguments]
         key = operands[0]
-        entry = state.get(key)  # [type, value, window of its expiry]
-        is_known = entry is None or entry[0] != "?"
+        entry = state.get(key)
+        exists = entry is not None
+        old_kind, old_value, old_expiry = entry or (None, None, None)
+        is_known = old_kind != "?"
         expiry = _expiry_window(arguments) if "ms" in arguments else None
 
         if request.startswith("SET string value") and "NX" not in request and "KEEPTTL" not in request:
             state[key] = ["string", operands[1], expiry]
             return "OK"
         if request in ("PEXPIRE key ms", "PERSIST key") and is_known:
-            had_expiry = entry is not None and entry[2] is not None
             if entry is not None:
-                entry[2] = expiry
-            return int(entry is not None if expiry else had_expiry)
+                entry[:] = [old_kind, old_value, expiry]
+            # PEXPIRE returns whether the key exists, and PERSIST whether it had an expiry.
+            return int(exists if expiry else old_expiry is not None)
         if request in ("DEL key", "UNLINK key") and is_known:
             return int(state.pop(key, None) is not None)
 
-        if request in _MODEL and is_known and (entry is None or entry[0] == _MODEL[request][0]):
+        if request in _MODEL:
             kind, effect, empty = _MODEL[request]
-            value, documented = effect(empty if entry is None else entry[1], *operands[1:])
-            if value in (None, [], {}):
-                state.pop(key, None)
-            else:
-                state[key] = [kind, value, None if entry is None or request == "GETSET string value" else entry[2]]
-            return documented
+            if not exists or old_kind == kind:
+                value, documented = effect(old_value if exists else empty, *operands[1:])
+                if value in (None, [], {}):  # Redis keeps no empty list or hash
+                    state.pop(key, None)
+                else:
+                    kept_expiry = None if request == "GETSET string value" else old_expiry
+                    state[key] = [kind, value, kept_expiry]
+                return documented
 
         # The model does not know this command's effect, so its keys become unknown.
         for word in request.split():
-            if word in arguments and _argument_kind(word) in _KEYS:
+            if word in arguments and _argument_kind(word) in _KEY_ARGUMENTS:
                 state[arguments[word]] = ["?", ANY, None]
         return ANY
 
@@ -306,9 +325,15 @@ class RedisDeclaration(Api):
         """Yield the state with and without each key of the request that may have expired."""
         states = [state]
         for key, (_, _, expiry) in state.items():
-            if expiry and ended_s >= expiry[0] - _EARLY_S and key in arguments.values():
-                without_key = [{name: entry for name, entry in variant.items() if name != key} for variant in states]
-                states = without_key if began_s > expiry[1] else [*states, *without_key]
+            if not expiry or key not in arguments.values():
+                continue
+            earliest_s, latest_s = expiry
+            if ended_s < earliest_s - _EARLY_S:
+                continue
+
+            without_key = [{name: entry for name, entry in variant.items() if name != key} for variant in states]
+            has_certainly_expired = began_s > latest_s
+            states = without_key if has_certainly_expired else [*states, *without_key]
         yield from states
 
     def fading(self, state: dict[str, Any], now_s: float) -> list[str]:
@@ -364,9 +389,10 @@ def _normalize_value(kind: str, value: Any) -> Any:
 
 
 def _normalize_stream(value: Any) -> Any:
+    """Turn the lists of names and values in XINFO STREAM into dicts, without the fields that differ by server."""
     if isinstance(value, list) and value and isinstance(value[0], str) and len(value) % 2 == 0:
         pairs = zip(value[::2], value[1::2], strict=True)
-        return {name: _normalize_stream(item) for name, item in pairs if name not in _OWN_COUNTS}
+        return {name: _normalize_stream(item) for name, item in pairs if name not in _SERVER_SPECIFIC_FIELDS}
     return [_normalize_stream(item) for item in value] if isinstance(value, list) else value
 
 

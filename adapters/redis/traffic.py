@@ -48,7 +48,7 @@ _NOT_PAIRED = frozenset(
     )
 )
 """After these commands, the server sends messages without a request."""
-_IDLE_TIMES = 10
+_IDLE_TIMES_TO_TRUST = 10
 
 # The first bytes of some types of RESP
 _ARRAY = ord("*")
@@ -78,7 +78,7 @@ class _Request(NamedTuple):
     unknown: Sequence[TimedEffect]
 
 
-_LINES: dict[int, Callable[[bytes], Any]] = {
+_LINE_PARSERS: dict[int, Callable[[bytes], Any]] = {
     ord("+"): lambda line: line.decode("latin-1"),
     ord("-"): lambda line: _Error(line.decode("latin-1")),
     ord(":"): int,
@@ -91,7 +91,11 @@ _LINES: dict[int, Callable[[bytes], Any]] = {
 
 
 def read_value(data: bytes, offset: int) -> tuple[Any, int]:
-    """Return the value at ``offset``, and the offset after it. Raises Incomplete, or Malformed."""
+    """Return the RESP value at ``offset``, and the offset after it. Raises Incomplete, or Malformed.
+
+    Its first byte is the type. The rest of that line is the value (``:42``), or the size of what follows the CRLF
+    (``$5`` bytes, ``*3`` values). A negative size means null.
+    """
     end = data.find(b"\r\n", offset)
     if end < 0:
         raise Incomplete
@@ -124,20 +128,22 @@ def read_value(data: bytes, offset: int) -> tuple[Any, int]:
         if kind == _ATTRIBUTES:  # they precede the response itself
             return read_value(data, next_offset)
         if kind == _MAP:
+            # Lists and dicts cannot be the keys of a dict.
             names = [repr(name) if isinstance(name, list | dict) else name for name in values[::2]]
             return dict(zip(names, values[1::2], strict=True)), next_offset
         return (_Push(values) if kind == _PUSH else values), next_offset
 
-    if kind not in _LINES:
+    if kind not in _LINE_PARSERS:
         raise Malformed(f"no RESP: {data[offset : offset + 20]!r}")
-    return _LINES[kind](line), next_offset
+    return _LINE_PARSERS[kind](line), next_offset
 
 
 def _split_inline(line: bytes) -> list[bytes]:
     """Return the words of an inline command, with quotes and escapes as in Redis' ``sdssplitargs``."""
 
     def unescape(escape: re.Match[bytes]) -> bytes:
-        return bytes([int(escape[1], 16)]) if escape[1] else _ESCAPED.get(escape[2], escape[2])
+        hex_digits, character = escape.groups()
+        return bytes([int(hex_digits, 16)]) if hex_digits else _ESCAPED.get(character, character)
 
     return [
         bare + _ESCAPE.sub(unescape, double_quoted) + single_quoted.replace(b"\\'", b"'")
@@ -158,18 +164,24 @@ class RedisConversation(Conversation):
     name = "redis"
 
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+        """With ``joined``, the capture began in the middle of the connection."""
         super().__init__(capture, client, server, joined=joined)
-        self._waiting: deque[_Request] = deque()
+        self._unanswered_requests: deque[_Request] = deque()
+        # (request, response, its time) while it is uncertain which belong together. None while that is certain.
         self._tentative_pairs: list[tuple[_Request, Any, int]] | None = [] if joined else None
-        self._idle_count = 0
-        self._queued: list[_Request] | None = None  # since MULTI
-        self._is_paired = True
+        self._idle_count = 0  # how often all requests had a response during that uncertainty
+        self._transaction: list[_Request] | None = None  # the commands since MULTI
+        self._is_paired = True  # false after commands such as SUBSCRIBE, when the server sends without requests
         if joined:
             self._forget_database()
 
     @staticmethod
     def recognises(payload: bytes, *, from_start: bool) -> bool:
-        """See ``Conversation``. In the middle, a response may have the form of a command."""
+        """Whether a client of Redis sent this payload.
+
+        In the middle of a connection, a response may have the form of a command, so the command's name must be known.
+        The same holds for inline commands, which are plain lines.
+        """
         command = _COMMAND.match(payload)
         if from_start:
             if command is not None:
@@ -182,7 +194,9 @@ class RedisConversation(Conversation):
         return payload[:1] in (b"*" if side == CLIENT else b"+-:$*_#,(=!~>%|")
 
     def message(self, side: int, data: bytes, offset: int) -> tuple[Any, int]:
+        """Return the command or response at ``offset``, and the offset after it. Raises Incomplete."""
         if side == CLIENT and data[offset] != _ARRAY:
+            # An inline command is a plain line of words.
             end = data.find(b"\n", offset)
             if end < 0:
                 raise Incomplete
@@ -192,6 +206,7 @@ class RedisConversation(Conversation):
         return read_value(data, offset)
 
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
+        """Process a command or response from the packets ``first`` to ``last``. Unsolicited messages are skipped."""
         if side == CLIENT:
             if message:
                 self._handle_request(message, last)
@@ -199,11 +214,13 @@ class RedisConversation(Conversation):
             self._handle_response(message, first)
 
     def _handle_request(self, words: list[bytes], mark: Any) -> None:
+        """Keep a command, which ended in the packet ``mark``, until its response arrives."""
         name = words[0].decode("latin-1").upper()
         arguments = words[1:]
         call_ns = self.capture.time_ns(mark)
         unknown: Sequence[TimedEffect] = ()
         if name not in ROWS:
+            # Its exact effect is not modelled, so the keys that it may change are unknown from now on.
             if reaches := reach_of(name, arguments):
                 unknown = self.observed.begin_unknown(self.client, name, reaches, call_ns)
             elif _ends_pairing(name, arguments):
@@ -212,19 +229,20 @@ class RedisConversation(Conversation):
 
         request = _Request(name, arguments, call_ns, mark, unknown)
         if self._is_paired:
-            self._waiting.append(request)
+            self._unanswered_requests.append(request)
         else:
-            self._record(request, LOST, call_ns, call_ns)
+            self._record(request, LOST, call_ns, end_ns=call_ns)  # no response can be attributed to it
 
     def _forget_database(self) -> None:
         self.use_space(f"{UNCERTAIN}{self.client}")
 
     def _handle_response(self, value: Any, mark: Any) -> None:
-        if not self._waiting:  # its request came before the capture, or is missing
+        """Pair a response from the packet ``mark`` with the oldest request. One that does not fit shows a gap."""
+        if not self._unanswered_requests:  # its request came before the capture, or is missing
             self._reject_tentative_pairs()
             return
 
-        request = self._waiting.popleft()
+        request = self._unanswered_requests.popleft()
         fits = _may_respond_to(request.name, value)
         if self._tentative_pairs is None:
             if fits:
@@ -240,8 +258,9 @@ class RedisConversation(Conversation):
             self._reject_tentative_pairs()
             return
         self._tentative_pairs.append((request, value, self.capture.time_ns(mark)))
-        self._idle_count += not self._waiting
-        if self._idle_count >= _IDLE_TIMES:
+        if not self._unanswered_requests:
+            self._idle_count += 1
+        if self._idle_count >= _IDLE_TIMES_TO_TRUST:
             self._accept_tentative_pairs()
 
     def _accept_tentative_pairs(self) -> None:
@@ -260,68 +279,71 @@ class RedisConversation(Conversation):
             self._handle_pair(request, LOST, request.call_ns)
 
     def lose(self) -> None:
-        waiting = self._waiting
-        self._waiting = deque()
+        """Handle a gap in the capture: record all pending commands with an unknown outcome."""
+        waiting = self._unanswered_requests
+        self._unanswered_requests = deque()
         self._reject_tentative_pairs()
         for request in waiting:
             self.unanswered()
             self._handle_pair(request, LOST, request.call_ns)
-        queued = self._queued or []
-        self._queued = None
+
+        queued = self._transaction or []
+        self._transaction = None
         for request in queued:
             self._record(request, LOST, request.call_ns, request.call_ns)
 
     def close(self) -> None:
-        if self._tentative_pairs and not self._waiting:
+        if self._tentative_pairs and not self._unanswered_requests:
             self._accept_tentative_pairs()
         self.lose()
 
     def _handle_pair(self, request: _Request, value: Any, end_ns: int) -> None:
         """Take a request with its response. Inside MULTI, the effects come with EXEC."""
         name = request.name
-        if value == "QUEUED" and self._queued is None and name in ROWS:  # MULTI is not in the capture
-            self._queued = []
+        if value == "QUEUED" and self._transaction is None and name in ROWS:  # MULTI is not in the capture
+            self._transaction = []
 
         if name == "EXEC":
             self._execute(request, value, end_ns)
         elif name == "MULTI":
             if value == "OK":
-                self._queued = []
-        elif self._queued is None or isinstance(value, _Error):
+                self._transaction = []
+        elif self._transaction is None or isinstance(value, _Error):
             self._record(request, value, request.call_ns, end_ns)
         elif name in ("DISCARD", "RESET"):
-            self._end_transaction([_ABORTED] * len(self._queued), request.call_ns, end_ns)
+            self._end_transaction([_ABORTED] * len(self._transaction), request.call_ns, end_ns)
             self._record(request, value, request.call_ns, end_ns)
         else:
-            self._queued.append(request)
+            self._transaction.append(request)
 
     def _execute(self, request: _Request, value: Any, end_ns: int) -> None:
         """Record the commands of a transaction with the response to its EXEC."""
-        size = len(self._queued or ())
+        size = len(self._transaction or ())
         if isinstance(value, list) and len(value) == size:
             self._end_transaction(value, request.call_ns, end_ns)
         elif isinstance(value, list):  # some of its commands are not in the capture, and SELECT may be among them
             self._end_transaction([_ABORTED] * size, request.call_ns, end_ns)
             self.record("EXEC", [ANY_EFFECT], request.call_ns, end_ns)
             self._forget_database()
-        elif value is None or (isinstance(value, _Error) and was_refused(value)):
+        elif value is None or (isinstance(value, _Error) and was_refused(value)):  # None: a watched key has changed
             self._end_transaction([_ABORTED] * size, request.call_ns, end_ns)
         else:
             self._end_transaction([LOST] * size, request.call_ns, end_ns)
 
     def _end_transaction(self, values: list[Any], call_ns: int, end_ns: int) -> None:
-        for request, value in zip(self._queued or (), values, strict=True):
+        for request, value in zip(self._transaction or (), values, strict=True):
             self._record(request, value, call_ns, end_ns)
-        self._queued = None
+        self._transaction = None
 
     def _follow_state(self, request: _Request, value: Any) -> None:
         """Take a command that was not refused, and that may change the state of the connection or the server."""
         name = request.name
         if name == "SELECT" and value == "OK":
-            self.use_space(str(int(request.words[0]) or ""))
+            database = int(request.words[0])
+            self.use_space(str(database) if database else "")  # the default database has no name
         elif name == "RESET" and value == "RESET":
             self.use_space("")
-        elif name in ("SELECT", "RESET"):
+        elif name in ("SELECT", "RESET"):  # its outcome is unknown
             self._forget_database()
         elif name == "SENTINEL" and type(value) is list:
             self._learn_masters(request.words, value)
@@ -330,22 +352,24 @@ class RedisConversation(Conversation):
             self.record(name, [eviction], request.call_ns, request.call_ns)
 
     def _learn_masters(self, words: list[bytes], value: list[Any]) -> None:
-        """Take a sentinel's response. The masters of one name have the same data, one after the other."""
+        """Learn from a sentinel's response that a server is the master of a name.
+
+        Successive masters share their data.
+        """
         subcommand = words[0].upper()
         if subcommand == b"GET-MASTER-ADDR-BY-NAME":
             self.observed.same_data(words[1], b":".join(value).decode())
         elif subcommand == b"MASTERS":
             for description in value:
-                master = (
-                    description
-                    if isinstance(description, dict)
-                    else dict(zip(description[::2], description[1::2], strict=True))
-                )
+                master = description
+                if not isinstance(description, dict):  # RESP2 has a list of alternating names and values
+                    master = dict(zip(description[::2], description[1::2], strict=True))
                 self.observed.same_data(master[b"name"], f"{master[b'ip'].decode()}:{master[b'port'].decode()}")
 
     def _record(self, request: _Request, value: Any, call_ns: int, end_ns: int) -> None:
+        """Record a command's effects on keys, given its response ``value``, or LOST. The outcome INFO means unknown."""
         find_effects = ROWS.get(request.name)
-        if find_effects is None:
+        if find_effects is None:  # the command is not modelled
             if value is not LOST:  # even an error may come after a change, as in a script
                 self.observed.end_unknown(request.unknown, end_ns)
             if not isinstance(value, _Error):
@@ -361,6 +385,7 @@ class RedisConversation(Conversation):
 
 def _enables_eviction(words: list[bytes]) -> bool:
     """Whether the arguments of CONFIG set a limit on the memory, or a policy that removes keys at the limit."""
+    # The words are: SET name value [name value …].
     settings = {name.lower(): value.lower() for name, value in zip(words[1::2], words[2::2], strict=False)}
     is_limited = settings.get(b"maxmemory", b"0") != b"0"
     evicts = settings.get(b"maxmemory-policy", b"noeviction") != b"noeviction"
@@ -382,4 +407,6 @@ def _may_respond_to(name: str, value: Any) -> bool:
         return value is None or type(value) is bytes
     if name in _RETURN_NUMBER:
         return type(value) is int
-    return name not in _RETURN_STATUS or value is None or type(value) is str or type(value) is bytes
+    if name in _RETURN_STATUS:
+        return value is None or type(value) is str or type(value) is bytes
+    return True

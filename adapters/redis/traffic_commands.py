@@ -42,11 +42,14 @@ _CLOCK_SLACK_NS = 100 * _MILLISECOND_NS  # Redis may count from a cached time
 _UNITS_NS = {b"EX": _SECOND_NS, b"PX": _MILLISECOND_NS, b"EXAT": _ABSOLUTE, b"PXAT": _ABSOLUTE}
 _SET_FLAGS = frozenset((b"NX", b"XX", b"GET", b"KEEPTTL"))
 _EXPIRE_FLAGS = frozenset((b"NX", b"XX", b"GT", b"LT"))
-_RENEWS = Proof.NO_EARLIER_EXPIRY
+_CANCELS_EXPIRY = Proof.NO_EARLIER_EXPIRY
 
 
 def _parse_options(words: Words, flags: frozenset[bytes]) -> dict[bytes, bytes] | None:
-    """Return ``flags`` and the options for an expiry with their arguments. None if there is another option."""
+    """Return a command's options with their arguments: ``NX EX 5`` becomes ``{b"NX": b"", b"EX": b"5"}``.
+
+    Return None if an option is neither one of ``flags`` nor an expiry.
+    """
     options = {}
     rest = iter(words)
     for word in rest:
@@ -66,7 +69,7 @@ def _expiries(key: str, options: dict[bytes, bytes]) -> Iterator[Effect]:
     return (_expiry(key, amount, _UNITS_NS[option]) for option, amount in options.items() if option in _UNITS_NS)
 
 
-def _on_fields(impact: Impact, key: str) -> BroadEffect:
+def _effect_on_hash_fields(impact: Impact, key: str) -> BroadEffect:
     return BroadEffect(impact, keys_under(key + FIELD))
 
 
@@ -89,9 +92,11 @@ def _delete(keys: Sequence[str], response: Any) -> Iterator[Effect]:
     return (ObservedEffect(DELETE, key, found=existed) for key in keys)
 
 
-def _count(key: str, step: int, response: Any) -> Effect:
+def _increment(key: str, step: int, response: Any) -> Effect:
+    """Return the effect of adding ``step`` to a key or hash field. The response is the new value."""
     if response is LOST:
-        return BroadEffect(Impact.UNKNOWN, key.partition(FIELD)[0])
+        whole_key, _, _ = key.partition(FIELD)
+        return BroadEffect(Impact.UNKNOWN, whole_key)
     if response == step:  # the value was 0, or there was none
         return ObservedEffect(WRITE, key, str(response))
     return ObservedEffect(CAS, key, [str(response - step), str(response)])
@@ -104,6 +109,7 @@ def _get(words: Words, response: Any) -> Iterator[Effect]:
 
 
 def _getex(words: Words, response: Any) -> Iterator[Effect]:
+    """Yield the effects of ``GETEX key [expiry | PERSIST]``: a read that may replace the key's expiry."""
     key = key_of(words[0])
     options = _parse_options(words[1:], frozenset((b"PERSIST",)))
     if options is None:
@@ -111,7 +117,7 @@ def _getex(words: Words, response: Any) -> Iterator[Effect]:
         return
     yield from _expiries(key, options)
     if response is not LOST:
-        yield ObservedEffect(READ, key, text(response), proof=_RENEWS if options else Proof.VALUE)
+        yield ObservedEffect(READ, key, text(response), proof=_CANCELS_EXPIRY if options else Proof.VALUE)
 
 
 def _mget(words: Words, response: Any) -> Iterator[Effect]:
@@ -122,9 +128,10 @@ def _mget(words: Words, response: Any) -> Iterator[Effect]:
 
 
 def _set(words: Words, response: Any) -> Iterator[Effect]:
+    """Yield the effects of ``SET key value [options]``. A write cancels an earlier expiry, except with KEEPTTL."""
     key = key_of(words[0])
     if len(words) == 2 and response == "OK":
-        yield ObservedEffect(WRITE, key, text(words[1]), proof=_RENEWS)
+        yield ObservedEffect(WRITE, key, text(words[1]), proof=_CANCELS_EXPIRY)
         return
 
     options = _parse_options(words[2:], _SET_FLAGS)
@@ -135,19 +142,20 @@ def _set(words: Words, response: Any) -> Iterator[Effect]:
     if effect.f in (WRITE, CAS):
         yield from _expiries(key, options)
         if b"KEEPTTL" not in options:
-            effect = effect._replace(proof=_RENEWS)
+            effect = effect._replace(proof=_CANCELS_EXPIRY)
     yield effect
 
 
 def _set_with_options(key: str, value: bytes, options: dict[bytes, bytes], response: Any) -> ObservedEffect:
+    """Return what a SET did. NX writes only if the key is absent, XX only if it exists. GET returns the old value."""
     if b"GET" in options and response is not LOST:
         old = text(response)
-        obstacle = b"XX" if old is None else b"NX"
-        return ObservedEffect(READ, key, old) if obstacle in options else ObservedEffect(CAS, key, [old, text(value)])
+        was_prevented = (b"XX" in options and old is None) or (b"NX" in options and old is not None)
+        return ObservedEffect(READ, key, old) if was_prevented else ObservedEffect(CAS, key, [old, text(value)])
     if b"NX" in options and response in ("OK", None, LOST):
         return _create(key, value, response)
     if b"XX" in options and response is None:
-        return ObservedEffect(READ, key)
+        return ObservedEffect(READ, key)  # the key was absent
     if response in ("OK", LOST):
         return ObservedEffect(WRITE, key, text(value))
     raise NotUnderstood
@@ -173,8 +181,9 @@ def _mset(words: Words, response: Any) -> Iterator[Effect]:
 
 
 def _getdel(words: Words, response: Any) -> Iterator[Effect]:
+    """Yield the effects of ``GETDEL key``. Its response is the deleted value, or None if the key was absent."""
     [key] = map(key_of, words)
-    yield _on_fields(Impact.REMOVES, key)  # the string may have replaced a hash
+    yield _effect_on_hash_fields(Impact.REMOVES, key)  # the string may have replaced a hash
     if response is LOST:
         yield ObservedEffect(DELETE, key)
     elif response is None:
@@ -187,16 +196,18 @@ def _del(words: Words, response: Any) -> Iterator[Effect]:
     keys = [*map(key_of, words)]
     yield from _delete(keys, response)
     for key in keys:
-        yield _on_fields(Impact.REMOVES, key)
+        yield _effect_on_hash_fields(Impact.REMOVES, key)
 
 
 def _exists(words: Words, response: Any) -> Iterator[Effect]:
+    """Yield what ``EXISTS key…`` shows. Its response is a count, which is conclusive only for all keys or none."""
     for key in map(key_of, words):
         if response == len(words):
             yield ObservedEffect(EXISTS, key, found=True)
         elif response == 0:
+            # The key is absent, so it has no hash fields either.
             yield ObservedEffect(READ, key)
-            yield _on_fields(Impact.LISTS, key)
+            yield _effect_on_hash_fields(Impact.LISTS, key)
 
 
 def _incr(sign: int, words: Words, response: Any) -> Iterator[Effect]:
@@ -205,7 +216,7 @@ def _incr(sign: int, words: Words, response: Any) -> Iterator[Effect]:
 
 def _incrby(sign: int, words: Words, response: Any) -> Iterator[Effect]:
     key, step = words
-    yield _count(key_of(key), sign * int(step), response)
+    yield _increment(key_of(key), sign * int(step), response)
 
 
 def _incrbyfloat(words: Words, response: Any) -> Iterator[Effect]:
@@ -214,18 +225,20 @@ def _incrbyfloat(words: Words, response: Any) -> Iterator[Effect]:
 
 
 def _expire(unit_ns: int, words: Words, response: Any) -> Iterator[Effect]:
+    """Yield the effects of ``EXPIRE key time [flags]`` and its variants. The response is 1 if the expiry was set."""
     key = key_of(words[0])
     if not _EXPIRE_FLAGS.issuperset(word.upper() for word in words[2:]):
         raise NotUnderstood
     if response:
         yield _expiry(key, words[1], unit_ns)
+    # Like PERSIST, it shows that the key exists, and cancels an earlier expiry.
     yield from _persist(words[:1], response)
 
 
 def _persist(words: Words, response: Any) -> Iterator[Effect]:
     [key] = words
     if response == 1:
-        yield ObservedEffect(EXISTS, key_of(key), found=True, proof=_RENEWS)
+        yield ObservedEffect(EXISTS, key_of(key), found=True, proof=_CANCELS_EXPIRY)
 
 
 def _hset(words: Words, _response: Any) -> Iterator[Effect]:
@@ -243,7 +256,7 @@ def _hsetnx(words: Words, response: Any) -> Iterator[Effect]:
 def _hincrby(words: Words, response: Any) -> Iterator[Effect]:
     key, name, step = words
     yield BroadEffect(Impact.MAY_CREATE, key_of(key))
-    yield _count(_field(key, name), int(step), response)
+    yield _increment(_field(key, name), int(step), response)
 
 
 def _hget(words: Words, response: Any) -> Iterator[Effect]:
@@ -257,12 +270,13 @@ def _hmget(words: Words, response: Any) -> Iterator[Effect]:
 
 
 def _hgetall(words: Words, response: Any) -> Iterator[Effect]:
+    """Yield what ``HGETALL key`` shows: the value of each field, and that the hash has no other fields."""
     if response is LOST:
         return
     [key] = words
     pairs = response.items() if isinstance(response, dict) else _pairs(response)
     values = {_field(key, name): text(value) for name, value in pairs}
-    yield _on_fields(Impact.LISTS, key_of(key))._replace(listed=frozenset(values))
+    yield _effect_on_hash_fields(Impact.LISTS, key_of(key))._replace(listed=frozenset(values))
     for field, value in values.items():
         yield ObservedEffect(READ, field, value)
 

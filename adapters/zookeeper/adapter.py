@@ -146,6 +146,7 @@ def _server(host: Host) -> str:
 
 
 def _send_admin_command(node: Host, word: bytes, timeout_s: float) -> str:
+    """Return the response to one of ZooKeeper's four-letter commands, or an empty text if there is none."""
     response = b""
     try:
         with socket.create_connection((node.address, CLIENT_PORT), timeout_s) as connection:

@@ -100,6 +100,7 @@ class ZooKeeperClient:
         self._send(lambda session: session.reconfig_async(joining, leaving, None, -1), deadline)
 
     def _get(self, key: str, deadline: float) -> tuple[Any, int | None]:
+        """Return a key's value and version, or two None. A ``sync`` first makes the server catch up with its leader."""
         path = _PREFIX + key
         if self._sync:
             self._send(lambda session: session.sync_async("/"), deadline)

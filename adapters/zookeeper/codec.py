@@ -39,7 +39,7 @@ class ZooKeeperServers:
         self._directory = out.directory  # not the output itself, which is the weak key for this object
         self._labels: dict[int, str] = {}
 
-    def met(self, number: int, address: str) -> None:
+    def record_address(self, number: int, address: str) -> None:
         """Record that the server with this number is at ``address:port``."""
         if 0 < number < 1 << 63 and address and len(self._labels) < _MAX_SERVERS:
             name = self._directory.party(address)
@@ -50,7 +50,7 @@ class ZooKeeperServers:
         """Record the servers in the lines ``server.N=host:port:port`` of a configuration."""
         for number, host, port, _ in _SERVER.findall(text[:65_536]):
             if int(number) not in self._labels:
-                self.met(int(number), f"{host.decode('utf-8', 'replace')}:{int(port)}")
+                self.record_address(int(number), f"{host.decode('utf-8', 'replace')}:{int(port)}")
 
     def label(self, number: int) -> str:
         """Return the label of the server with this number."""
@@ -58,11 +58,14 @@ class ZooKeeperServers:
 
 
 def buffer_at(data: bytes, at: int) -> tuple[bytes, int]:
-    """Return Jute's buffer at offset ``at`` (empty if there is none), and the offset after it."""
-    if at + 4 > len(data):
+    """Return the bytes that follow their size at offset ``at`` (empty if null or invalid), and the next offset."""
+    start = at + _INT_BYTES
+    if start > len(data):
         return b"", at
     (size,) = struct.unpack_from(">i", data, at)
-    return (data[at + 4 : at + 4 + size], at + 4 + size) if 0 <= size <= len(data) else (b"", at + 4)
+    if not 0 <= size <= len(data):
+        return b"", start
+    return data[start : start + size], start + size
 
 
 _SHARED: WeakKeyDictionary[Output, ZooKeeperServers] = WeakKeyDictionary()
@@ -76,6 +79,12 @@ def servers_of(output: Output) -> ZooKeeperServers:
 _MAX_DATA = 64 << 20
 _PACKET_HEADER = struct.Struct(">iqi")  # of a QuorumPacket: type, zxid, size of its data
 _INT_BYTES = 4
+_SERVER_ID_BYTES = 8
+_MINUS_ONE = b"\xff\xff\xff\xff"
+_EPOCH_SHIFT = 32  # the upper half of a zxid is its epoch
+# The types of entries
+_TRANSACTION_ENTRY = 0
+_REQUEST_ENTRY = 1
 _TXN_HEADER_BYTES = 32  # it ends with the transaction's type
 _TRANSACTIONS_WITH_PATH = (1, 2, 5, 15, 19, 20, 21)
 _LEARNER = re.compile(rb"\0\0\0[\x0b\x10].{4}\0{4}\0\0\0[\x0c\x14].{8}\0\x01\0\0", re.DOTALL)
@@ -112,10 +121,15 @@ _TRANSACTIONS = {
 
 
 def _begins_quorum(start: bytes, from_start: bool) -> bool | None:
-    """Whether a connection begins with a learner's FOLLOWERINFO or OBSERVERINFO."""
-    if not from_start or not _LEARNER.match(start + _SAMPLE_LEARNER_INFO[len(start) :]):
+    """Whether a connection begins with a learner's FOLLOWERINFO or OBSERVERINFO.
+
+    None means that more bytes are needed to decide.
+    """
+    # Missing bytes are taken from a valid sample, so that the pattern tests only those that have arrived.
+    completed = start + _SAMPLE_LEARNER_INFO[len(start) :]
+    if not from_start or not _LEARNER.match(completed):
         return False
-    return len(start) >= len(_SAMPLE_LEARNER_INFO) or None
+    return True if len(start) >= len(_SAMPLE_LEARNER_INFO) else None
 
 
 def _joins_quorum(data: bytes) -> bool:
@@ -124,7 +138,8 @@ def _joins_quorum(data: bytes) -> bool:
         end = _find_packet_end(data, 0)
     except Malformed:
         return False
-    return end != MORE and data[end - 4 : end] == b"\xff\xff\xff\xff"
+    # A packet ends with its list of identities, whose length is -1 if there is none.
+    return end != MORE and data[end - _INT_BYTES : end] == _MINUS_ONE
 
 
 def _find_packet_end(data: bytes | bytearray, start: int) -> int:
@@ -165,13 +180,14 @@ def _unit_begins(segment: bytes) -> bool:
 
 @ResumableUnit
 def _unit(data: bytes | bytearray, progress: UnitProgress) -> int | None:
-    """See ``Codec.unit``. A unit is a QuorumPacket, with the snapshot after a SNAP."""
+    """Return the size of the first QuorumPacket, including the snapshot after a SNAP. None if it is incomplete."""
     end = _find_packet_end(data, 0)
     if end == MORE:
         return None
     if int.from_bytes(data[:4], "big") != _SNAP:
         return end
 
+    # A snapshot has no size, but ends with a marker. The next call resumes the search where this one ended.
     marker_offset = data.find(_SNAPSHOT_END, progress.resume or end)
     progress.resume = max(end, len(data) - len(_SNAPSHOT_END))
     return None if marker_offset < 0 else marker_offset + len(_SNAPSHOT_END)
@@ -182,12 +198,14 @@ _FIFO = "Zab relies on FIFO channels, so one message that is {} is not a fault t
 
 def _read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     """Return what a transaction does (TxnHeader, then the transaction). A request is returned undecoded."""
-    if kind or len(data) < _TXN_HEADER_BYTES:
+    if kind != _TRANSACTION_ENTRY or len(data) < _TXN_HEADER_BYTES:
         return (LoggedOperation("request", value=data),)
+    # The header ends with the transaction's type.
     (code,) = struct.unpack_from(">i", data, _TXN_HEADER_BYTES - _INT_BYTES)
     if code != _MULTI or len(data) < _TXN_HEADER_BYTES + _INT_BYTES:
         return (_parse_transaction(code, data[_TXN_HEADER_BYTES:]),)
 
+    # A multi has a count, and that many transactions.
     (count,) = struct.unpack_from(">i", data, _TXN_HEADER_BYTES)
     offset = _TXN_HEADER_BYTES + _INT_BYTES
     operations = [LoggedOperation("txn", detail=f"{count} operations")]
@@ -206,7 +224,8 @@ def _parse_transaction(code: int, data: bytes) -> LoggedOperation:
     path, value_offset = buffer_at(data, 0)
     if name not in ("create", "set_data"):
         return LoggedOperation(name, path)
-    return LoggedOperation(name, path, buffer_at(data, value_offset)[0], effect=CONDITIONAL)
+    value, _ = buffer_at(data, value_offset)
+    return LoggedOperation(name, path, value, effect=CONDITIONAL)
 
 
 class QuorumTap(FramedTap):
@@ -216,7 +235,7 @@ class QuorumTap(FramedTap):
         super().__init__(out, out.channel("peer", flow, "zookeeper"), joined=joined)
         self._servers = servers
         self.epoch = 0
-        self._leads = leads
+        self._is_from_leader = leads
         self._committed = 0
         self._in_snapshot = False
 
@@ -228,7 +247,10 @@ class QuorumTap(FramedTap):
         return place if _unit_begins(bytes(data[place : place + 70_000])) else -1
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
-        """See ``FramedTap``. Inside a snapshot, it accepts all data received so far."""
+        """Return the end of the packet at ``place``, or MORE.
+
+        A snapshot is consumed in pieces, up to its end marker.
+        """
         if not self._in_snapshot:
             return _find_packet_end(data, place)
         marker_offset = data.find(_SNAPSHOT_END, place)
@@ -239,27 +261,18 @@ class QuorumTap(FramedTap):
         return safe_end if safe_end > place else MORE
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
+        """Report a complete QuorumPacket as a message, or skip a piece of a snapshot.
+
+        Return 0: nothing else is skipped.
+        """
         if self._in_snapshot:
             self._in_snapshot = not raw.endswith(_SNAPSHOT_END)
             return 0
 
         kind, zxid, size = _PACKET_HEADER.unpack_from(raw)
         content = raw[_PACKET_HEADER.size : _PACKET_HEADER.size + max(0, size)]
-        if kind in (_PROPOSAL, _COMMIT, _NEWLEADER, _UPTODATE, _DIFF, _TRUNC, _SNAP, _LEADERINFO, _INFORM):
-            self._leads = True
-            self.peer._leads = False
-        elif kind in (_ACK, _FOLLOWERINFO, _OBSERVERINFO, _ACKEPOCH, _REQUEST):
-            self._leads = False
-            self.peer._leads = True
-        elif kind == _PING:  # a leader's ping has no data, and a learner's response has some, which may be empty
-            self._leads = size < 0
-            self.peer._leads = size >= 0
-
-        # The upper half of a zxid is its epoch.
-        if kind in (_LEADERINFO, _NEWLEADER):
-            self.epoch = self.peer.epoch = (zxid >> 32) & 0x7FFFFFFF
-        elif not self.epoch and kind in (_PROPOSAL, _COMMIT, _PING) and zxid > 0:  # recorded from the middle on
-            self.epoch = self.peer.epoch = zxid >> 32
+        self._learn_roles(kind, size)
+        self._learn_epoch(kind, zxid)
 
         message = self.message("", self.epoch, first, mark, raw)
         self._set_fields(message, kind, zxid, content)
@@ -268,16 +281,37 @@ class QuorumTap(FramedTap):
         self.out.message(message)
         return 0
 
+    def _learn_roles(self, kind: int, data_size: int) -> None:
+        """Infer which direction of the connection is the leader's, from packets that only one side sends."""
+        if kind in (_PROPOSAL, _COMMIT, _NEWLEADER, _UPTODATE, _DIFF, _TRUNC, _SNAP, _LEADERINFO, _INFORM):
+            self._is_from_leader = True
+        elif kind in (_ACK, _FOLLOWERINFO, _OBSERVERINFO, _ACKEPOCH, _REQUEST):
+            self._is_from_leader = False
+        elif kind == _PING:  # a leader's ping has null data (-1), and a learner's response has a size of 0 or more
+            self._is_from_leader = data_size < 0
+        else:
+            return
+        self.peer._is_from_leader = not self._is_from_leader
+
+    def _learn_epoch(self, kind: int, zxid: int) -> None:
+        """Set the epoch of both directions from the leader's announcement, or from a later zxid if that was missed."""
+        if kind in (_LEADERINFO, _NEWLEADER):
+            self.epoch = self.peer.epoch = (zxid >> _EPOCH_SHIFT) & 0x7FFFFFFF
+        elif not self.epoch and kind in (_PROPOSAL, _COMMIT, _PING) and zxid > 0:
+            self.epoch = self.peer.epoch = zxid >> _EPOCH_SHIFT
+
     def _set_fields(self, message: RaftMessage, kind: int, zxid: int, content: bytes) -> None:
         """Translate a packet of Zab to the fields of a Raft message. The zxid is the index, and its epoch the term."""
         index = zxid if zxid > 0 else 0
+        epoch = index >> _EPOCH_SHIFT
         if kind in (_PROPOSAL, _INFORM, _INFORM_ACTIVATE):
             if kind == _INFORM_ACTIVATE:
-                content = content[8:]
+                content = content[_SERVER_ID_BYTES:]  # the designated leader precedes the transaction
             message.kind = "MsgApp"  # with index 0, because the preceding index is unknown
-            message.log_term = index >> 32
-            message.entries = (Entry(index >> 32, index, content, 0, _read_operations),)
-            self._committed = max(self._committed, index if kind != _PROPOSAL else 0)
+            message.log_term = epoch
+            message.entries = (Entry(epoch, index, content, _TRANSACTION_ENTRY, _read_operations),)
+            if kind != _PROPOSAL:  # observers are informed only of committed transactions
+                self._committed = max(self._committed, index)
             message.commit = self._committed
         elif kind in (_COMMIT, _ACTIVATE):
             self._committed = max(self._committed, index)
@@ -287,7 +321,7 @@ class QuorumTap(FramedTap):
             message.kind = "MsgAppResp"
             message.index = index
         elif kind == _PING:
-            message.kind = "MsgHeartbeat" if self._leads else "MsgHeartbeatResp"
+            message.kind = "MsgHeartbeat" if self._is_from_leader else "MsgHeartbeatResp"
             message.index = index
         elif kind == _NEWLEADER:
             message.kind = "MsgHeartbeat"
@@ -296,24 +330,25 @@ class QuorumTap(FramedTap):
         elif kind == _SNAP:
             message.kind = "MsgSnap"
             message.snapshot_index = index
-            message.snapshot_term = index >> 32
+            message.snapshot_term = epoch
             self._in_snapshot = True
         elif kind == _ACKEPOCH:
             message.kind = "MsgVoteResp"
             message.index = index
-            if content[:4] == b"\xff\xff\xff\xff":  # it has already accepted this epoch
+            if content.startswith(_MINUS_ONE):  # it has already accepted this epoch
                 message.kind = "MsgAckEpoch"
         elif kind in (_REQUEST, _REVALIDATE):
-            message.kind = "MsgPropResp" if self._leads else "MsgProp"
+            message.kind = "MsgPropResp" if self._is_from_leader else "MsgProp"
             message.term = 0
-            message.entries = () if self._leads else (Entry(0, 0, content, 1, _read_operations),)
+            message.entries = () if self._is_from_leader else (Entry(0, 0, content, _REQUEST_ENTRY, _read_operations),)
         else:
             message.kind = _NAMES[kind]
             message.index = index
             if kind in (_FOLLOWERINFO, _OBSERVERINFO):
                 message.term = 0
-                if len(content) >= 8:
-                    self.channel.source = self._servers.label(int.from_bytes(content[:8], "big", signed=True))
+                if len(content) >= _SERVER_ID_BYTES:
+                    server_id = int.from_bytes(content[:_SERVER_ID_BYTES], "big", signed=True)
+                    self.channel.source = self._servers.label(server_id)
                     self.peer.channel.target = self.channel.source
 
 
@@ -347,6 +382,7 @@ QUORUM = Codec(
 
 _HELLO = (b"\xff\xff\xff\xff\xff\xff\x00\x00", b"\xff\xff\xff\xff\xff\xff\x00\x01")  # -65536 and -65535
 _STATES = ("looking", "following", "leading", "observing")
+_CONFIGURATION_OFFSET = 44  # in a notification with its length
 
 
 def _begins_election(start: bytes, from_start: bool) -> bool:
@@ -375,27 +411,32 @@ class ElectionTap(LengthPrefixedTap):
         return super().end_of(data, place + 16 * self._expects_greeting)
 
     def read(self, content: bytes, raw: bytes, first: int, mark: int) -> None:
+        """Read the greeting, or report a notification. That of a server which looks for a leader is a vote request."""
         if self._expects_greeting:
             self._expects_greeting = False
             # A greeting has the protocol's version, the server's id, a size, and the server's addresses.
             server_id = int.from_bytes(raw[8:16], "big", signed=True)
             addresses = raw[20:].decode("utf-8", "replace").split("|")
-            self._servers.met(server_id, addresses[0])
+            self._servers.record_address(server_id, addresses[0])
             self.channel.source = self.peer.channel.target = self._servers.label(server_id)
             return
 
+        # The fields follow the length. Old versions send no epoch, which the padding makes 0.
         state, leader, zxid, round_, epoch = struct.unpack_from(">iqqqq", raw + bytes(8), 4)
-        if not 0 <= state <= 3:
+        if not 0 <= state < len(_STATES):
             raise Malformed("a server in no state")
         # Newer notifications continue with their version and the configuration.
-        if len(raw) > 48:
-            self._servers.configuration(buffer_at(raw, 44)[0])
+        if len(raw) > _CONFIGURATION_OFFSET + _INT_BYTES:
+            configuration, _ = buffer_at(raw, _CONFIGURATION_OFFSET)
+            self._servers.configuration(configuration)
 
-        looking = state == 0
-        message = self.message("MsgVote" if looking else "MsgNotification", round_ if looking else 0, first, mark, raw)
+        if _STATES[state] == "looking":
+            message = self.message("MsgVote", round_, first, mark, raw)
+            message.index = max(0, zxid)
+            message.log_term = message.index >> _EPOCH_SHIFT
+        else:
+            message = self.message("MsgNotification", 0, first, mark, raw)
         message.group = "election"
-        message.index = max(0, zxid) if looking else 0
-        message.log_term = max(0, zxid) >> 32 if looking else 0
         leader_name = self._servers.label(leader)
         message.context = f"{_STATES[state]}, for {leader_name}".encode()
         message.extra = {"state": _STATES[state], "leader": leader_name, "round": round_, "epoch": epoch, "zxid": zxid}

@@ -21,6 +21,8 @@ _CONNECT_S = 3.0
 _ASK_S = 3.0
 _NODES = ["a", "a", "b", "a/x", "a/y", "b/x"]
 _VERSIONS = ["any", "right", "right", "wrong"]
+_ANY_VERSION = -1
+_CURRENT_SESSION = 0
 _REFUSED = (
     failures.NoNodeError,
     failures.NodeExistsError,
@@ -80,6 +82,7 @@ class ZooKeeperRequests:
         return "done"
 
     def _set_both(self, path: str, other: str, version: int, value: bytes) -> Any:
+        """Set two znodes in one transaction, if the first has this version. Return "done", or ``["no", error]``."""
         transaction = self.session.transaction()
         transaction.set_data(path, value, version)
         transaction.set_data(other, value)
@@ -99,21 +102,24 @@ class ZooKeeperRequests:
         return znodes
 
 
-def _line(request: str, arguments: Mapping[str, Any], times: int) -> str | None:
-    def words(node: str, *more: Any) -> str:
+def _script_line(request: str, arguments: Mapping[str, Any], times: int) -> str | None:
+    """Return a request as a line of a standalone script, or None if it depends on the end of a session."""
+
+    def format_arguments(node: str, *more: Any) -> str:
         return ", ".join([prefixed_key("/{s}/", node), *map(repr, more)])
 
     if request == "end_session" or arguments.get("ephemeral"):
         return None
     value = arguments["value"].encode()
-    version = arguments.get("version", -1) if times == 1 else -1
+    # A repeated request cannot expect one fixed version.
+    version = arguments.get("version", _ANY_VERSION) if times == 1 else _ANY_VERSION
     return {
-        "create": f"ask('create', {words(arguments['node'], value)})",
-        "delete": f"ask('delete', {words(arguments['node'], version)})",
-        "get": f"ask('get', {words(arguments['node'])})",
-        "set": f"ask('set', {words(arguments['node'], value, version)})",
-        "both": f"t = zk.transaction(); t.set_data({words(arguments['node'], value, version)}); "
-        f"t.set_data({words(arguments.get('other', ''), value)}); t.commit()",
+        "create": f"ask('create', {format_arguments(arguments['node'], value)})",
+        "delete": f"ask('delete', {format_arguments(arguments['node'], version)})",
+        "get": f"ask('get', {format_arguments(arguments['node'])})",
+        "set": f"ask('set', {format_arguments(arguments['node'], value, version)})",
+        "both": f"t = zk.transaction(); t.set_data({format_arguments(arguments['node'], value, version)}); "
+        f"t.set_data({format_arguments(arguments.get('other', ''), value)}); t.commit()",
     }[request]
 
 
@@ -137,7 +143,7 @@ class ZooKeeperDeclaration(Api):
     script = ApiScript(
         "kazoo",
         "java and the folder of a ZooKeeper release in PATH, and kazoo; it uses the ports 218x, 288x and 388x",
-        _line,
+        _script_line,
         lambda _shape: "zk.create(f'/{s}')",
         lambda state: {node: znode[:2] for node, znode in state.items()},
         flags=lambda options: options["jvm_flags"].split(),
@@ -168,40 +174,28 @@ class ZooKeeperDeclaration(Api):
             return {name: client.held(f"/{name}") if name in existing else None for name in names}
 
     def fill(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], number: int) -> dict[str, Any]:
-        """Choose values and versions."""
+        """Return the arguments with a unique value, and a number for the version "any", "right" or "wrong"."""
         filled = {**arguments, "value": f"{number}."}
         if "version" in filled:
-            version = state.get(filled["node"], ["", 0])[1]
-            filled["version"] = {"any": -1, "right": version, "wrong": version + 1}[filled["version"]]
+            _, version, *_ = state.get(filled["node"], ["", 0])
+            filled["version"] = {"any": _ANY_VERSION, "right": version, "wrong": version + 1}[filled["version"]]
         return filled
 
     def model(self, state: dict[str, Any], request: str, arguments: Mapping[str, Any], response: Any) -> Any:
         """Apply a request to the state, and return the documented response."""
-        # A znode is [value, version]. An ephemeral one also has its session: 0 for the current one.
-        abandoned_session = max((znode[2] for znode in state.values() if len(znode) > 2), default=0) + 1
         if request in ("left", "end_session"):
-            _end_current_session(state, request, abandoned_session)
+            _end_current_session(state, request, _unused_session_number(state))
             return response and "done"
+        if request == "create":
+            return _apply_create(state, arguments, response)
 
         node = arguments["node"]
-        current = state.get(arguments["node"])
-        parent = node.rpartition("/")[0]
-        if request == "create":
-            if current is not None or (parent and parent not in state):
-                return ["no", "NoNodeError" if current is None else "NodeExistsError"]
-            if parent and len(state[parent]) > 2:
-                return ["no", "NoChildrenForEphemeralsError"]
-            session = []
-            if arguments.get("ephemeral"):  # a client without a response abandons its session
-                session = [0 if response else abandoned_session]
-            state[node] = [arguments["value"], 0, *session]
-            return "done"
-
-        if current is None:
+        if node not in state:
             return ["no", "NoNodeError"]
+        value, version, *_ = state[node]
         if request == "get":
-            return current[0]
-        if arguments["version"] not in (-1, current[1]):
+            return value
+        if arguments["version"] not in (_ANY_VERSION, version):
             return ["no", "BadVersionError"]
         if request == "delete":
             if any(path.startswith(f"{node}/") for path in state):
@@ -209,12 +203,14 @@ class ZooKeeperDeclaration(Api):
             del state[node]
             return "done"
 
+        # "set" writes one znode, and "both" writes two in a transaction.
         changed = [node] if request == "set" else [node, arguments["other"]]
         if any(path not in state for path in changed):
             return ["no", "NoNodeError"]
         for path in changed:
-            state[path] = [arguments["value"], state[path][1] + 1, *state[path][2:]]
-        return state[node][1] if request == "set" else "done"
+            _, old_version, *session = state[path]
+            state[path] = [arguments["value"], old_version + 1, *session]
+        return version + 1 if request == "set" else "done"
 
     def drift(
         self,
@@ -227,24 +223,57 @@ class ZooKeeperDeclaration(Api):
     ) -> Iterator[dict[str, Any]]:
         """Yield the state with and without the ephemeral znodes of each session that was left."""
         states = [state]
-        for session in {znode[2] for znode in state.values() if len(znode) > 2 and znode[2]}:
-            states += [{node: znode for node, znode in variant.items() if znode[2:] != [session]} for variant in states]
+        abandoned_sessions = {session for session in map(_session_of, state.values()) if session}
+        for session in abandoned_sessions:
+            for variant in list(states):
+                states.append({node: znode for node, znode in variant.items() if _session_of(znode) != session})
         yield from states
 
     def fading(self, state: dict[str, Any], now_s: float) -> list[str]:
         """Return the ephemeral znodes of sessions that were left. All clients have left at the end of a program."""
-        return [node for node, znode in state.items() if len(znode) > 2]
+        return [node for node, znode in state.items() if _session_of(znode) is not None]
 
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the values and versions."""
         return {node: znode[:2] for node, znode in state.items()}
 
 
+def _session_of(znode: Sequence[Any]) -> int | None:
+    """Return the session of an ephemeral znode, [value, version, session]. Other znodes have none."""
+    return znode[2] if len(znode) > 2 else None
+
+
+def _unused_session_number(state: Mapping[str, Any]) -> int:
+    return max((_session_of(znode) or 0 for znode in state.values()), default=0) + 1
+
+
+def _apply_create(state: dict[str, Any], arguments: Mapping[str, Any], response: Any) -> Any:
+    """Add a znode with version 0 to the model, and return the documented response."""
+    node = arguments["node"]
+    parent = node.rpartition("/")[0]
+    if node in state:
+        return ["no", "NodeExistsError"]
+    if parent and parent not in state:
+        return ["no", "NoNodeError"]
+    if parent and _session_of(state[parent]) is not None:
+        return ["no", "NoChildrenForEphemeralsError"]
+
+    znode = [arguments["value"], 0]
+    if arguments.get("ephemeral"):
+        # A client without a response abandons its session.
+        znode.append(_CURRENT_SESSION if response else _unused_session_number(state))
+    state[node] = znode
+    return "done"
+
+
 def _end_current_session(state: dict[str, Any], request: str, abandoned_session: int) -> None:
     """Delete the session's ephemeral znodes. If its client just left, they stay under the abandoned one's number."""
-    for node in [node for node, znode in state.items() if znode[2:] == [0]]:
+    for node, znode in list(state.items()):
+        if _session_of(znode) != _CURRENT_SESSION:
+            continue
         if request == "left":
-            state[node] = [*state[node][:2], abandoned_session]
+            value, version, _ = znode
+            state[node] = [value, version, abandoned_session]
         else:
             del state[node]
 

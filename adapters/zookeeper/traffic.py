@@ -95,8 +95,8 @@ class _Record:
     def next_in_multi(self) -> int | None:
         """Return the type in a MultiHeader, or None at the end."""
         kind = self.number()
-        is_last = self.number(1)
-        self.number()
+        is_last = self.number(size=1)
+        self.number()  # the error code
         return None if is_last else kind
 
     def modified(self) -> int:
@@ -119,12 +119,13 @@ class ZooKeeperConversation(SizedConversation):
 
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
-        self._greeting = [not joined, not joined]
+        self._expects_greeting = [not joined, not joined]
         self._waiting: dict[int, _Request] = {}
         self._synced_ns: int | None = None
 
     @staticmethod
     def recognises(payload: bytes, *, from_start: bool) -> bool:
+        """Whether a client of ZooKeeper sent this payload. Each message begins with its size in four bytes."""
         if from_start:  # a ConnectRequest of 44 or 45 bytes, with protocol version 0
             return payload[:3] == b"\0\0\0" and payload[3:4] in (b"\x2c", b"\x2d") and payload[4:8] == b"\0\0\0\0"
         is_one_message = int.from_bytes(payload[:4], "big") + 4 == len(payload)
@@ -134,14 +135,16 @@ class ZooKeeperConversation(SizedConversation):
         return len(payload) >= 12 and int.from_bytes(payload[:4], "big") + 4 == len(payload)
 
     def take(self, side: int, message: Any, first: Any, last: Any) -> None:
-        if self._greeting[side]:
-            self._greeting[side] = False
+        """Process a message from the packets ``first`` to ``last``. The first one of each side opens the session."""
+        if self._expects_greeting[side]:
+            self._expects_greeting[side] = False
         elif side == CLIENT:
             self._request(_Record(message), self.capture.time_ns(last))
         else:
             self._response(_Record(message), self.capture.time_ns(first))
 
     def _request(self, record: _Record, call_ns: int) -> None:
+        """Keep a request that reads or changes data under its id (xid), with the time of the last ``sync``."""
         xid, kind = record.unpack(_REQUEST_HEADER)
         if kind == _SYNC:
             self._synced_ns = call_ns
@@ -154,15 +157,21 @@ class ZooKeeperConversation(SizedConversation):
             self._finish(request, None if error else record, end_ns, zxid, error)
 
     def _finish(self, request: _Request, response: _Record | None, end_ns: int, zxid: int, error: int) -> None:
+        """Record a request's effects. Its outcome is OK, FAIL (certainly no effect) or INFO (unknown)."""
         kind, record, call_ns, synced_ns = request
         outcome = OK
         if kind in (_GET, _EXISTS):
-            effects = _read(request, response, error)
-            call_ns = synced_ns or call_ns
+            effects = _effects_of_read(request, response, error)
+            call_ns = synced_ns or call_ns  # a read is only as fresh as the last sync
         elif (kind in (_SET, _DELETE) and error == _NO_NODE) or (kind in _CREATES and error == _NODE_EXISTS):
-            effects = _refusal(kind, record)
+            # Such a refusal is a successful observation of whether the node exists.
+            effects = _effects_of_refusal(kind, record)
         else:
-            effects = _multi(record, response) if kind == _MULTI else _change(kind, record, response, zxid)
+            effects = (
+                _effects_of_multi(record, response)
+                if kind == _MULTI
+                else _effects_of_change(kind, record, response, zxid)
+            )
             if error:
                 outcome = FAIL if error in _REFUSED else INFO
         self.record(f"request type {kind}", filter(_is_checked, effects), call_ns, end_ns, outcome)
@@ -170,7 +179,7 @@ class ZooKeeperConversation(SizedConversation):
     def close(self) -> None:
         for request in self._waiting.values():
             self.unanswered()
-            self._finish(request, None, request.call_ns, 0, _CONNECTION_LOSS)
+            self._finish(request, response=None, end_ns=request.call_ns, zxid=0, error=_CONNECTION_LOSS)
         self._waiting.clear()
 
 
@@ -178,7 +187,8 @@ def _is_checked(effect: Effect) -> bool:
     return isinstance(effect, BroadEffect) or not effect.key.startswith(_OWN_NODES)
 
 
-def _read(request: _Request, response: _Record | None, error: int) -> Iterator[Effect]:
+def _effects_of_read(request: _Request, response: _Record | None, error: int) -> Iterator[Effect]:
+    """Yield the value or the absence that a read shows. Without an earlier ``sync``, it may be stale."""
     path = request.record.path()
     late = request.synced_ns is None
     if error == _NO_NODE:
@@ -187,13 +197,15 @@ def _read(request: _Request, response: _Record | None, error: int) -> Iterator[E
         yield ObservedEffect(READ, path, response.value(), version=response.modified(), may_be_late=late)
 
 
-def _refusal(kind: int, request: _Record) -> Iterator[Effect]:
+def _effects_of_refusal(kind: int, request: _Record) -> Iterator[Effect]:
     """Yield what a change shows that failed because its node did, or did not, exist."""
     path = request.path()
     if kind not in _CREATES:
-        yield ObservedEffect(READ, path)
+        yield ObservedEffect(READ, path)  # the node was absent
         return
-    request.value()
+
+    request.value()  # skip the data
+    # A sequential node gets a suffix, so its refusal shows nothing about the requested path.
     if _parse_create_mode(kind, request) not in _SEQUENTIAL:
         yield ObservedEffect(EXISTS, path, found=True)
 
@@ -201,19 +213,22 @@ def _refusal(kind: int, request: _Record) -> Iterator[Effect]:
 def _parse_create_mode(kind: int, request: _Record) -> int:
     """Read the rest of a CreateRequest after its data, and return its mode."""
     for _ in range(request.number()):  # the access rights
-        request.number()
-        request.buffer()
-        request.buffer()
+        request.number()  # permissions
+        request.buffer()  # scheme
+        request.buffer()  # id
     mode = request.number()
     if kind == _CREATE_TTL:
-        request.number(8)
+        request.number(size=8)  # the time to live
     if mode not in _CREATE_MODES:
         raise NotUnderstood
     return mode
 
 
-def _change(kind: int, request: _Record, response: _Record | None, zxid: int) -> Iterator[Effect]:
-    """Yield the effects of one change. With ``zxid`` 0, it gets no version."""
+def _effects_of_change(kind: int, request: _Record, response: _Record | None, zxid: int) -> Iterator[Effect]:
+    """Read one create, set, delete or check from the request, and yield its effects.
+
+    ``zxid`` is the version of a written value, or 0 if it has none.
+    """
     path = request.path()
     if kind in _CREATES:
         value = request.value()
@@ -221,7 +236,8 @@ def _change(kind: int, request: _Record, response: _Record | None, zxid: int) ->
         if response is not None:
             path = response.path()
         elif mode in _SEQUENTIAL:  # only the response has the digits at the end of its name
-            yield BroadEffect(Impact.UNKNOWN, (path + "0", path + ":"))
+            paths_with_digits = (path + "0", path + ":")  # a range of keys: ":" follows "9"
+            yield BroadEffect(Impact.UNKNOWN, paths_with_digits)
             return
         if mode not in _PERSISTENT or kind == _CREATE_CONTAINER:
             yield BroadEffect(Impact.EXPIRES, path)
@@ -237,12 +253,12 @@ def _change(kind: int, request: _Record, response: _Record | None, zxid: int) ->
     request.number()  # the expected version
 
 
-def _multi(request: _Record, response: _Record | None) -> Iterator[Effect]:
+def _effects_of_multi(request: _Record, response: _Record | None) -> Iterator[Effect]:
     """Yield the effects of a multi. If it failed, its header has no error, but all its results are errors."""
     while (kind := request.next_in_multi()) is not None:
         result_kind = None if response is None else response.next_in_multi()
         if result_kind == _ERROR:
             return
-        yield from _change(kind, request, response, 0)  # all have one zxid, so it orders none
+        yield from _effects_of_change(kind, request, response, 0)  # all have one zxid, so it orders none
         if response is not None and result_kind not in (_CREATE, _DELETE, _CHECK):
-            response.modified()
+            response.modified()  # skip the Stat that the other results have

@@ -22,8 +22,8 @@ SCENARIO = Scenario(
     promise="A work queue keeps a message until a consumer has acknowledged it.",
     promise_source="https://docs.nats.io/jetstream/model_deep_dive",
 )
-COUNT = 5
-TIMES = 2
+MESSAGE_COUNT = 5
+MAX_DELIVERIES = 2
 
 
 def play(stage: Stage) -> str | None:
@@ -31,36 +31,41 @@ def play(stage: Stage) -> str | None:
     connection = stage.native("n1")
     stream = connection.jetstream(timeout=10)
     stream.add_stream(name="Q", subjects=["q"], num_replicas=3, retention=RetentionPolicy.WORK_QUEUE)
-    for _ in range(COUNT):
+    for _ in range(MESSAGE_COUNT):
         stream.publish("q", b"never acknowledged")
 
-    config = ConsumerConfig(ack_policy=AckPolicy.EXPLICIT, ack_wait=1, max_deliver=TIMES)
+    # The server gives each message up after its last allowed delivery, but must keep it in the stream.
+    config = ConsumerConfig(ack_policy=AckPolicy.EXPLICIT, ack_wait=1, max_deliver=MAX_DELIVERIES)
     consumer = stream.pull_subscribe("q", durable="c", config=config)
     delivered = 0
 
-    def given_up() -> bool:
+    def fetch_finds_nothing() -> bool:
+        """Fetch and count messages without acknowledging them. Return whether the server has stopped delivering."""
         nonlocal delivered
         try:
-            delivered += len(consumer.fetch(COUNT, timeout=4))
+            delivered += len(consumer.fetch(MESSAGE_COUNT, timeout=4))
         except nats.errors.TimeoutError:
             return True
         return False
 
-    stage.until(given_up, "that the consumer gives the messages up")
-    if delivered != COUNT * TIMES:
-        raise CouldNotSetUp(f"{delivered} deliveries, not {COUNT * TIMES}")
+    stage.until(fetch_finds_nothing, "that the consumer gives the messages up")
+    if delivered != MESSAGE_COUNT * MAX_DELIVERIES:
+        raise CouldNotSetUp(f"{delivered} deliveries, not {MESSAGE_COUNT * MAX_DELIVERIES}")
 
+    # Move the consumer past those messages, by acknowledging a newer one.
     stream.publish("q", b"acknowledged")
     stage.until(
         lambda: [message.ack_sync() for message in consumer.fetch(1, timeout=4)], "that the newer message is taken"
     )
-    if (before := stream.stream_info("Q").state.messages) != COUNT:
-        raise CouldNotSetUp(f"{before} messages were left before the leader changed, not {COUNT}")
+    if (before := stream.stream_info("Q").state.messages) != MESSAGE_COUNT:
+        raise CouldNotSetUp(f"{before} messages were left before the leader changed, not {MESSAGE_COUNT}")
+
+    # A new leader checks which messages are still wanted. With the bug, it removes the unacknowledged ones.
     connection.request("$JS.API.STREAM.LEADER.STEPDOWN.Q", b"", timeout=10)
 
-    def lost() -> str | None:
+    def describe_loss() -> str | None:
         left = stream.stream_info("Q").state.messages
-        symptom = f"{COUNT} messages were never acknowledged, and {left} of them are left in the work queue"
-        return symptom if left < COUNT else None
+        symptom = f"{MESSAGE_COUNT} messages were never acknowledged, and {left} of them are left in the work queue"
+        return symptom if left < MESSAGE_COUNT else None
 
-    return stage.within(lost, 15.0)
+    return stage.within(describe_loss, 15.0)

@@ -28,16 +28,20 @@ def play(stage: Stage) -> str | None:
     stream = stage.native("n1").jetstream(timeout=10)
     stream.add_stream(name="S", subjects=["a", "b"], num_replicas=3)
     stream.publish("b", b"before")
+
+    # Scale down without the subject b, then scale up with it.
     for subjects, replicas in (["a"], 1), (["a", "b"], 3):
         stream.update_stream(name="S", subjects=subjects, num_replicas=replicas)
-        stage.until(partial(_in_force, stream, subjects, replicas), f"the stream with {replicas} replicas")
+        stage.until(partial(_is_update_applied, stream, subjects, replicas), f"the stream with {replicas} replicas")
+
+    # The subject a shows that the stream works. With the bug, only b takes no messages.
     stage.until(lambda: stream.publish("a", b"after"), "that the subject which stayed takes a message")
     if stage.within(lambda: stream.publish("b", b"after"), 10.0) is not None:
         return None
     return "the stream S has the subject b, and takes no message on it for 10 s"
 
 
-def _in_force(stream: Any, subjects: list[str], replicas: int) -> bool:
+def _is_update_applied(stream: Any, subjects: list[str], replicas: int) -> bool:
     """Whether the stream has these subjects, and all its replicas are current."""
     info = stream.stream_info("S")
     others = info.cluster.replicas or []

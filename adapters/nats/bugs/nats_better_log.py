@@ -24,12 +24,12 @@ SCENARIO = Scenario(
         "https://docs.nats.io/running-a-nats-service/configuration/clustering/jetstream_clustering#the-quorum"
     ),
 )
-NEXT = """SELECT source FROM messages
+LEADER_AFTER_TERM = """SELECT source FROM messages
     WHERE grp = ?1 AND kind IN ('MsgApp', 'MsgHeartbeat') AND term > ?2 ORDER BY id DESC LIMIT 1"""
-HAS_ENTRY = """SELECT id FROM messages
+ACK_OF_LAST_ENTRY = """SELECT id FROM messages
     WHERE grp = ?1 AND kind = 'MsgAppResp' AND source = ?2 AND target = ?3 AND log_index >=
         (SELECT max(last_index) FROM messages WHERE grp = ?1 AND kind = 'MsgApp' AND source = ?3) LIMIT 1"""
-ANSWER = """SELECT CASE WHEN answer.reject THEN ?3 || ' refused its vote in term ' || asked.term || ' to ' || ?2 ||
+VOTE_RESULT = """SELECT CASE WHEN answer.reject THEN ?3 || ' refused its vote in term ' || asked.term || ' to ' || ?2 ||
         ', whose log ends with entry ' || asked.log_index || ' of term ' || asked.log_term ||
         '; its own ends in term ' || ?4 ELSE 'granted' END
     FROM messages AS asked JOIN messages AS answer ON answer.id = (
@@ -42,13 +42,14 @@ ANSWER = """SELECT CASE WHEN answer.reject THEN ?3 || ' refused its vote in term
 
 
 def play(stage: Stage) -> str | None:
-    """A leader is cut off and writes on; another is elected, and killed; the third asks the first for its vote."""
+    """Check whether an old leader with a longer log votes for a candidate whose log is shorter, but newer."""
     stage.write(stage.nodes[0], "x", 0)
     group = stream_group(stage)
     old_leader = leader_of(stage, group)
     term = led_term(stage, group)
     first, second = stage.cluster.others(old_leader)
 
+    # Isolate the leader, and let its log grow.
     in_group = f'group has "{group}"'
     stage.monitor.add(f"{old_leader}<->{first},{second} (MsgApp or MsgHeartbeat or MsgAppResp) {in_group} drop")
     drop_votes = stage.monitor.add(f"{old_leader}<->{first},{second} (MsgVote or MsgVoteResp) {in_group} drop")
@@ -56,17 +57,23 @@ def play(stage: Stage) -> str | None:
         with contextlib.suppress(Definite, Indefinite):  # these reach nobody
             stage.client(old_leader, 0.4).write("x", number)
 
-    new_leader = stage.until(lambda: stage.ask_wire(NEXT, group, term), f"another leader than {old_leader}", 20.0)
+    # The other two elect a leader. Its follower gets an entry of the new term, which makes that log the better one.
+    new_leader = stage.until(
+        lambda: stage.ask_wire(LEADER_AFTER_TERM, group, term), f"another leader than {old_leader}", 20.0
+    )
     candidate = second if new_leader == first else first
     stage.until(
-        lambda: stage.ask_wire(HAS_ENTRY, group, candidate, new_leader),
+        lambda: stage.ask_wire(ACK_OF_LAST_ENTRY, group, candidate, new_leader),
         f"{candidate} having an entry of {new_leader}",
         5.0,
     )
 
+    # Only the candidate and the old leader remain. The query returns "granted", or a description of the refusal.
     stage.cluster.kill(new_leader)
     stage.monitor.remove(drop_votes)
     answer = stage.until(
-        lambda: stage.ask_wire(ANSWER, group, candidate, old_leader, term), f"{old_leader} answering {candidate}", 25.0
+        lambda: stage.ask_wire(VOTE_RESULT, group, candidate, old_leader, term),
+        f"{old_leader} answering {candidate}",
+        25.0,
     )
     return None if answer == "granted" else str(answer)

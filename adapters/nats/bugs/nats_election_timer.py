@@ -24,12 +24,14 @@ SCENARIO = Scenario(
 )
 ROUNDS = 4
 BEHIND_S = 2.0
-LATE_S = 10.0
-LEAST_S = 3.8  # what a request put off comes 4 s after it, or later
-HEARD = """SELECT max(time_ns) FROM messages
+BEYOND_ELECTION_TIMEOUT_S = 10.0
+MIN_ELECTION_TIMEOUT_S = 3.8  # what a request put off comes 4 s after it, or later
+LAST_CONTACT_TIME = """SELECT max(time_ns) FROM messages
     WHERE grp = ?1 AND source = ?2 AND target = ?3 AND kind IN ('MsgApp', 'MsgHeartbeat') AND delivered = 1"""
-STOOD = "SELECT min(time_ns) FROM messages WHERE grp = ?1 AND kind = 'MsgVote' AND source = ?2 AND time_ns > ?3"
-ASKED = """SELECT max(time_ns) FROM messages
+FIRST_CAMPAIGN_TIME = (
+    "SELECT min(time_ns) FROM messages WHERE grp = ?1 AND kind = 'MsgVote' AND source = ?2 AND time_ns > ?3"
+)
+LAST_VOTE_REQUEST_TIME = """SELECT max(time_ns) FROM messages
     WHERE grp = ?1 AND source = ?2 AND target = ?3 AND kind = 'MsgVote' AND time_ns BETWEEN ?4 AND ?5"""
 
 
@@ -39,7 +41,9 @@ def play(stage: Stage) -> str | None:
         stage.write(stage.nodes[0], "x", number, 60.0)
         symptom = _kill_leader(stage, number)
         if symptom is not None:
-            return symptom or None
+            return symptom or None  # an empty text means that the server behaved correctly
+
+        # This round was inconclusive.
         stage.cluster.heal()
         stage.cluster.start(*stage.nodes)
         stage.cluster.wait_healthy()
@@ -59,21 +63,23 @@ def _kill_leader(stage: Stage, number: int) -> str | None:
     stage.wait(BEHIND_S)  # so that the one behind is the first whose timeout ends
     stage.cluster.kill(leader)
 
-    heard_ns = int(stage.ask_wire(HEARD, group, leader, other))
+    # Look for a vote request of the lagging node between the other's last contact with the leader and its campaign.
+    contact_ns = int(stage.ask_wire(LAST_CONTACT_TIME, group, leader, other))
     campaign_ns = stage.until(
-        lambda: stage.ask_wire(STOOD, group, other, heard_ns), f"{other} standing for election", 60.0
+        lambda: stage.ask_wire(FIRST_CAMPAIGN_TIME, group, other, contact_ns), f"{other} standing for election", 60.0
     )
-    request_ns = stage.ask_wire(ASKED, group, behind, other, heard_ns, campaign_ns)
+    request_ns = stage.ask_wire(LAST_VOTE_REQUEST_TIME, group, behind, other, contact_ns, campaign_ns)
     if request_ns is None:
         return None
 
-    late_s = (int(campaign_ns) - heard_ns) / 1e9
-    after_s = (int(campaign_ns) - int(request_ns)) / 1e9
-    if after_s < LEAST_S:
-        return ""
-    if late_s < LATE_S:
-        return None
+    since_contact_s = (int(campaign_ns) - contact_ns) / 1e9
+    since_request_s = (int(campaign_ns) - int(request_ns)) / 1e9
+    if since_request_s < MIN_ELECTION_TIMEOUT_S:
+        return ""  # the request cannot have restarted the timer
+    if since_contact_s < BEYOND_ELECTION_TIMEOUT_S:
+        return None  # an ordinary timeout explains the delay as well
     return (
-        f"{other} stood {late_s:.1f} s after it last heard {leader}, and {after_s:.1f} s after the last vote request "
+        f"{other} stood {since_contact_s:.1f} s after it last heard {leader}, and "
+        f"{since_request_s:.1f} s after the last vote request "
         f"of {behind}, whose log is behind"
     )

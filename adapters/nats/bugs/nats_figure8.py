@@ -4,7 +4,7 @@ It counts answers by index, and keeps the counts of an earlier leadership, so an
 as a quorum has it. From 2.11.5 on followers do not acknowledge what they catch up with: see nats-late-ack.
 """
 
-from raftmon.adapters.nats.group import LOST, leader_of, led_term, stream_group, write_unacknowledged
+from raftmon.adapters.nats.group import LAST_DROPPED_INDEX, leader_of, led_term, stream_group, write_unacknowledged
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
@@ -35,16 +35,21 @@ def play(stage: Stage) -> str | None:
     follower, other = stage.cluster.others(leader)
     term = led_term(stage, group, leader)
 
+    # The leader appends an entry that no follower gets.
     in_group = f'group has "{group}"'
     drop_appends = stage.monitor.add(f"{leader}->* MsgApp {in_group} drop")
     writer = write_unacknowledged(stage, leader)
-    index = stage.until(lambda: stage.ask_wire(LOST, group, leader), "the leader's last entry on the wire", 5.0)
+    index = stage.until(
+        lambda: stage.ask_wire(LAST_DROPPED_INDEX, group, leader), "the leader's last entry on the wire", 5.0
+    )
 
+    # Without heartbeats the followers start elections, which the same leader wins in a later term.
     stage.monitor.add(f"{follower}<->{other} MsgVote {in_group} drop")  # nobody but the old leader can win
     stage.monitor.add(f"{leader}->* MsgApp {in_group} and index >= {index} drop")  # what follows the old entry is lost
     drop_heartbeats = stage.monitor.add(f"{leader}->* MsgHeartbeat {in_group} drop")
     stage.until(lambda: led_term(stage, group, leader) > term, f"{leader} elected again", 40.0)
 
+    # Put the old entry on a bare majority, without any entry of the new term. Raft forbids committing it then.
     last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
     stage.monitor.add(f"{leader}->{other} MsgApp {in_group} drop")  # an entry that every server has may be committed
     stage.monitor.remove(drop_heartbeats)

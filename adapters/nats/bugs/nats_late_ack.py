@@ -5,7 +5,7 @@ shows where followers do not acknowledge what they catch up with. The entry is o
 All that one follower sends is late and in order, as on a connection that stalls.
 """
 
-from raftmon.adapters.nats.group import LOST, leader_of, led_term, stream_group, write_unacknowledged
+from raftmon.adapters.nats.group import LAST_DROPPED_INDEX, leader_of, led_term, stream_group, write_unacknowledged
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
@@ -23,10 +23,12 @@ SCENARIO = Scenario(
         "entries of its own term."
     ),
 )
-HELD = """SELECT id FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp' AND source = ?2 AND target = ?3
+HELD_ACK = """SELECT id FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp' AND source = ?2 AND target = ?3
     AND log_index >= ?4 AND verdict LIKE 'hold%' LIMIT 1"""
-STANDS = "SELECT id FROM messages WHERE grp = ?1 AND kind = 'MsgVote' AND source = ?2 AND term > ?3 LIMIT 1"
-BEATS = """SELECT max(commit_index) FROM messages
+CAMPAIGN_AFTER_TERM = (
+    "SELECT id FROM messages WHERE grp = ?1 AND kind = 'MsgVote' AND source = ?2 AND term > ?3 LIMIT 1"
+)
+ANNOUNCED_COMMIT = """SELECT max(commit_index) FROM messages
     WHERE grp = ?1 AND kind = 'MsgHeartbeat' AND source = ?2 AND term > ?3 AND id > ?4"""
 
 
@@ -39,26 +41,34 @@ def play(stage: Stage) -> str | None:
     follower, other = stage.cluster.others(leader)
     term = led_term(stage, group, leader)
 
+    # Isolate one follower. The remaining one gets a new entry, but its acknowledgement is held back.
     in_group = f'group has "{group}"'
     stage.monitor.add(f"{follower}<->{other} {in_group} drop")
     partition = stage.monitor.add(f"{leader}<->{other} {in_group} drop")
     hold_response = stage.monitor.add(f"{follower}->{leader} {in_group} hold")
     writer = write_unacknowledged(stage, leader)
-    index = int(stage.until(lambda: stage.ask_wire(LOST, group, leader), "the leader's last entry on the wire", 5.0))
-    stage.until(lambda: stage.ask_wire(HELD, group, follower, leader, index), "the answer that is held", 5.0)
+    index = int(
+        stage.until(
+            lambda: stage.ask_wire(LAST_DROPPED_INDEX, group, leader), "the leader's last entry on the wire", 5.0
+        )
+    )
+    stage.until(lambda: stage.ask_wire(HELD_ACK, group, follower, leader, index), "the answer that is held", 5.0)
 
-    stage.until(lambda: stage.ask_wire(STANDS, group, other, term), f"{other} standing for election", 30.0)
+    # Have the leader elected again, and drop all that it replicates in its new term.
+    stage.until(lambda: stage.ask_wire(CAMPAIGN_AFTER_TERM, group, other, term), f"{other} standing for election", 30.0)
     stage.monitor.add(f"{leader}->* (MsgApp or MsgHeartbeat) {in_group} and term > {term} drop")
     stage.monitor.remove(partition)  # its log is behind: it deposes the leader, and can only vote for it
     stage.until(lambda: led_term(stage, group, leader) > term, f"{leader} elected again", 60.0)
 
+    # Deliver the acknowledgement from the old term. It must not commit the entry.
     last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
     if not any(message["rule"] == hold_response for message in stage.monitor.held()):
         raise CouldNotSetUp(f"the connection on which {follower} answered was closed meanwhile")
     stage.monitor.remove(hold_response)  # which delivers the answer
 
     def newest_commit() -> int | None:
-        commit_index = stage.ask_wire(BEATS, group, leader, term, last_message_id)
+        """Return the highest commit index in the leader's heartbeats since then, or None if it sent none."""
+        commit_index = stage.ask_wire(ANNOUNCED_COMMIT, group, leader, term, last_message_id)
         return None if commit_index is None else int(commit_index)
 
     committed = stage.until_wire(lambda: (newest_commit() or 0) >= index, 5.0)

@@ -22,7 +22,7 @@ SCENARIO = Scenario(
         " it then."
     ),
 )
-ANSWER = """SELECT id FROM messages
+APPEND_RESPONSE = """SELECT id FROM messages
     WHERE grp = ?1 AND kind = 'MsgAppResp' AND source = ?2 AND target = ?3 AND id > ?4 LIMIT 1"""
 
 
@@ -33,18 +33,21 @@ def play(stage: Stage) -> str | None:
     leader = leader_of(stage, group)
     follower, behind = stage.cluster.others(leader)
 
+    # Hold a heartbeat, and let a write overtake it. Only the leader and one follower store that write.
     in_group = f'group has "{group}"'
     stage.monitor.add(f"{leader}->{behind} (MsgApp or MsgHeartbeat) {in_group} drop")
     hold_heartbeat = stage.monitor.add(f"{leader}->{follower} MsgHeartbeat {in_group} hold")
     stage.until(stage.monitor.held, "a heartbeat that is held", 5.0)
     stage.client(leader).write("x", 2)
 
+    # With the bug, the late heartbeat makes the follower cut the write off its log.
     stage.monitor.add(f"{leader}->{follower} MsgApp {in_group} drop")  # the leader would send the entry again
     last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
     stage.monitor.release(hold_heartbeat)
-    if stage.until_wire(lambda: stage.ask_wire(ANSWER, group, follower, leader, last_message_id), 2.0) is None:
+    if stage.until_wire(lambda: stage.ask_wire(APPEND_RESPONSE, group, follower, leader, last_message_id), 2.0) is None:
         raise CouldNotSetUp(f"{follower} did not answer the late heartbeat")
 
+    # The leader then has the only copy. Without it, a read misses the write.
     stage.cluster.kill(leader)
     stage.write(behind, "y", 1, 60.0)  # who acknowledges this has applied its log: else a read may only be early
     stage.read(behind, "x")

@@ -23,9 +23,9 @@ SCENARIO = Scenario(
     promise="Nothing by default. The documentation describes this very loss, and has sync_interval: always against it.",
 )
 WRITES = 20
-FOLLOWS = """SELECT id FROM messages
+RESPONSE_OF_NODE = """SELECT id FROM messages
     WHERE grp = ?1 AND kind IN ('MsgAppResp', 'MsgVoteResp') AND source = ?2 AND id > ?3 LIMIT 1"""
-STANDS_STILL_S = 10.0
+REJOIN_TIMEOUT_S = 10.0
 """Since 2.11 a deposed leader may not follow its successor at all, since their logs differ."""
 
 
@@ -37,20 +37,23 @@ def play(stage: Stage) -> str | None:
     victim, follower, *lagging = stage.cluster.others(leader)
     minority = ",".join(lagging)
 
+    # Two nodes of five miss the writes.
     stage.monitor.add(f"{leader},{follower}<->{minority} drop")
     first_cut = stage.monitor.add(f"{victim}<->{minority} drop")
     for number in range(1, WRITES + 1):
         stage.write(leader, "x", number)
 
+    # The victim loses its unsynced writes, and changes sides: a majority now lacks them.
     with stage.cluster.fault("power-cut", node=victim) as effect:  # it is started at the end of the block
         stage.monitor.add(f"{leader},{follower}<->{victim} drop")
         stage.monitor.remove(first_cut)
     stage.write(lagging[0], "y", 1, 40.0)  # once these three have elected a leader
 
+    # Heal the network, and give the old leader time to follow the new one.
     last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
     stage.monitor.heal()
     stage.cluster.wait_healthy()
-    stage.until_wire(lambda: stage.ask_wire(FOLLOWS, group, leader, last_message_id), STANDS_STILL_S)
+    stage.until_wire(lambda: stage.ask_wire(RESPONSE_OF_NODE, group, leader, last_message_id), REJOIN_TIMEOUT_S)
 
     stage.write(lagging[0], "y", 2)  # who acknowledges this has applied its log
     stage.read(lagging[0], "x")

@@ -27,25 +27,31 @@ SCENARIO = Scenario(
     promise_source="https://docs.nats.io/running-a-nats-service/configuration/clustering/jetstream_clustering#raft",
 )
 ROUNDS = 4
-META = """SELECT source FROM messages
+META_LEADER = """SELECT source FROM messages
     WHERE grp = '_meta_' AND kind IN ('MsgApp', 'MsgHeartbeat') ORDER BY id DESC LIMIT 1"""
-GRANTED = """SELECT asked.term FROM messages AS asked JOIN messages AS answer ON answer.id = (
+TERM_OF_GRANTED_VOTE = """SELECT asked.term FROM messages AS asked JOIN messages AS answer ON answer.id = (
         SELECT min(id) FROM messages
         WHERE grp = ?1 AND kind = 'MsgVoteResp' AND source = ?2 AND target = ?3 AND id > asked.id)
     WHERE asked.grp = ?1 AND asked.kind = 'MsgVote' AND asked.source = ?3 AND asked.target = ?2 AND asked.term >= ?4
         AND NOT answer.reject
     ORDER BY asked.id LIMIT 1"""  # an answer carries the term that the node had before the request
-REFUSED = GRANTED.replace("NOT answer.reject", "answer.reject")
-STOOD = "SELECT id FROM messages WHERE grp = ?1 AND kind = 'MsgVote' AND source = ?2 AND term >= ?3 LIMIT 1"
+TERM_OF_REFUSED_VOTE = TERM_OF_GRANTED_VOTE.replace("NOT answer.reject", "answer.reject")
+CAMPAIGN_SINCE_TERM = (
+    "SELECT id FROM messages WHERE grp = ?1 AND kind = 'MsgVote' AND source = ?2 AND term >= ?3 LIMIT 1"
+)
 
 
 def play(stage: Stage) -> str | None:
-    """Up to four times: the second candidate may stand before the node is back, and then asks in a later term."""
+    """Try to make a node vote twice in a term.
+
+    A round is inconclusive if the second candidate campaigns before the voter is back, so there are several.
+    """
     for number in range(1, ROUNDS + 1):
         stage.write(stage.nodes[0], "x", number, 60.0)
         symptom = _vote_and_forget(stage)
         if symptom is not None:
-            return symptom or None
+            return symptom or None  # an empty text means that the node remembered its vote
+
         stage.monitor.heal()
         stage.cluster.heal()
         stage.cluster.wait_healthy()
@@ -58,27 +64,34 @@ def _vote_and_forget(stage: Stage) -> str | None:
     Return a description if the node voted twice, "" if it remembered its vote, and None if that is unknown.
     """
     group = stream_group(stage)
-    voter, second = _leader_and_meta_leader(stage, group)
-    (first,) = {*stage.nodes} - {voter, second}
-    _sync_files(stage, voter)
+    voter, second_candidate = _leader_and_meta_leader(stage, group)
+    (first_candidate,) = {*stage.nodes} - {voter, second_candidate}
+    _sync_files(stage, voter)  # so that the power cut takes only the vote
 
+    # The first candidate gets no more heartbeats, campaigns, and gets the vote. The second one sees none of that.
     term = led_term(stage, group) + 1
     in_group = f'group has "{group}"'
-    stage.cluster.cut(first, second)
-    stage.monitor.add(f"{voter}->{first} (MsgApp or MsgHeartbeat) {in_group} drop")
+    stage.cluster.cut(first_candidate, second_candidate)
+    stage.monitor.add(f"{voter}->{first_candidate} (MsgApp or MsgHeartbeat) {in_group} drop")
     vote_term = stage.until(
-        lambda: stage.ask_wire(GRANTED, group, voter, first, term), f"{voter} voting for {first}", 20.0
+        lambda: stage.ask_wire(TERM_OF_GRANTED_VOTE, group, voter, first_candidate, term),
+        f"{voter} voting for {first_candidate}",
+        20.0,
     )
+
+    # The voter restarts without its unsynced data. The second candidate then times out, and asks for the same vote.
     with stage.cluster.fault("power-cut", node=voter) as effect:
-        stage.cluster.isolate(first)
-        stage.monitor.add(f"{voter}->{second} {in_group} drop")  # else it may stand itself
+        stage.cluster.isolate(first_candidate)
+        stage.monitor.add(f"{voter}->{second_candidate} {in_group} drop")  # else it may stand itself
 
     def find_second_vote() -> tuple[int, bool] | None:
         """The term of the second candidate's first request that was answered, and whether it has that vote."""
-        terms = (
-            (stage.ask_wire(query, group, voter, second, vote_term), query == GRANTED) for query in (GRANTED, REFUSED)
-        )
-        return min(((int(term), granted) for term, granted in terms if term is not None), default=None)
+        responses = []
+        for query, is_granted in ((TERM_OF_GRANTED_VOTE, True), (TERM_OF_REFUSED_VOTE, False)):
+            request_term = stage.ask_wire(query, group, voter, second_candidate, vote_term)
+            if request_term is not None:
+                responses.append((int(request_term), is_granted))
+        return min(responses, default=None)
 
     second_vote = stage.until_wire(find_second_vote, 20.0)
     if second_vote is None:
@@ -87,8 +100,10 @@ def _vote_and_forget(stage: Stage) -> str | None:
     if second_term != vote_term:
         return None
     if was_granted:
-        return f"{voter} voted for {first} and for {second} in term {vote_term} ({effect.sentence})"
-    return None if stage.ask_wire(STOOD, group, voter, vote_term) else ""  # a candidate has voted for itself
+        return f"{voter} voted for {first_candidate} and for {second_candidate} in term {vote_term} ({effect.sentence})"
+    if stage.ask_wire(CAMPAIGN_SINCE_TERM, group, voter, vote_term):
+        return None  # the voter campaigned, and may have refused because it had voted for itself
+    return ""
 
 
 def _leader_and_meta_leader(stage: Stage, group: str) -> tuple[str, str]:
@@ -98,8 +113,9 @@ def _leader_and_meta_leader(stage: Stage, group: str) -> tuple[str, str]:
     """
 
     def separate_leaders() -> tuple[str, str] | None:
+        """Return both leaders if they differ. Otherwise make the stream's leader step down, and return None."""
         leader = leader_of(stage, group)
-        meta = str(stage.ask_wire(META))
+        meta = str(stage.ask_wire(META_LEADER))
         if leader != meta:
             return leader, meta
         step_down(stage, leader)

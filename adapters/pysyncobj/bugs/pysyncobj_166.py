@@ -15,10 +15,13 @@ SCENARIO = Scenario(
     newest_tried="0.3.17",
     promise="The library replicates by the Raft protocol, in which what is committed stays so.",
 )
-COMMIT = "SELECT max(commit_index) FROM messages WHERE source = 'n1' AND kind IN ('MsgApp', 'MsgHeartbeat')"
-SUCCESSOR = """SELECT id FROM messages WHERE target = 'n1' AND kind IN ('MsgApp', 'MsgHeartbeat') AND delivered = 1
+HIGHEST_COMMIT_OF_N1 = (
+    "SELECT max(commit_index) FROM messages WHERE source = 'n1' AND kind IN ('MsgApp', 'MsgHeartbeat')"
+)
+OLDER_COMMIT_SENT_TO_N1 = """SELECT id FROM messages
+    WHERE target = 'n1' AND kind IN ('MsgApp', 'MsgHeartbeat') AND delivered = 1
     AND term > ?1 AND commit_index < ?2 LIMIT 1"""
-AGAIN = """SELECT commit_index FROM messages
+FIRST_COMMIT_OF_N1_AFTER_TERM = """SELECT commit_index FROM messages
     WHERE source = 'n1' AND kind IN ('MsgApp', 'MsgHeartbeat') AND term > ?1 ORDER BY id LIMIT 1"""
 
 
@@ -27,17 +30,24 @@ def play(stage: Stage) -> str | None:
     stage.write("n1", "x", 1)
     stage.wait(1.0)  # all nodes know that this is committed
     term = stage.term()
-    shared_commit = int(stage.ask_wire(COMMIT))
+    shared_commit = int(stage.ask_wire(HIGHEST_COMMIT_OF_N1))
 
+    # n1 commits a second write, but every message that announces this is dropped.
     stage.monitor.add(f"*->* commit > {shared_commit} drop")
     stage.write("n1", "x", 2)
-    committed = int(stage.until(lambda: _newer(stage.ask_wire(COMMIT), shared_commit), "n1 telling of its commit"))
+    committed = int(
+        stage.until(lambda: _newer(stage.ask_wire(HIGHEST_COMMIT_OF_N1), shared_commit), "n1 telling of its commit")
+    )
 
+    # That includes its heartbeats, so the followers elect a successor, which has the older commit index.
     stage.until(lambda: stage.term() > term, "another term")
-    stage.until(lambda: stage.ask_wire(SUCCESSOR, term, committed), "n1 hearing of an older commit from its successor")
+    stage.until(
+        lambda: stage.ask_wire(OLDER_COMMIT_SENT_TO_N1, term, committed),
+        "n1 hearing of an older commit from its successor",
+    )
 
     stage.monitor.add("n2,n3->n1,n2,n3 MsgVote drop")  # now n1 is to lead again
-    later_commit = int(stage.until(lambda: stage.ask_wire(AGAIN, term), "n1 leading again"))
+    later_commit = int(stage.until(lambda: stage.ask_wire(FIRST_COMMIT_OF_N1_AFTER_TERM, term), "n1 leading again"))
     if later_commit >= committed:
         return None
     return f"n1 told of commit {committed} in term {term}, and of commit {later_commit} when it led again"

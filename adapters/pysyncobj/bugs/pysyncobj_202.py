@@ -22,16 +22,19 @@ SCENARIO = Scenario(
 
 def play(stage: Stage) -> str | None:
     """Write in a high term, restart n1 and n2, write again, replace their leader by n3, and read at n3."""
+    # Each change of the leader raises the term.
     for node in ("n2", "n3", "n2", "n1"):
         stage.hand_over(node)
     stage.write("n1", "x", 1)
     stage.until(lambda: stage.client("n3").read("x") == 1, "that n3 has the write")
 
+    # With the bug, terms begin again at 0, so the newer write gets a lower term.
     stage.cluster.kill(*stage.nodes)
     for node in ("n1", "n2"):
         stage.start(node)
     stage.write("n1", "x", 2)
 
+    # The log of n3 then looks newer. It wins the election, and overwrites that write.
     leader = stage.leader()
     stage.cluster.kill(leader)
     stage.start("n3")

@@ -31,10 +31,13 @@ def play(stage: Stage) -> str | None:
     stage.write(stage.nodes[0], "x", 0)
     leader = stage.leader()
     stale, other = stage.cluster.others(leader)
+
+    # One follower misses a write, which the other two nodes store.
     stage.cluster.kill(stale)
     stage.write(leader, "x", 1)
     stage.cluster.kill(other, leader)
 
+    # It catches up on a slow disk, and is killed when it has stored the new epoch, but not yet the write.
     last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
     stage.inner.disk(stale).behave(Behaviour(write_ms=700.0))
     stage.cluster.start(stale, leader)
@@ -44,6 +47,7 @@ def play(stage: Stage) -> str | None:
     if acknowledged is None:
         raise CouldNotSetUp(f"{stale} did not acknowledge {leader} as its new leader within 40 s")
 
+    # Its newer epoch wins the election, and the other follower truncates the write.
     stage.cluster.start(stale, other)
     stage.leader(40.0)
     stage.read(other, "x")
