@@ -83,7 +83,8 @@ def _measure_bug(
     with contextlib.closing(ScenarioAnswers(loaded, config.store, config.jobs or 1, say)) as answers:
         missing_attempts = []
         for release in releases:
-            missing_attempts += [release] * (config.runs - answers[release].of)
+            stored_count = answers[release].of
+            missing_attempts += [release] * (config.runs - stored_count)
         answers.ask(missing_attempts)
 
         cells = {release: _make_bug_cell(config, answers, release) for release in releases}
@@ -100,10 +101,11 @@ def _make_bug_cell(config: AtlasConfig, answers: ScenarioAnswers, release: str) 
 
     attempts = answers[release]
     run = _relative_run_path(attempts.run, config.store)
-    completed = attempts.of - attempts.not_set_up
+    total = attempts.of
+    completed = total - attempts.not_set_up
     if completed == 0:
         why = _strip_local_paths(answers.unusable(release) or attempts.said[AttemptOutcome.NOT_SET_UP], config.store)
-        return AtlasCell("not set up", OPEN, command, why, run, attempts.of, attempts.seconds)
+        return AtlasCell("not set up", OPEN, command, why, run, runs=total, seconds=attempts.seconds)
 
     if attempts.shown == completed:
         meaning = BAD
@@ -113,13 +115,16 @@ def _make_bug_cell(config: AtlasConfig, answers: ScenarioAnswers, release: str) 
         meaning = GOOD
     text = f"{attempts.shown} of {completed}"
     why = _strip_local_paths(attempts.said[AttemptOutcome.SHOWN], config.store)
-    return AtlasCell(text, meaning, command, why, run, attempts.of, attempts.seconds, attempts.shown)
+    return AtlasCell(text, meaning, command, why, run, runs=total, seconds=attempts.seconds, shown=attempts.shown)
 
 
 def measure_faults(
     matrix: Matrix, store: Path, pool: Workers, timeout_s: float, say: Callable[[str], None], measured: str = ""
 ) -> AtlasTable:
-    """Return systems by faults for a matrix with one workload. Cells that an earlier call measured are kept."""
+    """Run each system under each fault of a matrix with one workload, and return the table of results.
+
+    Runs that an earlier call has stored are reused. ``measured`` says when and on which machine.
+    """
     exists = (store / f"sweep-{matrix.digest}").is_dir()
     with contextlib.closing(open_sweep(store, None, matrix, resume=exists)) as sweep:
         sweep.run(pool, store, timeout_s, "thin", lambda cell, row, where: say(f"{row.verdict} {cell.key} ({where})"))
@@ -172,17 +177,20 @@ def _make_fault_cell(
 
 def _summarize_run(checkers: Mapping[str, Any], availability: Mapping[str, Any]) -> Iterator[str]:
     """Yield the results of a run in a few words each: its CAP label, anomalies by kind, unanswered requests."""
-    windows = availability.get("windows") or ()
-    partitioned = any(window["links"] for window in windows)  # without one, CAP does not apply
-    if windows and availability["label"] in _CAP_TEXTS and (partitioned or availability["label"] != Label.UNHURT):
-        yield _CAP_TEXTS[availability["label"]]
+    fault_windows = availability.get("windows") or ()
+    if fault_windows and availability["label"] in _CAP_TEXTS:
+        # "Consistent and available" says something only if links were cut.
+        was_partitioned = any(window["links"] for window in fault_windows)
+        if was_partitioned or availability["label"] != Label.UNHURT:
+            yield _CAP_TEXTS[availability["label"]]
 
     for result in checkers.values():
         anomalies = (result.get("details") or {}).get("anomalies") if result["valid"] == Valid.NO else None
         if isinstance(anomalies, dict):
             yield ", ".join(f"{count:,} {kind}" for kind, count in anomalies.items())
 
-    if unanswered := sum(counts["operations"] - counts["answered"] for counts in availability.get("served") or ()):
+    unanswered = sum(counts["operations"] - counts["answered"] for counts in availability.get("served") or ())
+    if unanswered:
         yield f"{unanswered:,} request{'s' if unanswered > 1 else ''} without an answer"
 
 
@@ -200,7 +208,7 @@ def read_tables(path: Path) -> list[AtlasTable]:
 
 def refresh_texts(table: AtlasTable, known: Mapping[str, LoadedScenario]) -> AtlasTable:
     """Return a table that was measured earlier, with the present texts of systems and ``known`` scenarios."""
-    if not table.system:
+    if not table.system:  # its rows are systems, not bugs
         return replace(table, rows=tuple(map(_add_promise, table.rows)))
     rows = (_add_scenario_texts(row, known[row.name]) if row.name in known else row for row in table.rows)
     return replace(table, rows=tuple(rows))
@@ -233,12 +241,11 @@ def _add_scenario_texts(row: AtlasRow, loaded: LoadedScenario) -> AtlasRow:
 
 
 def _add_promise(row: AtlasRow) -> AtlasRow:
+    """Return a system's row with the guarantee that its documentation gives, if one is known."""
     documentation = find_promise(row.name)
-    return (
-        replace(row, promise=documentation.promise, promise_source=documentation.source)
-        if documentation is not None
-        else row
-    )
+    if documentation is None:
+        return row
+    return replace(row, promise=documentation.promise, promise_source=documentation.source)
 
 
 def _system_name(loaded: LoadedScenario) -> str:

@@ -13,12 +13,12 @@ from raftmon.driver.scenarios.status import BugStatus, format_status, link_statu
 
 _SINCE = ("first with it", "first without it")
 _FACTS = ("needs", "control", *_SINCE, "status")
-_BUGS = (
+_BUGS_LEGEND = (
     "m of n: so many attempts showed the bug. The status links to the fix, the report or the "
     "documentation. Not with TCP alone: no real network causes it. Only raftmon does, which reorders or copies "
     "messages."
 )
-_FAULTS = (
+_FAULTS_LEGEND = (
     "Valid: what clients saw is what was to be expected of the system, with these settings. Silent: the longest time "
     "without an answer to any client, the median of the runs. The other lines are one run's."
 )
@@ -36,7 +36,7 @@ def _about(table: AtlasTable) -> tuple[str, str]:
 
     measured = "".join(f" {provenance}." for provenance in table.measured if provenance)
     return (
-        _BUGS if table.system else _FAULTS,
+        _BUGS_LEGEND if table.system else _FAULTS_LEGEND,
         f"{counted(table.runs, 'run')}, which took {took} one after the other.{measured}",
     )
 
@@ -68,12 +68,15 @@ def html(tables: Sequence[AtlasTable]) -> str:
 
 def _format_first_releases(row: AtlasRow) -> tuple[str, str]:
     """Return two texts: the first measured releases with the bug, and the first without it."""
-    since = row.since()
-    if not since.with_it:
+    lifetime = row.since()
+    if not lifetime.with_it:
         measured = any(cell.shown is not None for cell in row.cells.values())
         return ("none of these", "–") if measured else ("not known", "not known")
-    oldest = f"{since.with_it[0]}{' or earlier' if since.from_the_first else ''}"
-    return ", ".join((oldest, *since.with_it[1:])), ", ".join(since.without_it) or "none of these"
+
+    introduced = list(lifetime.with_it)
+    if lifetime.from_the_first:  # no older release was measured
+        introduced[0] += " or earlier"
+    return ", ".join(introduced), ", ".join(lifetime.without_it) or "none of these"
 
 
 def _facts(row: AtlasRow) -> dict[str, str]:
@@ -111,8 +114,12 @@ def _format_row_start(table: AtlasTable, row: AtlasRow) -> list[str]:
     """The first cells of a row: the system, or the command that shows a bug, and what is known of it."""
     if not table.system:
         return [markdown_text(row.name)]
+
+    # The commands of a row differ only from --affected on, so the part before it represents them all.
     commands = (cell.command.partition(" --affected ")[0] for cell in row.cells.values())
     command = next((text for text in commands if text.startswith("raftmon reproduce ")), row.name)
+
+    # The plain status is replaced by a link to its source.
     *facts, _status = _facts(row).values()
     source = row.fixed_source or row.status_source
     status = link_status(row.status or BugStatus.UNKNOWN, row.fixed_in, source, row.fixed)
@@ -120,7 +127,7 @@ def _format_row_start(table: AtlasTable, row: AtlasRow) -> list[str]:
 
 
 def _notes(table: AtlasTable) -> Iterator[str]:
-    """A line a row: what it is about, what is promised, and where the project says something else than was measured."""
+    """Yield a bullet per row: its description, the documented promise, and results that contradict a known fix."""
     for row in table.rows:
         about = f" {markdown_text(row.about)}." if row.about else ""
         source = markdown_link(row.promise_source, "documentation")

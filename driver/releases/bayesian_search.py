@@ -21,10 +21,10 @@ MOST_OF_RARE = 180
 """After this number of attempts without an answer there is none; the second is for a bug that was seen."""
 RAREST = 0.2
 """A bug that shows in fewer attempts than this may be taken for none."""
-_SURE = 0.99
-_DOUBT = 0.05  # of there being no change: above it the ends of a row are asked again
+_CONFIDENCE = 0.99
+_MAX_P_NO_CHANGE = 0.05  # of there being no change: above it the ends of a row are asked again
 _MIN_NEIGHBOUR_ATTEMPTS = 3  # attempts that each neighbour of a change has at least
-_LIKELY = 0.8
+_DOMINANT_SHARE = 0.8
 _WEIGHT = 10.0  # of what other rows have taught, in attempts
 
 
@@ -74,23 +74,28 @@ class RowStep:
 
 
 def rarest_of(seen: Repeats, least: float = RAREST) -> float:
-    """Return the least share of attempts in which the bug shows, given the attempts on versions that have it."""
+    """Return a cautious estimate of the share of attempts that show the bug, between ``least`` and 0.9.
+
+    ``seen`` counts the attempts on versions that have the bug. The estimate is the lower confidence bound of their rate
+    (Clopper and Pearson).
+    """
     if not seen.shown:
         return RAREST
     from scipy.stats import beta  # its import takes longer than the rest
 
-    return min(0.9, max(least, float(beta.ppf(1 - _SURE, seen.shown, seen.quiet + 1))))
+    lower_bound = float(beta.ppf(1 - _CONFIDENCE, seen.shown, seen.quiet + 1))
+    return min(0.9, max(least, lower_bound))
 
 
 def rarest_seen(quiet: int) -> float:
     """Return the share of attempts in which a bug has to show so that ``quiet`` attempts miss it in 1 of 100 cases."""
-    return 1 - (1 - _SURE) ** (1 / quiet) if quiet else 1.0
+    return 1 - (1 - _CONFIDENCE) ** (1 / quiet) if quiet else 1.0
 
 
 def _is_surely_free(tally: Repeats, rarest: float) -> bool:
     """Whether a version that shows the bug in a share ``rarest`` of attempts would have shown it more often."""
     chances = (math.comb(tally.of, n) * rarest**n * (1 - rarest) ** (tally.of - n) for n in range(tally.shown + 1))
-    return sum(chances) <= (1 - _SURE) / 2  # half, as it is asked after each attempt
+    return sum(chances) <= (1 - _CONFIDENCE) / 2  # half, as it is asked after each attempt
 
 
 def next_step(
@@ -121,11 +126,14 @@ def next_step(
 
 
 def _decide(row: Sequence[Repeats], rates: Rates, rarest: float) -> tuple[RowStep | None, Sequence[int]]:
-    """Return the answer, or None if there is none yet, and the positions that need more attempts."""
+    """Return the answer, or None if there is none yet, and the positions that need more attempts.
+
+    ``row`` counts the attempts on each version. An answer that comes with positions is not confirmed yet.
+    """
     ends = sorted({0, len(row) - 1})
     all_have_bug = _all_have(sum(row, Repeats()))
     ends_were_tried = all(row[index].of >= 2 for index in ends)
-    if len(row) == 1:
+    if len(row) == 1:  # the only question is whether this version has the bug
         affected, free = (math.exp(_log_likelihood(row[0], prior)) for prior in (rates.has, rates.free))
         all_have_bug = affected > free
         p_no_change = max(affected, free) / (affected + free)
@@ -134,36 +142,45 @@ def _decide(row: Sequence[Repeats], rates: Rates, rarest: float) -> tuple[RowSte
         p_no_change, p_introduced, p_fixed = _compute_posterior(row, rates)
         p_change_after = [introduced + fixed for introduced, fixed in zip(p_introduced, p_fixed, strict=True)]
 
-    if ends_were_tried and p_no_change >= _SURE:
+    if ends_were_tried and p_no_change >= _CONFIDENCE:
         # A rare bug may hide in a few attempts, so *free* needs more of them.
-        unsure = [index for index in ends if all_have_bug is False and not _is_surely_free(row[index], rarest)]
+        unsure = []
+        if all_have_bug is False:
+            unsure = [index for index in ends if not _is_surely_free(row[index], rarest)]
         return RowStep(RowVerdict.SAME, has_after=all_have_bug, chance=p_no_change), unsure
 
-    last = max(range(len(p_change_after)), key=p_change_after.__getitem__)
-    if p_change_after[last] >= _SURE:
+    last = p_change_after.index(max(p_change_after))  # the version before the most probable change
+    if p_change_after[last] >= _CONFIDENCE:
         has_after = p_introduced[last] > p_fixed[last]
-        answer = RowStep(RowVerdict.CHANGE, (), last, has_after, p_change_after[last])
+        answer = RowStep(RowVerdict.CHANGE, last=last, has_after=has_after, chance=p_change_after[last])
         return answer, _to_confirm(row, last, has_after=has_after)
 
-    if not ends_were_tried or p_no_change > _DOUBT or len(row) == 1:
+    # First establish that the ends differ, then narrow the change down.
+    if not ends_were_tried or p_no_change > _MAX_P_NO_CHANGE or len(row) == 1:
         return None, ends
     return None, _choose_split(row, p_change_after)
 
 
 def _to_confirm(row: Sequence[Repeats], last: int, *, has_after: bool) -> list[int]:
-    """Return the neighbours of a change that need more attempts: the bug must show on one, and not on the other."""
+    """Return the neighbours of a change that need more attempts: the bug must show on one, and not on the other.
+
+    The change lies between the positions ``last`` and ``last + 1``. ``has_after`` is whether the newer side has the
+    bug.
+    """
     affected, free = (last + 1, last) if has_after else (last, last + 1)
     affected_tally = sum(row[last + 1 :] if has_after else row[: last + 1], Repeats())
+
     to_repeat = [index for index in (last, last + 1) if row[index].of < _MIN_NEIGHBOUR_ATTEMPTS]
     if not row[affected].shown:
         to_repeat.append(affected)
+    # The rarer the bug is on the affected side, the more attempts without it the other neighbour needs.
     if not _is_surely_free(row[free], rarest_of(affected_tally, RAREST / 2)):
         to_repeat.append(free)
     return list(dict.fromkeys(to_repeat))
 
 
 def _all_have(tally: Repeats) -> bool | None:
-    """Return whether all have the bug: it shows in half of the attempts, or in fewer than a quarter. Else None."""
+    """Return True if the bug showed in at least half of the attempts, False if in under a quarter, else None."""
     if tally.shown * 2 >= tally.of:
         return True
     return None if tally.shown * 4 >= tally.of else False
@@ -181,10 +198,15 @@ def _spread(positions: Sequence[int], row: Sequence[Repeats], count: int) -> tup
 
 
 def _choose_split(row: Sequence[Repeats], p_change_after: Sequence[float]) -> Sequence[int]:
-    """Return the positions that divide the likely changes most evenly, or the neighbours of a likely one."""
-    if max(p_change_after) / sum(p_change_after) >= _LIKELY:
+    """Return the positions that divide the likely changes most evenly, or the neighbours of a likely one.
+
+    ``p_change_after[i]`` is the probability that the change lies between the versions i and i + 1.
+    """
+    if max(p_change_after) / sum(p_change_after) >= _DOMINANT_SHARE:
         last = p_change_after.index(max(p_change_after))
         return last, last + 1
+
+    # An attempt tells most where the change is as probable before the version as after it.
     total = sum(p_change_after)
     p_before = 0.0
     imbalances = []
@@ -204,6 +226,7 @@ def _compute_posterior(row: Sequence[Repeats], rates: Rates) -> tuple[float, lis
     unsteady = (1.0, 1.0)  # versions may also be alike in showing it now and then
     log_same = [_log_likelihood(total, prior) for prior in (rates.free, rates.has, unsteady)]
 
+    # For each position of the change: how well each direction explains the attempts before and after it.
     log_introduced = []
     log_fixed = []
     for tally in row[:-1]:
@@ -215,10 +238,9 @@ def _compute_posterior(row: Sequence[Repeats], rates: Rates) -> tuple[float, lis
     # Subtracting the largest logarithm keeps the exponentials from underflowing.
     largest = max(*log_same, *log_introduced, *log_fixed)
     no_change = sum(math.exp(weight - largest) for weight in log_same) / len(log_same)
-    scale = 1 / (2 * len(log_introduced))
-    introduced, fixed = (
-        [scale * math.exp(weight - largest) for weight in kind] for kind in (log_introduced, log_fixed)
-    )
+    prior = 1 / (2 * len(log_introduced))  # of one position and direction
+    introduced = [prior * math.exp(weight - largest) for weight in log_introduced]
+    fixed = [prior * math.exp(weight - largest) for weight in log_fixed]
     normalizer = no_change + sum(introduced) + sum(fixed)
     return (
         no_change / normalizer,

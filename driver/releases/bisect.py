@@ -33,7 +33,7 @@ from raftmon.setup.plugins.registry import is_file
 
 FOLDER = "releases"
 """Where in the store the answers lie."""
-_ROOMS = ("adapters", "monitor", "setup", "driver")
+_PACKAGES = ("adapters", "monitor", "setup", "driver")
 # Folders of driver that only present results. A change in them keeps the stored answers valid.
 _PRESENTATION = ("cli/", "releases/", "serve/", "analysis/report/", "analysis/exports/")
 _MAX_SETUP_FAILURES = 3
@@ -42,13 +42,14 @@ _MIN_ATTEMPTS_FOR_RATE = 3
 
 @functools.cache
 def _digest_of_raftmon() -> str:
+    """Return a hash of raftmon's source files, except those that only present results."""
     digest = hashlib.sha256()
-    for room in _ROOMS:
-        top = Path(str(files("raftmon") / room)).resolve()
+    for package in _PACKAGES:
+        top = Path(str(files("raftmon") / package)).resolve()
         for path in sorted(top.rglob("*.py")):
             relative = path.relative_to(top).as_posix()
-            if room != "driver" or not relative.startswith(_PRESENTATION):
-                digest.update(f"{room}/{relative}\0".encode() + path.read_bytes())
+            if package != "driver" or not relative.startswith(_PRESENTATION):
+                digest.update(f"{package}/{relative}\0".encode() + path.read_bytes())
     return digest.hexdigest()
 
 
@@ -97,21 +98,24 @@ class ScenarioAnswers:
         self._say = say
         self._server = server
         self._play = play
-        self._state = state_of(loaded, made_by)
+        self._code_digest = state_of(loaded, made_by)
         self._by_version: dict[str, VersionResult] = {}
-        self._unbuilt: dict[str, str] = {}
+        self._build_errors: dict[str, str] = {}
 
         try:
             (store / FOLDER).mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise InputError(f"the store {store} cannot be written ({error.strerror}): give --store another") from error
         self._ledger = Ledger(store / FOLDER / "answers.sqlite")
-        self._seeds: Counter[str] = Counter()
-        self._names: dict[str, str] = {}
+        self._last_seeds: Counter[str] = Counter()
+        self._ledger_names: dict[str, str] = {}
+        self._load_attempts()
 
+    def _load_attempts(self) -> None:
+        """Count the stored attempts that were made with this scenario and the same code."""
         for row in self._ledger.rows():
-            # The ledger is that of sweeps: its columns hold the scenario, the state and the version.
-            if row["workload"] == loaded.scenario.name and row["fault"] == self._state:
+            # The ledger is that of sweeps: "workload" holds the scenario, "fault" the digest, "system" the version.
+            if row["workload"] == self.loaded.scenario.name and row["fault"] == self._code_digest:
                 outcome = AttemptResult(
                     outcome=row["verdict"],
                     sentence=row["sentence"],
@@ -137,15 +141,15 @@ class ScenarioAnswers:
 
     def _ledger_name(self, version: str) -> str:
         """Return a version's name in the ledger. That of a binary has a digest, because its contents may change."""
-        if version not in self._names:
+        if version not in self._ledger_names:
             name = version
             if "/" in version and Path(version).is_file():
                 name += " " + hashlib.sha256(Path(version).read_bytes()).hexdigest()[:16]
-            self._names[version] = name
-        return self._names[version]
+            self._ledger_names[version] = name
+        return self._ledger_names[version]
 
     def _count(self, name: str, seed: int, outcome: AttemptResult) -> None:
-        self._seeds[name] = max(self._seeds[name], seed)
+        self._last_seeds[name] = max(self._last_seeds[name], seed)
         self._by_version.setdefault(name, VersionResult(name)).add(outcome)
 
     def seen(self, but: Sequence[str]) -> Repeats:
@@ -155,9 +159,9 @@ class ScenarioAnswers:
         return sum((tally for tally in tallies if tally.shown and tally.of >= _MIN_ATTEMPTS_FOR_RATE), Repeats())
 
     def unusable(self, version: str) -> str | None:
-        """Return why a version cannot be used, or None if it can."""
-        if version in self._unbuilt:
-            return self._unbuilt[version]
+        """Return why a version cannot be used, or None: it cannot be built, or over two thirds of its setups fail."""
+        if version in self._build_errors:
+            return self._build_errors[version]
 
         attempts = self[version]
         failures = attempts.not_set_up
@@ -174,11 +178,15 @@ class ScenarioAnswers:
         attempts = []
         version_by_server = {}
         for version in versions:
-            if version not in self._unbuilt and (server := self._provide_server(version)) is not None:
-                name = self._ledger_name(version)
-                self._seeds[name] += 1
-                version_by_server[server] = version
-                attempts.append(Attempt(self.loaded, AFFECTED, server, self._seeds[name]))
+            if version in self._build_errors:
+                continue
+            server = self._provide_server(version)
+            if server is None:
+                continue
+            name = self._ledger_name(version)
+            self._last_seeds[name] += 1
+            version_by_server[server] = version
+            attempts.append(Attempt(self.loaded, AFFECTED, server, self._last_seeds[name]))
 
         for attempt, outcome in play_all(attempts, self.jobs, self._run_attempt, self._say):
             if outcome.get("mistake"):
@@ -189,12 +197,13 @@ class ScenarioAnswers:
         """Return the server of a version, built or installed if necessary. None if that is impossible."""
         try:
             server = self._server(version)
+            # This installs the server if it is missing.
             with_server(self.loaded.scenario.system, self.loaded.server(server), {})
         except InputError:
             raise
         except RaftmonError as error:
             # This is not stored in the ledger, because the registry may respond next time.
-            self._unbuilt[version] = str(error)
+            self._build_errors[version] = str(error)
             self._say(f"{_abbreviate(version)} cannot be had: {error}")
             return None
         return server
@@ -214,7 +223,8 @@ class ScenarioAnswers:
         attempts = self[version]
         name = self._ledger_name(version)
         result = str(outcome["outcome"])
-        if outcome["run"] and Path(attempts.folders.get(result, "/nonexistent")).is_dir():
+        has_example_run = result in attempts.folders and Path(attempts.folders[result]).is_dir()
+        if outcome["run"] and has_example_run:
             RunFolder(Path(outcome["run"])).remove()
             outcome = {**outcome, "run": ""}
 
@@ -222,13 +232,24 @@ class ScenarioAnswers:
             verdict=result, sentence=outcome["sentence"], seconds=outcome["seconds"], path=outcome["run"] or None
         )
         scenario = self.loaded.scenario
-        cell = Cell(seed, name, scenario.name, self._state, "", scenario.nodes, f"{seed}", ())
+        # The ledger is that of sweeps, so its columns are reused for the version, the scenario and the digest.
+        cell = Cell(
+            seed,
+            system=name,
+            workload=scenario.name,
+            fault=self._code_digest,
+            topology="",
+            nodes=scenario.nodes,
+            seed=f"{seed}",
+            options=(),
+        )
         self._ledger.add(cell, row)
         self._count(name, seed, outcome)
 
         tally = _tally(attempts)
         self._say(f"{_abbreviate(version)}: {result} ({outcome['seconds']:.0f} s); {tally.shown} of {tally.of} so far")
-        if result == AttemptOutcome.NOT_SET_UP or (result == AttemptOutcome.SHOWN and attempts.shown == 1):
+        is_first_sighting = result == AttemptOutcome.SHOWN and attempts.shown == 1
+        if result == AttemptOutcome.NOT_SET_UP or is_first_sighting:
             self._say(f"    {outcome['sentence']}")
 
 
@@ -249,12 +270,15 @@ class BisectResult:
 
     def sides(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """Return the versions that have the bug, and those that are free of it, as far as that is known."""
-        if self.step.has_after is None or self.step.verdict not in (RowVerdict.CHANGE, RowVerdict.SAME):
+        newer_have_bug = self.step.has_after
+        if newer_have_bug is None or self.step.verdict not in (RowVerdict.CHANGE, RowVerdict.SAME):
             return (), ()
-        cut = self.step.last + 1 if self.step.verdict is RowVerdict.CHANGE else 0
-        before = self.versions[:cut]
-        after = self.versions[cut:]
-        return (after, before) if self.step.has_after else (before, after)
+
+        # Without a change, all versions count as the newer ones.
+        first_newer = self.step.last + 1 if self.step.verdict is RowVerdict.CHANGE else 0
+        older = self.versions[:first_newer]
+        newer = self.versions[first_newer:]
+        return (newer, older) if newer_have_bug else (older, newer)
 
 
 def bisect_row(
@@ -264,13 +288,18 @@ def bisect_row(
     most: int | None = None,
     seen: Repeats | None = None,
 ) -> BisectResult:
-    """Try versions, oldest first, until there is an answer. ``seen`` are attempts on other versions with the bug."""
+    """Run attempts on the versions in ``row`` (oldest first) until it is known where the bug begins or ends.
+
+    ``most`` limits the attempts. ``rates``, and the attempts ``seen`` on other versions with the bug, say how often the
+    bug is expected to show.
+    """
     rarest = rarest_of(answers.seen(row) if seen is None else seen)
     while True:
         skipped = {version: why for version in row if (why := answers.unusable(version)) is not None}
         usable = tuple(version for version in row if version not in skipped)
         if not usable:
             return BisectResult((), RowStep(RowVerdict.OPEN), skipped)
+
         step = next_step([answers.tally(version) for version in usable], answers.jobs, rates, most, rarest)
         if step.verdict is not RowVerdict.ASK:
             return BisectResult(usable, step, skipped)
@@ -284,7 +313,8 @@ def bisect_rows(
     affected_tally = free_tally = Repeats()
     for row in rows:
         tell(row)
-        finding = bisect_row(row, answers, Rates().taught(affected_tally, free_tally), most, affected_tally)
+        rates = Rates().taught(affected_tally, free_tally)
+        finding = bisect_row(row, answers, rates, most, seen=affected_tally)
         affected_versions, free_versions = finding.sides()
         affected_tally = sum(map(answers.tally, affected_versions), affected_tally)
         free_tally = sum(map(answers.tally, free_versions), free_tally)
@@ -292,7 +322,7 @@ def bisect_rows(
 
 
 _MOST_NAMED = 6
-_FREE = "all are free of it"
+_ALL_FREE = "all are free of it"
 
 
 def describe_result(
@@ -304,15 +334,20 @@ def describe_result(
         attempts = answers[version]
         if attempts.run is not None:
             yield f"  {named(version)}, {_format_counts(answers.tally(version))}: {attempts.run}"
-        if attempts.said[AttemptOutcome.SHOWN]:
-            yield f"    {attempts.said[AttemptOutcome.SHOWN]}"
-    for version, why in list(finding.gone_round.items())[:_MOST_NAMED]:
+        symptom = attempts.said[AttemptOutcome.SHOWN]
+        if symptom:
+            yield f"    {symptom}"
+
+    skipped = list(finding.gone_round.items())
+    for version, why in skipped[:_MOST_NAMED]:
         yield f"  gone round: {named(version)}: {why}"
-    if (omitted := len(finding.gone_round) - _MOST_NAMED) > 0:
+    omitted = len(skipped) - _MOST_NAMED
+    if omitted > 0:
         yield f"  and {omitted} more"
 
 
 def _headline(finding: BisectResult, answers: ScenarioAnswers, named: Callable[[str], str]) -> str:
+    """Return the result of a bisection in one line. ``named`` returns the display name of a version."""
     step = finding.step
     versions = finding.versions
     if not versions:
@@ -328,6 +363,7 @@ def _headline(finding: BisectResult, answers: ScenarioAnswers, named: Callable[[
     span = named(versions[0]) if len(versions) == 1 else f"{named(versions[0])} to {named(versions[-1])}"
     if step.verdict is RowVerdict.OPEN:
         return f"{span}: no answer, it was {_format_counts(total)}; --attempts allows more"
+    # There is no change, so ``has_after`` says whether all versions have the bug.
     if step.has_after is None:
         return f"{span}: {_format_counts(total)}, at either end alike: no version is to blame"
     if step.has_after:
@@ -378,7 +414,7 @@ def to_json(findings: Sequence[BisectResult], answers: ScenarioAnswers) -> list[
                 "before": before,
                 "after": after,
                 "chance": round(finding.step.chance, 4),
-                "detects": round(_detection_limit(finding, answers), 3) if answer == _FREE else None,
+                "detects": round(_detection_limit(finding, answers), 3) if answer == _ALL_FREE else None,
                 "versions": [
                     {"version": version, "shown": tally.shown, "of": tally.of, "run": answers[version].run}
                     for version, tally in tried
@@ -390,9 +426,10 @@ def to_json(findings: Sequence[BisectResult], answers: ScenarioAnswers) -> list[
 
 
 def _answer(finding: BisectResult) -> str:
+    """Return the field ``answer`` of the JSON output. ``has_after`` is whether the newest versions have the bug."""
     step = finding.step
     if step.verdict is RowVerdict.CHANGE:
         return "began" if step.has_after else "mended"
     if step.verdict is RowVerdict.SAME:
-        return {True: "all have it", False: _FREE, None: "shown now and then"}[step.has_after]
+        return {True: "all have it", False: _ALL_FREE, None: "shown now and then"}[step.has_after]
     return "open"

@@ -54,15 +54,16 @@ def select_releases(
         raise InputError(f"{loaded.where} has a system of your own: give its binaries with --releases, oldest first")
 
     system = scenario.affected[0].partition("@")[0] if scenario.affected else scenario.system
-    named = named_by(scenario)
-    known, from_registry = known_releases(system, named)
+    scenario_versions = named_by(scenario)
+    known, from_registry = known_releases(system, scenario_versions)
     if not from_registry:
         say(f"no registry lists the releases of {system}: these are known: {', '.join(known)}; --releases names others")
 
     if not oldest:
-        oldest = line_of(named[0]) if named else None
+        # By default, begin with the release line (such as 2.12) of the oldest version that the scenario names.
+        oldest = line_of(scenario_versions[0]) if scenario_versions else None
     versions = between(known, oldest, newest)
-    return [[f"{system}@{version}" for version in row] for row in rows(versions, named)]
+    return [[f"{system}@{version}" for version in row] for row in rows(versions, scenario_versions)]
 
 
 def bisect_releases(

@@ -70,6 +70,7 @@ class Build:
         return target / _product_name(self.products[0])
 
     def _run(self, source: Path, log: Path) -> None:
+        """Run the build command, with its output in ``log``. Raises RaftmonError with the last lines if it fails."""
         with log.open("wb") as output:
             try:
                 process = subprocess.run(

@@ -162,20 +162,23 @@ def combine_verdicts(comparisons: Sequence[FaultComparison]) -> ChangeVerdict:
 def compare_runs(
     fault: str, base: Sequence[RunRow], change: Sequence[RunRow], faults: int = 1, most: int = 0
 ) -> FaultComparison:
-    """Compare the rows of both servers' runs; one of ``faults`` comparisons, with at most ``most`` runs of each.
+    """Decide whether the changed server is worse than its base under one fault, from the runs of both.
 
-    Two things make a change worse: a checker says *invalid* more often than with the base (Fisher's exact test), or
-    clients are left alone for longer (Mann and Whitney's rank test). Both are one-sided. A server beside itself is
-    called worse in at most 1% of comparisons, all faults together (Bonferroni). Where the servers differ, both run more
-    often. Until the last look a difference counts only at a tenth of that level, so that looking several times costs
-    nothing (Haybittle 1971, Peto 1976). What differs then without being sure is not known.
+    It is worse if a checker says *invalid* more often (Fisher's exact test), or if outages are longer (Mann and
+    Whitney's rank test). Both tests are one-sided. A difference that is not significant leaves the verdict open, and
+    doubles the runs, up to ``most`` of each server. ``faults`` is the number of faults that are compared in all.
     """
     runs = min(len(base), len(change))
     is_last = runs >= most
-    significance = _SIGNIFICANCE / faults * (1.0 if is_last else _INTERIM_SHARE)
+    # All faults share the 1% chance of a false alarm (Bonferroni). Comparisons before the last one are stricter, so
+    # that repeating them hardly adds to that chance (Haybittle 1971, Peto 1976).
+    significance = _SIGNIFICANCE / faults
+    if not is_last:
+        significance *= _INTERIM_SHARE
     outage_ms = (_median_outage_ms(base), _median_outage_ms(change))
 
-    if differences := list(_find_differences(base, change, is_last=is_last)):
+    differences = list(_find_differences(base, change, is_last=is_last))
+    if differences:
         clearest = min(differences, key=lambda difference: difference.p_value)
         if clearest.p_value <= significance:
             why = clearest.summary + clearest.evidence

@@ -43,6 +43,7 @@ def known_releases(system: str, named: Sequence[str] = ()) -> tuple[list[str], b
 
 
 def _without_gaps(listed: Iterable[str]) -> Iterator[str]:
+    """Yield all patch releases up to the newest listed one of each line: 2.9.2 yields 2.9.0, 2.9.1 and 2.9.2."""
     newest: dict[str, int] = {}
     for version in listed:
         if re.fullmatch(r"\d+\.\d+\.\d+", version):
@@ -69,6 +70,7 @@ def between(known: Sequence[str], oldest: str | None, newest: str | None) -> lis
     included = set(finals)
 
     def find_indexes(option: str, given: str) -> list[int]:
+        """Return the indexes of the releases that a bound names. Naming a release candidate also includes it."""
         bound = given.rpartition("@")[2].removeprefix("v")  # 2.12.6 of nats@v2.12.6
         included.add(bound)
         matching = {bound} | {version for version in finals if line_of(version) == bound}
@@ -88,7 +90,7 @@ def between(known: Sequence[str], oldest: str | None, newest: str | None) -> lis
 
 
 def _describe_alternatives(known: Sequence[str], bound: str) -> str:
-    """What there is instead: the releases of that line, or the lines."""
+    """Return a hint for an unknown version: the known releases of its line, or else all lines."""
     same_line = [version for version in known if line_of(version) == line_of(bound) and _FINAL.fullmatch(version)]
     if same_line:
         return ", ".join(same_line)
@@ -97,9 +99,10 @@ def _describe_alternatives(known: Sequence[str], bound: str) -> str:
 
 
 def rows(versions: Sequence[str], named: Sequence[str]) -> list[list[str]]:
-    """Split versions into a row per line of releases. A ``named`` release inside a line ends a row and begins one.
+    """Split versions into rows that are bisected separately: one per line of releases, such as 2.12.
 
-    So a bug that came and went within one line is found where a version that has it is known.
+    A ``named`` release inside a line ends one row and also begins the next. So both ends of a bug are found even if it
+    came and went within one line.
     """
     all_rows: list[list[str]] = []
     for line in dict.fromkeys(map(line_of, versions)):
@@ -145,23 +148,30 @@ def since(has: Mapping[str, bool], fixed_in: Sequence[str] = ()) -> BugLifetime:
         inherits_bug = has[versions[0]]
 
     oldest = next(iter(has), None)
-    return BugLifetime(tuple(introduced), tuple(fixed), oldest in introduced, _disagrees(has, fixed_in))
+    return BugLifetime(
+        with_it=tuple(introduced),
+        without_it=tuple(fixed),
+        from_the_first=oldest in introduced,
+        disagrees=_describe_contradiction(has, fixed_in),
+    )
 
 
-def _disagrees(has: Mapping[str, bool], mends: Sequence[str]) -> str:
-    """Return where what was measured is not what the project says; empty where it promised nothing."""
-    if not mends:
+def _describe_contradiction(showed_bug: Mapping[str, bool], fixed_in: Sequence[str]) -> str:
+    """Return which measured versions (oldest first) contradict the announced fixes. Empty if none does."""
+    if not fixed_in:
         return ""
-    still = [version for version, shown in has.items() if shown and has_fix(version, mends)]
-    if still:
-        return f"{', '.join(still)} should be free of it, and showed it."
-    versions = list(has)
-    early = [
-        version
-        for place, version in enumerate(versions)
-        if not has[version] and has_fix(version, mends) is False and any(has[one] for one in versions[:place])
-    ]
-    return f"{', '.join(early)} should still have it, and did not show it." if early else ""
+    still_affected = [version for version, shown in showed_bug.items() if shown and has_fix(version, fixed_in)]
+    if still_affected:
+        return f"{', '.join(still_affected)} should be free of it, and showed it."
+
+    free_too_early = []
+    older_showed_bug = False
+    for version, shown in showed_bug.items():
+        if shown:
+            older_showed_bug = True
+        elif older_showed_bug and has_fix(version, fixed_in) is False:
+            free_too_early.append(version)
+    return f"{', '.join(free_too_early)} should still have it, and did not show it." if free_too_early else ""
 
 
 GOOD = "good"
@@ -248,7 +258,8 @@ class AtlasTable:
         """Parse the result of ``to_json``. Raises KeyError, TypeError, AttributeError or ValueError if that fails."""
         rows = tuple(_parse_row(row) for row in value["rows"])
         table = cls(value["title"], tuple(value["columns"]), rows, value["system"], tuple(value["measured"]))
-        if not table.columns or any(cell.means not in (GOOD, BAD, OPEN) for row in rows for cell in row.cells.values()):
+        has_valid_cells = all(cell.means in (GOOD, BAD, OPEN) for row in rows for cell in row.cells.values())
+        if not table.columns or not has_valid_cells:
             raise ValueError("no table of an atlas")
         return table
 
@@ -296,6 +307,7 @@ def merge_tables(tables: Iterable[AtlasTable]) -> list[AtlasTable]:
 
 
 def _merge(earlier: AtlasTable, later: AtlasTable) -> AtlasTable:
+    """Return the union of two tables. The later one's cells win. Columns that are releases are sorted by version."""
     columns = tuple(dict.fromkeys((*earlier.columns, *later.columns)))
     rows: dict[str, AtlasRow] = {}
     for row in (*earlier.rows, *later.rows):

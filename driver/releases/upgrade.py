@@ -98,7 +98,10 @@ class UpgradeCheck:
 
 
 def stages(old: str, new: str, *, asks_first: bool) -> tuple[UpgradeStage, ...]:
-    """Return the runs for an upgrade. ``asks_first`` is whether a downgrade must be requested from the cluster."""
+    """Return the runs for an upgrade. ``asks_first`` is whether a downgrade must be requested from the cluster.
+
+    Each has a title, a schedule of faults (``fault@start..end``), and its duration in seconds.
+    """
     back = "rolling-downgrade" if asks_first else "rolling-upgrade"
     return (
         UpgradeStage(
@@ -120,6 +123,7 @@ def stages_with_a_past(new: str, adapter: object, *, leases: bool) -> Iterator[U
         (Defragment, "a defragmented store", "defragment-all", 4),
     ]
 
+    # First stage: the supported operations one after another, and then the upgrade.
     titles = []
     faults = []
     at_s = 4
@@ -131,6 +135,7 @@ def stages_with_a_past(new: str, adapter: object, *, leases: bool) -> Iterator[U
     if faults:
         yield UpgradeStage(", ".join(titles), f"{','.join(faults)},{upgrade}@{at_s}s..{at_s + 30}s", at_s + 36)
 
+    # Second stage: an upgrade with authentication and leases, as far as the system has them.
     options: tuple[str, ...] = ("--workload", "lease") if leases else ()
     titles = ["leases"] if leases else []
     setup_fault = ""
@@ -174,6 +179,7 @@ def judge_stage(row: RunRow) -> tuple[UpgradeVerdict, str]:
         if not is_maintenance and not fault["name"].startswith(("upgrade", "rolling-")):
             continue
 
+        # A receipt says whether the fault's effect was seen on the servers.
         receipt = fault.get("receipt") or {}
         if receipt.get("verdict") == "mismatch" and not is_maintenance:
             deaths = (row.results or {}).get("deaths") or []

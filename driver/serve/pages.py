@@ -6,7 +6,7 @@ import contextlib
 import html
 import math
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from itertools import accumulate
 from pathlib import Path
@@ -41,10 +41,11 @@ class Series(NamedTuple):
 
 
 def chart(title: str, x_label: str, y_label: str, series: Sequence[Series]) -> str:
-    """Return several series with common axes, which begin at zero. Empty if there are no points."""
+    """Return an SVG figure of several series with common axes, which begin at zero. Empty without points."""
     series = [data for data in series if data.points]
     if not series:
         return ""
+    # The axes reach 5% beyond the largest values, and never have the length 0.
     max_x = max(x for data in series for x, _, _ in data.points) * 1.05 or 1.0
     max_y = max(y for data in series for _, y, _ in data.points) * 1.05 or 1.0
 
@@ -53,18 +54,9 @@ def chart(title: str, x_label: str, y_label: str, series: Sequence[Series]) -> s
         up = y / max_y * (_HEIGHT - _BOTTOM - _TOP)
         return _LEFT + across, _HEIGHT - _BOTTOM - up
 
-    parts = []
+    parts = _draw_grid(max_x, max_y, to_pixels)
     legend = []
     line_count = 0
-    for value in _choose_ticks(max_x, 8):
-        x, y = to_pixels(value, 0)
-        parts.append(f'<path d="M{x:.1f} {_TOP}V{y}" class="grid"/>')
-        parts.append(f'<text x="{x:.1f}" y="{y + 14}" text-anchor="middle" class="tick">{value:,g}</text>')
-    for value in _choose_ticks(max_y, 5):
-        x, y = to_pixels(0, value)
-        parts.append(f'<path d="M{x} {y:.1f}H{_WIDTH - 8}" class="grid"/>')
-        parts.append(f'<text x="{x - 6}" y="{y + 4:.1f}" text-anchor="end" class="tick">{value:,g}</text>')
-
     for data in series:
         if data.kind == "line":
             sign, dash = _LINES[line_count % len(_LINES)]
@@ -85,6 +77,20 @@ def chart(title: str, x_label: str, y_label: str, series: Sequence[Series]) -> s
         f'<text x="{_WIDTH - 4}" y="{_HEIGHT - 4}" text-anchor="end" class="tick">{html.escape(x_label)}</text>'
         f'<text x="4" y="10" class="tick">{html.escape(y_label)}</text></svg></figure>'
     )
+
+
+def _draw_grid(max_x: float, max_y: float, to_pixels: Callable[[float, float], tuple[float, float]]) -> list[str]:
+    """Return the SVG elements of the vertical and horizontal grid lines, with their labels."""
+    parts = []
+    for value in _choose_ticks(max_x, count=8):
+        x, y = to_pixels(value, 0)
+        parts.append(f'<path d="M{x:.1f} {_TOP}V{y}" class="grid"/>')
+        parts.append(f'<text x="{x:.1f}" y="{y + 14}" text-anchor="middle" class="tick">{value:,g}</text>')
+    for value in _choose_ticks(max_y, count=5):
+        x, y = to_pixels(0, value)
+        parts.append(f'<path d="M{x} {y:.1f}H{_WIDTH - 8}" class="grid"/>')
+        parts.append(f'<text x="{x - 6}" y="{y + 4:.1f}" text-anchor="end" class="tick">{value:,g}</text>')
+    return parts
 
 
 def _choose_ticks(limit: float, count: int) -> list[float]:
@@ -191,24 +197,30 @@ def _sweep_charts(rows: Sequence[Mapping[str, Any]]) -> str:
     verdicts = [str(row["verdict"]) for row in rows]
     lines = []
     for verdict, colour in _COLOURS.items():
-        so_far = accumulate((actual == verdict for actual in verdicts), initial=0)
-        points = [(number, float(count), "") for number, count in enumerate(so_far)]
-        lines += [Series(verdict, "line", points, colour)] if verdict in verdicts else []
-    charts = chart("Verdicts so far", "run", "runs", lines)
+        if verdict in verdicts:
+            so_far = accumulate((actual == verdict for actual in verdicts), initial=0)
+            points = [(number, float(count), "") for number, count in enumerate(so_far)]
+            lines.append(Series(verdict, "line", points, colour))
 
-    for column, title in (("outage_ms", "Longest outage"), ("p99_ms", "99th percentile of latency")):
-        markers: dict[str, list[tuple[float, float, str]]] = {verdict: [] for verdict in _COLOURS}
-        for number, row in enumerate(rows, 1):
-            if isinstance(value := row[column], int | float) and row["verdict"] in markers:
-                tooltip = f"{row['system']}, {row['workload']}, {row['fault']}: {value:,g} ms"
-                markers[row["verdict"]].append((number, value, tooltip))
-        kinds = {"valid": "dot", "invalid": "cross"}
-        series = [
-            Series(verdict, kinds.get(verdict, "ring"), markers[verdict], colour)
-            for verdict, colour in _COLOURS.items()
-        ]
-        charts += chart(title, "run", "ms", series)
-    return charts
+    return (
+        chart("Verdicts so far", "run", "runs", lines)
+        + _chart_of_column(rows, "outage_ms", "Longest outage")
+        + _chart_of_column(rows, "p99_ms", "99th percentile of latency")
+    )
+
+
+def _chart_of_column(rows: Sequence[Mapping[str, Any]], column: str, title: str) -> str:
+    """Return a scatter chart of a value (in ms) by the run's number. Shape and colour show the run's verdict."""
+    points: dict[str, list[tuple[float, float, str]]] = {verdict: [] for verdict in _COLOURS}
+    for number, row in enumerate(rows, 1):
+        value = row[column]
+        if isinstance(value, int | float) and row["verdict"] in points:
+            tooltip = f"{row['system']}, {row['workload']}, {row['fault']}: {value:,g} ms"
+            points[row["verdict"]].append((number, value, tooltip))
+
+    shapes = {"valid": "dot", "invalid": "cross"}
+    series = [Series(verdict, shapes.get(verdict, "ring"), points[verdict], _COLOURS[verdict]) for verdict in points]
+    return chart(title, "run", "ms", series)
 
 
 def exploration_page(name: str, explorations: Sequence[Sequence[Trial]]) -> str:

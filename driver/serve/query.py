@@ -77,8 +77,9 @@ def explorations(folder: Path) -> list[list[Trial]]:
     try:
         with (folder / "curve.csv").open(newline="", encoding="utf-8", errors="replace") as file:
             for row in islice(csv.reader(file), MOST_TRIALS + 1):
-                with contextlib.suppress(ValueError, IndexError):  # the heading, and a torn last line
-                    trial = Trial(int(row[0]), float(row[1]), int(row[2]), int(row[3]), row[4], row[5])
+                with contextlib.suppress(ValueError):  # the heading, and a torn last line
+                    number, seconds, states, new_states, failing, schedule, *_ = row
+                    trial = Trial(int(number), float(seconds), int(states), int(new_states), failing, schedule)
                     # Each exploration numbers its trials from the start.
                     if not groups or trial.number <= groups[-1][-1].number:
                         groups.append([])
@@ -152,6 +153,7 @@ def main() -> None:
 
 
 def _execute(rows: RunRows, sql: str, most_s: float) -> QueryResult:
+    """Load the run's operations into a temporary table, and run the user's query with limited time and memory."""
     record = rows.folder.path / "messages.sqlite"
     with contextlib.closing(open_store(record) if record.exists() else sqlite3.connect(":memory:")) as connection:
         connection.row_factory = None
@@ -166,6 +168,7 @@ def _execute(rows: RunRows, sql: str, most_s: float) -> QueryResult:
         signal.setitimer(signal.ITIMER_REAL, most_s)  # ends the process
         try:
             cursor = connection.execute(sql)
+            # One row beyond the limit shows whether there are more.
             selected = [tuple(map(_format_value, row)) for row in islice(cursor, MOST_ROWS + 1)]
         except MemoryError as error:
             raise _refusal(f"it took more than {_MOST_BYTES >> 20} MB") from error
@@ -173,9 +176,9 @@ def _execute(rows: RunRows, sql: str, most_s: float) -> QueryResult:
             raise _refusal(str(error)) from error
         finally:
             signal.setitimer(signal.ITIMER_REAL, 0)
-    return QueryResult(
-        [column[0] for column in cursor.description or ()], selected[:MOST_ROWS], len(selected) > MOST_ROWS
-    )
+
+    columns = [name for name, *_ in cursor.description or ()]
+    return QueryResult(columns, selected[:MOST_ROWS], more=len(selected) > MOST_ROWS)
 
 
 def _authorize(action: int, first: str | None, second: str | None, _database: str | None, _trigger: str | None) -> int:

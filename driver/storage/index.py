@@ -97,13 +97,17 @@ def _copy_to_memory(index: sqlite3.Connection) -> sqlite3.Connection:
     """Close the index, and return a copy in memory with its readable rows."""
     copy = _connect(":memory:")
     with contextlib.closing(index), contextlib.suppress(sqlite3.Error):
-        marks = ", ".join("?" * (len(FIELDS) + 1))
-        copy.executemany(f"INSERT INTO runs VALUES ({marks})", map(tuple, index.execute("SELECT * FROM runs")))
+        placeholders = ", ".join("?" for _ in (*FIELDS, "seen_ns"))
+        copy.executemany(f"INSERT INTO runs VALUES ({placeholders})", map(tuple, index.execute("SELECT * FROM runs")))
     return copy
 
 
 def _refresh(connection: sqlite3.Connection, store: Path) -> None:
-    """Add new and changed runs to the index, and remove deleted ones."""
+    """Add new and changed runs to the index, and remove deleted ones.
+
+    ``seen_ns`` is when a run's results were written. It is null for a run that must be read again each time, because it
+    is unfinished or was recorded by a newer raftmon.
+    """
     indexed = {row["path"]: row["seen_ns"] for row in connection.execute("SELECT path, seen_ns FROM runs")}
     present: set[str] = set()
     changed_rows = []
@@ -137,7 +141,7 @@ def _read_row(run: RunFolder) -> dict[str, Any]:
     try:
         config = run.config
         server = config.get("server") or run.read(CONFIG).get("server")
-    except InputError as error:
+    except InputError as error:  # a newer raftmon recorded the run
         verdict = _NEWER
         notify_once(str(error))
 

@@ -136,6 +136,7 @@ class RunFolder:
     @property
     def is_held(self) -> bool:
         """Whether the process that created this folder is still running: a run, a test, an exploration."""
+        # That process holds an exclusive lock on the marker file.
         try:
             with open(self.path / MARK, "rb") as mark:
                 fcntl.flock(mark, fcntl.LOCK_SH | fcntl.LOCK_NB)
@@ -149,9 +150,11 @@ class RunFolder:
     def is_run(self) -> bool:
         """Whether this is the folder of a run, and no part of its path below the store is a symbolic link."""
         try:
+            # Runs of the first release have no marker file, and are recognised by their configuration.
             file = self.path / (MARK if self.is_marked else CONFIG)
-            linked = any(path.is_symlink() for path in (file, self.path, self.path.parent))
-            return not linked and (self.is_marked or is_run_config(file))
+            if any(path.is_symlink() for path in (file, self.path, self.path.parent)):
+                return False
+            return self.is_marked or is_run_config(file)
         except OSError:  # it was just removed, or is not readable
             return False
 
@@ -175,6 +178,7 @@ class RunFolder:
         """Whether the run is in progress: the process that it recorded is still running."""
         live = self.load(LIVE)
         try:
+            # The time of its start distinguishes it from a later process with the same pid.
             return bool(abs(psutil.Process(live["outer_pid"]).create_time() - live["started"]) < 1.0)
         except (TypeError, KeyError, ValueError, psutil.Error):
             return False
@@ -272,7 +276,7 @@ class RunFolder:
         return config if isinstance(config, dict) else {}
 
     def began_ns(self) -> int | None:
-        """Return second 0 of all commands, which is when the clients began (CLOCK_MONOTONIC). None if they did not.
+        """Return when the clients began (CLOCK_MONOTONIC), or None. All commands show times relative to this one.
 
         ``raftmon run`` records this time. In a test, or an attempt at a scenario, it is that of the first call.
         """
@@ -387,6 +391,7 @@ def find_run(given: str | None, store: Path) -> RunFolder:
 
 
 def _select_run(given: str | None, store: Path) -> RunFolder:
+    """Return the latest run, the run in the folder ``given``, or the only one whose title contains ``given``."""
     if given is None or given == "latest":
         latest = store / "latest"
         if not latest.exists():
