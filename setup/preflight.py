@@ -54,6 +54,7 @@ class ProbeResult:
 
 
 def _try(do: Callable[[], str]) -> ProbeResult:
+    """Run a probe, and turn any exception into a failed result with the errno of its cause."""
     try:
         return ProbeResult(True, do())
     except OSError as error:
@@ -68,7 +69,7 @@ def _collect_from_child(run: Callable[[Callable[[ProbeResult], None]], object], 
     receiver, sender = multiprocessing.Pipe(duplex=False)
 
     def work() -> None:
-        os.dup2(os.open(os.devnull, os.O_WRONLY), 2)  # the answers say it better
+        os.dup2(os.open(os.devnull, os.O_WRONLY), 2)  # silence stderr, because the results report the errors
         run(sender.send)
 
     child = multiprocessing.get_context("fork").Process(target=work)
@@ -110,17 +111,17 @@ _LEAST_FREE_MB = 500
 _SLOW_SYNC_MS = 50.0
 _SYNCS = 20
 _LOG_GROUP = 77
-_NOBODY = "127.77.0.1"
+_UNUSED_ADDRESS = "127.77.0.1"
 
 
 def _user_flag() -> int:
     """Return CLONE_NEWUSER if it is needed, and 0 for a root user that can create namespaces without it."""
 
-    def without() -> str:
+    def try_without_user_namespace() -> str:
         sandbox_init.make_namespaces(CLONE_NEWNET)
         return "made"
 
-    return 0 if os.geteuid() == 0 and ask(Probe("", without)).works else CLONE_NEWUSER
+    return 0 if os.geteuid() == 0 and ask(Probe("", try_without_user_namespace)).works else CLONE_NEWUSER
 
 
 def _probe_user_namespace() -> str:
@@ -131,9 +132,12 @@ def _probe_user_namespace() -> str:
 
 
 def _make_namespace_probe(flag: int, kind: str) -> Callable[[], str]:
+    """Return a probe that creates a namespace (a CLONE_NEW* flag), and checks that /proc/self/ns/KIND has changed."""
+
     def do() -> str:
         before = os.readlink(f"/proc/self/ns/{kind}")
         sandbox_init.make_namespaces(flag | _user_flag())
+        # A new pid namespace applies only to the children of this process.
         link = "pid_for_children" if kind == "pid" else kind
         try:
             after = os.readlink(f"/proc/self/ns/{link}")
@@ -147,12 +151,14 @@ def _make_namespace_probe(flag: int, kind: str) -> Callable[[], str]:
 
 
 def _probe_private_mounts() -> str:
+    """Try the sandbox's mounts in new namespaces."""
     sandbox_init.make_namespaces(CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | _user_flag())
 
     def mount() -> str:
         sandbox_init.mount_private()
         return "/proc and /run are private, loopback is up"
 
+    # This runs in a child, because only children are in the new pid namespace.
     answer = ask(Probe("", mount))
     if not answer.works:
         raise OSError(answer.errno, answer.words)
@@ -165,6 +171,7 @@ def _probe_veth() -> str:
 
 
 def _probe_iptables() -> str:
+    """Try to install the firewall with both backends, and return which of them work."""
     working = []
     reasons = []
     for backend, name in (("iptc", "python-iptables (legacy tables)"), ("restore", "iptables-restore")):
@@ -180,6 +187,7 @@ def _probe_iptables() -> str:
 
 @contextlib.contextmanager
 def _queue(judge: Callable[[Any], None]) -> Iterator[Any]:
+    """Set up a test network whose packets go to ``judge``, and yield its bound queue."""
     queue = NetfilterQueue()
     with Network(_TOPOLOGY), Firewall(_TOPOLOGY, _QUEUE):
         try:
@@ -192,11 +200,12 @@ def _queue(judge: Callable[[Any], None]) -> Iterator[Any]:
             queue.unbind()
 
 
-def _present(packet: Any) -> None:
+def _rewrite_addresses(packet: Any) -> None:
     """Change the destination from 10.78.x.x to 10.77.x.x, and the source in reverse. Every checksum stays valid."""
     data = bytearray(packet.get_payload())
     data[13] += 1  # the second byte of the source address
     data[17] -= 1  # the second byte of the destination address
+    # In a user namespace, the kernel may drop a changed packet, so it is sent through a raw socket instead.
     chosen = packet if content_can_be_replaced() else ResentPacket(packet, _send)
     chosen.set_payload(bytes(data))
     chosen.accept()
@@ -219,7 +228,7 @@ def _probe_queue() -> str:
     def judge(packet: Any) -> None:
         nonlocal count
         count += 1
-        _present(packet)
+        _rewrite_addresses(packet)
 
     target = _TOPOLOGY.host("n2")
     with _queue(judge) as queue:
@@ -257,7 +266,7 @@ def _probe_tcp() -> str:
     """Exchange 100 messages over TCP, rewritten both ways, and return the time per round trip as text."""
     target = _TOPOLOGY.host("n2")
     round_trip_us: list[float] = []
-    with _queue(_present) as queue:
+    with _queue(_rewrite_addresses) as queue:
         with in_namespace("n2"):
             listening = socket.create_server((target.address, 2380))
 
@@ -290,7 +299,10 @@ def _probe_forwarding() -> str:
     if not kernel_can():
         raise RaftmonError(f"Linux {os.uname().release} is older than 5.18: every packet is queued")
     try:
-        PassingLinks(b"\x0a\x4d", b"\x0a\x4e", _LOG_GROUP, 1, _NOBODY).close()
+        # The networks are 10.77 and 10.78. Creating the table is the test.
+        PassingLinks(
+            real=bytes([10, 77]), presented=bytes([10, 78]), group=_LOG_GROUP, at_once=1, call=_UNUSED_ADDRESS
+        ).close()
     except PermissionError as error:
         raise RaftmonError("this kernel lets no sandbox of this user change packets: every packet is queued") from error
     return "links without rules are left to the kernel"
@@ -304,6 +316,7 @@ def _probe_server() -> str:
 
 
 def _probe_disk() -> str:
+    """Check that the current folder has enough free space, and fast enough syncs."""
     free_mb = shutil.disk_usage(".").free // 1_000_000
     with tempfile.NamedTemporaryFile(dir=".", prefix=".raftmon-doctor-") as file:
         began = time.monotonic()
@@ -437,6 +450,7 @@ def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
 
 
 def _namespace_advice(name: str, answer: ProbeResult, facts: Facts) -> str:
+    """Return how to allow namespaces, for the most specific cause that the error and the settings show."""
     if answer.errno == errno.EINVAL:
         return f"this kernel was built without {_KERNEL.get(name, 'namespaces')}: use another"
     if facts.max_user_namespaces == 0:
@@ -464,7 +478,10 @@ def examine(
     asking: Callable[[Probe], ProbeResult] = ask,
     asking_in_sandbox: Callable[[Sequence[Probe]], list[ProbeResult]] = ask_in_sandbox,
 ) -> list[ProbeReport]:
-    """Run all probes, and return their findings. The order ensures that the first failure causes those after it."""
+    """Run the essential probes, then those in a sandbox if one is possible, then the optional ones.
+
+    Return a report for each. Causes come before their consequences in this order.
+    """
     facts = Facts.read() if facts is None else facts
     essential = [probe for probe in outside if probe.essential]
     optional = [probe for probe in outside if not probe.essential]
@@ -475,11 +492,9 @@ def examine(
         findings += [_make_report(probe, answer, facts) for probe, answer in zip(in_sandbox, answers, strict=False)]
         unanswered = in_sandbox[len(answers) :]
         if unanswered:
-            findings.append(
-                ProbeReport(unanswered[0].name, "failed", "the sandbox died or hung at it", "please report this")
-            )
-            unanswered = unanswered[1:]
-        findings += [ProbeReport(probe.name, "skipped", "not reached") for probe in unanswered]
+            fatal, *not_reached = unanswered
+            findings.append(ProbeReport(fatal.name, "failed", "the sandbox died or hung at it", "please report this"))
+            findings += [ProbeReport(probe.name, "skipped", "not reached") for probe in not_reached]
     else:
         findings += [ProbeReport(probe.name, "skipped", "there is no sandbox to try it in") for probe in in_sandbox]
     return findings + [_make_report(probe, asking(probe), facts) for probe in optional]

@@ -17,14 +17,14 @@ LOCK_FILE = "setup/constraints.txt"
 """The exact versions to install, which ``make lock`` writes. Commands run in the checkout, so the path is relative."""
 COMPILED = ("netfilterqueue", "python-iptables")
 """Packages that need a C compiler. Raftmon works without them, a little slower."""
-_WHEEL_OF_PIP = """
+_UNPACK_PIP_SCRIPT = """
 import ensurepip, glob, os, sys, sysconfig, zipfile
 folders = (sysconfig.get_config_var("WHEEL_PKG_DIR"), os.path.join(os.path.dirname(ensurepip.__file__), "_bundled"),
            "/usr/share/python-wheels")
 wheels = [path for folder in folders if folder for path in sorted(glob.glob(os.path.join(folder, "pip-*.whl")))]
 zipfile.ZipFile(wheels[0]).extractall(sys.argv[1])
 """
-_OF_PIP = {  # pip's settings, and uv's variables for the same
+_UV_VARIABLE_BY_PIP_SETTING = {  # pip's settings, and uv's variables for the same
     "index-url": "UV_DEFAULT_INDEX",
     "extra-index-url": "UV_INDEX",
     "find-links": "UV_FIND_LINKS",
@@ -44,12 +44,17 @@ def requirements(setup_cfg: Path, *, compiled: bool) -> list[str]:
     parser = configparser.ConfigParser()
     parser.read(setup_cfg)
     lines = parser.get("options", "install_requires", fallback="").split("\n")
-    names = {line: re.split(r"[^\w.-]", line.strip(), maxsplit=1)[0].lower() for line in lines if line.strip()}
-    return [line.strip() for line, name in names.items() if (name in COMPILED) == compiled]
+
+    selected = []
+    for requirement in filter(None, map(str.strip, lines)):
+        name = re.split(r"[^\w.-]", requirement, maxsplit=1)[0].lower()  # "orjson" of "orjson>=3.9"
+        if (name in COMPILED) == compiled:
+            selected.append(requirement)
+    return selected
 
 
-def uv_settings(given: Mapping[str, str]) -> dict[str, str]:
-    """Return uv's variables for pip's configuration files and PIP_ variables, except those in ``given``."""
+def _read_pip_config(given: Mapping[str, str]) -> configparser.RawConfigParser:
+    """Read pip's configuration files, from the locations that the environment ``given`` implies."""
     home = Path(given.get("HOME", "/"))
     folders = (
         *given.get("XDG_CONFIG_DIRS", "/etc/xdg").split(":"),
@@ -63,12 +68,17 @@ def uv_settings(given: Mapping[str, str]) -> dict[str, str]:
     parser = configparser.RawConfigParser(strict=False)
     with contextlib.suppress(configparser.Error, OSError, UnicodeError):  # pip will say what is wrong with it
         parser.read([*files, given.get("PIP_CONFIG_FILE", "")])
+    return parser
 
+
+def uv_settings(given: Mapping[str, str]) -> dict[str, str]:
+    """Translate pip's settings into uv's variables, except those that the environment ``given`` already has."""
+    parser = _read_pip_config(given)
     settings = {"UV_SYSTEM_CERTS": "1"}
-    for name, variable in _OF_PIP.items():
-        value = given.get(f"PIP_{name.upper().replace('-', '_')}") or next(
-            (parser.get(part, name) for part in ("install", "global") if parser.has_option(part, name)), ""
-        )
+    for name, variable in _UV_VARIABLE_BY_PIP_SETTING.items():
+        # As in pip, a PIP_ variable overrides the section [install], which overrides [global].
+        configured = parser.get("install", name, fallback=parser.get("global", name, fallback=""))
+        value = given.get(f"PIP_{name.upper().replace('-', '_')}") or configured
         if value and variable not in given:
             settings[variable] = " ".join(value.split())
     return settings
@@ -93,7 +103,7 @@ class Installer:
         """Install uv and return its path, or None. pip runs from its unpacked wheel, because ``ensurepip`` is slow."""
         self._say("fetching uv, which installs the rest (20 MB)")
         pip = str(self._folder / "pip-to-begin-with")
-        if self._run([self._python, "-I", "-c", _WHEEL_OF_PIP, pip])[0] != 0:
+        if self._run([self._python, "-I", "-c", _UNPACK_PIP_SCRIPT, pip])[0] != 0:
             return None
         words = ["install", "-q", "--no-compile", "--disable-pip-version-check", "uv"]
         status, _ = self._run([self._venv_python, "-m", "pip", *words], environment={"PYTHONPATH": pip})
@@ -122,12 +132,11 @@ class Installer:
         return self._by_pip(*words, quiet=quiet)
 
     def _by_uv(self, *words: str, quiet: bool, environment: Mapping[str, str] | None = None) -> tuple[int, str]:
+        """Run ``uv pip install WORDS``. If the user's cache cannot be written, uv gets one in the checkout."""
         settings = uv_settings(os.environ) | dict(environment or {})
         cache = Path(os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser())
         existing_ancestor = next(folder for folder in (cache, *cache.parents) if folder.exists())
-        if "UV_CACHE_DIR" not in os.environ and not os.access(
-            existing_ancestor, os.W_OK
-        ):  # a home that cannot be written
+        if "UV_CACHE_DIR" not in os.environ and not os.access(existing_ancestor, os.W_OK):
             settings["UV_CACHE_DIR"] = str(self._folder.parent / ".cache" / "uv")
 
         command = [str(self._uv), "pip", "install", "-c", LOCK_FILE, "--python", self._venv_python, *words]

@@ -36,6 +36,7 @@ def download_packages(mirror: str, files: Mapping[str, str], folder: Path) -> li
 
 
 def _download_with_apt(downloads: list[tuple[str, Path, str]]) -> None:
+    """Download each (URL, local path, SHA-256) with apt's helper, which verifies the checksums."""
     command = [str(_APT_HELPER), "-oAPT::Sandbox::User=", "download-file"]
     for url, target, digest in downloads:
         command += [url, str(target), f"SHA256:{digest}"]

@@ -44,7 +44,7 @@ export ROOTDIR BINDIR EMU PROGNAME
 exec "$BINDIR/erlexec" "$@"
 """
 
-_ON_LIBRARIES = """\
+_WRAPPER_SCRIPT = """\
 #!/bin/sh
 # Starts the unpacked program on the libraries that were unpacked with it, including its C library.
 here=$(dirname "$(readlink -f "$0")")%(up)s
@@ -61,7 +61,11 @@ def _write(folder: Path, name: str, text: str) -> None:
     path.chmod(0o755)
 
 
-def _on_libraries(folder: Path, name: str, program: str, version: str = "") -> None:
+def _write_wrapper(folder: Path, name: str, program: str, version: str = "") -> None:
+    """Write the script ``name``, which starts ``program`` with the dynamic loader and libraries in ``folder``.
+
+    ``version`` is an optional line of shell code that answers ``--version``.
+    """
     loader = next((path for pattern in _LOADERS for path in folder.glob(pattern)), None)
     if loader is None:
         raise RaftmonError(f"{program} was unpacked without its C library")
@@ -72,8 +76,8 @@ def _on_libraries(folder: Path, name: str, program: str, version: str = "") -> N
     link.unlink(missing_ok=True)
     link.symlink_to(".." / loader.relative_to(folder))
 
-    up = "/.." * name.count("/")
-    _write(folder, name, _ON_LIBRARIES % {"up": up, "name": Path(name).name, "program": program, "version": version})
+    up = "/.." * name.count("/")  # from the script's folder to ``folder``
+    _write(folder, name, _WRAPPER_SCRIPT % {"up": up, "name": Path(name).name, "program": program, "version": version})
 
 
 def _starts_with(path: Path, start: bytes) -> bool:
@@ -81,13 +85,13 @@ def _starts_with(path: Path, start: bytes) -> bool:
         return file.read(len(start)) == start
 
 
-def _all_on_libraries(folder: Path, *patterns: str) -> None:
+def _wrap_programs(folder: Path, *patterns: str) -> None:
     """Replace programs by scripts that start them on the unpacked libraries, because other programs start them, too."""
     for path in [path for pattern in patterns for path in folder.glob(pattern)]:
         if path.is_file() and not path.is_symlink() and _starts_with(path, b"\x7fELF"):
             path.rename(path.with_name(f"{path.name}.elf"))
             program = str(path.relative_to(folder))
-            _on_libraries(folder, program, f"{program}.elf")
+            _write_wrapper(folder, program, f"{program}.elf")
 
 
 def java_launcher(folder: Path, name: str, version: str, java: Path, main: str) -> None:
@@ -101,7 +105,7 @@ def rabbitmq_launcher(folder: Path) -> None:
     erl = folder / "usr/lib/erlang/bin/erl"
     if not erl.exists():
         raise RaftmonError("Debian's Erlang was unpacked, but usr/lib/erlang has no bin/erl in it")
-    _all_on_libraries(folder, "usr/lib/erlang/erts-*/bin/*", "usr/lib/erlang/lib/*/priv/bin/*", "usr/bin/*")
+    _wrap_programs(folder, "usr/lib/erlang/erts-*/bin/*", "usr/lib/erlang/lib/*/priv/bin/*", "usr/bin/*")
     _write(folder, "usr/lib/erlang/bin/erl", _ERL)
     for other in folder.glob("usr/lib/erlang/erts-*/bin/erl"):  # a broker that joins a cluster starts this one
         other.unlink()
@@ -112,13 +116,13 @@ def rabbitmq_launcher(folder: Path) -> None:
 def ovsdb_launcher(folder: Path) -> None:
     """Write the scripts ``ovsdb-server``, ``ovsdb-tool`` and ``ovs-appctl``."""
     for program in ("usr/sbin/ovsdb-server", "usr/bin/ovsdb-tool", "usr/bin/ovs-appctl"):
-        _on_libraries(folder, Path(program).name, program)
+        _write_wrapper(folder, Path(program).name, program)
 
 
 def redis_launcher(folder: Path, name: str) -> None:
     """Write the script ``redis-server`` or ``valkey-server``. With ``--sentinel`` it starts a sentinel."""
-    _on_libraries(folder, name, f"usr/bin/{name}")
-    _all_on_libraries(folder, "usr/bin/*-cli")
+    _write_wrapper(folder, name, f"usr/bin/{name}")
+    _wrap_programs(folder, "usr/bin/*-cli")
 
 
 def galera_launcher(folder: Path) -> None:
@@ -126,8 +130,8 @@ def galera_launcher(folder: Path) -> None:
 
     Raises RaftmonError if MariaDB's own installer fails.
     """
-    _all_on_libraries(folder, "usr/bin/*", "usr/sbin/*")
-    _on_libraries(folder, "mariadbd", "usr/sbin/mariadbd.elf")
+    _wrap_programs(folder, "usr/bin/*", "usr/sbin/*")
+    _write_wrapper(folder, "mariadbd", "usr/sbin/mariadbd.elf")
     command = [
         "bash",
         str(folder / "usr/bin/mariadb-install-db"),
@@ -150,4 +154,4 @@ def dqlite_launcher(folder: Path) -> None:
     changelog = gzip.decompress((folder / "usr/share/doc/go-dqlite/changelog.Debian.gz").read_bytes()).decode()
     release = re.findall(r"\d+\.\d+\.\d+", changelog)[0]
     version = f'[ "$1" = --version ] && {{ echo "dqlite-demo {release}"; exec "$0" --help >/dev/null; }}\n'
-    _on_libraries(folder, "dqlite-demo", "usr/bin/dqlite-demo", version)
+    _write_wrapper(folder, "dqlite-demo", "usr/bin/dqlite-demo", version)

@@ -71,7 +71,8 @@ class Recipe:
 
 def _etcd(version: str, suite: str, about: str, *, developed: bool = False) -> Recipe:
     packages = DebianPackages(suite, ("etcd-server", "etcd-client"))
-    return Recipe("etcd", version, packages, "usr/bin/etcd", 60, about, {"etcdctl": "usr/bin/etcdctl"}, developed)
+    tools = {"etcdctl": "usr/bin/etcdctl"}
+    return Recipe("etcd", version, packages, "usr/bin/etcd", size_mb=60, about=about, tools=tools, developed=developed)
 
 
 def _nats(version: str, suite: str, about: str, *, developed: bool = False) -> Recipe:
@@ -92,11 +93,14 @@ def _rabbitmq(version: str, suite: str, about: str, *, developed: bool = False) 
 
 
 def _redis(name: str, version: str, suite: str, about: str, *, developed: bool = False) -> Recipe:
+    """Return the recipe for Redis or Valkey (``name``) from a Debian suite. ``developed``: the tests use it."""
     server = f"{name}-server"
-    packages = DebianPackages(suite, (server, f"{name}-tools"), "system")
+    packages = DebianPackages(suite, (server, f"{name}-tools"), libraries="system")
     tools = {f"{name}-cli": f"usr/bin/{name}-cli"}
     prepare = partial(redis_launcher, name=server)
-    return Recipe(name, version, packages, server, 40, about, tools, developed, prepare=prepare)
+    return Recipe(
+        name, version, packages, server, size_mb=40, about=about, tools=tools, developed=developed, prepare=prepare
+    )
 
 
 def _galera(version: str, suite: str, about: str, *, developed: bool = False) -> Recipe:

@@ -49,7 +49,7 @@ class ServerMissing(RaftmonError):
 MISSING_LOG_VARIABLE = "RAFTMON_MISSING_SERVERS"
 """If it is set, nothing is installed. The name of each missing server is appended to the file that it names."""
 _STAMP = "raftmon-server.json"
-_STARTED_ON = "raftmon-started-on"
+_PROBED_HOST_FILE = "raftmon-started-on"
 _LONGEST_VERSION_ANSWER_S = 60.0
 _VERSION = re.compile(r"\b[vV]?(\d+\.\d+\.\d+)\b")
 
@@ -188,6 +188,7 @@ def install(spec: str, *, again: bool = False) -> ServerBinary:
         return not again and _installed(recipe) is not None
 
     def fill(folder: Path) -> None:
+        """Fill the folder from the first source that works: Debian's packages, or a build from source code."""
         try:
             _check_room(recipe, cache)
             attempts = [
@@ -209,6 +210,7 @@ def install(spec: str, *, again: bool = False) -> ServerBinary:
                 f"cannot write the server cache {cache}: {error.strerror}; set RAFTMON_CACHE to a folder of yours"
             ) from error
         _evict_old_releases(cache)
+        # Under sudo, the new files must belong to the user who called it.
         sandbox.own_to_caller(cache / recipe.spec)
         for parent in (cache, cache / ".locks", cache.parent):
             sandbox.own_to_caller(parent, alone=True)
@@ -247,24 +249,28 @@ def _recipes(asked: str) -> list[Recipe]:
     if matching and not spec.endswith("@"):
         return matching
 
-    release = next((row for row in RELEASES if row.system == system), None)
-    if release is not None and spec == system:
-        return [release.recipe(named) for named in release.named]
-    if release is not None and version == NEWEST:
-        version = LATEST
-    if release is not None and (version == LATEST or release.has(version)):
-        return [release.recipe(version if release.exact(version) else _newest(release, version))]
+    # Without a fixed recipe, the release may come from the system's registry.
+    catalog = next((row for row in RELEASES if row.system == system), None)
+    if catalog is not None:
+        if spec == system:
+            return [catalog.recipe(default_version) for default_version in catalog.named]
+        if version == NEWEST:  # Debian's name for the latest version
+            version = LATEST
+        if version == LATEST or catalog.has(version):
+            exact_version = version if catalog.exact(version) else _newest(catalog, version)
+            return [catalog.recipe(exact_version)]
 
     # The version may name a line of releases, such as 3.5.
     versions_in_line = ordered(
         [candidate.version for candidate in system_recipes if in_line(candidate.version, version)]
     )
     if not versions_in_line or spec.endswith("@"):
-        raise _no_server(asked, system, system_recipes, release)
+        raise _no_server(asked, system, system_recipes, catalog)
     return [next(recipe for recipe in system_recipes if recipe.version == versions_in_line[-1])]
 
 
 def _no_server(asked: str, system: str, system_recipes: Sequence[Recipe], release: Releases | None) -> InputError:
+    """Return the error for an unknown system or version, with the alternatives."""
     path = "the path of a binary with a / in it"
     if not system_recipes and release is None:
         known = sorted({row.system for row in RECIPES} | {row.system for row in RELEASES})
@@ -293,7 +299,7 @@ def _newest(release: Releases, line: str) -> str:
 
 def _list_variants(recipe: Recipe) -> list[Recipe]:
     """Return the recipe, and then the one that builds the same release from its makers' source, if there is one."""
-    if recipe.exact:
+    if recipe.exact:  # it already comes from that source
         return [recipe]
     makers = [row for row in RELEASES if row.system == recipe.system and row.has(recipe.version)]
     return [recipe, *(row.recipe(recipe.version) for row in makers)]
@@ -345,18 +351,21 @@ def _probe(recipe: Recipe, folder: Path) -> str:
         # A program may print its own path, which has the expected version in it.
         match = _VERSION.search(output.replace(str(folder), ""))
         version = match[1] if match else "unknown"
-        if not match or not (recipe.version == NEWEST or f"{version}.".startswith(f"{recipe.version}.")):
+        # A recipe for 10.11 accepts 10.11.6, but not 10.110.0.
+        is_expected = recipe.version == NEWEST or f"{version}.".startswith(f"{recipe.version}.")
+        if not match or not is_expected:
             raise RaftmonError(f"the source's {recipe.system} is version {version}, not {recipe.version}")
 
+    # Remember that it starts on this host, so that it need not be probed again.
     with contextlib.suppress(OSError):  # another user's cache
-        (folder / _STARTED_ON).write_text(_describe_host())
+        (folder / _PROBED_HOST_FILE).write_text(_describe_host())
     return version
 
 
 def _starts(recipe: Recipe, folder: Path) -> bool:
     """Whether an installed binary starts. It is tried again if the cache was moved or the host upgraded."""
     with contextlib.suppress(OSError):
-        if (folder / _STARTED_ON).read_text() == _describe_host():
+        if (folder / _PROBED_HOST_FILE).read_text() == _describe_host():
             return True
     try:
         _probe(recipe, folder)
@@ -407,16 +416,16 @@ def _find_binary(recipe: Recipe) -> ServerBinary | None:
 
 
 def _by_path(path: Path) -> ServerBinary:
+    """Describe a binary that the user gave by its path. Its system is guessed from the file's name."""
     if not path.is_file():
         raise InputError(f"there is no server binary {path}: check the path")
     if not os.access(path, os.X_OK):
         raise InputError(f"{path} is not executable: chmod +x it, or give another path")
 
     path = path.resolve()
-    names = {"raftkv": "hashicorp-raft"} | {
-        name: name for name in ("etcd", "nats", "zookeeper", "ovsdb", "dqlite", "kafka")
-    }
-    system = next((names[name] for name in names if path.name.startswith(name)), path.name)
+    system_by_prefix = {name: name for name in ("etcd", "nats", "zookeeper", "ovsdb", "dqlite", "kafka")}
+    system_by_prefix["raftkv"] = "hashicorp-raft"
+    system = next((name for prefix, name in system_by_prefix.items() if path.name.startswith(prefix)), path.name)
     tools = {"etcdctl": path.with_name("etcdctl")} if path.with_name("etcdctl").is_file() else {}
     return ServerBinary(system, _query_version(path) or "unknown", path, tools)
 

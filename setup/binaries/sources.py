@@ -61,6 +61,7 @@ class DebianPackages:
         return Origin(f"Debian {self.suite}'s {self.names[0]} of {pin['time']}", checksums)
 
     def _read_pin(self) -> dict[str, Any]:
+        """Return the pinned files and their snapshot time for this machine's architecture."""
         pins: dict[str, dict[str, Any]] = json.loads(PINS.read_text()).get(self.key, {})
         architecture = ARCHITECTURES.get(platform.machine(), platform.machine())
         if architecture not in pins:

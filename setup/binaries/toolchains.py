@@ -25,11 +25,11 @@ _MAVEN = DebianPackages("bookworm", ("maven",), "java")
 TOOLCHAINS = (_GO, _JAVA, _MAVEN)
 _TOO_OLD = re.compile(r"requires go >= ?[\d.]+|unknown directive: toolchain|invalid go version")
 
-_OF_A_MODULE = re.compile(r"--?(?:mod|modfile|overlay)=")
+_MODULE_SPECIFIC_FLAG = re.compile(r"--?(?:mod|modfile|overlay)=")
 """Flags for the user's own module, which do not apply to a release."""
 
 _REPOSITORY = re.compile(r"Using local repository at (.+)")
-_LISTED = re.compile(r"<version>([^<]+)</version>")
+_VERSION_ELEMENT = re.compile(r"<version>([^<]+)</version>")
 
 _POM = """\
 <project xmlns="http://maven.apache.org/POM/4.0.0">
@@ -82,14 +82,14 @@ class Go:
 
     def build(self, name: str, package: str, folder: Path, flags: Sequence[str], program: Path) -> None:
         """Build a package that was already fetched, and print the progress. Raises RaftmonError."""
-        package_count = len(
-            self(f"list what {name} is built from", folder, "list", "-deps", *flags, package).splitlines()
-        )
+        dependencies = self(f"list what {name} is built from", folder, "list", "-deps", *flags, package)  # go list
+        package_count = len(dependencies.splitlines())
         announce(f"building {name}, some minutes; up to {package_count:,} packages")
 
         def say(lines: int, took_s: float) -> None:
             announce(f"building {name}: {lines:,} of up to {package_count:,} packages after {took_s:.0f} s")
 
+        # With -v, Go prints one line per compiled package.
         command = [str(self._go), "build", "-v", *flags, "-o", str(program), package]
         with temporary_folder("raftmon-go-") as temporary:
             run_with_progress(command, f"build {name}", folder, self._environment() | {"GOTMPDIR": str(temporary)}, say)
@@ -100,8 +100,9 @@ class Go:
         )
 
     def _environment(self) -> dict[str, str]:
+        """Return the user's environment with raftmon's own Go caches, and without settings for the user's project."""
         kept = {name: value for name, value in os.environ.items() if name not in ("GOROOT", "GOBIN", "GO111MODULE")}
-        flags = [flag for flag in os.environ.get("GOFLAGS", "").split() if not _OF_A_MODULE.match(flag)]
+        flags = [flag for flag in os.environ.get("GOFLAGS", "").split() if not _MODULE_SPECIFIC_FLAG.match(flag)]
         return kept | {
             "GOPATH": str(self._folder / "go-path"),
             "GOMODCACHE": str(self._folder / "go-modules"),
@@ -126,6 +127,7 @@ def java(folder: Path) -> Path:
 
 
 def _unpack_java(folder: Path) -> None:
+    """Unpack Debian's Java, give it the host's certificate authorities, and check that it starts."""
     _unpack("a Java runtime", _JAVA, folder)
     home = next(folder.glob("usr/lib/jvm/java-17-openjdk-*"))
     (folder / "home").symlink_to(home.relative_to(folder))
@@ -135,9 +137,8 @@ def _unpack_java(folder: Path) -> None:
     trust_store.write_bytes(encode_trust_store(read_host_certificates()))
 
     step([home / "bin/java", "-version"], "start Debian's Java (install Java 17 or newer instead)", folder)
-    try_command(
-        [home / "bin/java", "-Xshare:dump"], "archive Java's own classes", folder
-    )  # without it, starts are slower
+    # Without this archive, Java starts more slowly.
+    try_command([home / "bin/java", "-Xshare:dump"], "archive Java's own classes", folder)
 
 
 def _maven(folder: Path, what: str, artifacts: Sequence[str], *words: str) -> subprocess.CompletedProcess[str]:
@@ -180,11 +181,14 @@ def maven_versions(folder: Path, artifact: str) -> tuple[str, ...]:
     """
     what = f"list the releases of {artifact}"
     output = _maven(folder, what, [f"{artifact}:[99999,)"], "-X", "dependency:resolve").stdout
+    # The debug output (-X) names the local repository, in which the list is stored.
     repository = _REPOSITORY.search(output)
     group, _, name = artifact.partition(":")
     metadata_files = Path(repository[1], *group.split("."), name).glob("maven-metadata-*.xml") if repository else ()
 
-    versions = dict.fromkeys(version for path in metadata_files for version in _LISTED.findall(path.read_text()))
+    versions = dict.fromkeys(
+        version for path in metadata_files for version in _VERSION_ELEMENT.findall(path.read_text())
+    )
     if not versions:
         reason = next((line for line in output.splitlines() if line.startswith("[ERROR]")), "it printed no reason")
         raise RaftmonError(f"cannot {what} with Maven: {reason}")

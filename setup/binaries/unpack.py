@@ -139,8 +139,9 @@ def archive() -> str:
 def debian_archive(rows: Sequence[Sequence[str]]) -> str | None:
     """Return the first Debian archive, without the security one, of (origin, label, component, uri) rows, or None."""
     for row in rows:
-        if len(row) == 4 and row[0] == row[1] == "Debian" and row[2] == "main":
-            return row[3]
+        match row:
+            case ["Debian", "Debian", "main", uri]:
+                return uri
     return None
 
 

@@ -28,6 +28,7 @@ _ENDED_BY_SIGNAL = 8  # what fuse_main returns when SIGTERM ended its loop (fuse
 
 
 def _answer(filesystem: DiskFilesystem, injector: Injector, random: Random, request: dict[str, Any]) -> Any:
+    """Execute a request of the driver: cut the power, change the disk's delays and errors, or report its usage."""
     match request.pop("op", None):
         case "cut":
             return filesystem.cut(CutShare(float(request.get("keep", 0)), float(request.get("torn", 0))), random)
@@ -40,6 +41,7 @@ def _answer(filesystem: DiskFilesystem, injector: Injector, random: Random, requ
 
 
 def _serve(filesystem: DiskFilesystem, injector: Injector, random: Random) -> None:
+    """Answer each line of JSON on standard input with one on standard output."""
     # Python aborts at its exit if this thread holds the lock of a buffered stdin.
     for line in io.FileIO(sys.stdin.fileno(), closefd=False):
         try:
@@ -63,7 +65,8 @@ def main(argv: list[str]) -> int:
     logging.basicConfig(level=logging.ERROR)
     random = Random(config["seed"])
     injector = Injector(Random(f"{config['seed']} behaviour"))
-    filesystem, mount = DiskFilesystem(Path(config["backing"]), injector), config["mount"]
+    filesystem = DiskFilesystem(Path(config["backing"]), injector)
+    mount = config["mount"]
     threading.Thread(target=_serve, args=(filesystem, injector, random), daemon=True).start()
     threading.Thread(target=_commit, args=(filesystem,), daemon=True).start()
     options = {"attr_timeout": 0, "entry_timeout": 0, "negative_timeout": 0, "hard_remove": True, "max_threads": 8}

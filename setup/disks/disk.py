@@ -75,7 +75,8 @@ class Injector:
     def error(self, operation: str) -> int | None:
         """Return the errno with which the call fails, or None."""
         behaviour = self.behaviour
-        if operation not in behaviour.fail or (behaviour.fail_count and self._failures_left <= 0):
+        is_exhausted = behaviour.fail_count != 0 and self._failures_left <= 0  # a count of 0 means no limit
+        if operation not in behaviour.fail or is_exhausted:
             return None
         if behaviour.fail_chance < 1 and self._random.random() >= behaviour.fail_chance:
             return None
@@ -180,11 +181,13 @@ class NodeDisk:
                 self.mount.rmdir()
                 os.rename(self.backing, self.mount)
 
+        # The log is kept only if it has more than libfuse's usual warning.
         with contextlib.suppress(FileNotFoundError):
             if all(line.startswith(_NOISE) for line in self._log.read_text(errors="replace").splitlines()):
                 self._log.unlink()
 
     def _request(self, request: dict[str, Any]) -> dict[str, Any]:
+        """Send a request to the disk's process, and return its result. Raises RaftmonError."""
         with self._lock:
             try:
                 if self._process is None or self._process.stdin is None or self._process.stdout is None:

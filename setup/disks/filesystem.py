@@ -26,6 +26,7 @@ from raftmon.setup.disks.pages import GRAVEYARD, CutShare, DirtyFile, EntryJourn
 
 MOST_HELD_BYTES = 512 << 20
 """Maximum memory for overwritten, unsynced data. Beyond it, the largest file is synced, as a kernel would do."""
+_FALLOC_FL_KEEP_SIZE = 1
 _STAT = ("st_atime_ns", "st_ctime_ns", "st_gid", "st_mode", "st_mtime_ns", "st_nlink", "st_size", "st_uid", "st_ino")
 _STATFS = ("f_bavail", "f_bfree", "f_blocks", "f_bsize", "f_favail", "f_ffree", "f_files", "f_frsize", "f_namemax")
 
@@ -46,6 +47,16 @@ class OpenFile:
     def read(self, offset: int, count: int) -> bytes:
         """Return up to ``count`` bytes of the current content."""
         return os.pread(self.descriptor, count, offset)
+
+    def discard_unsynced(self, how: CutShare, random: Random) -> dict[str, Any]:
+        """Rewrite the file to what a power cut leaves of it. Return its lost bytes, and its size before and after."""
+        size_before = self.size
+        restored = self.dirty.cut(self.read, how, random)
+        for offset, content in restored.writes:
+            os.pwrite(self.descriptor, content, offset)
+        os.ftruncate(self.descriptor, restored.size)
+        self.dirty = DirtyFile(restored.size)
+        return {"name": self.name, "lost_bytes": restored.lost_bytes, "before": size_before, "after": restored.size}
 
     @property
     def size(self) -> int:
@@ -71,40 +82,32 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
     def __init__(self, backing: Path, injector: Injector, *, sleep: Callable[[float], None] = time.sleep) -> None:
         self._backing = backing
         self._lock = threading.RLock()  # the tree, the tables
-        self._entries = EntryJournal(backing / GRAVEYARD)
+        self._journal = EntryJournal(backing / GRAVEYARD)
         self._injector = injector
         self._sleep = sleep
         self._files: dict[int, OpenFile] = {}  # by inode number; a removed file's inode lives on in the graveyard
         self._handles: dict[int, OpenFile] = {}  # by descriptor, if open for writing
         self._reported_failures: dict[int, int] = {}  # descriptor -> number of its file's failures that it reported
-        self._changed: set[int] = set()  # inode numbers: contents or attributes, since the last commit
+        self._changed_inodes: set[int] = set()  # inode numbers: contents or attributes, since the last commit
         self.synced = 0
         self._used_bytes = self._count_used()  # later at least what is used: removed files count until the next count
         self.written_back = 0
 
     def cut(self, how: CutShare, random: Random) -> dict[str, Any]:
-        """Discard everything that was not synced. The node must be dead. Return ``files`` (name, lost_bytes, size
-        before and after), ``entries`` (the undone changes of the tree, as text), and ``written_back`` (syncs that
-        limited memory).
+        """Simulate a power cut: discard everything that was not synced. The node must be dead.
+
+        Return the losses of the ``files``, the undone changes of the tree as texts (``entries``), and the number of
+        extra syncs that limited memory (``written_back``).
         """
         with self._lock:
             files = []
             for file in self._files.values():
                 with file.lock:
-                    if not file.dirty.dirty:
-                        continue
-                    before = file.size
-                    restored = file.dirty.cut(file.read, how, random)
-                    for offset, content in restored.writes:
-                        os.pwrite(file.descriptor, content, offset)
-                    os.ftruncate(file.descriptor, restored.size)
-                    file.dirty = DirtyFile(restored.size)
-                    files.append(
-                        {"name": file.name, "lost_bytes": restored.lost_bytes, "before": before, "after": restored.size}
-                    )
+                    if file.dirty.dirty:
+                        files.append(file.discard_unsynced(how, random))
 
-            entries = self._entries.cut()
-            self._changed.clear()
+            entries = self._journal.cut()
+            self._changed_inodes.clear()
             self._forget_unused()
             return {"files": files, "entries": entries, "written_back": self.written_back}
 
@@ -116,7 +119,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             return {
                 "used_bytes": self._used_bytes,
                 "held_bytes": held,
-                "uncommitted": len(self._entries),
+                "uncommitted": len(self._journal),
                 "synced": self.synced,
                 "failed": self._injector.failed,
                 "delayed": self._injector.delayed,
@@ -128,9 +131,10 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         real = self._backing_path(path)
         with self._lock:
             new = not os.path.lexists(real)
+            # FUSE passes the offset of every write, which O_APPEND would override.
             descriptor = os.open(real, (flags & ~os.O_APPEND) | os.O_CREAT, mode)
             if new:
-                self._entries.created(real)
+                self._journal.created(real)
             self._register_descriptor(real, descriptor, flags)
             return descriptor
 
@@ -144,21 +148,22 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
 
     def read(self, path: str, size: int, offset: int, fh: int) -> bytes:
         """Read at an offset."""
-        self._misbehave("read")
+        self._inject_delay_and_error("read")
         return os.pread(fh, size, offset)
 
     def write(self, path: str, data: bytes, offset: int, fh: int) -> int:
         """Write at an offset, and return the number of bytes written. The overwritten pages are recorded first."""
-        self._misbehave("write")
-        file = self._of_handle(fh)
+        self._inject_delay_and_error("write")
+        file = self._writable_file(fh)
         with file.lock:
             self._reserve_space(offset + len(data) - file.size)
             file.dirty.writing(offset, len(data), file.read)
             written = os.pwrite(fh, data, offset)
-        self._changed.add(file.inode)
+        self._changed_inodes.add(file.inode)
         # The kernel follows most writes under O_DSYNC with a sync, but not asynchronous direct ones.
         if fcntl.fcntl(fh, fcntl.F_GETFL) & os.O_DSYNC:
-            self.fsync(path, 1, fh)
+            self.fsync(path, datasync=1, fh=fh)
+        # The total memory for overwritten pages is checked only if this file has a large share of the limit.
         if file.dirty.held_bytes > MOST_HELD_BYTES // 4:
             self._write_back()
         return written
@@ -170,17 +175,17 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             descriptor = os.open(real, os.O_RDWR)
             self._register_descriptor(real, descriptor, os.O_RDWR)
         try:
-            self._resize(self._of_handle(descriptor), length)
+            self._resize(self._writable_file(descriptor), length)
         finally:
             self.release(path, descriptor)
 
     def fallocate(self, path: str, mode: int, offset: int, length: int, fh: int) -> int:
         """Reserve room: plain (the size grows) or FALLOC_FL_KEEP_SIZE; other modes are not supported."""
-        if mode == 1:
+        if mode == _FALLOC_FL_KEEP_SIZE:
             return 0
         if mode != 0:
             raise OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP))
-        file = self._of_handle(fh)
+        file = self._writable_file(fh)
         with file.lock:
             if offset + length > file.size:
                 self._resize(file, offset + length)
@@ -191,6 +196,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         """Return the attributes of the backing file, as of lstat(2)."""
         status = os.lstat(self._backing_path(path))
         values: dict[str, Any] = {name: getattr(status, name) for name in _STAT}
+        # With ``use_ns``, mfusepy expects nanoseconds under the plain names.
         for name in ("st_atime", "st_ctime", "st_mtime"):
             values[name] = values.pop(f"{name}_ns")
         return values
@@ -203,7 +209,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         """Make a folder."""
         with self._lock:
             os.mkdir(self._backing_path(path), mode)
-            self._entries.made_folder(self._backing_path(path))
+            self._journal.made_folder(self._backing_path(path))
 
     def rmdir(self, path: str) -> None:
         """Remove an empty folder."""
@@ -211,13 +217,13 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         with self._lock:
             was = os.stat(real)
             os.rmdir(real)
-            self._entries.removed_folder(real, was)
+            self._journal.removed_folder(real, was)
 
     def unlink(self, path: str) -> None:
         """Remove a file's name."""
         real = self._backing_path(path)
         with self._lock:
-            self._entries.removing(real)
+            self._journal.removing(real)
             os.unlink(real)
 
     def rename(self, old: str, new: str) -> None:
@@ -226,16 +232,17 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         target = self._backing_path(new)
         replaces = target.is_file()
         with self._lock:
-            os.lstat(source)
-            self._entries.renaming(source, target)
+            os.lstat(source)  # raises if it is missing, before anything is recorded
+            self._journal.renaming(source, target)
             try:
                 os.rename(source, target)
             except OSError:
-                self._entries.cancel_last()
+                self._journal.cancel_last()
                 raise
             for file in self._files.values():
                 if file.name == source.name:
                     file.name = target.name
+        # Like ext4, write out a file that replaces another one, even without a sync.
         if replaces:
             self._send_to_disk(self._files.get(target.lstat().st_ino))
 
@@ -243,13 +250,13 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         """Make the hard link ``target`` to ``source``."""
         with self._lock:
             os.link(self._backing_path(source), self._backing_path(target))
-            self._entries.created(self._backing_path(target))
+            self._journal.created(self._backing_path(target))
 
     def symlink(self, target: str, source: str) -> None:
         """Make the symbolic link ``target``."""
         with self._lock:
             os.symlink(source, self._backing_path(target))
-            self._entries.created(self._backing_path(target))
+            self._journal.created(self._backing_path(target))
 
     def readlink(self, path: str) -> str:
         """Return the target of a symbolic link."""
@@ -288,6 +295,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
     def release(self, path: str, fh: int) -> int:
         """Close a descriptor of an open file."""
         file = self._handles.get(fh)
+        # Like ext4, write out a file that was truncated to 0 and rewritten, even without a sync.
         if file is not None and file.emptied:
             self._send_to_disk(file)
         with self._lock:
@@ -317,18 +325,19 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
                     file.users -= 1
                     self._forget_unused(file)
 
+        # fdatasync commits only the names of a new or resized file. fsync of a changed file commits the whole journal.
         with self._lock:
             self.synced += 1
-            changed = inode in self._changed or self._entries.concern(inode)
-            if datasync and (resized or self._entries.concern(inode, new=True)):
-                self._entries.commit_names(inode)
+            changed = inode in self._changed_inodes or self._journal.concern(inode)
+            if datasync and (resized or self._journal.concern(inode, new=True)):
+                self._journal.commit_names(inode)
         if changed and not datasync:
             self.commit()
         return 0
 
     def fsyncdir(self, path: str, datasync: int, fh: int) -> int:
         """Commit the tree's changes."""
-        self._misbehave("fsync")
+        self._inject_delay_and_error("fsync")
         with self._lock:
             self.synced += 1
         self.commit()
@@ -337,8 +346,8 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
     def commit(self) -> None:
         """Commit the journal: all names and sizes, and data that was already sent to the disk, become durable."""
         with self._lock:
-            self._entries.commit()
-            self._changed.clear()
+            self._journal.commit()
+            self._changed_inodes.clear()
             files = [file for file in self._files.values() if file.dirty.uncommitted]
         for file in files:
             with file.lock:
@@ -350,7 +359,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
     def _sync(self, file: OpenFile | None, fh: int) -> None:
         """Sync a file's data. ``file`` is None if it is not open for writing. Raises OSError if the sync fails."""
         try:
-            self._misbehave("fsync")
+            self._inject_delay_and_error("fsync")
         except OSError:
             if file is not None:
                 with file.lock:
@@ -363,6 +372,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             os.fsync(fh)
             return
         with file.lock:
+            # As in Linux, each descriptor reports once that a sync through another one has failed.
             if file.failures > self._reported_failures.get(fh, 0):
                 self._reported_failures[fh] = file.failures
                 raise OSError(errno.EIO, os.strerror(errno.EIO))
@@ -375,7 +385,8 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
                 file.dirty.sending()
                 file.emptied = False
 
-    def _misbehave(self, operation: str) -> None:
+    def _inject_delay_and_error(self, operation: str) -> None:
+        """Delay a read, write or fsync, and raise OSError for it, as the disk's current faults require."""
         pause_s = self._injector.pause_s(operation)
         if pause_s > 0:
             self._sleep(pause_s)
@@ -384,15 +395,16 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
             raise OSError(number, os.strerror(number))
 
     def _resize(self, file: OpenFile, size: int) -> None:
+        """Truncate or extend a file, after recording what a power cut must restore."""
         with file.lock:
             self._reserve_space(size - file.size)
             file.dirty.resizing(size, file.read)
             os.ftruncate(file.descriptor, size)
             file.emptied = file.emptied or size == 0
-        self._changed.add(file.inode)
+        self._changed_inodes.add(file.inode)
 
     def _mark_changed(self, path: str) -> None:
-        self._changed.add(self._backing_path(path).lstat().st_ino)
+        self._changed_inodes.add(self._backing_path(path).lstat().st_ino)
 
     def _register_descriptor(self, real: Path, descriptor: int, flags: int) -> None:
         """Track a new descriptor. It reports no earlier failures of syncs, and gets an OpenFile if it can write."""
@@ -407,19 +419,20 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         self._files[inode].users += 1
         self._handles[descriptor] = self._files[inode]
 
-    def _of_handle(self, fh: int) -> OpenFile:
+    def _writable_file(self, fh: int) -> OpenFile:
         if fh not in self._handles:
             raise OSError(errno.EBADF, os.strerror(errno.EBADF))
         return self._handles[fh]
 
     def _forget_unused(self, *files: OpenFile) -> None:
-        """Close our descriptor of a file that no process has open and whose record is empty."""
+        """Stop tracking those of ``files`` (by default all) that no process has open and that have nothing unsynced."""
         for file in files or tuple(self._files.values()):
             if file.users <= 0 and not file.dirty.dirty:
                 os.close(file.descriptor)
                 del self._files[file.inode]
 
     def _reserve_space(self, more_bytes: int) -> None:
+        """Count ``more_bytes`` as used. Raises OSError (ENOSPC) if they exceed the disk's simulated size."""
         if more_bytes <= 0:
             return
         with self._lock:

@@ -71,7 +71,7 @@ class DirtyFile:
     def __init__(self, size: int) -> None:
         self.size = self._size_after_commit = self._current_size = size
         self._pages: dict[int, ChangedPage] = {}
-        self._held = 0
+        self._saved_bytes = 0
         self.uncommitted = False
         """Whether ``committed`` would change anything."""
 
@@ -88,7 +88,7 @@ class DirtyFile:
     @property
     def held_bytes(self) -> int:
         """The approximate memory of this record, in bytes."""
-        return self._held + len(self._pages) * 64
+        return self._saved_bytes + len(self._pages) * 64
 
     def writing(self, offset: int, count: int, read: Reader) -> None:
         """Record a write of ``count`` bytes at ``offset``, before it is made. ``read`` returns the current content."""
@@ -98,11 +98,13 @@ class DirtyFile:
             start = number * PAGE_BYTES
             page = self._pages.get(number)
             if page is None:
+                # The first change of a page: save what the disk has, so that a power cut can restore it.
                 durable = read(start, min(PAGE_BYTES, self.size - start)) if start < self.size else b""
-                self._pages[number] = ChangedPage(durable, durable)
-                self._held += len(durable)
+                self._pages[number] = ChangedPage(disk=durable, after_commit=durable)
+                self._saved_bytes += len(durable)
             else:
-                page.after_commit = read(start, PAGE_BYTES) if page.after_commit is None else page.after_commit
+                if page.after_commit is None:  # its content was sent, and the next commit makes that durable
+                    page.after_commit = read(start, PAGE_BYTES)
                 page.dirty = True
         self._current_size = max(self._current_size, offset + count)
 
@@ -110,20 +112,26 @@ class DirtyFile:
         """Record a change of the size to ``size`` bytes, before it is made."""
         if size == self._current_size:
             return
-        self.writing(size, min(self._current_size, self.size) - size, read)
+
+        # Durable bytes that are cut off are saved like overwritten ones.
+        cut_off_bytes = min(self._current_size, self.size) - size
+        self.writing(size, cut_off_bytes, read)
+
+        # The next commit makes the new size durable, so it leaves nothing beyond that.
         for number, page in self._pages.items():
             if page.after_commit is not None:
-                page.after_commit = page.after_commit[: max(0, size - number * PAGE_BYTES)]
-                page.dirty |= size < min(
-                    self._current_size, (number + 1) * PAGE_BYTES
-                )  # the last page is written again
+                start = number * PAGE_BYTES
+                page.after_commit = page.after_commit[: max(0, size - start)]
+                if size < min(self._current_size, start + PAGE_BYTES):  # a shortened page is written again
+                    page.dirty = True
         self._size_after_commit = self._current_size = size
         self.uncommitted = True
 
     def sending(self, *, works: bool = True) -> None:
         """Record that all dirty pages are sent to the disk. If that fails, they are lost, but count as clean."""
         for page in self._pages.values():
-            page.after_commit = None if page.dirty and works else page.after_commit
+            if page.dirty and works:
+                page.after_commit = None  # the next commit makes the current content durable
             page.dirty = False
         self._size_after_commit = self._current_size
         self.uncommitted = True
@@ -132,11 +140,13 @@ class DirtyFile:
         """Record a commit of the file system's journal: the file's size and the sent pages are durable."""
         self.size = self._size_after_commit
         self.uncommitted = False
-        differ = {number: page for number, page in self._pages.items() if page.after_commit is not None}
-        self._pages = {number: page for number, page in differ.items() if number * PAGE_BYTES < self._current_size}
+
+        # Only pages within the file whose current content was not sent still differ from the disk.
+        unsent = {number: page for number, page in self._pages.items() if page.after_commit is not None}
+        self._pages = {number: page for number, page in unsent.items() if number * PAGE_BYTES < self._current_size}
         for page in self._pages.values():
             page.disk = page.after_commit or b""
-        self._held = sum(len(page.disk) for page in self._pages.values())
+        self._saved_bytes = sum(len(page.disk) for page in self._pages.values())
 
     def synced(self) -> None:
         """Record a successful sync of the file."""
@@ -150,22 +160,25 @@ class DirtyFile:
             start = number * PAGE_BYTES
             current = read(start, PAGE_BYTES)
             durable = page.disk.ljust(min(PAGE_BYTES, self.size - start), b"\0")
-            surviving = (
-                current[: self._draw_surviving_bytes(how, random)] if page.dirty or page.after_commit is None else b""
-            )
+
+            # Some of the new content may have reached the disk, unless a failed sync has marked the page clean.
+            surviving = b""
+            if page.dirty or page.after_commit is None:
+                surviving = current[: self._draw_surviving_bytes(how, random)]
             content = surviving + durable[len(surviving) :]
             if content:
                 restored.writes.append((start, content))
             if surviving:
                 restored.size = max(restored.size, start + len(surviving))
 
-            lost = sum(a != b for a, b in zip(current[len(surviving) :], durable[len(surviving) :], strict=False))
-            restored.lost_bytes += lost + max(0, len(current) - max(len(content), len(surviving)))
+            reverted_bytes = sum(old != new for old, new in zip(current, content, strict=False))
+            truncated_bytes = max(0, len(current) - len(content))
+            restored.lost_bytes += reverted_bytes + truncated_bytes
         return restored
 
     @staticmethod
     def _draw_surviving_bytes(how: CutShare, random: Random) -> int:
-        """How many bytes of a dirty page reached the disk."""
+        """Draw how much of a dirty page reached the disk: nothing, its first sectors (a torn write), or all of it."""
         if how.keep <= 0 or random.random() >= how.keep:
             return 0
         if how.torn > 0 and random.random() < how.torn:
@@ -224,7 +237,8 @@ class EntryJournal:
             try:
                 path.rmdir()
             except OSError as error:
-                if error.errno != errno.ENOTEMPTY:  # a file moved here stays, where its old name is another's by now
+                # A folder stays if it has a file whose rename could not be undone.
+                if error.errno != errno.ENOTEMPTY:
                     raise
 
         self._changes.append(TreeChange(f"{path.name}/ created", undo, _inode(path), _inode(path.parent)))
@@ -232,7 +246,7 @@ class EntryJournal:
     def removing(self, path: Path) -> None:
         """Record the removal of the file at ``path``. Call it before the removal."""
         inode = _inode(path)
-        grave = self._bury(path)
+        grave = self._keep_hard_link(path)
         undo = partial(os.link, grave, path, follow_symlinks=False)
         self._changes.append(TreeChange(f"{path.name} removed", undo, inode, _inode(path.parent), grave))
 
@@ -245,24 +259,25 @@ class EntryJournal:
     def renaming(self, old: Path, new: Path) -> None:
         """Record a rename, which may replace a file or an empty folder. Call it before the rename."""
         inode = _inode(old)
-        grave: Path | None = None
-        replaced_mode: int | None = None
+        replaced_file: Path | None = None
+        replaced_folder_mode: int | None = None
         if new.is_dir() and not new.is_symlink():
-            replaced_mode = new.stat().st_mode
+            replaced_folder_mode = new.stat().st_mode
         elif os.path.lexists(new):
-            grave = self._bury(new)
+            replaced_file = self._keep_hard_link(new)
 
         def undo() -> None:
+            """Rename back, and restore the file or folder that the rename has replaced."""
             if _inode(new) != inode or os.path.lexists(old):  # a later change of the two was committed by itself
                 return
             os.rename(new, old)
-            if grave is not None:
-                os.link(grave, new, follow_symlinks=False)
-            elif replaced_mode is not None:
-                new.mkdir(replaced_mode & 0o7777)
+            if replaced_file is not None:
+                os.link(replaced_file, new, follow_symlinks=False)
+            elif replaced_folder_mode is not None:
+                new.mkdir(replaced_folder_mode & 0o7777)
 
         what = f"{old.name} renamed to {new.name}"
-        self._changes.append(TreeChange(what, undo, inode, _inode(new.parent), grave))
+        self._changes.append(TreeChange(what, undo, inode, _inode(new.parent), replaced_file))
 
     def cancel_last(self) -> None:
         """Forget the last recorded change, because the backing file system refused it."""
@@ -285,7 +300,7 @@ class EntryJournal:
         # Add parent folders until no new one appears.
         while len(inodes) > previous_count:
             previous_count = len(inodes)
-            inodes |= {change.folder for change in self._changes if change.inode in inodes} - {0}
+            inodes |= {change.folder for change in self._changes if change.inode in inodes} - {0}  # 0: no inode
 
         for change in self._changes:
             if change.inode in inodes:
@@ -303,7 +318,7 @@ class EntryJournal:
             undone.append(change.sentence)
         return undone[::-1]
 
-    def _bury(self, path: Path) -> Path:
+    def _keep_hard_link(self, path: Path) -> Path:
         self._count += 1
         grave = self._graveyard / str(self._count)
         os.link(path, grave, follow_symlinks=False)

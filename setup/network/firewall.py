@@ -52,6 +52,7 @@ def _quick_libraries() -> Iterator[None]:
     original_find = ctypes.util.find_library
 
     def find_quickly(name: str) -> str | None:
+        """Return a library's file name from the usual folders, and use ctypes' slow search only if it is not there."""
         if "xtwrapper" in name:
             return None  # python-iptables' own, which it then looks for beside itself
         for folder in _LIBRARY_FOLDERS:
@@ -60,7 +61,8 @@ def _quick_libraries() -> Iterator[None]:
         return original_find(name)
 
     extensions = next((folder / "xtables" for folder in _LIBRARY_FOLDERS if (folder / "xtables").is_dir()), None)
-    if sets_variable := extensions is not None and _EXTENSIONS_VARIABLE not in os.environ:
+    sets_variable = extensions is not None and _EXTENSIONS_VARIABLE not in os.environ
+    if sets_variable:
         os.environ[_EXTENSIONS_VARIABLE] = str(extensions)
     ctypes.util.find_library = find_quickly
     try:
@@ -106,11 +108,13 @@ def plan(
     nets = (NODE_NET, PRESENTED_NET, CLIENT_NET)  # 10.77 is 10.77.0.0/16, or for IPv6 fd77::/16
     nodes, presented, clients = (f"{net}.0.0/16" if family == 4 else f"fd{net.split('.')[1]}::/16" for net in nets)
     if topology.transparent:
+        # Nodes use their real addresses. Packets that the monitor has left to the kernel skip the queue.
         rules = [
             FirewallRule("FORWARD", nodes, nodes, "RETURN", PASSED_MARK),
             FirewallRule("FORWARD", nodes, nodes, "NFQUEUE"),
         ]
     else:
+        # Nodes use presented addresses, which the monitor rewrites before the packet is routed.
         rules = [
             FirewallRule("PREROUTING", None, presented, "NFQUEUE"),
             FirewallRule("FORWARD", nodes, nodes, "DROP"),  # a node that uses a real address cannot bypass the monitor
@@ -186,6 +190,7 @@ class Firewall:
 
 
 def _install_iptc(family: int, rules: tuple[FirewallRule, ...], queue_num: int) -> None:
+    """Create raftmon's chains in the mangle table with python-iptables, and jump to them from the built-in ones."""
     iptc = import_iptc()
     try:
         table = _mangle(iptc, family)
@@ -248,6 +253,7 @@ def _iptc_jump(iptc: Any, table: Any, chain: str) -> Any:
 
 
 def _restore_lines(rules: tuple[FirewallRule, ...], queue_num: int) -> Iterator[str]:
+    """Yield the input of iptables-restore that creates raftmon's chains, the jumps to them, and their rules."""
     for hook, chain in CHAINS.items():
         yield f":{chain} - [0:0]"
         yield f"-I {hook} -j {chain}"

@@ -103,11 +103,11 @@ def _sysctl(**values: int) -> None:
 def _wait_until_up(netlink: Any, interfaces: Collection[str], deadline: float) -> None:
     """Wait for interfaces of a namespace. Raises RaftmonError if some are not up at ``deadline``."""
     pause = threading.Event()
-    while down := [
-        link.get("ifname")
-        for link in netlink.get_links()
-        if link.get("ifname") in interfaces and link.get("operstate") != "UP"
-    ]:
+    while True:
+        links = [link for link in netlink.get_links() if link.get("ifname") in interfaces]
+        down = [link.get("ifname") for link in links if link.get("operstate") != "UP"]
+        if not down:
+            return
         if time.monotonic() > deadline:
             raise RaftmonError(f"the interfaces {', '.join(down)} never came up")
         pause.wait(0.002)
@@ -153,12 +153,14 @@ class Network:
             _sysctl(ipv6__conf__all__forwarding=1)
 
     def _add(self, host: Host) -> None:
+        """Create a host's namespace, connect it to the router by a veth pair, and set its addresses and routes."""
         _create_namespace(host.namespace)
         self._hosts.append(host)
         with IPRoute() as router:
             peer = {"ifname": "eth0", "net_ns_fd": host.namespace, "mtu": MTU}
             index = _FIRST_INDEX + len(self._hosts)
             router.link("add", index=index, ifname=host.router_interface, kind="veth", mtu=MTU, peer=peer)
+            # The group lets ``remove`` delete all interfaces at once.
             router.link("set", index=router.link_lookup(ifname=host.router_interface)[0], IFLA_GROUP=_GROUP)
             self._bring_up(router, host.router_interface, host.gateway, host.gateway6)
 
@@ -172,6 +174,7 @@ class Network:
                     inner.route("add", family=socket.AF_INET6, dst="default", gateway=host.gateway6, oif=index)
 
     def _bring_up(self, netlink: Any, interface: str, address: str, address6: str) -> int:
+        """Give an interface its addresses, enable it without reverse path filtering, and return its index."""
         index = int(netlink.link_lookup(ifname=interface)[0])
         _sysctl(**{f"ipv4__conf__{interface}__rp_filter": 0})
         if self.has_ipv6:
@@ -214,6 +217,7 @@ class Network:
         self._change_blackhole_rules("del", links)
 
     def _change_blackhole_rules(self, operation: str, links: Iterable[Link]) -> None:
+        """Add or delete ("add", "del") a routing rule per link that silently discards its packets."""
         with IPRoute() as router:
             for link in links:
                 source = self.topology.host(link.source)

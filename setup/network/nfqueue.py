@@ -117,7 +117,8 @@ class QueueInPython:
         # The kernel acknowledges with an error message whose code is 0.
         while True:
             answer = self._socket.recv(_RECEIVE_BYTES)
-            if _MESSAGE.unpack_from(answer)[1] != _ERROR:
+            _size, kind, *_ = _MESSAGE.unpack_from(answer)
+            if kind != _ERROR:
                 self._early_packets.append(answer)
                 continue
             code = -struct.unpack_from("=i", answer, _MESSAGE.size)[0]
@@ -162,6 +163,7 @@ class QueueInPython:
         packet_id = 0
         data = b""
         while offset < size:
+            # An attribute's value follows four bytes of length and type. The packet's header begins with its id.
             length, attribute_type = _ATTRIBUTE.unpack_from(received, offset)
             if attribute_type == _HEAD_OF_PACKET:
                 packet_id = int.from_bytes(received[offset + 4 : offset + 8], "big")

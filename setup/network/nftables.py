@@ -49,10 +49,72 @@ _TRANSPORT_HEADER = 2
 _PORTS_REGISTER = 10  # NFT_REG32_02: the four bytes after a pair of addresses in _REGISTER
 _DYNAMIC = 0x20  # NFT_SET_EVAL: rules change the set
 _DELETE = 2  # NFT_DYNSET_OP_DELETE
+_EQUAL = 0  # NFT_CMP_EQ
 _ANSWER_BYTES = 1 << 16
-_AT_ONCE = 3000  # links per message
-_ASKED_BYTES = 4 << 20  # one transaction is one datagram: 20 bytes per link, twice if all change
+_LINKS_PER_MESSAGE = 3000  # links per message
+_SEND_BUFFER_BYTES = 4 << 20  # one transaction is one datagram: 20 bytes per link, twice if all change
 _SET = "links"
+_SET_NUMBER = 1  # identifies the set in the transaction that creates it
+_VERDICT_REGISTER = 0
+_DROP = 0  # NF_DROP
+_HEADER = struct.Struct("=IHHII")  # nlmsghdr: size, type, flags, serial number, port
+_ACKNOWLEDGEMENT = struct.Struct("=IHHIIi")  # a header, and a negative errno or 0
+
+
+class _Nfta:
+    """The types of attributes: NFTA_* of nf_tables.h."""
+
+    LIST_ELEM = 1
+    EXPR_NAME = 1
+    EXPR_DATA = 2
+    DATA_VALUE = 1
+    DATA_VERDICT = 2
+    VERDICT_CODE = 1
+
+    TABLE_NAME = 1  # chains, rules and sets name their table with the same type
+    TABLE_FLAGS = 2
+    CHAIN_NAME = 3
+    CHAIN_HOOK = 4
+    CHAIN_TYPE = 7
+    HOOK_HOOKNUM = 1
+    HOOK_PRIORITY = 2
+    RULE_CHAIN = 2
+    RULE_EXPRESSIONS = 4
+    SET_NAME = 2
+    SET_FLAGS = 3
+    SET_KEY_TYPE = 4
+    SET_KEY_LEN = 5
+    SET_ID = 10
+    SET_ELEM_KEY = 1
+    SET_ELEM_LIST_SET = 2
+    SET_ELEM_LIST_ELEMENTS = 3
+
+    BITWISE_SREG = 1
+    BITWISE_DREG = 2
+    BITWISE_LEN = 3
+    BITWISE_MASK = 4
+    BITWISE_XOR = 5
+    CMP_SREG = 1
+    CMP_OP = 2
+    CMP_DATA = 3
+    DYNSET_SET_NAME = 1
+    DYNSET_SET_ID = 2
+    DYNSET_OP = 3
+    DYNSET_SREG_KEY = 4
+    IMMEDIATE_DREG = 1
+    IMMEDIATE_DATA = 2
+    LOG_GROUP = 1
+    LOG_QTHRESHOLD = 4
+    LOOKUP_SET = 1
+    LOOKUP_SREG = 2
+    LOOKUP_SET_ID = 4
+    META_KEY = 2
+    META_SREG = 3
+    PAYLOAD_DREG = 1
+    PAYLOAD_BASE = 2
+    PAYLOAD_OFFSET = 3
+    PAYLOAD_LEN = 4
+    PAYLOAD_SREG = 5
 
 
 def text(kind: int, value: str) -> bytes:
@@ -72,34 +134,67 @@ def nested(kind: int, *parts: bytes) -> bytes:
 
 def expression(name: str, *parts: bytes) -> bytes:
     """Return an expression, which is one step of a rule."""
-    return nested(1, text(1, name), nested(2, *parts))
+    return nested(_Nfta.LIST_ELEM, text(_Nfta.EXPR_NAME, name), nested(_Nfta.EXPR_DATA, *parts))
+
+
+def _data(kind: int, value: bytes) -> bytes:
+    """Return an attribute with constant bytes."""
+    return nested(kind, attribute(_Nfta.DATA_VALUE, value))
+
+
+def _load_constant(value: bytes, register: int = _REGISTER) -> bytes:
+    """Return an expression that puts these bytes into a register."""
+    return expression("immediate", number(_Nfta.IMMEDIATE_DREG, register), _data(_Nfta.IMMEDIATE_DATA, value))
+
+
+def _verdict(code: int) -> bytes:
+    """Return an expression that ends the chain by accepting or dropping the packet."""
+    verdict = nested(_Nfta.IMMEDIATE_DATA, nested(_Nfta.DATA_VERDICT, number(_Nfta.VERDICT_CODE, code)))
+    return expression("immediate", number(_Nfta.IMMEDIATE_DREG, _VERDICT_REGISTER), verdict)
+
+
+def _packet_range(header: int, offset: int, size: int) -> bytes:
+    """Return the attributes that select ``size`` bytes of a packet, at an offset from one of its headers."""
+    return number(_Nfta.PAYLOAD_BASE, header) + number(_Nfta.PAYLOAD_OFFSET, offset) + number(_Nfta.PAYLOAD_LEN, size)
 
 
 def load(offset: int, size: int, header: int = _NETWORK_HEADER, register: int = _REGISTER) -> bytes:
     """Return an expression that loads bytes of the packet's header into the register."""
-    return expression("payload", number(1, register), number(2, header), number(3, offset), number(4, size))
+    return expression("payload", number(_Nfta.PAYLOAD_DREG, register), _packet_range(header, offset, size))
 
 
 def write(offset: int, value: bytes) -> tuple[bytes, bytes]:
     """Return expressions that write ``value`` into the packet. No checksum is changed."""
-    where = number(2, _NETWORK_HEADER), number(3, offset), number(4, len(value))
-    return (
-        expression("immediate", number(1, _REGISTER), nested(2, attribute(1, value))),
-        expression("payload", *where, number(5, _REGISTER)),
-    )
+    where = _packet_range(_NETWORK_HEADER, offset, len(value))
+    return _load_constant(value), expression("payload", where, number(_Nfta.PAYLOAD_SREG, _REGISTER))
 
 
 def set_mark(mark: int) -> tuple[bytes, bytes]:
     """Return expressions that set the packet's firewall mark."""
     return (
-        expression("immediate", number(1, _REGISTER), nested(2, attribute(1, struct.pack("=I", mark)))),
-        expression("meta", number(2, _PACKET_MARK), number(3, _REGISTER)),
+        _load_constant(struct.pack("=I", mark)),
+        expression("meta", number(_Nfta.META_KEY, _PACKET_MARK), number(_Nfta.META_SREG, _REGISTER)),
     )
 
 
 def in_links() -> tuple[bytes, bytes]:
     """Return expressions that continue only with packets whose addresses are in the table's set of links."""
-    return load(SOURCE, 8), expression("lookup", text(1, _SET), number(2, _REGISTER), number(4, 1))
+    load_addresses = load(SOURCE, size=8)  # the destination follows the source
+    lookup = expression(
+        "lookup",
+        text(_Nfta.LOOKUP_SET, _SET),
+        number(_Nfta.LOOKUP_SREG, _REGISTER),
+        number(_Nfta.LOOKUP_SET_ID, _SET_NUMBER),
+    )
+    return load_addresses, lookup
+
+
+def _create_chain(table: bytes, name: str, hook: int, rules: Iterable[Iterable[bytes]]) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and body of the messages that add a chain and its rules. ``table`` is the table's attribute."""
+    position = nested(_Nfta.CHAIN_HOOK, number(_Nfta.HOOK_HOOKNUM, hook), number(_Nfta.HOOK_PRIORITY, _BEFORE_MANGLE))
+    yield _NEWCHAIN, table + text(_Nfta.CHAIN_NAME, name) + position + text(_Nfta.CHAIN_TYPE, "filter")
+    for rule in rules:
+        yield _NEWRULE, table + text(_Nfta.RULE_CHAIN, name) + nested(_Nfta.RULE_EXPRESSIONS, *rule)
 
 
 class LinkTable:
@@ -116,21 +211,22 @@ class LinkTable:
         self._name = name
         self._socket = netfilter()
         with contextlib.suppress(OSError):  # else the system's default, enough for some 70 nodes
-            self._socket.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, _ASKED_BYTES)
+            self._socket.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, _SEND_BUFFER_BYTES)
         self._serial = 0
         self._links: frozenset[bytes] = frozenset()
 
-        # The first argument of each attribute is its NFTA_* number in nf_tables.h.
-        table = text(1, name)
-        layout = number(3, self._SET_FLAGS) + number(4, 0) + number(5, self._KEY_BYTES)
-        steps = [
-            (_NEWTABLE, table + number(2, _OWNER)),
-            (_NEWSET, table + text(2, _SET) + layout + number(10, 1)),
-        ]
+        # One transaction creates the table, its set, and the chains with their rules.
+        table = text(_Nfta.TABLE_NAME, name)
+        link_set = (
+            text(_Nfta.SET_NAME, _SET)
+            + number(_Nfta.SET_FLAGS, self._SET_FLAGS)
+            + number(_Nfta.SET_KEY_TYPE, 0)
+            + number(_Nfta.SET_KEY_LEN, self._KEY_BYTES)
+            + number(_Nfta.SET_ID, _SET_NUMBER)
+        )
+        steps = [(_NEWTABLE, table + number(_Nfta.TABLE_FLAGS, _OWNER)), (_NEWSET, table + link_set)]
         for chain, hook, rules in chains:
-            hook_attribute = nested(4, number(1, hook), number(2, _BEFORE_MANGLE))
-            steps.append((_NEWCHAIN, table + text(3, chain) + hook_attribute + text(7, "filter")))
-            steps += [(_NEWRULE, table + text(2, chain) + nested(4, *rule)) for rule in rules]
+            steps += _create_chain(table, chain, hook, rules)
 
         try:
             self._transact(*steps)
@@ -141,8 +237,9 @@ class LinkTable:
     def set(self, links: Iterable[bytes]) -> None:
         """Replace the links in the set. Raises OSError if the kernel refuses that."""
         wanted = frozenset(links)
-        steps = [(_DELSETELEM, self._links - wanted), (_NEWSETELEM, wanted - self._links)]
-        self._transact(*((kind, self._elements(part)) for kind, keys in steps for part in _split_keys(sorted(keys))))
+        removals = [(_DELSETELEM, self._elements(keys)) for keys in _split_keys(sorted(self._links - wanted))]
+        additions = [(_NEWSETELEM, self._elements(keys)) for keys in _split_keys(sorted(wanted - self._links))]
+        self._transact(*removals, *additions)
         self._links = wanted
 
     def close(self) -> None:
@@ -150,47 +247,59 @@ class LinkTable:
         self._socket.close()
 
     def _elements(self, keys: Iterable[bytes]) -> bytes:
-        listed = (nested(1, nested(1, attribute(1, key))) for key in keys)
-        return text(1, self._name) + text(2, _SET) + nested(3, *listed)
+        listed = (nested(_Nfta.LIST_ELEM, _data(_Nfta.SET_ELEM_KEY, key)) for key in keys)
+        return self._set_reference() + nested(_Nfta.SET_ELEM_LIST_ELEMENTS, *listed)
+
+    def _set_reference(self) -> bytes:
+        return text(_Nfta.TABLE_NAME, self._name) + text(_Nfta.SET_ELEM_LIST_SET, _SET)
 
     def _transact(self, *steps: tuple[int, bytes]) -> None:
-        """Carry out all of these steps or none. Raises OSError with the kernel's reason."""
+        """Send the steps (message type, body) as one atomic batch. Raises OSError with the kernel's reason."""
         if not steps:
             return
 
-        begin_serial = self._serial + 1
-        batch = [self._message(_BEGIN, 0, b"", of=_SUBSYSTEM)]
-        batch += [self._message(_SUBSYSTEM << 8 | kind, ACK | _CREATE | _APPEND, body) for kind, body in steps]
-        batch.append(self._message(_END, 0, b"", of=_SUBSYSTEM))
-        self._socket.send(b"".join(batch))
+        batch = [self._message(_BEGIN, flags=0, body=b"", subsystem=_SUBSYSTEM)]
+        serials = []
+        for kind, body in steps:
+            batch.append(self._message(_SUBSYSTEM << 8 | kind, ACK | _CREATE | _APPEND, body))
+            serials.append(self._serial)  # that of the message just built
+        batch.append(self._message(_END, flags=0, body=b"", subsystem=_SUBSYSTEM))
 
-        # The kernel acknowledges each step with an error message, whose code is 0 on success.
-        unacknowledged = {begin_serial + 1 + index for index in range(len(steps))}
+        self._socket.send(b"".join(batch))
+        self._await_acknowledgements(serials)
+
+    def _await_acknowledgements(self, serials: Iterable[int]) -> None:
+        """Wait until the kernel has confirmed these messages. Raises OSError with its first error.
+
+        Netlink confirms a message with an error message whose code is 0.
+        """
+        unacknowledged = set(serials)
         error_code = 0
         while unacknowledged and not error_code:
             response = self._socket.recv(_ANSWER_BYTES)
             offset = 0
-            # A message has a header of 16 bytes and a code of 4, and is aligned to four bytes.
-            while offset + 20 <= len(response):
-                size, kind, _flags, serial, _port, code = struct.unpack_from("=IHHIIi", response, offset)
+            while offset + _ACKNOWLEDGEMENT.size <= len(response):
+                size, kind, _flags, serial, _port, code = _ACKNOWLEDGEMENT.unpack_from(response, offset)
                 if kind == _ERROR:
                     unacknowledged.discard(serial)
                     error_code = error_code or -code
-                offset += max(size + 3 & ~3, 16)
+                aligned_size = (size + 3) // 4 * 4
+                offset += max(aligned_size, _HEADER.size)
         if error_code:
             raise OSError(error_code, f"nftables: {os.strerror(error_code)}")
 
-    def _message(self, kind: int, flags: int, body: bytes, of: int = 0) -> bytes:
+    def _message(self, kind: int, flags: int, body: bytes, subsystem: int = 0) -> bytes:
+        """Return a netlink message with the next serial number. Only the ends of a batch name a ``subsystem``."""
         self._serial += 1
-        family = 0 if of else _IPV4
-        content = struct.pack(">BBH", family, 0, of) + body
-        return struct.pack("=IHHII", len(content) + 16, kind, REQUEST | flags, self._serial, 0) + content
+        family = socket.AF_UNSPEC if subsystem else _IPV4
+        content = struct.pack(">BBH", family, 0, subsystem) + body  # nfgenmsg: family, version, resource
+        return _HEADER.pack(_HEADER.size + len(content), kind, REQUEST | flags, self._serial, 0) + content
 
 
 def _split_keys(keys: list[bytes]) -> Iterator[list[bytes]]:
     """Yield as many keys at once as fit into an attribute: its size has 16 bits, and an element takes 20 bytes."""
-    for start in range(0, len(keys), _AT_ONCE):
-        yield keys[start : start + _AT_ONCE]
+    for start in range(0, len(keys), _LINKS_PER_MESSAGE):
+        yield keys[start : start + _LINKS_PER_MESSAGE]
 
 
 _OLDEST = (5, 18)  # copies bear the time at which the packet came (5.18); a table belongs to its maker (5.12)
@@ -204,12 +313,41 @@ def kernel_can() -> bool:
 
 def _log(group: int, at_once: int) -> bytes:
     """Copy the packet to the log; ``at_once`` copies are handed over together."""
-    return expression("log", attribute(1, struct.pack(">H", group)), attribute(4, struct.pack(">H", at_once)))
+    return expression(
+        "log",
+        attribute(_Nfta.LOG_GROUP, struct.pack(">H", group)),
+        attribute(_Nfta.LOG_QTHRESHOLD, struct.pack(">H", at_once)),
+    )
 
 
 def _equals(value: bytes) -> bytes:
     """Return an expression that continues only if the register begins with these bytes."""
-    return expression("cmp", number(1, _REGISTER), number(2, 0), nested(3, attribute(1, value)))
+    return expression(
+        "cmp", number(_Nfta.CMP_SREG, _REGISTER), number(_Nfta.CMP_OP, _EQUAL), _data(_Nfta.CMP_DATA, value)
+    )
+
+
+def _keep_bits(mask: bytes) -> bytes:
+    """Return an expression that clears the register's bits outside of the mask."""
+    return expression(
+        "bitwise",
+        number(_Nfta.BITWISE_SREG, _REGISTER),
+        number(_Nfta.BITWISE_DREG, _REGISTER),
+        number(_Nfta.BITWISE_LEN, len(mask)),
+        _data(_Nfta.BITWISE_MASK, mask),
+        _data(_Nfta.BITWISE_XOR, bytes(len(mask))),
+    )
+
+
+def _remove_from_set() -> bytes:
+    """Return an expression that removes the key in the register from the table's set."""
+    return expression(
+        "dynset",
+        text(_Nfta.DYNSET_SET_NAME, _SET),
+        number(_Nfta.DYNSET_SET_ID, _SET_NUMBER),
+        number(_Nfta.DYNSET_OP, _DELETE),
+        number(_Nfta.DYNSET_SREG_KEY, _REGISTER),
+    )
 
 
 def _forward(real: bytes, presented: bytes, group: int, at_once: int) -> tuple[bytes, ...]:
@@ -227,14 +365,16 @@ class PassingLinks(LinkTable):
     """
 
     def __init__(self, real: bytes, presented: bytes, group: int, at_once: int, call: str) -> None:
-        passing = (*in_links(), *_forward(real, presented, group, at_once))
-        calling = (
+        # Packets of the links in the set are copied to the log, and skip the queue.
+        forward_rule = (*in_links(), *_forward(real, presented, group, at_once))
+        # A packet to the address ``call`` makes the log hand over its copies at once, and is then dropped.
+        flush_rule = (
             load(DESTINATION, 4),
             _equals(socket.inet_aton(call)),
-            _log(group, 1),
-            expression("immediate", number(1, 0), nested(2, nested(2, number(1, 0)))),  # drop
+            _log(group, at_once=1),
+            _verdict(_DROP),
         )
-        super().__init__("raftmon", (("pass", PREROUTING, [passing]), ("call", OUTPUT, [calling])))
+        super().__init__("raftmon", (("pass", PREROUTING, [forward_rule]), ("call", OUTPUT, [flush_rule])))
 
 
 HTTP_STARTS = (b"POST /ra", b"HTTP/1.1")
@@ -261,13 +401,14 @@ class PassingFlows(LinkTable):
     _SET_FLAGS = _DYNAMIC
 
     def __init__(self, real: bytes, presented: bytes, group: int, at_once: int) -> None:
+        # A rule is a sequence of expressions. The set's keys are two addresses and two ports, loaded into registers.
         addresses, lookup = in_links()
         is_tcp = (load(_PROTOCOL, 1), _equals(bytes([socket.IPPROTO_TCP])))
         flow = (addresses, load(0, 4, _TRANSPORT_HEADER, _PORTS_REGISTER))
-        take_out = expression("dynset", text(1, _SET), number(2, 1), number(3, _DELETE), number(4, _REGISTER))
-        end_chain = expression("immediate", number(1, 0), nested(2, nested(2, number(1, _ACCEPT))))
-        forward = (lookup, *_forward(real, presented, group, at_once), end_chain)
+        take_out = _remove_from_set()
+        forward = (lookup, *_forward(real, presented, group, at_once), _verdict(_ACCEPT))
 
+        # Forward a bare acknowledgement if its link is in the set without ports.
         acknowledgements = (
             *is_tcp,
             load(_TOTAL_LENGTH, 2),
@@ -275,24 +416,17 @@ class PassingFlows(LinkTable):
             load(_DATA_OFFSET, 2, _TRANSPORT_HEADER),
             _equals(_BARE_ACK),
             addresses,
-            expression("immediate", number(1, _PORTS_REGISTER), nested(2, attribute(1, _NO_PORTS))),
+            _load_constant(_NO_PORTS, _PORTS_REGISTER),
         )
-        syn_bit = expression(
-            "bitwise",
-            number(1, _REGISTER),
-            number(2, _REGISTER),
-            number(3, 1),
-            nested(4, attribute(1, _SYN)),
-            nested(5, attribute(1, bytes(1))),
-        )
+        rules: list[tuple[bytes, ...]] = [(*acknowledgements, *forward)]
 
-        rules = [
-            (*acknowledgements, *forward),
-            (load(_TCP_FLAGS, 1, _TRANSPORT_HEADER), syn_bit, _equals(_SYN), *flow, take_out),
-        ]
+        # Remove a flow from the set when a new connection or HTTP exchange begins on it.
+        rules.append((load(_TCP_FLAGS, 1, _TRANSPORT_HEADER), _keep_bits(_SYN), _equals(_SYN), *flow, take_out))
         for start in HTTP_STARTS:
             for offset in _TCP_HEADER_SIZES:
                 rules.append((load(offset, len(start), _TRANSPORT_HEADER), _equals(start), *flow, take_out))
+
+        # Forward the flows that are still in the set.
         rules.append((*is_tcp, *flow, *forward))
 
         super().__init__("raftmon-flows", (("pass", PREROUTING, rules),))
@@ -306,5 +440,5 @@ class PassingFlows(LinkTable):
     def clear(self) -> None:
         """Queue everything again. Raises OSError."""
         if not self._is_empty:
-            self._transact((_DELSETELEM, text(1, self._name) + text(2, _SET)))
+            self._transact((_DELSETELEM, self._set_reference()))  # without elements, this empties the set
             self._is_empty = True

@@ -12,7 +12,7 @@ from raftmon.setup.errors import InputError
 LATEST = "latest"
 """The version name for the newest release."""
 
-_OTHER_NAMES: Mapping[str, str] = {
+_ALIASES: Mapping[str, str] = {
     "nats-server": "nats",
     "mariadb": "galera",
     "apache-zookeeper": "zookeeper",
@@ -22,7 +22,7 @@ _OTHER_NAMES: Mapping[str, str] = {
 _SPEC = re.compile(r"(?P<system>[a-z][a-z-]*?)(?:\s*(?:@|:|==|\s|-(?=v?\d))\s*(?P<version>.*))?", re.IGNORECASE)
 
 
-_ASSIGNED = re.compile(r"(?<!=)=(?!=)")  # n1=etcd@3.5.16, and not etcd==3.5.16
+_SINGLE_EQUALS_SIGN = re.compile(r"(?<!=)=(?!=)")  # n1=etcd@3.5.16, and not etcd==3.5.16
 
 
 def in_line(version: str, line: str) -> bool:
@@ -37,14 +37,15 @@ def of_system(spec: str, system: str) -> str:
 
 def plain_spec(spec: str) -> str:
     """Return ``etcd@3.5.16`` for ``etcd:v3.5.16``, ``etcd==3.5.16`` or ``Etcd-3.5.16``. Return other text unchanged."""
-    found = _SPEC.fullmatch(spec.strip())
-    if found is None or "/" in spec:
+    match = _SPEC.fullmatch(spec.strip())
+    if match is None or "/" in spec:
         return spec
-    system = found["system"].lower()
-    system = _OTHER_NAMES.get(system, system)
-    if found["version"] is None:
+    system = match["system"].lower()
+    system = _ALIASES.get(system, system)
+    if match["version"] is None:
         return system
-    version = re.sub(r"^v(?=\d)|(\.[x*])+$", "", found["version"].lower())
+    # Remove a leading v, and wildcards at the end: v3.5.x becomes 3.5.
+    version = re.sub(r"^v(?=\d)|(\.[x*])+$", "", match["version"].lower())
     return f"{system}@{LATEST if version in (LATEST, 'newest', 'stable') else version}"
 
 
@@ -53,20 +54,25 @@ def servers_of(text: str | None) -> tuple[str | None, dict[str, str]]:
 
     Return (the server of all other nodes or None, node -> its server). Raises InputError for an ambiguous text.
     """
-    if text is None or not _ASSIGNED.search(text) or "/" in _ASSIGNED.split(text)[0]:
+    if text is None:
+        return None, {}
+    before_sign, *after_sign = _SINGLE_EQUALS_SIGN.split(text)
+    if not after_sign or "/" in before_sign:  # an equals sign may also be part of a path
         return text, {}
-    rest, servers = None, {}
+
+    default_server = None
+    servers = {}
     for part in text.split(","):
-        node, *specs = (word.strip() for word in _ASSIGNED.split(part, 1))
-        if not node or specs == [""] or (not specs and rest is not None):
-            raise InputError(
-                f"--server {text}: write n1=etcd@3.4.23,n2=etcd@3.5.16, and one without a node for the rest"
-            )
-        if specs:
-            servers[node] = specs[0]
-        else:
-            rest = node
-    return rest, servers
+        match [word.strip() for word in _SINGLE_EQUALS_SIGN.split(part, maxsplit=1)]:
+            case [node, server] if node and server:
+                servers[node] = server
+            case [server] if server and default_server is None:
+                default_server = server
+            case _:
+                raise InputError(
+                    f"--server {text}: write n1=etcd@3.4.23,n2=etcd@3.5.16, and one without a node for the rest"
+                )
+    return default_server, servers
 
 
 FOLDERS = (

@@ -64,6 +64,7 @@ class WireSettings:
 
 
 def _check_roles(table: str, corrections: Mapping[str, str], roles: Sequence[str]) -> None:
+    """Raise InputError unless the setting ``table`` is a mapping whose values are all among ``roles``."""
     if not isinstance(corrections, Mapping):
         raise InputError(f'{table} is {corrections!r}: give a table, such as {table}.myName = "{roles[0]}"')
     for name, role in corrections.items():

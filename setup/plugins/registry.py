@@ -39,12 +39,18 @@ def unknown(noun: str, name: str, known: Iterable[str], also: str = "", where: s
 
     others = also.removeprefix(", ").removeprefix("or ")
     near = "" if close else f"the nearest are {', '.join(nearest(name, listed))}; "
-    return InputError(f"{message} ({near}`{where}` has all of them{'; or give ' + others if others else ''})")
+    alternatives = f"; or give {others}" if others else ""
+    return InputError(f"{message} ({near}`{where}` has all of them{alternatives})")
 
 
 def is_file(name: str) -> bool:
     """Whether a name has the form ``FILE.py``, ``FILE.py:NAME`` or ``FILE.toml``."""
     return name.endswith(FILE_SUFFIXES) or ".py:" in name
+
+
+def _split_file_name(name: str) -> tuple[str, str, str]:
+    """Return the file, the colon and the NAME of ``FILE.py:NAME``. The last two are empty for a plain file."""
+    return (name, "", "") if name.endswith(FILE_SUFFIXES) else name.rpartition(":")
 
 
 def whole_path(name: str, folder: Path | None = None) -> str:
@@ -54,7 +60,7 @@ def whole_path(name: str, folder: Path | None = None) -> str:
     """
     if not is_file(name):
         return name
-    file, colon, attribute = (name, "", "") if name.endswith(FILE_SUFFIXES) else name.rpartition(":")
+    file, colon, attribute = _split_file_name(name)
     if folder is not None and (folder / file).is_file():
         file = str(folder / file)
     return os.path.abspath(file) + colon + attribute
@@ -116,7 +122,10 @@ class Kinds(Generic[Row]):
         return rows
 
     def find(self, name: str, builtin: Mapping[str, Row], also: str = ", or FILE.py") -> Row:
-        """Return the row with this name. Raises InputError if it is unknown or cannot be loaded."""
+        """Return the row of a built-in name, a user's file, or an installed package's entry point.
+
+        Raises InputError if the name is unknown or cannot be loaded. ``also`` ends the error's list of choices.
+        """
         if name in builtin:
             return builtin[name]
         if is_file(name):
@@ -136,7 +145,11 @@ class Kinds(Generic[Row]):
             ) from error
 
     def _from_file(self, name: str) -> Any:
-        text, _, attribute = (name, "", "") if name.endswith(FILE_SUFFIXES) else name.rpartition(":")
+        """Load ``FILE.py[:NAME]``, and return the object that it provides.
+
+        That is NAME, else the file's default variable (``chosen``, such as ADAPTER), else its only suitable object.
+        """
+        text, _, attribute = _split_file_name(name)
         path = Path(text)
         if not path.is_file():
             raise InputError(f"the {self.noun} {name!r} cannot be loaded: there is no file {path}")
@@ -150,13 +163,13 @@ class Kinds(Generic[Row]):
         return self._find_only_candidate(path, module)
 
     def _find_only_candidate(self, path: Path, module: Any) -> Any:
-        candidates = {
-            name: thing
-            for name, thing in vars(module).items()
-            if not name.startswith("_")
-            and (getattr(thing, "__module__", None) == module.__name__ or not isinstance(thing, type))
-            and self.fits(thing)
-        }
+        """Return the module's only suitable public object. Raises InputError if there is none, or several."""
+        candidates = {}
+        for name, value in vars(module).items():
+            is_imported_class = isinstance(value, type) and getattr(value, "__module__", None) != module.__name__
+            if not name.startswith("_") and not is_imported_class and self.fits(value):
+                candidates[name] = value
+
         if len(candidates) != 1:
             raise InputError(
                 f"{path} must define one {self.shape} (found: {', '.join(candidates) or 'none'}); with several, set "
@@ -173,15 +186,18 @@ def kinds_of(
     made: Callable[[str, Any], Row] | None = None,
     chosen: str = "",
 ) -> Kinds[Row]:
-    """Return the table ``group`` with rows of the class ``row``.
+    """Return the plugin registry for the entry points of ``group``. Its entries have the class ``row``.
 
-    ``made(name, thing)`` turns other callables into rows, which by default have the first line of their docstring.
-    A class with all methods of ``verbs``, if there are any, is a suitable object of a file. ``docs`` is the page about
-    such objects, and ``chosen`` by default the noun in capital letters.
+    A plugin is such an entry, or a callable that ``made(name, callable)`` wraps in one. By default, its description is
+    the first line of its docstring.
+
+    In a user's file, the plugin is the variable ``chosen`` (by default FAULT for FaultKind), an entry, or a class with
+    all methods in ``verbs``. Errors refer to the page ``docs``.
     """
     noun = row.__name__.removesuffix("Kind").lower()
 
     def adopt(name: str, thing: Any) -> Row:
+        """Return a plugin as a registry entry. A class or function is wrapped in one."""
         if isinstance(thing, row):
             return thing
         if not callable(thing):

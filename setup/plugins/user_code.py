@@ -87,7 +87,9 @@ def _is_users(filename: str) -> bool:
         return False
     for index, part in enumerate(path.parts):
         if part in _LIBRARIES:
-            return path.parts[index + 1].removesuffix(".py") in _extensions()
+            # An installed package counts as the user's only if it is a plugin of raftmon.
+            package = path.parts[index + 1].removesuffix(".py")
+            return package in _extensions()
     return not any(path.is_relative_to(folder) for folder in _PYTHON)
 
 
@@ -116,11 +118,13 @@ def compatible_call(method: Callable[..., Answer], *always: Any, **added: Any) -
     except (TypeError, ValueError):  # compiled, without a signature
         return method(*always)
 
+    # Find the parameters that ``always`` leaves open, and which of them can be passed by name.
     positional_kinds = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
     open_positions = [parameter for parameter in parameters if parameter.kind in positional_kinds][len(always) :]
     names = {parameter.name for parameter in parameters if parameter.kind is parameter.KEYWORD_ONLY}
     names |= {parameter.name for parameter in open_positions if parameter.kind is parameter.POSITIONAL_OR_KEYWORD}
 
+    # Pass the added arguments by name if possible, and fill the remaining required parameters in order.
     by_name = {name: value for name, value in added.items() if name in names}
     others = [value for name, value in added.items() if name not in names]
     unfilled = [

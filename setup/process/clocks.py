@@ -67,7 +67,9 @@ _STUB: Final = bytes.fromhex(
     "c0c3660f1f440000574883ec1031ff4889e6b8e40000000f054869042400ca9a3b480344240848030513ffffffb900ca"
     "9a3b489948f7f94883c4105f4885ff7403488907c3"
 )
-_ENTRIES: Final = {"__vdso_clock_gettime": 0x10, "__vdso_gettimeofday": 0x78, "__vdso_time": 0xC8}
+_STUB_ENTRY_POINTS: Final = {"__vdso_clock_gettime": 0x10, "__vdso_gettimeofday": 0x78, "__vdso_time": 0xC8}
+_JUMP: Final = b"\xe9"  # followed by the distance from the instruction's end
+_OFFSETS_BYTES: Final = 16  # the two clock offsets at the stub's beginning
 _JUMP_BYTES: Final = 5
 _LONGEST_STOP_S: Final = 2.0
 _ELF_64: Final = b"\x7fELF\x02"
@@ -84,7 +86,8 @@ def mapping(pid: int, fits: Callable[[list[str]], bool]) -> tuple[int, int] | No
     """Return the first and the end address of the first mapping whose columns in ``/proc/PID/maps`` fit, or None."""
     with contextlib.suppress(OSError):
         for line in Path(f"/proc/{pid}/maps").read_text().splitlines():
-            if fits(words := line.removesuffix(" (deleted)").split(maxsplit=5)):  # the path may have spaces
+            words = line.removesuffix(" (deleted)").split(maxsplit=5)  # the path may have spaces
+            if fits(words):
                 first, end = (int(number, 16) for number in words[0].split("-"))
                 return first, end
     return None
@@ -98,7 +101,7 @@ def _functions() -> dict[str, int]:
     """Name -> offset of the clock functions in the vDSO, which is the same in all 64-bit programs of a machine."""
     first, _ = mapping(os.getpid(), _is_vdso) or (0, 0)
     vdso = ctypes.CDLL("linux-vdso.so.1")
-    return {name: (ctypes.cast(getattr(vdso, name), ctypes.c_void_p).value or 0) - first for name in _ENTRIES}
+    return {name: (ctypes.cast(getattr(vdso, name), ctypes.c_void_p).value or 0) - first for name in _STUB_ENTRY_POINTS}
 
 
 class ShiftedClocks:
@@ -108,12 +111,13 @@ class ShiftedClocks:
     """
 
     def __init__(self, pid: int) -> None:
+        """Find the clock functions in the process's vDSO, and room for the code that replaces them (the stub)."""
         self.pid = pid
         vdso = mapping(pid, _is_vdso)
         if vdso is None:
             raise ClockError(f"process {pid} has no vDSO (it ended, or is no ordinary program)")
-        self._base = vdso[0]
-        length = vdso[1] - vdso[0]
+        self._base, end = vdso
+        length = end - self._base
         self._memory = ProcessMemory(pid)
         image = self._read(0, length)
         if not image.startswith(_ELF_64):
@@ -126,8 +130,8 @@ class ShiftedClocks:
 
         # The stub goes into the zeros after the vDSO's code, aligned to 16 bytes.
         used = len(image.rstrip(b"\0"))
-        self._stub = (used + 15) // 16 * 16
-        if self._stub + len(_STUB) > length:
+        self._stub_offset = (used + 15) // 16 * 16
+        if self._stub_offset + len(_STUB) > length:
             raise ClockError(f"the vDSO of process {pid} leaves {length - used} bytes, too few for {len(_STUB)}")
         self._original_code = {name: image[offset : offset + _JUMP_BYTES] for name, offset in self._functions.items()}
         self._patched = False
@@ -136,15 +140,16 @@ class ShiftedClocks:
         """Set how far the process's clocks are ahead of the machine's, in ns (negative: behind)."""
         offsets = struct.pack("<qq", wall_ns, monotonic_ns)
         if self._patched:
-            self._write(self._stub, offsets[:8])  # eight aligned bytes each: no reader sees half a number
-            self._write(self._stub + 8, offsets[8:])
+            self._write(self._stub_offset, offsets[:8])  # eight aligned bytes each: no reader sees half a number
+            self._write(self._stub_offset + 8, offsets[8:])
             return
 
-        # The first shift installs the stub, and begins each clock function with a relative jump (e9) to it.
+        # The first shift installs the code that adds the offsets (the stub), and makes each clock function jump to it.
         jumps = {}
         for name, offset in self._functions.items():
-            jumps[offset] = b"\xe9" + struct.pack("<i", self._stub + _ENTRIES[name] - (offset + _JUMP_BYTES))
-        self._write(self._stub, offsets + _STUB[16:])
+            target = self._stub_offset + _STUB_ENTRY_POINTS[name]
+            jumps[offset] = _JUMP + struct.pack("<i", target - (offset + _JUMP_BYTES))
+        self._write(self._stub_offset, offsets + _STUB[_OFFSETS_BYTES:])
         self._rewrite(jumps)
         self._patched = True
 
@@ -152,14 +157,14 @@ class ShiftedClocks:
         """Restore the machine's clocks and the original code. Does nothing if the process has ended."""
         if self._patched:
             with contextlib.suppress(ClockError):
-                self._write(self._stub, bytes(16))
+                self._write(self._stub_offset, bytes(_OFFSETS_BYTES))  # set both offsets to 0
                 self._rewrite({at: self._original_code[name] for name, at in self._functions.items()})
             self._patched = False
 
     @property
     def offsets_at(self) -> int:
         """The address of the two offsets (wall, monotonic) that the stub adds. Each is 8 bytes, in ns."""
-        return self._base + self._stub
+        return self._base + self._stub_offset
 
     def code_range(self) -> tuple[int, int]:
         """Return the first and the end address of the stub, which begins with the offsets."""
@@ -168,13 +173,17 @@ class ShiftedClocks:
     def reads_shifted(self) -> tuple[int, int] | None:
         """Return the offsets (wall, monotonic) in the process's memory, in ns, or None if its code is the original."""
         at = self._functions["__vdso_clock_gettime"]
-        if self._read(at, 1) != b"\xe9":
+        if self._read(at, 1) != _JUMP:
             return None
-        wall_ns, monotonic_ns = struct.unpack("<qq", self._read(self._stub, 16))
+        wall_ns, monotonic_ns = struct.unpack("<qq", self._read(self._stub_offset, _OFFSETS_BYTES))
         return wall_ns, monotonic_ns
 
     def _rewrite(self, changes: dict[int, bytes]) -> None:
-        """Replace the beginnings of functions while every thread is stopped outside of them."""
+        """Replace the beginnings of functions while every thread is stopped outside of them.
+
+        ``changes`` has the new code by offset. If a thread is in the way, the process runs briefly before the next try.
+        A process that was already stopped stays stopped.
+        """
         deadline = time.monotonic() + _LONGEST_STOP_S
         was_stopped = stands_still(self.pid)
         while True:

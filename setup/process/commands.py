@@ -9,6 +9,7 @@ import tempfile
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
+from typing import IO
 
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.python_child import end_with_parent
@@ -87,19 +88,7 @@ def run_with_progress(
             ) as process,
         ):
             try:
-                while process.poll() is None:
-                    with contextlib.suppress(subprocess.TimeoutExpired):
-                        process.wait(SAY_S)
-                        break
-                    if (took_s := time.monotonic() - began_s) > longest_s:
-                        raise RaftmonError(f"cannot {what}: it took longer than {longest_s:g} s")
-                    if shutil.disk_usage(folder).free < FULL_BYTES:
-                        raise RaftmonError(
-                            f"cannot {what}: the disk of the cache is full: make room, or set RAFTMON_CACHE to a "
-                            "folder on another disk"
-                        )
-                    stderr_file.seek(0)
-                    say(sum(1 for _ in stderr_file), took_s)
+                _watch_progress(process, stderr_file, what, folder, say, began_s=began_s, longest_s=longest_s)
             except BaseException:  # a signal, too: else its compilers would write on into folders that are removed
                 _kill_all(process.pid)
                 raise
@@ -109,6 +98,37 @@ def run_with_progress(
         raise RaftmonError(f"cannot {what}: {error}") from error
     if result.returncode != 0:
         raise RaftmonError(f"cannot {what}: {last_words(result)}")
+
+
+def _watch_progress(
+    process: subprocess.Popen[bytes],
+    output: IO[str],
+    what: str,
+    folder: Path,
+    say: Callable[[int, float], None],
+    *,
+    began_s: float,
+    longest_s: float,
+) -> None:
+    """Wait for a process, and periodically report its number of output lines and the elapsed seconds.
+
+    Raises RaftmonError if it takes longer than ``longest_s``, or if the disk of ``folder`` is full.
+    """
+    while process.poll() is None:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            process.wait(SAY_S)
+            return
+
+        took_s = time.monotonic() - began_s
+        if took_s > longest_s:
+            raise RaftmonError(f"cannot {what}: it took longer than {longest_s:g} s")
+        if shutil.disk_usage(folder).free < FULL_BYTES:
+            raise RaftmonError(
+                f"cannot {what}: the disk of the cache is full: make room, or set RAFTMON_CACHE to a "
+                "folder on another disk"
+            )
+        output.seek(0)
+        say(sum(1 for _ in output), took_s)
 
 
 def _kill_all(pid: int) -> None:

@@ -27,13 +27,13 @@ from raftmon.setup.util.waiting import until
 Popen = Callable[..., "subprocess.Popen[Any]"]
 _TAIL_LINES = 15
 _LINE_BYTES = 270
-_START = "--- start "  # precedes the output of each start
+_START_MARKER = "--- start "  # precedes the output of each start
 _GO_CRASH_PREFIXES = ("panic: ", "fatal error: ", "SIG")
 _JAVASCRIPT_CRASH_PREFIXES = ("Error: ", "TypeError: ", "RangeError: ", "ReferenceError: ", "AssertionError")
 _FATAL = re.compile(r"\bFATAL\b|\bERROR .*\bfatal\b")
 _AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
 _TRACE_LINES = 3000  # of all goroutines
-_DAEMON = ": if it went into the background, tell it to stay in the foreground (a script: exec it)"
+_DAEMON_ADVICE = ": if it went into the background, tell it to stay in the foreground (a script: exec it)"
 _LONGEST_STOP_S = 5.0
 _LONGEST_KILL_S = 30.0  # a process in uninterruptible sleep on a slow disk; past this the machine is at fault
 
@@ -86,8 +86,8 @@ class NodeProcess:
         self._popen = popen
         self._clock = clock
         self._process: subprocess.Popen[Any] | None = None
-        self._beside_argv = {name: list(argv) for name, argv in (beside or {}).items()}
-        self._beside: dict[str, subprocess.Popen[Any]] = {}
+        self._side_commands = {name: list(argv) for name, argv in (beside or {}).items()}
+        self._side_processes: dict[str, subprocess.Popen[Any]] = {}
         self._group = 0
         self._starts = 0
         self._lock = threading.RLock()
@@ -101,23 +101,24 @@ class NodeProcess:
 
             # Programs can share a process group only within one session.
             new_group = (
-                {"start_new_session": False, "process_group": 0} if self._beside_argv else {"start_new_session": True}
+                {"start_new_session": False, "process_group": 0} if self._side_commands else {"start_new_session": True}
             )
             self._process = self._launch(self._argv, self.log, **new_group)
             self._group = self._process.pid
-            for name, argv in self._beside_argv.items():
+            for name, argv in self._side_commands.items():
                 group = {"start_new_session": False, "process_group": self._group}
-                self._beside[name] = self._launch(argv, self.log_of(name), **group)
+                self._side_processes[name] = self._launch(argv, self.log_of(name), **group)
 
             self.restarts = self._starts
             self._starts += 1
             self.paused = False
 
     def _launch(self, argv: list[str], log: Path, **how: Any) -> subprocess.Popen[Any]:
+        """Start a program with its output appended to ``log``, after a line that marks this start."""
         try:
             log.parent.mkdir(parents=True, exist_ok=True)
             with log.open("ab") as output:
-                output.write(f"{_START}{self._starts + 1} of {self.name}: {' '.join(argv)}\n".encode())
+                output.write(f"{_START_MARKER}{self._starts + 1} of {self.name}: {' '.join(argv)}\n".encode())
                 output.flush()
                 streams = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": subprocess.STDOUT}
                 return self._popen(argv, env={**os.environ, **self._env}, **streams, **how)
@@ -135,15 +136,15 @@ class NodeProcess:
         with self._lock:
             self._argv = list(argv)
             self._env = dict(env)
-            self._beside_argv = {name: list(argv) for name, argv in (beside or {}).items()}
+            self._side_commands = {name: list(argv) for name, argv in (beside or {}).items()}
 
     def fallen(self) -> dict[str, int]:
         """Return the further programs that ended by themselves since the last call, with their exit codes."""
         with self._lock:
-            codes = {name: process.poll() for name, process in self._beside.items()}
+            codes = {name: process.poll() for name, process in self._side_processes.items()}
             ended = {name: code for name, code in codes.items() if code is not None}
             for name in ended:
-                del self._beside[name]
+                del self._side_processes[name]
             return ended
 
     @property
@@ -218,9 +219,7 @@ class NodeProcess:
         pause = threading.Event()
         while True:
             if not self.alive:
-                ended = f"ended with exit code {self.exit_codes[-1]}" if self.exit_codes else "was never started"
-                ended += " before it was ready" + (_DAEMON if self.exit_codes[-1:] == [0] else "")
-                raise NodeStartError(f"{self.name} {ended}; {self._describe_start()}")
+                raise NodeStartError(f"{self.name} {self._describe_early_end()}; {self._describe_start()}")
             for name, code in self.fallen().items():
                 if code:
                     log = self.log_of(name)
@@ -237,10 +236,18 @@ class NodeProcess:
                 )
             pause.wait(poll_s)
 
+    def _describe_early_end(self) -> str:
+        """Say how a node that never became ready has ended. Exit code 0 suggests that it went into the background."""
+        if not self.exit_codes:
+            return "was never started before it was ready"
+        code = self.exit_codes[-1]
+        advice = _DAEMON_ADVICE if code == 0 else ""
+        return f"ended with exit code {code} before it was ready{advice}"
+
     def _describe_start(self) -> str:
         """Return the end of the log, and the command unless those lines have it."""
         tail = self.tail()
-        command = "" if _START in tail else f"its command is `{shlex.join(self._argv)}`; "
+        command = "" if _START_MARKER in tail else f"its command is `{shlex.join(self._argv)}`; "
         return f"{command}{self.log} ends:\n{tail}"
 
     def tail(self, beside: str | None = None, lines: int = _TAIL_LINES) -> str:
@@ -254,13 +261,25 @@ class NodeProcess:
             return f"(no log: {error.strerror})"
 
     def last_word(self, beside: str | None = None) -> str:
-        """Return the last line that was logged since the last start, or the one with the reason for the end."""
-        _, started, text = self.tail(beside, _TRACE_LINES).rpartition(_START)
-        # The first line after the marker is raftmon's own, with the command.
-        lines = text.strip().splitlines()[1 if started else 0 :] or ["nothing"]
+        """Return the log line since the last start that best explains the node's end.
+
+        That is the first line of a crash report, else a recent fatal error, else the last line.
+        """
+        _, started, text = self.tail(beside, _TRACE_LINES).rpartition(_START_MARKER)
+        lines = text.strip().splitlines()
+        if started:
+            lines = lines[1:]  # the rest of the marker's line
+        if not lines:
+            return "nothing"
+
         crash_prefixes = _JAVASCRIPT_CRASH_PREFIXES if lines[-1].startswith("Node.js v") else _GO_CRASH_PREFIXES
-        fallback = next(filter(_FATAL.search, reversed(lines[-_AFTER_FATAL:])), lines[-1])
-        return next((line for line in lines if line.startswith(crash_prefixes)), fallback)
+        for line in lines:
+            if line.startswith(crash_prefixes):
+                return line
+        for line in reversed(lines[-_AFTER_FATAL:]):
+            if _FATAL.search(line):
+                return line
+        return lines[-1]
 
     def _process_tree(self) -> list[psutil.Process]:
         """Return the node's programs and all their descendants, parents first, and other members of their group.
@@ -268,7 +287,7 @@ class NodeProcess:
         The group may still have members after its leader has ended.
         """
         by_pid: dict[int, psutil.Process] = {}
-        for program in (self._process, *self._beside.values()):
+        for program in (self._process, *self._side_processes.values()):
             if program is not None:
                 with contextlib.suppress(psutil.NoSuchProcess):
                     process = psutil.Process(program.pid)
@@ -287,8 +306,9 @@ class NodeProcess:
                 if os.getpgid(pid) == self._group:
                     members.append(pid)
         # If the group's leader is not our process, the number was reused by another group.
-        ours = self._process is not None and self._process.pid == self._group
-        return members if ours or self._group not in members else []
+        has_leader = self._group in members
+        leader_is_ours = self._process is not None and self._process.pid == self._group
+        return [] if has_leader and not leader_is_ours else members
 
     def _signal(self, tree: list[psutil.Process], number: signal.Signals) -> None:
         if self._process is not None:
@@ -305,7 +325,7 @@ class NodeProcess:
             return
 
         self._signal(tree, number)
-        programs = [program for program in (self._process, *self._beside.values()) if program is not None]
+        programs = [program for program in (self._process, *self._side_processes.values()) if program is not None]
         if number != signal.SIGKILL:
             deadline = time.monotonic() + grace_s
             for program in programs:
@@ -322,6 +342,6 @@ class NodeProcess:
         # Pid 1 reaps the descendants. None of them may still write to the data when this returns.
         reaped = {program.pid for program in programs}
         psutil.wait_procs([process for process in tree if process.pid not in reaped], timeout=_LONGEST_KILL_S)
-        self._beside.clear()
+        self._side_processes.clear()
         _ = self.alive  # notes the exit code
         self.paused = False

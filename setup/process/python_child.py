@@ -12,7 +12,8 @@ from typing import Any
 
 from raftmon.setup.util import syscalls
 
-_PR_SET_PDEATHSIG, _PR_SET_TIMERSLACK = 1, 29
+_PR_SET_PDEATHSIG = 1
+_PR_SET_TIMERSLACK = 29
 _LIBC = ctypes.CDLL(None, use_errno=True)
 
 
@@ -55,6 +56,7 @@ def wait_until_ended(process: subprocess.Popen[Any], timeout_s: float) -> int:
         except OSError:  # a kernel before 5.3, or no descriptor left
             return process.wait(timeout_s)
         try:
+            # A pidfd becomes readable as soon as its process ends.
             poll = select.poll()
             poll.register(descriptor, select.POLLIN)
             poll.poll(max(0.0, timeout_s) * 1000)

@@ -72,7 +72,8 @@ def own_to_caller(path: Path, *, alone: bool = False) -> None:
     """
     if os.geteuid() != 0 or "SUDO_UID" not in os.environ:
         return
-    if Path("/proc/self/uid_map").read_text().split() != ["0", "0", "4294967295"]:  # the root of a user namespace
+    maps_all_users = Path("/proc/self/uid_map").read_text().split() == ["0", "0", "4294967295"]
+    if not maps_all_users:  # this is only the root of a user namespace
         return
 
     uid = int(os.environ["SUDO_UID"])
@@ -84,13 +85,7 @@ def own_to_caller(path: Path, *, alone: bool = False) -> None:
 
     try:
         if not alone and stat.S_ISDIR(os.stat(path.name, dir_fd=parent, follow_symlinks=False).st_mode):
-            top = os.open(path.name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
-            try:
-                for _, folders, files, here in os.fwalk(".", dir_fd=top, follow_symlinks=False):
-                    for name in (*folders, *files):
-                        _change_owner(name, here, uid, gid)
-            finally:
-                os.close(top)
+            _change_owner_of_contents(path.name, parent, uid, gid)
         _change_owner(path.name, parent, uid, gid)
     except FileNotFoundError:
         return  # removed meanwhile
@@ -98,6 +93,17 @@ def own_to_caller(path: Path, *, alone: bool = False) -> None:
         raise RaftmonError(f"cannot give {path} to user {uid}, who called sudo: {error.strerror}") from error
     finally:
         os.close(parent)
+
+
+def _change_owner_of_contents(name: str, parent: int, uid: int, gid: int) -> None:
+    """Change the owner of everything in the folder ``name`` under the descriptor ``parent``. No link is followed."""
+    top = os.open(name, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW, dir_fd=parent)
+    try:
+        for _, folders, files, folder_fd in os.fwalk(".", dir_fd=top, follow_symlinks=False):
+            for entry in (*folders, *files):
+                _change_owner(entry, folder_fd, uid, gid)
+    finally:
+        os.close(top)
 
 
 def _change_owner(name: str, folder: int, uid: int, gid: int) -> None:

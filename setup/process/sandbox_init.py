@@ -98,6 +98,7 @@ def mount_private() -> None:
     _mount("raftmon", "/run", "tmpfs", _MS_NOSUID | _MS_NODEV, "mode=755")
     os.mkdir("/run/netns")
 
+    # This is ``ip link set lo up``. A struct ifreq has 16 bytes of name, and then the flags.
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
         request = struct.pack("16sh14x", b"lo", 0)
         (flags,) = struct.unpack_from("h", fcntl.ioctl(any_socket, _SIOCGIFFLAGS, request), 16)
@@ -114,6 +115,7 @@ def _pass_signals_to(child: int, forwarded: set[signal.Signals]) -> int:
                 os.kill(child, signal.SIGCONT)  # a stopped process would not react otherwise
             continue
 
+        # One SIGCHLD may represent several ended children, so reap until none is left.
         while True:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -137,7 +139,11 @@ def _exec(command: list[str]) -> NoReturn:
 
 
 def _pid_one(outer_lives: int, forwarded: set[signal.Signals], mask: set[signal.Signals]) -> None:
-    """Run as pid 1. This returns only in the process that it forks."""
+    """Run as the sandbox's pid 1: set up its mounts, fork, pass signals on to the child, and exit with its status.
+
+    This returns only in the child, which gets the signal ``mask``. The pipe ``outer_lives`` becomes readable when the
+    outer process has died.
+    """
     status = EXIT_INTERNAL
     try:
         _check(_libc.prctl(_PR_SET_PDEATHSIG, int(signal.SIGKILL), 0, 0, 0), "prctl")
@@ -146,6 +152,7 @@ def _pid_one(outer_lives: int, forwarded: set[signal.Signals], mask: set[signal.
         os.setsid()  # out of the terminal's group: a Ctrl-C reaches the command once, through the outer process
 
         mount_private()
+        # By this token, processes recognise that they are inside the sandbox.
         token = secrets.token_hex(8)
         _write(MARKER_FILE, token)
         os.environ[MARKER_VARIABLE] = token
@@ -209,6 +216,7 @@ def fork_inside() -> int | None:
     """
     _name_home()
     forwarded = {number for number in _FORWARDED if signal.getsignal(number) != signal.SIG_IGN}  # nohup stays nohup
+    # The signals are blocked, so that they can be received with sigwait and passed on.
     previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, forwarded | {signal.SIGCHLD})
     mask = {signal.Signals(number) for number in previous_mask}
     signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # stopping a test run makes no sense, because its timeouts continue

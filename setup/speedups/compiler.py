@@ -114,11 +114,7 @@ def _compile(name: str, folder: Path, compiler: Sequence[str], cython_path: str)
     with temporary_folder(".new-", folder) as scratch:
         c_file = scratch / "twin.c"
         module = scratch / "twin.so"
-        for module_name, names in loader.cimports(name).items():
-            declarations = Path(scratch, *module_name.split(".")).with_suffix(".pxd")
-            declarations.parent.mkdir(parents=True, exist_ok=True)
-            classes = [by_name(f"{module_name}:{imported}") for imported in names if not imported.startswith("new_")]
-            declarations.write_text("".join(map(_declare_struct, classes)))
+        _write_declarations(name, scratch)
 
         # C types are declared, in the source or the .pxd beside it: annotations are for readers and mypy.
         options = (
@@ -140,10 +136,21 @@ def _compile(name: str, folder: Path, compiler: Sequence[str], cython_path: str)
         step([*compiler, *_FLAGS, include, str(c_file), "-o", str(module)], f"compile {name}", scratch)
 
         target = folder / loader.file_name(name)
+        # Remove the builds of older sources for this Python. The names are MODULE-DIGEST.PYTHON_TAG.so.
         for old in folder.glob(f"{name.rpartition('.')[2]}-*{target.suffixes[0]}{target.suffix}"):
             if old != target:
                 old.unlink(missing_ok=True)
         module.replace(target)
+
+
+def _write_declarations(name: str, folder: Path) -> None:
+    """Write into ``folder`` a .pxd for each Python module from which the compiled module ``name`` cimports classes."""
+    for module_name, names in loader.cimports(name).items():
+        declarations = Path(folder, *module_name.split(".")).with_suffix(".pxd")
+        declarations.parent.mkdir(parents=True, exist_ok=True)
+        # A constructor ``new_X`` is declared together with its class X.
+        classes = [by_name(f"{module_name}:{imported}") for imported in names if not imported.startswith("new_")]
+        declarations.write_text("".join(map(_declare_struct, classes)))
 
 
 def _declare_struct(cls: type) -> str:
@@ -153,20 +160,26 @@ def _declare_struct(cls: type) -> str:
     """
     name = cls.__name__
     fields = getattr(cls, "__match_args__", ())
+    # CPython lays out the slots of base classes first, and those of each class in sorted order.
     slots = [slot for base in reversed(cls.__mro__) for slot in sorted(getattr(base, "__slots__", ()))]
+
+    c_members = ", ".join(f"*{slot}" for slot in slots)
+    c_parameters = ", ".join(f"PyObject *{parameter}" for parameter in ("cls", *fields))
+    c_assignments = " ".join(f"made->{field} = Py_NewRef({field});" for field in fields)
+    cython_parameters = ", ".join(f"object {parameter}" for parameter in ("cls", *fields))
     return f"""
 cdef extern from *:
     '''
-    typedef struct {{ PyObject_HEAD PyObject *{", *".join(slots)}; }} Raftmon{name};
-    static inline PyObject *raftmon_new_{name}(PyObject *{", PyObject *".join(("cls", *fields))}) {{
+    typedef struct {{ PyObject_HEAD PyObject {c_members}; }} Raftmon{name};
+    static inline PyObject *raftmon_new_{name}({c_parameters}) {{
         Raftmon{name} *made = (Raftmon{name} *) PyType_GenericAlloc((PyTypeObject *) cls, 0);
-        if (made) {{ {" ".join(f"made->{field} = Py_NewRef({field});" for field in fields)} }}
+        if (made) {{ {c_assignments} }}
         return (PyObject *) made;
     }}
     '''
     ctypedef class {cls.__module__}.{name} [object Raftmon{name}, check_size error]:
         cdef object {", ".join(slots)}
-    {name} new_{name} "raftmon_new_{name}" ({", ".join(f"object {one}" for one in ("cls", *fields))})
+    {name} new_{name} "raftmon_new_{name}" ({cython_parameters})
 """
 
 
@@ -195,6 +208,7 @@ def _behind(pid: int) -> None:
         return
 
     try:
+        # The first setup postpones the packages that need a compiler.
         if loader.sources_left() and CHECKOUT is not None:
             step([sys.executable, str(CHECKOUT / "setup" / "install.py"), "--rest"], "install the rest", Path("/"))
         compile_missing(lambda _words: None)

@@ -31,8 +31,9 @@ def find_marked(data: bytes, encodings: int = _MAX_ENCODINGS) -> list[tuple[byte
 
 
 def _decode_parts(data: bytes) -> Iterator[bytes]:
+    """Yield the decoded bytes of each part that looks like base64, hexadecimal, or a list such as [114, 109, …]."""
     for text in _BASE64.findall(data):
-        if len(text) % 4 != 1:
+        if len(text) % 4 != 1:  # base64 cannot have such a length
             yield base64.urlsafe_b64decode(text + b"==")
     for text in _HEX.findall(data):
         yield bytes.fromhex(text.decode())

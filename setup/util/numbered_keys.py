@@ -13,7 +13,11 @@ _FAMILIES = ("k{}", "once-{}", "key{:05}", "s{}", "raftmon-connect", "raftmon-se
 
 
 def name_key(number: int) -> str:
-    """Return the key that has this number."""
+    """Return the key that has this number.
+
+    The millions select a family of names, and the rest is the index in it: 7 is ``k7``, and 1,000,007 is ``once-7``.
+    After the fixed families come those of a search's trials, such as ``t0-k7``.
+    """
     if number < 0:
         return f"k{number}"
     family, index = divmod(number, _FAMILY_SIZE)
@@ -23,10 +27,13 @@ def name_key(number: int) -> str:
 
 
 def number_key(key: str) -> int | str:
-    """Return the number of a key, or the key itself if it has none."""
+    """Return the number for which ``name_key`` returns this key, or the key itself if there is none."""
     numbers = [int(digits) for digits in re.findall(r"[0-9]{1,9}", key)] or [0]
-    for family in (*range(len(_FAMILIES)), len(_FAMILIES) + numbers[0]):
-        number = family * _FAMILY_SIZE + numbers[-1]
+    # Try each fixed family of names, and that of the trial: t3-k7 is index 7 of trial 3.
+    trial_family = len(_FAMILIES) + numbers[0]
+    index = numbers[-1]
+    for family in (*range(len(_FAMILIES)), trial_family):
+        number = family * _FAMILY_SIZE + index
         if name_key(number) == key:
             return number
     return key

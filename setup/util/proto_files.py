@@ -35,6 +35,7 @@ def compile_proto(*paths: str | Path) -> bytes:
             if process.returncode == 0:
                 return Path(output.name).read_bytes()
             errors.append(process.stderr.strip().partition("\n")[0])
+            # Only this error suggests a wrong first folder: a file was read under two names.
             if "already defined" not in process.stderr:
                 break
 

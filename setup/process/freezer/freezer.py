@@ -52,8 +52,8 @@ _DETACH = 17
 _RAX, _ORIGINAL_RAX, _REGISTERS = 10, 15, 27  # places in user_regs_struct
 _ANY_CHILD = 0x40000000  # __WALL: threads of others too
 _INTERRUPTED = -4  # EINTR
-_RESTARTS = -516  # ERESTART_RESTARTBLOCK: begun again with the old end
-_RESTARTS_ALIKE = -514  # ERESTARTNOHAND: begun again as it was, until the same time
+_ERESTART_RESTARTBLOCK = -516  # the call is restarted with its old end
+_ERESTARTNOHAND = -514  # the call is restarted with its old arguments
 _SECOND_NS = 10**9
 _CLOCK_NANOSLEEP = 230
 _PIDFD_GETFD = 438
@@ -101,8 +101,11 @@ def _end_wait(thread: int) -> bool:
         registers = (ctypes.c_ulonglong * _REGISTERS)()
         if _libc.ptrace(_GET_REGISTERS, thread, None, ctypes.addressof(registers)) != 0:
             return False
+        # orig_rax is the interrupted system call (-1: none), and rax the kernel's code for how to restart it.
         result, call = (ctypes.c_longlong(registers[index]).value for index in (_RAX, _ORIGINAL_RAX))
-        is_timed_wait = (result == _RESTARTS and call >= 0) or (result == _RESTARTS_ALIKE and call == _CLOCK_NANOSLEEP)
+        is_timed_wait = (result == _ERESTART_RESTARTBLOCK and call >= 0) or (
+            result == _ERESTARTNOHAND and call == _CLOCK_NANOSLEEP
+        )
         if is_timed_wait:
             registers[_RAX] = ctypes.c_ulonglong(_INTERRUPTED).value
             _libc.ptrace(_SET_REGISTERS, thread, None, ctypes.addressof(registers))
@@ -120,6 +123,7 @@ def hold_timers(pid: int) -> list[HeldTimer]:
             for name in os.listdir(f"/proc/{pid}/fd"):
                 if os.readlink(f"/proc/{pid}/fd/{name}") != "anon_inode:[timerfd]":
                     continue
+                # Get a descriptor of the same timer in this process.
                 descriptor = _libc.syscall(_PIDFD_GETFD, pidfd, int(name), 0)
                 if descriptor >= 0:
                     held.append(_disarm(descriptor))
@@ -136,6 +140,7 @@ def _disarm(descriptor: int) -> HeldTimer:
     if expired and not (left.every_s or left.every_ns):
         # A one-shot timer that has expired needs no rearming.
         return HeldTimer(descriptor, _Timer(), time.monotonic_ns())
+    # An all-zero setting disarms the timer, and the previous setting is returned in ``left``.
     _libc.timerfd_settime(descriptor, 0, ctypes.byref(_Timer()), ctypes.byref(left))
     if expired:
         # The discarded expiration is repeated as soon as the timer is armed again.
@@ -149,6 +154,7 @@ def release_timers(held: Iterable[HeldTimer], since_ns: int) -> None:
     for timer in held:
         if timer.left.left_s or timer.left.left_ns:
             left_ns = timer.left.left_s * _SECOND_NS + timer.left.left_ns - (since_ns - timer.at_ns)
+            # At least 1 ns must be left, because 0 would disarm the timer.
             timer.left.left_s, timer.left.left_ns = divmod(max(1, left_ns), _SECOND_NS)
             _libc.timerfd_settime(timer.descriptor, 0, ctypes.byref(timer.left), None)
         os.close(timer.descriptor)
@@ -167,25 +173,28 @@ _STUB: Final = bytes.fromhex(
     "41084c29d8b900ca9a3b489948f7f948894424e048895424e85a58488d4c24d03dca0000004c0f44d1480f45d1c33de6"
     "00000075f8f7c60100000074f049bb88776655443322114889d185ff759beb9d"
 )
-_OFFSETS: Final = struct.pack("<Q", 0x1122334455667788)
+_OFFSETS_PLACEHOLDER: Final = struct.pack("<Q", 0x1122334455667788)
 _ADJUST_AT: Final = 318  # where the part for waits that can be cancelled begins
+_JMP: Final = b"\xe9"
+_CALL: Final = b"\xe8"
+_BRANCH_BYTES: Final = 5  # of both, with their distance
 _SYSCALL: Final = b"\x0f\x05"
 _FUTEX: Final = b"\xb8\xca\0\0\0"
 _NANOSLEEP: Final = b"\xb8\xe6\0\0\0"
-_CANCELLED: Final = b"\x4c\x89\x5c\x24\x08"
+_CANCELLABLE: Final = b"\x4c\x89\x5c\x24\x08"
 _CALLS: Final = {
     _FUTEX: "futex",
     _NANOSLEEP: "clock_nanosleep",
     b"\xb8\x1e\x01\0\0": "timerfd_settime",
     b"\x4c\x8b\x4c\x24\x08": "syscall",
-    _CANCELLED: "__syscall_cancel_arch",
+    _CANCELLABLE: "__syscall_cancel_arch",
 }
 """What stands before the instruction: the number of the call, or the function's last load or store.
 Five bytes each, as many as a jump has. A futex call with other instructions between has no time to wait until."""
 
 _LIBC: Final = re.compile(r"(.*/)?libc(\.so\.6|-2\.)[^/]*$")
-_BELOW: Final = b"\x48\x8d\x64\x24\x80"  # lea -0x80(%rsp),%rsp: the function may use what is below its stack
-_ABOVE: Final = b"\x48\x8d\xa4\x24\x80\0\0\0"
+_SKIP_RED_ZONE: Final = b"\x48\x8d\x64\x24\x80"  # lea -0x80(%rsp),%rsp: the function may use what is below its stack
+_RESTORE_STACK: Final = b"\x48\x8d\xa4\x24\x80\0\0\0"
 
 
 class CodeRange(NamedTuple):
@@ -230,33 +239,53 @@ def assemble_patch(text: bytes, free: int, offsets_at: int) -> tuple[bytes, dict
 
     Raises ClockError if a call with a deadline is not found, or if the code does not fit.
     """
-    call_sites = {prefix: _find_all(text, prefix + _SYSCALL) for prefix in _CALLS}
-    missing = [
-        name for prefix, name in _CALLS.items() if not call_sites[prefix] and prefix not in (_NANOSLEEP, _CANCELLED)
-    ]
-    if not call_sites[_NANOSLEEP] and not call_sites[_CANCELLED]:
-        missing.append(_CALLS[_NANOSLEEP])
-    if missing:
-        raise ClockError(f"its C library makes the calls of {', '.join(missing)} in a way that is not known here")
+    call_sites = _find_call_sites(text)
+    code = bytearray(_STUB.replace(_OFFSETS_PLACEHOLDER, struct.pack("<Q", offsets_at)))
 
-    code = bytearray(_STUB.replace(_OFFSETS, struct.pack("<Q", offsets_at)))
+    def append_branch(opcode: bytes, target: int) -> None:
+        code.extend(_encode_branch(opcode, free + len(code), target))
+
+    # A site is one instruction and a ``syscall``. Only the first is replaced, so no thread can be in its middle.
+    # It becomes a jump to a trampoline, which executes that instruction, calls the stub, and jumps back.
     jumps = {}
-    # No thread can be in the middle of a place: it has two instructions, and the second stays where it is.
     for site in sorted(site for sites in call_sites.values() for site in sites):
-        trampoline = free + len(code)
-        # e9 is jmp and e8 is call. Both are relative to the end of their five bytes.
-        jumps[site] = b"\xe9" + struct.pack("<i", trampoline - (site + 5))
-        code += text[site : site + 5]
-        if site in call_sites[_CANCELLED]:
-            code += b"\xe8" + struct.pack("<i", free + _ADJUST_AT - (trampoline + 10))
-            code += b"\xe9" + struct.pack("<i", site + 5 - (trampoline + 15))
-        else:
-            code += _BELOW + b"\xe8" + struct.pack("<i", free - (trampoline + 15))
-            code += _ABOVE + b"\xe9" + struct.pack("<i", site + 7 - (trampoline + 28))
+        syscall_offset = site + _BRANCH_BYTES
+        jumps[site] = _encode_branch(_JMP, site, target=free + len(code))
+        code += text[site:syscall_offset]
+        if site in call_sites[_CANCELLABLE]:  # the stub only adjusts the deadline, and glibc makes the system call
+            append_branch(_CALL, free + _ADJUST_AT)
+            append_branch(_JMP, syscall_offset)
+        else:  # the stub makes the system call
+            code += _SKIP_RED_ZONE
+            append_branch(_CALL, free)
+            code += _RESTORE_STACK
+            append_branch(_JMP, syscall_offset + len(_SYSCALL))
 
     if free + len(code) > len(text):
         raise ClockError(f"its C library leaves {len(text) - free} bytes free, too few for {len(code)}")
     return bytes(code), jumps
+
+
+def _encode_branch(opcode: bytes, source: int, target: int) -> bytes:
+    """Return a jump or call at offset ``source``. Its distance counts from the instruction's end."""
+    return opcode + struct.pack("<i", target - (source + _BRANCH_BYTES))
+
+
+def _find_call_sites(text: bytes) -> dict[bytes, list[int]]:
+    """Return the offsets of glibc's system calls with deadlines, by the instruction that precedes them.
+
+    Raises ClockError if one kind of call is not found.
+    """
+    call_sites = {prefix: _find_all(text, prefix + _SYSCALL) for prefix in _CALLS}
+
+    # From glibc 2.41 on, clock_nanosleep uses the site of all cancellable calls. So one of these two suffices.
+    alternatives = (_NANOSLEEP, _CANCELLABLE)
+    missing = [name for prefix, name in _CALLS.items() if prefix not in alternatives and not call_sites[prefix]]
+    if not any(call_sites[prefix] for prefix in alternatives):
+        missing.append(_CALLS[_NANOSLEEP])
+    if missing:
+        raise ClockError(f"its C library makes the calls of {', '.join(missing)} in a way that is not known here")
+    return call_sites
 
 
 def _find_all(text: bytes, pattern: bytes) -> list[int]:
@@ -284,42 +313,46 @@ class Freezer:
     def __init__(self, pids: Callable[[], Collection[int]], paused: Callable[[], Collection[int]] = tuple) -> None:
         self._pids = pids
         self._paused = paused
-        self._held: dict[int, _HeldProcess] = {}
+        self._processes: dict[int, _HeldProcess] = {}
         self._stopped: list[_HeldProcess] = []
-        self._since_ns = 0
-        self._total_ns = 0
+        self._frozen_since_ns = 0
+        self._total_pause_ns = 0
         self.pauses: list[tuple[int, int]] = []
         """Start and end of each pause (CLOCK_MONOTONIC, ns)."""
 
     @property
     def frozen(self) -> bool:
         """Whether the processes are frozen."""
-        return bool(self._since_ns)
+        return bool(self._frozen_since_ns)
 
     def now_ns(self) -> int:
         """Return CLOCK_MONOTONIC without the pauses, in ns: the time of processes that ran from the start."""
-        return (self._since_ns or time.monotonic_ns()) - self._total_ns
+        return (self._frozen_since_ns or time.monotonic_ns()) - self._total_pause_ns
 
     def prepare(self) -> None:
         """Take over the clocks of new processes. Raises InputError for a program that cannot be frozen."""
         pids = self._pids()
-        for gone in set(self._held) - set(pids):
-            del self._held[gone]
+        for gone in set(self._processes) - set(pids):
+            del self._processes[gone]
         for pid in pids:
-            if (pid not in self._held or not self._held[pid].is_ours()) and _is_alive(pid):
-                self._held[pid] = _HeldProcess(pid, self._total_ns)
+            is_prepared = pid in self._processes and self._processes[pid].is_patched()
+            if not is_prepared and _is_alive(pid):
+                self._processes[pid] = _HeldProcess(pid, self._total_pause_ns)
 
     def freeze(self) -> None:
         """Freeze all processes, and return when every thread has stopped. Does nothing if they are frozen."""
         if self.frozen:
             return
-        since_ns = _stop(self._held.values())
-        known = set(self._held.values())
-        self.prepare()  # takes longer
-        if new := set(self._held.values()) - known:
+
+        # Stop the known processes first, because preparing new ones takes longer.
+        since_ns = _stop(self._processes.values())
+        known = set(self._processes.values())
+        self.prepare()
+        new = set(self._processes.values()) - known
+        if new:
             since_ns = _stop(new)
-        self._stopped = list(self._held.values())
-        self._since_ns = since_ns
+        self._stopped = list(self._processes.values())
+        self._frozen_since_ns = since_ns
 
     def hold(self) -> None:
         """Stop processes again that another program has resumed, as a debugger may when it detaches."""
@@ -328,22 +361,25 @@ class Freezer:
                 if not stands_still(process.pid):
                     _signal(process.pid, signal.SIGSTOP)
                     _wait_until_stopped(process.pid)
-                    process.leave_clocks()
+                    process.finish_clock_reads()
 
     def thaw(self) -> None:
         """Resume the processes, with clocks that skip the pause. Does nothing if they are not frozen."""
         if not self.frozen:
             return
+        # Interrupt timed waits, so that the programs compute them again from their corrected clocks.
         for process in self._stopped:
             process.end_waits()
-        self.pauses.append((self._since_ns, time.monotonic_ns()))
-        since_ns, until_ns = self.pauses[-1]
-        self._total_ns += until_ns - since_ns
-        self._since_ns = 0
+
+        since_ns = self._frozen_since_ns
+        until_ns = time.monotonic_ns()
+        self.pauses.append((since_ns, until_ns))
+        self._total_pause_ns += until_ns - since_ns
+        self._frozen_since_ns = 0
 
         for process in self._stopped:
-            process.take_off(since_ns, until_ns, self._total_ns)
-        paused = self._paused()
+            process.subtract_pause(since_ns, until_ns, self._total_pause_ns)
+        paused = self._paused()  # these were stopped independently, and stay so
         for process in self._stopped:
             if process.pid not in paused:
                 _signal(process.pid, signal.SIGCONT)
@@ -357,6 +393,7 @@ class _HeldProcess:
     """
 
     def __init__(self, pid: int, total_ns: int) -> None:
+        """Patch the process's clock functions, and with glibc also its deadlines, so that both can skip pauses."""
         self.pid = pid
         self._behind_ns = 0
         self._timers: list[HeldTimer] = []
@@ -367,7 +404,7 @@ class _HeldProcess:
         was_stopped = stands_still(pid)
         try:
             self._clocks = ShiftedClocks(pid)
-            self._clocks.shift(-total_ns, 0)
+            self._clocks.shift(wall_ns=-total_ns, monotonic_ns=0)
             self._code_ranges = [self._clocks.code_range()]
             if self._with_libc:
                 _signal(pid, signal.SIGSTOP)
@@ -381,14 +418,14 @@ class _HeldProcess:
             if self._with_libc and not was_stopped:
                 _signal(pid, signal.SIGCONT)
 
-    def is_ours(self) -> bool:
+    def is_patched(self) -> bool:
         """Whether our code is still there: a program that begins another one (execve) has a new memory."""
         try:
             return self._clocks.reads_shifted() is not None
         except ClockError:
             return False
 
-    def leave_clocks(self) -> bool:
+    def finish_clock_reads(self) -> bool:
         """Let the process run until no thread is in the middle of reading a clock. Return whether it had to run."""
         was_resumed = False
         while self._is_reading_clock():
@@ -405,17 +442,17 @@ class _HeldProcess:
 
     def _is_reading_clock(self) -> bool:
         """Whether a thread is stopped in our code, except in a system call of the code for deadlines."""
-        clock_stub = self._code_ranges[0]
+        clock_start, clock_end = self._code_ranges[0]
         for line in of_threads(self.pid, "syscall"):
-            fields = line.split()
-            if len(fields) > 1:
-                program_counter = int(fields[-1], 16)
-                if clock_stub[0] <= program_counter < clock_stub[1]:
-                    return True
-                if fields[0] == _IN_NO_CALL and any(
-                    first <= program_counter < last for first, last in self._code_ranges
-                ):
-                    return True
+            fields = line.split()  # the system call's number first and the program counter last, or just "running"
+            if len(fields) <= 1:
+                continue
+            program_counter = int(fields[-1], 16)
+            if clock_start <= program_counter < clock_end:
+                return True
+            is_in_our_code = any(start <= program_counter < end for start, end in self._code_ranges)
+            if is_in_our_code and fields[0] == _IN_NO_CALL:
+                return True
         return False
 
     def end_waits(self) -> None:
@@ -423,11 +460,12 @@ class _HeldProcess:
         if self._with_libc:
             end_waits(self.pid)
 
-    def take_off(self, since_ns: int, until_ns: int, total_ns: int) -> None:
+    def subtract_pause(self, since_ns: int, until_ns: int, total_ns: int) -> None:
         """Subtract the pause from ``since_ns`` to ``until_ns`` from the clocks, and arm the timers again."""
         self._behind_ns += until_ns - since_ns
         with contextlib.suppress(ClockError):  # it was killed while it stood still
-            self._clocks.shift(-total_ns, -self._behind_ns)
+            # All wall clocks skip all pauses. The monotonic clock skips only those of this process.
+            self._clocks.shift(wall_ns=-total_ns, monotonic_ns=-self._behind_ns)
         release_timers(self._timers, since_ns)
         self._timers = []
 
@@ -440,7 +478,7 @@ def _stop(processes: Collection[_HeldProcess]) -> int:
         _wait_until_stopped(process.pid)
     since_ns = time.monotonic_ns()  # the following steps are part of the pause
     for process in processes:
-        if process.leave_clocks():
+        if process.finish_clock_reads():  # it ran again briefly, so the pause begins later
             since_ns = time.monotonic_ns()
         process.hold_timers()
     return since_ns

@@ -9,7 +9,7 @@ import pytest
 from raftmon.setup.network.firewall import Firewall
 from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.network.nfqueue import NetfilterQueue, QueueInPython
-from raftmon.setup.preflight import _present
+from raftmon.setup.preflight import _rewrite_addresses
 from raftmon.setup.topology import Topology
 
 pytestmark = pytest.mark.net
@@ -31,7 +31,7 @@ def test_packets_are_changed_dropped_and_held(kind):
             if kind is not QueueInPython:
                 packet.retain()
         else:
-            _present(packet)
+            _rewrite_addresses(packet)
 
     queue = kind()
     with Network(TOPOLOGY), Firewall(TOPOLOGY, QUEUE):
@@ -48,7 +48,7 @@ def test_packets_are_changed_dropped_and_held(kind):
                 assert select.select([queue.get_fd()], [], [], 5)[0]
                 queue.run(False)
         assert server.recv(100) == b"pass"
-        _present(held[0])
+        _rewrite_addresses(held[0])
         assert server.recv(100) == b"hold"
         assert [number for number, _ in seen] == [1, 2, 3]
         with pytest.raises(OSError) as refused:

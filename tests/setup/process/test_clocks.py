@@ -113,4 +113,4 @@ def test_the_stub_is_what_its_source_assembles_to(tmp_path: Path) -> None:
         "__vdso_clock_gettime": places["gettime"],
         "__vdso_gettimeofday": places["timeofday"],
         "__vdso_time": places["time"],
-    } == module._ENTRIES
+    } == module._STUB_ENTRY_POINTS
