@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 import psutil
 
@@ -124,7 +125,7 @@ class DaskWorkers:
         """See ``LocalWorkers``. Each row's ``path`` is the folder into which the run was unpacked in ``store``."""
         return side_by_side(
             cells,
-            self._resize_pool,
+            self.resize,
             lambda cell: self.once(cell.options, store, timeout_s=timeout_s),
             spoiled=self._discard_if_disturbed,
         )
@@ -151,10 +152,12 @@ class DaskWorkers:
             self._pool.close()
             self._pool.wait_until_idle()  # a busy worker needs the connection to end its run
 
-    def _resize_pool(self) -> int:
-        """Give the pool one worker per worker of Dask, which may join and leave. Return their number."""
-        self._pool.size = self.count
-        return self._pool.size
+    def resize(self, *other_pools: WorkerPool[Any, Any]) -> int:
+        """Fit the pool of runs and ``other_pools`` to Dask's workers, which join and leave. Return their number."""
+        count = self.count
+        for pool in (self._pool, *other_pools):
+            pool.size = count
+        return count
 
     def _discard_if_disturbed(self, cell: Cell, row: RunRow) -> bool:
         if not row.disturbed:

@@ -54,6 +54,17 @@ class DaskPlacement(Generic[Request, Response]):
             self._host_of_slot[slot] = min(hosts, key=lambda host: load[host])
             return self._host_of_slot[slot]
 
+    def move_to_unused_host(self, slot: int) -> bool:
+        """Reassign a slot that shares its host while another host has no worker. Return whether it was moved."""
+        hosts = self.list_hosts()
+        with self._lock:
+            load = Counter(self._host_of_slot.values())
+            unused_hosts = [host for host in hosts if not load[host]]
+            if not unused_hosts or load[self._host_of_slot[slot]] == 1:
+                return False
+            self._host_of_slot[slot] = unused_hosts[0]
+            return True
+
 
 class _WorkerProxy(Worker[Request, Response]):
     """Forwards requests to a worker on a host."""
@@ -75,6 +86,8 @@ class _WorkerProxy(Worker[Request, Response]):
 
         response: Response
         response, self.reusable = future.result()
+        if self._placement.move_to_unused_host(self._site.number):
+            self.reusable = False  # the pool starts the next worker there
         return response
 
     def kill(self) -> None:

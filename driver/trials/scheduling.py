@@ -10,7 +10,7 @@ from typing import TypeVar
 T = TypeVar("T")
 R = TypeVar("R")
 
-_MAX_THREADS = 4096  # the number of jobs may grow, and threads only start when they are needed
+MAX_THREADS = 4096  # the number of jobs may grow, and threads only start when they are needed
 
 
 def side_by_side(
@@ -56,7 +56,7 @@ def _run_in_threads(tasks: Iterator[T], jobs: Callable[[], int], do: Callable[[T
     """Yield each task when it ends, with its result and whether others ran at the same time."""
     running: dict[Future[R], T] = {}
     with_neighbours: set[Future[R]] = set()
-    threads = ThreadPoolExecutor(_MAX_THREADS)
+    threads = ThreadPoolExecutor(MAX_THREADS)
     try:
         while True:
             for task in islice(tasks, max(0, jobs() - len(running))):

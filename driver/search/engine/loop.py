@@ -15,6 +15,7 @@ from raftmon.driver.search.engine.budget import Budget, Turn
 from raftmon.driver.search.engine.records import Candidate, Case, Dismissal, Finding, Result, SearchResult, Slot, Trial
 from raftmon.driver.search.engine.search import Search, TrialSkipped
 from raftmon.driver.search.engine.triage import Dismissed, Postponed, Triage
+from raftmon.driver.trials.scheduling import MAX_THREADS
 from raftmon.setup.errors import RaftmonError
 
 _SIGNAL_POLL_S = 1.0
@@ -45,6 +46,8 @@ class Engine(Generic[Case, Result]):
     progress_s: float = 10.0
     execute: Callable[[Case], Result] | None = None
     """Has a worker call the search's ``execute``. By default, the engine's threads call it."""
+    count_workers: Callable[[], int] | None = None
+    """Returns the current number of workers, at least 1, if they join and leave. ``lanes`` then follows it."""
 
     def __post_init__(self) -> None:
         self.result: SearchResult[Case, Result] = SearchResult()
@@ -55,7 +58,8 @@ class Engine(Generic[Case, Result]):
         self._cause_of_last_skip: BaseException | None = None
         self._ends_at = 0.0
         self._last_progress_at = 0.0
-        self._active_lanes = self.lanes
+        self._active_lanes = set(range(self.lanes))
+        self._trial_numbers = itertools.count(1)
         self._changed = threading.Condition()  # guards the result, the backlog and the active lanes
         self._report_lock = threading.Lock()
 
@@ -70,7 +74,7 @@ class Engine(Generic[Case, Result]):
         self.backlog.waiting.extend(candidates)
 
         try:
-            if self.lanes == 1 and not self.background_triage:
+            if self.lanes == 1 and not self.background_triage and self.count_workers is None:
                 self._run_lane(0)
             else:
                 self._run_threads()
@@ -99,7 +103,7 @@ class Engine(Generic[Case, Result]):
 
     def _run_threads(self) -> None:
         """Run the lanes and the triage in threads. The first exception ends them all, and is raised here."""
-        with ThreadPoolExecutor(self.lanes + self._triage_threads) as threads:
+        with ThreadPoolExecutor(MAX_THREADS) as threads:
             try:
                 running = {threads.submit(self._run_lane, lane) for lane in range(self.lanes)}
                 running |= {threads.submit(self._triage_in_background) for _ in range(self._triage_threads)}
@@ -108,6 +112,7 @@ class Engine(Generic[Case, Result]):
                     finished, running = wait(running, _SIGNAL_POLL_S, FIRST_COMPLETED)
                     for future in finished:
                         future.result()
+                    running |= {threads.submit(self._run_lane, lane) for lane in self._adjust_lanes()}
             except BaseException:
                 with self._changed:
                     self.cancelled = True
@@ -115,17 +120,30 @@ class Engine(Generic[Case, Result]):
                 self.cancel_trials()
                 raise
 
+    def _adjust_lanes(self) -> set[int]:
+        """Set the number of lanes to that of the workers. Return the lanes to start. Surplus ones end by themselves."""
+        if self.count_workers is None or self._is_over():
+            return set()
+
+        workers = self.count_workers()
+        with self._changed:
+            self.lanes = workers
+            new_lanes = set(range(workers)) - self._active_lanes
+            self._active_lanes |= new_lanes
+            self._changed.notify_all()
+        return new_lanes
+
     def _run_lane(self, lane: int) -> None:
-        """Execute new cases until the search is over."""
+        """Execute new cases until the search is over, or the lane's worker has left."""
         try:
             for index in itertools.count():
                 self._triage_in_lane()
                 while (candidate := self._wait_for_worker(lane)) is not None:
                     self._rerun(candidate)
-                if self._is_over():
+                if self._is_over() or lane >= self.lanes:
                     break
 
-                self._run_trial(Slot(number=1 + lane + index * self.lanes, lane=lane, index=index))
+                self._run_trial(self._next_slot(lane, index))
                 self._triage_in_lane()
                 self._report_progress()
 
@@ -133,8 +151,15 @@ class Engine(Generic[Case, Result]):
             self._triage_in_lane()
         finally:
             with self._changed:
-                self._active_lanes -= 1
+                self._active_lanes.remove(lane)
                 self._changed.notify_all()
+
+    def _next_slot(self, lane: int, index: int) -> Slot:
+        if self.count_workers is None:
+            return Slot(1 + lane + index * self.lanes, lane, index)
+        # With a changing number of lanes, that formula would give two trials the same number.
+        with self._changed:
+            return Slot(next(self._trial_numbers), lane, index)
 
     def _is_stopped(self) -> bool:
         return self.cancelled or self.budget.stop()
@@ -150,7 +175,7 @@ class Engine(Generic[Case, Result]):
             return lane < self.lanes - workers_in_triage
 
         with self._changed:
-            self._changed.wait_for(lambda: self.cancelled or has_worker())
+            self._changed.wait_for(lambda: self.cancelled or lane >= self.lanes or has_worker())
             return None if self.cancelled else self.backlog.take_for_rerun()
 
     def _run_trial(self, slot: Slot) -> None:
@@ -226,7 +251,7 @@ class Engine(Generic[Case, Result]):
         """Wait for a candidate that is ready for triage. Return None if no more will come."""
         with self._changed:
             while not self.cancelled and (self._active_lanes or self.backlog.waiting):
-                candidate = self.backlog.take_for_triage(searching=self._active_lanes > 0)
+                candidate = self.backlog.take_for_triage(searching=bool(self._active_lanes))
                 if candidate is not None:
                     return candidate
                 self._changed.wait()

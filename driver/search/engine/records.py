@@ -22,7 +22,7 @@ Result = TypeVar("Result")
 class Slot:
     """The position of a new case: ``number`` counts from 1 over all lanes, ``index`` from 0 within its ``lane``.
 
-    These do not depend on timing, so a search can seed its cases with them.
+    With a fixed number of lanes, these do not depend on timing, so a search can seed its cases with them.
     """
 
     number: int

@@ -65,11 +65,15 @@ def search_faults(config: FaultSearchConfig, say: Say = say_nothing) -> FaultSea
             with WorkerPool(start_worker, 1, config.store) as pool:
                 return run_fault_search(FaultSearch(config, corpus, generator, pool, say))
         with WorkerPool(start_worker, dask.count, config.store, dask=dask.client) as pool:
-            return run_fault_search(FaultSearch(config, corpus, generator, pool, say, dask.once))
+            return run_fault_search(
+                FaultSearch(config, corpus, generator, pool, say, dask.once), count_workers=partial(dask.resize, pool)
+            )
 
 
-def run_fault_search(search: FaultSearch, clock: Callable[[], float] = time.monotonic) -> FaultSearchResult:
-    """Run the engine with one lane per worker, and summarize the result."""
+def run_fault_search(
+    search: FaultSearch, clock: Callable[[], float] = time.monotonic, count_workers: Callable[[], int] | None = None
+) -> FaultSearchResult:
+    """Run the engine with one lane per worker, and summarize the result. ``count_workers`` is that of ``Engine``."""
     config = search.config
     corpus = search.corpus
     states_before = len(corpus.states)
@@ -85,6 +89,7 @@ def run_fault_search(search: FaultSearch, clock: Callable[[], float] = time.mono
         lanes=search.pool.size,
         on_finding=write_scenario,
         cancel_trials=search.pool.cancel,
+        count_workers=count_workers,
     )
     engine.run()
 

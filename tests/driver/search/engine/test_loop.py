@@ -2,6 +2,7 @@
 
 import itertools
 import threading
+import time
 from functools import partial
 
 import pytest
@@ -132,3 +133,36 @@ def test_an_error_in_one_lane_cancels_the_trials_of_the_others():
     with pytest.raises(RaftmonError, match="no leader"):
         create_engine(Blocking(), lanes=2, cancel_trials=cancelled.set).run()
     assert cancelled.is_set()
+
+
+@pytest.mark.slow
+def test_lanes_follow_workers_that_join_leave_and_return():
+    slots = []
+    has_left = threading.Event()
+
+    class Recording(ScriptedSearch):
+        def generate(self, slot):
+            slots.append(slot)
+            return slot.number
+
+        def execute(self, case):
+            time.sleep(0.01)
+
+        def is_finished(self, result):
+            return starts_of_second_lane() == 2
+
+    def starts_of_second_lane():
+        return sum((slot.lane, slot.index) == (1, 0) for slot in slots)
+
+    def count_workers():
+        """Return 2, except from the second lane's first trial until that lane has ended."""
+        if starts_of_second_lane() == 1 and not has_left.is_set():
+            if 1 in engine._active_lanes:
+                return 1
+            has_left.set()
+        return 2
+
+    engine = Engine(Recording(), Budget(120), count_workers=count_workers)
+    engine.run()
+    assert starts_of_second_lane() == 2
+    assert sorted(slot.number for slot in slots) == list(range(1, len(slots) + 1))
