@@ -34,6 +34,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.registry import workload
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import until
 
 _LEAD_S = 0.15  # for all clients to learn when they begin
@@ -72,6 +73,16 @@ class FaultTrialResult:
     """The contents of history.jsonl, if the trial failed."""
     cluster: str | None = None
     """The cluster's folder, if that is kept."""
+    not_begun: RaftmonError | None = None
+    """Why raftmon's clients did not connect, if that is no failure of the cluster. No fault was injected then."""
+
+
+class _ClientsNotConnected(Exception):
+    """The clients of a trial did not begin, because of ``error``."""
+
+    def __init__(self, error: RaftmonError) -> None:
+        super().__init__(error)
+        self.error = error
 
 
 class FaultExecutor:
@@ -87,6 +98,15 @@ class FaultExecutor:
 
     def execute(self, case: FaultCase) -> FaultTrialResult:
         """Run clients under faults, heal the cluster, and check the history."""
+        try:
+            return self._run_trial(case)
+        except _ClientsNotConnected as failure:
+            # Clients also time out on a busy machine. Only the nodes show whether an earlier trial damaged them.
+            if self._must_recover() and (trouble := self._await_recovery(self._plan.config.start_timeout_s)):
+                raise RaftmonError(trouble) from failure
+            return FaultTrialResult(trouble=str(failure.error), not_begun=failure.error)
+
+    def _run_trial(self, case: FaultCase) -> FaultTrialResult:
         cluster = self._cluster
         config = _config_of_trial(self._plan.config, case.number)
         folder = RunFolder(self._folder / "trials" / f"{case.number:05}")
@@ -143,7 +163,10 @@ class FaultExecutor:
         workers = FaultWorkers(cluster, faults, f"{config.seed}/{number}")
         try:
             fleet.start()
-            fleet.wait_connected(check=cluster.check_alive)
+            try:
+                fleet.wait_connected(check=cluster.check_alive)
+            except RaftmonError as error:
+                raise _ClientsNotConnected(error) from error
 
             began_ns = time.monotonic_ns() + round(_LEAD_S * 1e9)
             fleet.begin(began_ns, config.duration_s)

@@ -74,14 +74,20 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
         return FaultCase(slot.number, self._guide.next(self._generator.fresh, self._generator.mutated))
 
     def execute(self, case: FaultCase) -> FaultTrialResult:
-        """Run a schedule. If one of Dask's workers cannot do that, the search continues without this trial."""
+        """Run a schedule. The trial is skipped if its clients do not connect, or if one of Dask's workers fails."""
         try:
-            return self.pool.execute(case)
+            result = self.pool.execute(case)
         except (RaftmonError, OSError) as error:
             if self.config.dask is None:
                 raise
             self.say(f"      a worker's trial failed: {type(error).__name__}: {str(error)[:_MAX_REASON_CHARS]}")
             raise TrialSkipped from error
+
+        if result.not_begun is not None and not result.failing:
+            reason = str(result.not_begun).partition("\n")[0][:_MAX_REASON_CHARS]
+            self.say(f"      a trial was skipped, because raftmon's clients did not connect: {reason}")
+            raise TrialSkipped from result.not_begun
+        return result
 
     def simplify(self, case: FaultCase) -> Iterator[FaultCase]:
         """Yield the schedule without each of its faults."""

@@ -40,7 +40,10 @@ class FaultWorker(Worker[FaultCase, FaultTrialResult]):
         try:
             result = self._sandbox.execute(request, say)
         except RaftmonError as error:
-            result = self._describe_aborted_trial(error)
+            result = FaultTrialResult(trouble=str(error), unrecovered=True)
+            self._add_broken_rule(result)
+        if result.not_begun is not None:
+            self._add_broken_rule(result)
 
         self.reusable = self._shares_cluster and not result.trouble and not result.failing
         self._has_evidence = bool(result.failing) or result.unrecovered
@@ -58,10 +61,8 @@ class FaultWorker(Worker[FaultCase, FaultTrialResult]):
         if self._has_started and not self._has_evidence:
             self._folder.remove()
 
-    def _describe_aborted_trial(self, error: RaftmonError) -> FaultTrialResult:
-        """Return the result of a trial that could not be completed, as when no node answers the clients any more."""
-        result = FaultTrialResult(trouble=str(error), unrecovered=True)
+    def _add_broken_rule(self, result: FaultTrialResult) -> None:
+        """Add the first violation in the cluster's recording to the result of a trial that was not completed."""
         broken_rules = read_broken_rules(self._folder.path)
         if broken_rules:
             result.failing["invariants"] = f"invalid: {broken_rules[0]['sentence']}"
-        return result

@@ -8,6 +8,7 @@ from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -16,7 +17,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.scenarios.loader import load_scenario
 from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.engine.records import Slot, Trial
-from raftmon.driver.search.faults import worker
+from raftmon.driver.search.faults import executor, worker
 from raftmon.driver.search.faults.config import FaultSearchConfig, FaultSearchResult, trial_config
 from raftmon.driver.search.faults.executor import FaultCase, FaultTrialResult
 from raftmon.driver.search.faults.generator import FaultGenerator, Schedule
@@ -224,3 +225,48 @@ def test_a_cluster_that_cannot_start_ends_the_search_and_keeps_its_folder(
 def test_python_has_the_defaults_of_the_command() -> None:
     arguments = command.parser().parse_args(["--system", "memory", "--seed", "1"])
     assert command._read_config(arguments) == FaultSearchConfig(run=trial_config("memory", seed="1"))
+
+
+@pytest.fixture
+def late_clients(monkeypatch, tmp_path: Path) -> MagicMock:
+    """Let an executor whose clients time out run the first trial. Return its cluster, whose nodes serve."""
+    fleet = MagicMock()
+    fleet.wait_connected.side_effect = RaftmonError("client host c1 was not connected within 25 s")
+    monkeypatch.setattr(executor, "ClientFleet", lambda *_: fleet)
+    monkeypatch.setattr(executor, "nodes_answering", lambda cluster, _timeout_s: cluster.topology.nodes)
+    for name in ("new_violations", "hooks", "open_store", "mark"):
+        monkeypatch.setattr(executor, name, MagicMock())
+
+    cluster = MagicMock()
+    cluster.deaths.return_value = []
+    first_executor = executor.FaultExecutor(cluster, MagicMock(config=RunConfig(system="memory")), tmp_path)
+    execute_others = Cluster.execute
+
+    def execute(self: Cluster, case: FaultCase | None, say: object) -> FaultTrialResult:
+        if case is not None and case.number == 1:
+            return first_executor.execute(case)
+        return execute_others(self, case, say)
+
+    monkeypatch.setattr(Cluster, "execute", execute)
+    return cluster
+
+
+def test_clients_that_time_out_on_a_serving_cluster_are_no_finding(explorer, late_clients, tmp_path: Path) -> None:
+    search, _, said = explorer(tmp_path)
+    result = explore(search, 3)
+    assert (result.incidents, result.exit_status, result.trials) == ([], 0, 3)
+    assert "skipped" in said[0]
+    assert not list(tmp_path.glob("warm-memory/*/config.json"))
+
+
+def test_a_dead_node_that_keeps_clients_from_connecting_is_reported(explorer, late_clients, tmp_path: Path) -> None:
+    late_clients.deaths.return_value = ["n2 ended by itself"]
+    search, _, _ = explorer(tmp_path)
+    (incident,) = explore(search, 3).incidents
+    assert "n2 ended by itself" in incident["sentence"]
+
+
+def test_an_exploration_whose_clients_never_connected_fails(explorer, late_clients, tmp_path: Path) -> None:
+    search, _, said = explorer(tmp_path)
+    with search.pool, pytest.raises(RaftmonError, match="was not connected"):
+        run_fault_search(search, clock=lambda: 3600.0 * len(said))
