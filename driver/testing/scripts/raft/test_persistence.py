@@ -132,6 +132,9 @@ def _check_vote(raft: TestRaft, rivals: Rivals) -> None:
     fault = _crash(raft, voter)
     if raft.has_pre_vote:
         _first_request(raft, voter, fault)
+        # Some nodes notice a dead connection only when they send. The second message is on a new one.
+        started_ns = raft.cluster.inner.restarted()[voter]
+        raft.within(lambda: len(raft.messages(f"{second}->{voter} {ASKS}", after=started_ns)) > 1, raft.patience_s)
     elif raft.has_calls:  # the candidate dials for its request
         raft.wait_started(voter)
     else:  # the request must arrive after the voter has its connections, and before its timer starts the next term
