@@ -37,17 +37,20 @@ def _compare_verdicts(before: RunFolder, after: RunFolder) -> Iterator[str]:
 
 
 def _compare_faults(before: RunFolder, after: RunFolder) -> Iterator[str]:
-    old, new = (_injected_faults(folder.load(RESULTS) or {}) for folder in (before, after))
-    for number, (was, now) in enumerate(zip(old, new, strict=False), 1):
-        if was[0] != now[0]:
-            yield f"fault {number}: {now[0]}, it was {was[0]}"
-        elif abs(was[1] - now[1]) > _LATE_S:
-            yield f"fault {number} ({now[0]}) at {now[1]:.2f} s, it was {was[1]:.2f} s"
+    """Yield how the faults of two runs differ in their effects, their start times and their number."""
+    old = _injected_faults(before.load(RESULTS) or {})
+    new = _injected_faults(after.load(RESULTS) or {})
+    for number, ((old_effect, old_s), (new_effect, new_s)) in enumerate(zip(old, new, strict=False), 1):
+        if old_effect != new_effect:
+            yield f"fault {number}: {new_effect}, it was {old_effect}"
+        elif abs(old_s - new_s) > _LATE_S:
+            yield f"fault {number} ({new_effect}) at {new_s:.2f} s, it was {old_s:.2f} s"
     if len(old) != len(new):
         yield f"{len(new)} faults took place, there were {len(old)}"
 
 
 def _injected_faults(results: dict[str, Any]) -> list[tuple[str, float]]:
+    """Return (effect, start in seconds) of each fault that took place."""
     began_ns = results.get("began_ns") or 0
     return [
         (row["did"], (row["start_ns"] - began_ns) / 1e9)
@@ -57,31 +60,36 @@ def _injected_faults(results: dict[str, Any]) -> list[tuple[str, float]]:
 
 
 def _compare_messages(before: RunFolder, after: RunFolder) -> Iterator[str]:
+    """Yield how the leaders and the rare messages differ, after matching the nodes of the runs by their roles."""
     try:
-        with contextlib.ExitStack() as stack:
-            old, new = (
-                stack.enter_context(contextlib.closing(open_store(folder.path / "messages.sqlite")))
-                for folder in (before, after)
-            )
+        with (
+            contextlib.closing(open_store(before.path / "messages.sqlite")) as old,
+            contextlib.closing(open_store(after.path / "messages.sqlite")) as new,
+        ):
             was = rare_messages(old)
             now = rare_messages(new)
             names = likeliest_naming(was, now)
-            if moved := [f"{then} of then is {at} now" for then, at in names.items() if then != at]:
+            moved = [f"{old_name} of then is {name} now" for old_name, name in names.items() if old_name != name]
+            if moved:
                 yield f"nodes took each other's parts: {', '.join(moved)}"
-            was = list(_renamed(was, names))
             yield from _compare_leaders(old, new, names)
-
-            at = first_difference(was, now)
-            if at is not None:
-                this, that = (_message(messages, at) for messages in (now, was))
-                yield f"messages beside appends and heartbeats: the first {at} alike, then {this}, it was {that}"
-
-            counts = [Counter(kind for kind, _, _ in messages) for messages in (was, now)]
-            for kind in sorted({*counts[0], *counts[1]}):
-                if counts[0][kind] != counts[1][kind]:
-                    yield f"{kind}: {counts[1][kind]} messages, there were {counts[0][kind]}"
+            yield from _compare_sequences(list(_renamed(was, names)), now)
     except (RaftmonError, sqlite3.Error) as error:
         yield f"the messages could not be compared: {error}"
+
+
+def _compare_sequences(old: Sequence[Message], new: Sequence[Message]) -> Iterator[str]:
+    """Yield the first message that differs, and each kind whose number of messages differs."""
+    index = first_difference(old, new)
+    if index is not None:
+        difference = f"{_message(new, index)}, it was {_message(old, index)}"
+        yield f"messages beside appends and heartbeats: the first {index} alike, then {difference}"
+
+    old_counts = Counter(kind for kind, _, _ in old)
+    new_counts = Counter(kind for kind, _, _ in new)
+    for kind in sorted({*old_counts, *new_counts}):
+        if old_counts[kind] != new_counts[kind]:
+            yield f"{kind}: {new_counts[kind]} messages, there were {old_counts[kind]}"
 
 
 def _compare_leaders(old: sqlite3.Connection, new: sqlite3.Connection, names: dict[str, str]) -> Iterator[str]:
@@ -97,17 +105,20 @@ def _format_leaders(leaders: Sequence[tuple[str, ...]]) -> str:
 
 
 def likeliest_naming(before: Sequence[Message], after: Sequence[Message]) -> dict[str, str]:
-    """Map each node of ``before`` to the one with its role in ``after``, or to itself if there are more than six."""
-    nodes = sorted({name for messages in (before, after) for _, *ends in messages for name in ends if name})
+    """Return the renaming of the nodes under which ``before`` agrees with ``after`` for the most messages.
+
+    All permutations are tried. With more than six nodes, each one keeps its name.
+    """
+    nodes = sorted({name for _, source, target in (*before, *after) for name in (source, target) if name})
     own = {name: name for name in nodes}
     if len(nodes) > _MOST_NODES:
         return own
 
-    def alike(names: dict[str, str]) -> int:
+    def count_agreeing(names: dict[str, str]) -> int:
         return _common_prefix_length(_renamed(before, names), after)
 
     choices = [dict(zip(nodes, order, strict=True)) for order in itertools.permutations(nodes)]
-    return max((own, *choices), key=alike)  # the first of equals, so ``own`` if it is as good
+    return max((own, *choices), key=count_agreeing)  # the first of equals, so ``own`` if it is as good
 
 
 def rare_messages(record: sqlite3.Connection) -> list[Message]:

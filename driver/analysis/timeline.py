@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
@@ -35,6 +36,7 @@ def build_timeline(
     source: MessageSource, outage_ms: float, *, verbose: bool, warn: Callable[[str], None]
 ) -> list[_Line]:
     """Return the time, the origin and the text of each event, in order. Times are those of the message database."""
+    # The run's files may use another clock than the message database.
     offset_ns = source.run_offset_ns
     events = [] if source.folder is None else list(timed_lines(source.folder / "events.jsonl"))
     node_ends = [
@@ -58,9 +60,22 @@ def build_timeline(
 
 def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]], *, verbose: bool) -> Iterator[_Line]:
     """Yield changes of term and role, elections and violations. ``ends`` has the time and node of each process exit."""
-    connection = source.connection
-    roles: dict[tuple[str, str], tuple[str, int]] = {}
     leaders: dict[tuple[str, str], str] = {}
+    yield from _list_state_changes(source.connection, ends, leaders, verbose=verbose)
+    yield from _list_elections(source.connection, leaders)
+    for row in source.connection.execute("SELECT * FROM violations ORDER BY id"):
+        yield row["time_ns"], "BROKEN", f"{row['invariant']}: {row['sentence']}"
+
+
+def _list_state_changes(
+    connection: sqlite3.Connection,
+    ends: Sequence[tuple[int, Any]],
+    leaders: dict[tuple[str, str], str],
+    *,
+    verbose: bool,
+) -> Iterator[_Line]:
+    """Yield the nodes' changes of term and role. ``leaders`` gets the leader of each (group, term)."""
+    roles: dict[tuple[str, str], tuple[str, int]] = {}
     for row in connection.execute("SELECT * FROM changes ORDER BY rowid"):
         group = f" ({row['grp']})" if row["grp"] else ""
         packet = f"  [packet {row['packet']}]"
@@ -78,20 +93,30 @@ def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]], *,
                 ended = any(node == row["node"] and since_ns <= at_ns <= row["time_ns"] for at_ns, node in ends)
                 was_leader = previous_role == "leader" and not ended
                 roles[row["grp"], row["node"]] = row["value"], row["time_ns"]
-                article = "the" if row["value"] == "leader" else "a"
-                change = _BECAME.get(row["value"], f"is {article} {row['value']}")
-                text = f"{row['node']} {change}"
-                is_detail = row["value"] in ("leader", "follower", "candidate")
-                if was_leader and row["value"] == "follower":
-                    cause = connection.execute(_DEPOSED, (row["packet"], row["node"])).fetchone()
-                    why = f": {cause['kind']} of term {cause['term']} from {cause['source']}" if cause else ""
-                    text = f"{row['node']} steps down{why}"
-                    is_detail = False
+                steps_down = was_leader and row["value"] == "follower"
+                text = _describe_new_role(connection, row, steps_down=steps_down)
+                is_detail = row["value"] in ("leader", "follower", "candidate") and not steps_down
             case _:
                 continue
         if verbose or not is_detail:
             yield row["time_ns"], "wire", text + group + packet
 
+
+def _describe_new_role(connection: sqlite3.Connection, change: sqlite3.Row, *, steps_down: bool) -> str:
+    """Describe a node's new role. For a leader that steps down, name the message that deposed it."""
+    node = change["node"]
+    role = change["value"]
+    if steps_down:
+        cause = connection.execute(_DEPOSED, (change["packet"], node)).fetchone()
+        why = f": {cause['kind']} of term {cause['term']} from {cause['source']}" if cause else ""
+        return f"{node} steps down{why}"
+    if role in _BECAME:
+        return f"{node} {_BECAME[role]}"
+    return f"{node} is the leader" if role == "leader" else f"{node} is a {role}"
+
+
+def _list_elections(connection: sqlite3.Connection, leaders: dict[tuple[str, str], str]) -> Iterator[_Line]:
+    """Yield each election with its cause, votes and result. ``leaders`` has the leader of each (group, term)."""
     for row in connection.execute("SELECT * FROM elections ORDER BY start_ns"):
         group = f" ({row['grp']})" if row["grp"] else ""
         silent = f" for {row['silent_ms']:.0f} ms" if row["silent_ms"] is not None else ""
@@ -103,8 +128,6 @@ def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]], *,
             result = f"{row['winner']} led {(row['end_ns'] - row['start_ns']) / 1e6:.1f} ms later"
         candidacy = f"{row['candidate']} is a candidate ({row['cause']}{silent})"
         yield row["start_ns"], "wire", f"election of term {row['term']}: {candidacy}, votes of {votes}; {result}{group}"
-    for row in connection.execute("SELECT * FROM violations ORDER BY id"):
-        yield row["time_ns"], "BROKEN", f"{row['invariant']}: {row['sentence']}"
 
 
 def _list_milestones(source: MessageSource, *, verbose: bool) -> Iterator[_Line]:
@@ -119,6 +142,7 @@ def _list_milestones(source: MessageSource, *, verbose: bool) -> Iterator[_Line]
 
 
 def _list_events(events: Iterable[dict[str, Any]], *, verbose: bool) -> Iterator[_Line]:
+    """Yield (time, origin, text) for the events of events.jsonl about nodes, faults and the run's phases."""
     for event in events:
         name = str(event.get("event", ""))
         if name == "status":
@@ -134,7 +158,8 @@ def _list_events(events: Iterable[dict[str, Any]], *, verbose: bool) -> Iterator
             label = str(event["fault"])
             text = str(event.get("sentence") or "").removeprefix(f"{label} healed")
             receipt = f", {event['receipt']}: {event['shown_by']}" if "receipt" in event and "shown_by" in event else ""
-            yield event["time_ns"], "fault", f"{name}: {label}{text and ', '}{text}{receipt}"
+            detail = f", {text}" if text else ""
+            yield event["time_ns"], "fault", f"{name}: {label}{detail}{receipt}"
         elif name.startswith("node "):
             yield event["time_ns"], "node", f"{event.get('node')} {name.removeprefix('node ')}"
         elif name in ("workload began", "workload ended", "run ended"):

@@ -35,6 +35,7 @@ def _describe_last_fault(folder: Path, until_ns: int, zero_ns: int) -> str:
 
 
 def _explain_failure(folder: Path, result: Result, zero_ns: int) -> Explanation:
+    """Explain when the first instance of the user's program failed, and after which fault."""
     failures = [event for event in read_application_events(folder) if event.kind is EventKind.FAILED]
     first = failures[0]
     fault = _describe_last_fault(folder, first.time_ns, zero_ns)
@@ -47,6 +48,7 @@ def _explain_failure(folder: Path, result: Result, zero_ns: int) -> Explanation:
 
 
 def _explain_conflict(folder: Path, result: Result, zero_ns: int) -> Explanation:
+    """Explain the first time that a stale holder of a lock acted after its successor had taken over."""
     conflict = find_conflicts(collect_tenures(read_application_events(folder)))[0]
     stale = conflict.stale
     successor = conflict.successor
@@ -57,6 +59,7 @@ def _explain_conflict(folder: Path, result: Result, zero_ns: int) -> Explanation
         f"{tenure.label} acted from {_format_time(tenure.start_ns, zero_ns)} to {_format_time(tenure.stop_ns, zero_ns)}"
         for tenure in (stale, successor)
     )
+    # The leases that were alive when the stale holder began, and were revoked before the takeover.
     wire = tuple(
         f"{lease.text}: revoked at {_format_time(lease.stop_ns, zero_ns)}"
         for lease in read_leases(folder)
@@ -66,6 +69,7 @@ def _explain_conflict(folder: Path, result: Result, zero_ns: int) -> Explanation
 
 
 def _advise(conflict: HolderConflict) -> str:
+    """Return what the application's author can do about two holders of one lock."""
     stale = conflict.stale
     if conflict.anomaly == "duplicate-token":
         return "A fencing token must rise with every new holder"

@@ -86,15 +86,17 @@ def parse_report(line: str, instance: str, times: LineTimes) -> ApplicationEvent
     if match is None:
         return None
 
+    kind, arguments = match.groups()
+    logger_prefix = line[: match.start()]
     try:
-        lock, options = _split_report(_cut_at_closing_quote(line[: match.start()], match[2]))
+        lock, options = _split_report(_cut_at_closing_quote(logger_prefix, arguments))
         earliest_ns = _parse_since(options["since"], times) if "since" in options else times.earliest_ns
     except ValueError as error:
         text = f"printed {line.strip()[:SHOWN_CHARACTERS]!r}, but {error}: write {SYNTAX}"
         return ApplicationEvent(EventKind.UNREAD, instance, times.read_ns, text)
 
     return ApplicationEvent(
-        kind=EventKind(match[1].lower()),
+        kind=EventKind(kind.lower()),
         instance=instance,
         time_ns=times.read_ns,
         lock=lock,
@@ -128,6 +130,7 @@ def _split_report(text: str) -> tuple[str, dict[str, str]]:
 
 
 def _parse_since(text: str, times: LineTimes) -> int:
+    """Convert the Unix seconds of ``since=`` to CLOCK_MONOTONIC, erring on the early side. Raises ValueError."""
     if not _SECONDS.fullmatch(text):
         raise ValueError("since is not a Unix time in seconds")
 
@@ -151,10 +154,11 @@ def read_application_events(folder: Path) -> list[ApplicationEvent]:
         for number, line in enumerate(lines, 1):
             try:
                 fields = orjson.loads(line)
-                if number > 1:
-                    events.append(ApplicationEvent(**{**fields, "kind": EventKind(fields["kind"])}))
-                else:
+                if number == 1:
                     check_format(path, fields["format"], FORMAT)
+                else:
+                    fields["kind"] = EventKind(fields["kind"])
+                    events.append(ApplicationEvent(**fields))
             except InputError:
                 raise
             except (ValueError, TypeError, KeyError):

@@ -59,7 +59,7 @@ class HolderConflict:
 
 
 def collect_tenures(events: Iterable[ApplicationEvent]) -> list[Tenure]:
-    """Return the tenures in the order of their first action.
+    """Group the actions into tenures, one per acquisition of a lock, in the order of their first action.
 
     A token identifies a tenure for the whole run. A tenure without one ends with a release or a restart.
     """
@@ -75,6 +75,7 @@ def collect_tenures(events: Iterable[ApplicationEvent]) -> list[Tenure]:
         elif event.kind is EventKind.RELEASED:
             locks.pop(event.lock, None)
         elif event.kind is EventKind.HOLDER:
+            # Continue the tenure if it is known, else begin this new one.
             tenure = Tenure(event.instance, event.lock, event.token, event.hold_id)
             if event.token is None:
                 tenure = locks.setdefault(event.lock, {}).setdefault(event.hold_id, tenure)
@@ -94,6 +95,7 @@ def find_conflicts(tenures: Sequence[Tenure]) -> list[HolderConflict]:
 
     conflicts: dict[frozenset[int], HolderConflict] = {}
     for finding in result.details["examples"]:
+        # The number of a process is the index of its tenure, so the lower one began first.
         pair = frozenset(operations[index].process for index in finding["operations"])
         if pair not in conflicts:
             conflicts[pair] = _make_conflict(finding, tenures[min(pair)], tenures[max(pair)])
@@ -126,9 +128,11 @@ def _earliest_ns(action: ApplicationEvent) -> int:
 
 
 def _make_conflict(finding: Mapping[str, Any], stale: Tenure, successor: Tenure) -> HolderConflict:
+    """Return a finding of the lock checker as a conflict, timed by the first action after the takeover."""
     # An instance may be deposed before its first action. Then only its token shows that it is the older holder.
     if stale.token is not None and successor.token is not None and stale.token > successor.token:
         stale, successor = successor, stale
 
-    late_ns = (action.time_ns for action in stale.actions if _earliest_ns(action) >= successor.start_ns)
-    return HolderConflict(finding["name"], stale, successor, next(late_ns, max(stale.start_ns, successor.start_ns)))
+    late_times_ns = (action.time_ns for action in stale.actions if _earliest_ns(action) >= successor.start_ns)
+    both_begun_ns = max(stale.start_ns, successor.start_ns)
+    return HolderConflict(finding["name"], stale, successor, time_ns=next(late_times_ns, both_begun_ns))

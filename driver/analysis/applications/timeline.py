@@ -64,6 +64,7 @@ def build_application_story(folder: Path, began_ns: int, notes: list[str]) -> di
     if max(len(tenures), len(leases)) > _DRAWN_BARS:
         notes.append(f"only the first {_DRAWN_BARS:,} holders and leases are drawn (raftmon timeline -v lists all)")
 
+    # Of a long run, only every n-th action is drawn.
     step = len(events) // _DRAWN_ACTIONS + 1
     holder_bars = [
         {

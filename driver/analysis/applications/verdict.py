@@ -75,10 +75,11 @@ def check_holders(events: Sequence[ApplicationEvent]) -> Result:
 
 
 def _count_handovers(tenures: Sequence[Tenure]) -> int:
+    """Count how often a lock passed from one instance to another."""
     holders: dict[str, str] = {}
     handovers = 0
     for tenure in tenures:
-        if holders.get(tenure.lock, tenure.instance) != tenure.instance:
+        if tenure.lock in holders and holders[tenure.lock] != tenure.instance:
             handovers += 1
         holders[tenure.lock] = tenure.instance
     return handovers

@@ -19,8 +19,10 @@ from raftmon.monitor.packets.tcp_table import Budget, Flow
 from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
-CLIENT, SERVER = 0, 1
-_LARGEST = 1 << 29
+CLIENT = 0
+SERVER = 1
+_MAX_MESSAGE_BYTES = 1 << 29
+_SIZE_BYTES = 4
 _UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError, struct.error)
 _UNKNOWN_IMPACTS = (Impact.UNKNOWN, Impact.RENUMBERS)
 ANY_EFFECT = BroadEffect(Impact.UNKNOWN, ALL_KEYS, all_spaces=True)
@@ -67,15 +69,20 @@ class Conversation:
     """Whether ``recognises`` proves the system. If not, the subclass calls ``confirm``."""
 
     def __init__(self, capture: CaptureContext, client: Flow, server: Flow, *, joined: bool) -> None:
-        self.capture, self.observed, self.joined = capture, capture.observed, joined
+        self.capture = capture
+        self.observed = capture.observed
+        self.joined = joined  # whether the connection began before the capture
         self.server = address(server)
         self.address = address(client)
-        self.clients: dict[str, int] = {}
+        self.clients: dict[str, int] = {}  # this client's number in each database that it has used
         self.use_space("")
-        self._held = (bytearray(), bytearray())
-        self._need = [0, 0]
-        self._first: list[Any] = [None, None]
-        self._lost = [joined, joined]
+
+        # The incomplete message of each side, indexed by CLIENT or SERVER.
+        self._buffers = (bytearray(), bytearray())
+        self._needed_bytes = [0, 0]
+        self._first_packet: list[Any] = [None, None]
+        self._out_of_sync = [joined, joined]
+
         self._is_confirmed = False
         if self.is_certain:
             self.confirm()
@@ -141,32 +148,37 @@ class Conversation:
         return functools.partial(self.data, side)
 
     def data(self, side: int, payload: bytes, mark: Any) -> None:
-        """Take the next bytes of one side."""
-        if self._lost[side]:
+        """Parse the next bytes of one side into messages, and buffer an incomplete one. ``mark`` is their packet."""
+        # After a gap, skip packets until one begins with a message.
+        if self._out_of_sync[side]:
             if not self.resumes(side, payload):
                 return
-            self._lost[side] = False
-        held = self._held[side]
-        if held:
-            held += payload
-            if len(held) < self._need[side]:
+            self._out_of_sync[side] = False
+
+        buffer = self._buffers[side]
+        if buffer:
+            buffer += payload
+            if len(buffer) < self._needed_bytes[side]:
                 return
-            payload = bytes(held)
-            held.clear()
+            payload = bytes(buffer)
+            buffer.clear()
         else:
-            self._first[side] = mark
-        offset, size, self._need[side] = 0, len(payload), 0
+            self._first_packet[side] = mark
+
+        offset = 0
+        size = len(payload)
+        self._needed_bytes[side] = 0
         try:
             while offset < size:
                 message, offset = self.message(side, payload, offset)
-                self.take(side, message, self._first[side], mark)
-                self._first[side] = mark
-        except Incomplete as more:
-            if more.size > _LARGEST:
+                self.take(side, message, self._first_packet[side], mark)
+                self._first_packet[side] = mark
+        except Incomplete as incomplete:
+            if incomplete.size > _MAX_MESSAGE_BYTES:
                 self.hole(side)
                 return
-            self._need[side] = more.size
-            held += payload[offset:]
+            self._needed_bytes[side] = incomplete.size
+            buffer += payload[offset:]
         except _UNREADABLE as error:
             self.capture.taps.not_understood(size - offset, error)
             self.hole(side)
@@ -174,8 +186,8 @@ class Conversation:
     def hole(self, side: int) -> None:
         """Continue after missing bytes, at the next packet that begins with a message."""
         self.capture.counts["gaps"] += 1
-        self._held[side].clear()
-        self._lost[side] = True
+        self._buffers[side].clear()
+        self._out_of_sync[side] = True
         self.lose()
 
     def unanswered(self) -> None:
@@ -189,13 +201,15 @@ class SizedConversation(Conversation):
     max_message: ClassVar[int]
 
     def message(self, side: int, data: bytes, offset: int) -> tuple[Any, int]:
-        start, size = offset + 4, int.from_bytes(data[offset : offset + 4], "big")
+        """Return the size-prefixed message at ``offset``, and the offset after it."""
+        start = offset + _SIZE_BYTES
+        size = int.from_bytes(data[offset:start], "big")
         if len(data) < start:
             raise Incomplete
         if not 4 <= size <= self.max_message:
             raise Malformed("no size of a message")
         if start + size > len(data):
-            raise Incomplete(4 + size)
+            raise Incomplete(_SIZE_BYTES + size)
         return data[start : start + size], start + size
 
 

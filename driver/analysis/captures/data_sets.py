@@ -55,27 +55,30 @@ def join_servers(
 
     These are the servers of one of ``clusters``, and those between which ``enough`` values have passed.
     """
-    leaders = {data_set.server: data_set.server for data_set in data_sets.values()}
+    representatives = {data_set.server: data_set.server for data_set in data_sets.values()}
 
     def join(first: str, second: str) -> None:
-        kept = leaders[first]
-        replaced = leaders[second]
-        leaders.update({server: kept for server, leader in leaders.items() if leader == replaced})
+        kept = representatives[first]
+        replaced = representatives[second]
+        representatives.update({server: kept for server, current in representatives.items() if current == replaced})
 
     for cluster in clusters:
-        members = [server for server in cluster if server in leaders]
+        members = [server for server in cluster if server in representatives]
         for member in members[1:]:
             join(members[0], member)
 
-    if len(set(leaders.values())) > 1:
+    # A value that was written through one server and read through another suggests that they share their data.
+    if len(set(representatives.values())) > 1:
         servers = {
-            client: data_set._replace(server=leaders[data_set.server], space="")
+            client: data_set._replace(server=representatives[data_set.server], space="")
             for client, data_set in data_sets.items()
         }
         for (writer, reader), count in Counter(_shared_values(servers, rows)).items():
             if count >= enough:
                 join(writer.server, reader.server)
-    return {client: data_set._replace(server=leaders[data_set.server]) for client, data_set in data_sets.items()}
+    return {
+        client: data_set._replace(server=representatives[data_set.server]) for client, data_set in data_sets.items()
+    }
 
 
 def join_spaces(
@@ -85,11 +88,15 @@ def join_spaces(
     effects: Iterable[TimedEffect],
     enough: int,
 ) -> dict[int, DataSet]:
-    """Return each client's data set, with an uncertain space replaced by one whose writes it saw ``enough`` times."""
-    leaders = {data_set: data_set for data_set in data_sets.values()}
-    if len(leaders) < 2 or not any(data_set.is_uncertain for data_set in leaders):
+    """Return each client's data set, with an uncertain space replaced by one whose writes it saw ``enough`` times.
+
+    A space is a database or account. It is uncertain if the client selected it before the capture began.
+    """
+    representatives = {data_set: data_set for data_set in data_sets.values()}
+    if len(representatives) < 2 or not any(data_set.is_uncertain for data_set in representatives):
         return data_sets
 
+    # A reader saw a writer if it read one of its versions, or a change that only this writer explains.
     by_key = defaultdict(list)
     for row in registers:
         by_key[row.key].append(row)
@@ -98,17 +105,20 @@ def join_spaces(
 
     evidence: Counter[frozenset[DataSet]] = Counter()
     for writer, reader in chain(_shared_values(data_sets, versions), chain.from_iterable(changes)):
-        pair = frozenset((leaders[writer], leaders[reader]))
+        pair = frozenset((representatives[writer], representatives[reader]))
         evidence[pair] += 1
         if len(pair) == 2 and evidence[pair] >= enough:
+            # Merge the two. A certain space sorts first, so its name is kept.
             kept, replaced = sorted(pair, key=attrgetter("is_uncertain", "space"))
             if kept.server == replaced.server and kept.may_be(replaced):
-                leaders.update({member: kept for member, leader in leaders.items() if leader == replaced})
-    return {client: leaders[data_set] for client, data_set in data_sets.items()}
+                representatives.update(
+                    {member: kept for member, current in representatives.items() if current == replaced}
+                )
+    return {client: representatives[data_set] for client, data_set in data_sets.items()}
 
 
 def _shared_values(data_sets: Mapping[int, DataSet], rows: Iterable[OperationRow]) -> Iterator[tuple[DataSet, DataSet]]:
-    """Yield (writer's, reader's) for each value that was written in only one data set, and then read in another."""
+    """Yield (writing data set, reading data set) for each value that only one wrote, and another one then read."""
     first_writes: dict[tuple[str, str], dict[DataSet, int]] = defaultdict(dict)
     first_reads: dict[tuple[str, str, DataSet], int] = {}
     for row in rows:
@@ -129,12 +139,13 @@ def _witnessed_changes(
     data_sets: Mapping[int, DataSet], rows: Sequence[OperationRow], timelines: KeyTimelines
 ) -> Iterator[tuple[DataSet, DataSet]]:
     """Yield (writer's, reader's) whenever a key changed between two operations, and only one writer explains that."""
+    # For each value: when each data set may have written it.
     writes: dict[str, dict[DataSet, list[tuple[int, int]]]] = defaultdict(dict)
     for row in rows:
         if row.f in (WRITE, CAS) and row.outcome != FAIL:
             writes[row.value_after].setdefault(data_sets[row.process], []).append((row.call_ns, row.latest_ns))
 
-    indexed: dict[str, dict[DataSet, Intervals]] = {}
+    write_intervals: dict[str, dict[DataSet, Intervals]] = {}
     previous: dict[DataSet, OperationRow] = {}
     for row in rows:
         if row.outcome != OK or row.f == EXISTS:
@@ -142,14 +153,21 @@ def _witnessed_changes(
         reader = data_sets[row.process]
         before = previous.get(reader)
         previous[reader] = row
-        value = row.value[0] if row.f == CAS else row.value
-        if row.f == WRITE or before is None or value in (None, before.value_after) or before.end_ns >= row.call_ns:
+
+        # The reader must find another value than its previous, completed operation left.
+        value = row.value_before
+        if row.f == WRITE or before is None or before.end_ns >= row.call_ns:
+            continue
+        if value is None or value == before.value_after:
             continue
         if last_end(timelines, row.end_ns, Impact.UNKNOWN, Impact.RENUMBERS) >= before.call_ns:
-            continue
+            continue  # a request that is not understood may have caused the change
 
-        if value not in indexed:
-            indexed[value] = {writer: Intervals(times) for writer, times in writes[value].items()}
-        writers = [writer for writer, times in indexed[value].items() if times.last_end(row.end_ns) >= before.call_ns]
+        # Find the data sets that may have written this value between the two operations.
+        if value not in write_intervals:
+            write_intervals[value] = {writer: Intervals(times) for writer, times in writes[value].items()}
+        writers = [
+            writer for writer, times in write_intervals[value].items() if times.last_end(row.end_ns) >= before.call_ns
+        ]
         if len(writers) == 1:
             yield writers[0], reader

@@ -119,6 +119,11 @@ class OperationRow(NamedTuple):
     proof: Proof = Proof.VALUE
 
     @property
+    def value_before(self) -> Any:
+        """The value that a read returned, or that a cas expected."""
+        return self.value[0] if self.f == CAS else self.value
+
+    @property
     def value_after(self) -> Any:
         """The key's value after a read, write, cas or delete."""
         return self.value[1] if self.f == CAS else self.value

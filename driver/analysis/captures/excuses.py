@@ -50,10 +50,8 @@ def _result_of(row: OperationRow) -> object:
     """Return the value that an operation found: None for no key, _ANY_VALUE for some value, or _NO_RESULT."""
     if row.outcome != OK or row.f == WRITE:
         return _NO_RESULT
-    if row.f == READ:
-        return row.value
-    if row.f == CAS:
-        return row.value[0]
+    if row.f in (READ, CAS):
+        return row.value_before
     if row.extra is None:
         return _NO_RESULT
     return _ANY_VALUE if row.extra[FOUND] else None
@@ -67,7 +65,8 @@ def _range_deletions(rows: Sequence[OperationRow], timelines: KeyTimelines) -> I
     """Yield the deletions of ranges as operations on this key, if they directly precede one of ``rows``."""
     key = rows[0].key
     for timeline in timelines.get(Impact.REMOVES, ()):
-        for timed in dict.fromkeys(timeline.last_before(row.call_ns) for row in rows):
+        preceding = dict.fromkeys(timeline.last_before(row.call_ns) for row in rows)  # without repeats
+        for timed in preceding:
             if timed is not None:
                 yield OperationRow(
                     timed.client, DELETE, key, None, timed.call_ns, timed.end_ns, OK, proof=Proof.NO_EARLIER_EXPIRY
@@ -77,8 +76,10 @@ def _range_deletions(rows: Sequence[OperationRow], timelines: KeyTimelines) -> I
 def _missing_in_listings(rows: Sequence[OperationRow], timelines: KeyTimelines) -> Iterator[OperationRow]:
     """Yield a read of no value for each listing that lacks the key right after it was present."""
     key = rows[0].key
+    present_times_ns = [row.end_ns for row in rows if _shows_presence(row)] if Impact.LISTS in timelines else []
     for timeline in timelines.get(Impact.LISTS, ()):
-        for timed in dict.fromkeys(timeline.first_after(row.end_ns) for row in rows if _shows_presence(row)):
+        next_listings = dict.fromkeys(map(timeline.first_after, present_times_ns))  # without repeats
+        for timed in next_listings:
             if timed is not None and key not in timed.effect.listed:
                 yield OperationRow(timed.client, READ, key, None, timed.call_ns, timed.end_ns, OK)
 
@@ -95,7 +96,10 @@ def _index_by_value(rows: Sequence[OperationRow]) -> dict[object, Intervals]:
 
 
 def needs_excuses(rows: Sequence[OperationRow]) -> bool:
-    """Whether an expiry from before the capture may explain a result on a key that no uncertain effect reaches."""
+    """Whether a key may have vanished by an expiry that was set before the capture.
+
+    That takes an operation that shows the key without clearing its expiry, and a later one that finds no key.
+    """
     absent_ns = [row.end_ns for row in rows if row.value is None or (row.f == CAS and row.value[0] is None)]
     if not absent_ns:
         return False
@@ -115,6 +119,7 @@ class KeyExcuses:
     def __init__(
         self, rows: list[OperationRow], timelines: KeyTimelines, foreign: Sequence[OperationRow], *, began_empty: bool
     ) -> None:
+        # Listings and deletions of ranges count as reads and deletes of this key.
         rows = [*rows, *_missing_in_listings(rows, timelines)]
         self._rows = sorted([*rows, *_range_deletions(rows, timelines)], key=attrgetter("call_ns"))
         self._timelines = timelines
@@ -124,45 +129,57 @@ class KeyExcuses:
         present = [row for row in self._rows if _shows_presence(row)]
         self._presence_calls = [row.call_ns for row in present]
         self._presence_ends = sorted(row.latest_ns for row in present)
+        # From its first such appearance on, the key may have an expiry that was set before the capture.
         inheriting = (row.call_ns for row in present if not self._ends_expiry(row))
         self._old_expiry_from_ns = None if began_empty else next(inheriting, None)
 
         # The latest call of a completed operation that showed the value, showed no key, and ended all expiries.
-        self._known_ns = _CAPTURE_START
+        self._value_known_ns = _CAPTURE_START
         self._absent_ns = _CAPTURE_START
-        self._lasting_ns = _CAPTURE_START
+        self._no_expiry_ns = _CAPTURE_START
 
     def apply(self, explainer: int, counts: ExcuseCounts) -> Iterator[OperationRow]:
-        """Yield the operations without their excused results. The client ``explainer`` gets the added writes."""
-        running: list[tuple[int, int, OperationRow]] = []
+        """Yield the operations without their excused results. The client ``explainer`` gets the added writes.
+
+        A result is excused if an uncertain effect, such as an expiry, may have come after the value was last known.
+        """
+        running: list[tuple[int, int, OperationRow]] = []  # a heap of (end, number, operation)
         for number, row in enumerate(self._rows):
             while running and running[0][0] < row.call_ns:
-                self._complete(heappop(running)[2])
+                _, _, completed = heappop(running)
+                self._note_completed(completed)
 
             result = _result_of(row)
             excuse_ns = LONG_AGO if result is _NO_RESULT else self._find_excuse(row, result)
-            is_excused = excuse_ns >= self._known_ns
+            is_excused = excuse_ns >= self._value_known_ns
             counts.excused += is_excused
             if not is_excused:
                 yield row
             elif row.f == READ and excuse_ns >= row.call_ns:
+                # The effect was still possible during the read, so the read proves nothing.
                 counts.left_out += 1
                 continue
             elif row.f != EXISTS:
+                # An unconditional change gives the key the value that later results are checked against.
                 f = DELETE if row.value_after is None else WRITE
                 change = row._replace(f=f, value=row.value_after, extra=None)
-                yield from (change._replace(process=explainer), row) if row.f == READ else (change,)
+                if row.f == READ:
+                    yield change._replace(process=explainer)
+                    yield row
+                else:
+                    yield change
 
             if row.outcome == OK and row.proof != Proof.MAYBE_OTHER_TYPE:
                 heappush(running, (row.end_ns, number, row))
 
-    def _complete(self, row: OperationRow) -> None:
+    def _note_completed(self, row: OperationRow) -> None:
+        """Advance the times at which the key last had a known value, was absent, and had no expiry."""
         if row.f != EXISTS:
-            self._known_ns = max(self._known_ns, row.call_ns)
+            self._value_known_ns = max(self._value_known_ns, row.call_ns)
         if not _shows_presence(row):
             self._absent_ns = max(self._absent_ns, row.call_ns)
         if self._ends_expiry(row):
-            self._lasting_ns = max(self._lasting_ns, row.call_ns)
+            self._no_expiry_ns = max(self._no_expiry_ns, row.call_ns)
 
     def _ends_expiry(self, row: OperationRow) -> bool:
         if row.proof == Proof.NO_EARLIER_EXPIRY:
@@ -175,6 +192,7 @@ class KeyExcuses:
         if result is None and not self._may_have_been_present(row):
             return LONG_AGO
 
+        # Any result may come from a request that is not understood, or from a write through another address.
         timelines = self._timelines
         unknown_ns = last_end(timelines, row.end_ns, Impact.UNKNOWN, Impact.RENUMBERS)
         excuse_ns = unknown_ns
@@ -185,21 +203,24 @@ class KeyExcuses:
         if result is not None:
             return excuse_ns
 
-        # A certain removal that has ended is among the operations.
+        # The key was found absent. A removal excuses that only while it runs: one that has ended is an operation.
         if last_end(timelines, row.end_ns, Impact.REMOVES) >= row.call_ns:
             return row.call_ns
         if self._may_have_expired(row, unknown_ns):
-            excuse_ns = max(excuse_ns, self._known_ns)
+            excuse_ns = max(excuse_ns, self._value_known_ns)
         return max(excuse_ns, last_end(timelines, row.end_ns, Impact.MAY_REMOVE))
 
     def _may_have_been_present(self, row: OperationRow) -> bool:
         """Whether another operation may have left the key present since it was last absent."""
         begun = bisect_right(self._presence_calls, row.end_ns)
         superseded = bisect_left(self._presence_ends, self._absent_ns)
-        return begun - superseded > _shows_presence(row)
+        own = 1 if _shows_presence(row) else 0
+        return begun - superseded > own
 
     def _may_have_expired(self, row: OperationRow, unknown_ns: int) -> bool:
+        """Whether the key may have an expiry from before the capture, or one that was set since it last had none."""
         inherited_ns = self._old_expiry_from_ns
-        if self._lasting_ns == _CAPTURE_START and inherited_ns is not None and inherited_ns <= row.end_ns:
+        if self._no_expiry_ns == _CAPTURE_START and inherited_ns is not None and inherited_ns <= row.end_ns:
             return True
-        return max(unknown_ns, last_end(self._timelines, row.end_ns, Impact.EXPIRES)) >= self._lasting_ns
+        expiry_set_ns = max(unknown_ns, last_end(self._timelines, row.end_ns, Impact.EXPIRES))
+        return expiry_set_ns >= self._no_expiry_ns

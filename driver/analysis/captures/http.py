@@ -31,6 +31,12 @@ class Exchange(NamedTuple):
     response: bytes = b""
 
 
+class _PendingRequest(NamedTuple):
+    head: Request
+    exchange: Exchange
+    last_packet: Any
+
+
 class HttpConversation(TappedConversation):
     """One client of an interface over HTTP. Subclasses write ``exchange``."""
 
@@ -39,9 +45,10 @@ class HttpConversation(TappedConversation):
 
     def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
+        # The HTTP parsers ("taps") use ``out`` and ``waiting``, and call ``read`` with each message.
         self.out = capture
         self.waiting: deque[Request] = deque()
-        self._sent: deque[tuple[Request, Exchange, Any]] = deque()
+        self._pending: deque[_PendingRequest] = deque()
         self._taps = body_taps(self, client, server, joined=joined)
 
     def exchange(self, exchange: Exchange) -> None:
@@ -51,8 +58,8 @@ class HttpConversation(TappedConversation):
     def close(self) -> None:
         for tap in self._taps:
             tap.end()
-        while self._sent:
-            self._unanswered()
+        while self._pending:
+            self._give_up_oldest()
 
     def understood(self, read: Any, raw: bytes, *arguments: Any) -> None:
         """Call ``read(*arguments)``. If this cannot parse the message ``raw``, count its bytes as not understood."""
@@ -64,29 +71,38 @@ class HttpConversation(TappedConversation):
     def read(self, head: Request | Response, body: bytes, _channel: None, first: Any, mark: Any) -> None:
         """Process a complete request or response. Responses are in the order of the requests."""
         if isinstance(head, Request):
-            url = urlsplit(head.path)
-            parameters = dict(reversed(parse_qsl(url.query, keep_blank_values=True)))  # the first one of a name counts
-            exchange = Exchange(
-                head.method, unquote(url.path, "latin-1"), parameters, body, head.headers, self.capture.time_ns(mark)
-            )
-            self._sent.append((head, exchange, mark))
-            if len(self._sent) > _MOST_WAITING:
-                self._unanswered()
-            return
-        if not any(request is head.request for request, _, _ in self._sent):
+            self._add_request(head, body, last_packet=mark)
+        else:
+            self._pair_response(head, body, first_packet=first)
+
+    def _add_request(self, head: Request, body: bytes, last_packet: Any) -> None:
+        """Keep a request until its response comes."""
+        url = urlsplit(head.path)
+        parameters = dict(reversed(parse_qsl(url.query, keep_blank_values=True)))  # the first one of a name counts
+        path = unquote(url.path, "latin-1")
+        exchange = Exchange(head.method, path, parameters, body, head.headers, self.capture.time_ns(last_packet))
+
+        self._pending.append(_PendingRequest(head, exchange, last_packet))
+        if len(self._pending) > _MOST_WAITING:
+            self._give_up_oldest()
+
+    def _pair_response(self, head: Response, body: bytes, first_packet: Any) -> None:
+        """Record a response with its request. Older requests will not get a response any more."""
+        if not any(pending.head is head.request for pending in self._pending):
             return  # its request came before the capture, or is missing
-        while self._sent[0][0] is not head.request:
-            self._unanswered()
-        if not self.capture.acknowledges(first, self._sent[0][2]):
-            self._unanswered()
+        while self._pending[0].head is not head.request:
+            self._give_up_oldest()
+        if not self.capture.acknowledges(first_packet, self._pending[0].last_packet):
+            self._give_up_oldest()  # the server sent this before it had the complete request
             return
-        _, exchange, _ = self._sent.popleft()
+
+        exchange = self._pending.popleft().exchange
         if head.headers.get("content-encoding") == "gzip":
             body = unpacked(body, self.max_message)
-        self.exchange(exchange._replace(end_ns=self.capture.time_ns(first), status=head.status, response=body))
+        self.exchange(exchange._replace(end_ns=self.capture.time_ns(first_packet), status=head.status, response=body))
 
-    def _unanswered(self) -> None:
+    def _give_up_oldest(self) -> None:
         """Record the oldest request, whose response is not in the capture."""
-        _, exchange, _ = self._sent.popleft()
+        exchange = self._pending.popleft().exchange
         self.unanswered()
         self.understood(self.exchange, exchange.body, exchange)

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from pathlib import Path
-from typing import IO
+from typing import IO, NamedTuple
 
 from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.driver.analysis.captures.reader import Traffic
@@ -36,10 +36,18 @@ _POLL_NS = 200_000_000
 _WINDOW_NS = 60_000_000_000
 _MAX_OPERATIONS = 100_000  # operations that are checked at once
 _CHECK_TIMEOUT_S = 60.0
+_PACKETS_PER_CLOCK_READ = 64
 
 
 _CheckResults = tuple[list[Result], list[int]]
 """The results of a check, and the delays (ns) of the reads since the last one."""
+
+
+class _LossSample(NamedTuple):
+    """The sum of all dropped packets and unread bytes up to a time. Only whether it grows matters."""
+
+    time_ns: int
+    total: int
 
 
 class ClientWatch:
@@ -67,25 +75,27 @@ class ClientWatch:
         self._traffic = Traffic(self._observed, tls_keys)
         self._table = self._traffic.table()
         self._packets = self._dropped = 0
-        self._ended_ns = 0
+        self._stop_requested_ns = 0
 
         self._process: BaseProcess | None = None
         self._result_pipe: Connection | None = None
-        self._began_ns = self._due_ns = self._since_ns = self._check_began_ns = time.monotonic_ns()
-        self._due_ns += _CHECK_INTERVAL_NS
-        self._missing: deque[tuple[int, int]] = deque([(0, 0)])
+        self._began_ns = time.monotonic_ns()
+        self._reported_until_ns = self._began_ns
+        self._check_began_ns = self._began_ns
+        self._next_check_ns = self._began_ns + _CHECK_INTERVAL_NS
+        self._losses = deque([_LossSample(time_ns=0, total=0)])
         self._reported_operations = 0
         self._submitted_operations = 0
 
-        self._silent = False
-        self._late = 0
-        self._latest_ns = 0
+        self._silence_reported = False
+        self._late_reads = 0
+        self._max_lateness_ns = 0
         self._skipped_operations = 0
         self._verdicts = {Valid.YES: 0, Valid.NO: 0, Valid.UNKNOWN: 0}
-        self._decisive: dict[Valid, str] = {}
+        self._first_sentences: dict[Valid, str] = {}
 
     def _handle_signal(self, number: int, _: object) -> None:
-        self._ended_ns = time.monotonic_ns()
+        self._stop_requested_ns = time.monotonic_ns()
         signal.signal(number, signal.default_int_handler)  # a second one also ends the last check
 
     def run(self) -> int:
@@ -102,20 +112,27 @@ class ClientWatch:
             return self._conclude()
 
     def _follow(self, file: IO[bytes] | None) -> None:
+        """Read packets and start checks, up to the last packet before a signal. ``file`` gets a copy of each packet."""
         writer = PcapngWriter(["clients"], time.time_ns() - time.monotonic_ns(), "raftmon")
         if file is not None:
             file.write(writer.header)
 
         next_poll_ns = 0
-        while (packet := self._socket.packet()) is not None or not self._ended_ns:
+        while (packet := self._socket.packet()) is not None or not self._stop_requested_ns:
             if packet is not None:
-                if self._ended_ns and packet[0] > self._ended_ns:
+                time_ns, data = packet
+                if self._stop_requested_ns and time_ns > self._stop_requested_ns:
                     break
                 self._packets += 1
-                self._table.packet(packet[1], (packet[0], 0, CapturedPacket(self._packets, *packet)))
+                mark = (time_ns, 0, CapturedPacket(self._packets, time_ns, data))  # 0: the only capture
+                self._table.packet(data, mark)
                 if file is not None:
-                    file.write(writer.packet(0, *packet))
-            if (packet is None or not self._packets % 64) and (now_ns := time.monotonic_ns()) >= next_poll_ns:
+                    file.write(writer.packet(0, time_ns, data))
+                if self._packets % _PACKETS_PER_CLOCK_READ:
+                    continue
+
+            now_ns = time.monotonic_ns()
+            if now_ns >= next_poll_ns:
                 next_poll_ns = now_ns + _POLL_NS
                 self._poll_checks(now_ns)
                 if file is not None:
@@ -126,32 +143,38 @@ class ClientWatch:
         if self._result_pipe is not None:
             if not self._result_pipe.poll():
                 if self._observed.size > 3 * _MAX_OPERATIONS:  # more than can be checked
-                    self._skipped_operations += max(
-                        0, self._observed.operations - self._submitted_operations - _MAX_OPERATIONS
-                    )
-                    self._submitted_operations = self._observed.operations - _MAX_OPERATIONS
-                    self._forget(now_ns)
+                    self._skip_backlog(now_ns)
                 return
             self._report_check(*self._receive_results())
             # Pause as long as the check took, so that checks use at most half of a CPU.
-            self._due_ns = max(self._due_ns, now_ns + (now_ns - self._check_began_ns))
+            self._next_check_ns = max(self._next_check_ns, now_ns + (now_ns - self._check_began_ns))
 
-        if now_ns >= self._due_ns or self._observed.size > 2 * _MAX_OPERATIONS:
-            self._due_ns = now_ns + _CHECK_INTERVAL_NS
+        if now_ns >= self._next_check_ns or self._observed.size > 2 * _MAX_OPERATIONS:
+            self._next_check_ns = now_ns + _CHECK_INTERVAL_NS
             if self._observed.operations == self._reported_operations:
                 self._report_silence()
             else:
-                self._forget(now_ns)
+                self._slide_window(now_ns)
                 self._start_check(now_ns)
 
-    def _forget(self, now_ns: int) -> None:
+    def _skip_backlog(self, now_ns: int) -> None:
+        """Give up all but the newest unchecked operations, to bound the memory while a check is slow."""
+        backlog = self._observed.operations - self._submitted_operations
+        self._skipped_operations += max(0, backlog - _MAX_OPERATIONS)
+        self._submitted_operations = self._observed.operations - _MAX_OPERATIONS
+        self._slide_window(now_ns)
+
+    def _slide_window(self, now_ns: int) -> None:
+        """Sample how much traffic was lost, and forget the operations that are too old or too many for a check."""
         self._dropped += self._socket.dropped()
         traffic = self._traffic
         traffic.record_strays()
-        self._missing.append((now_ns, self._dropped + traffic.missing_bytes + traffic.taps.unparsed))
+        self._losses.append(_LossSample(now_ns, self._dropped + traffic.missing_bytes + traffic.taps.unparsed))
+
         before_ns = max(now_ns - _WINDOW_NS, self._observed.time_of_last(_MAX_OPERATIONS))
-        while len(self._missing) > 1 and self._missing[1][0] < before_ns:
-            self._missing.popleft()
+        # One sample from before the window stays, as the baseline for losses within it.
+        while len(self._losses) > 1 and self._losses[1].time_ns < before_ns:
+            self._losses.popleft()
         self._observed.forget(before_ns)
 
     def _start_check(self, now_ns: int) -> None:
@@ -165,21 +188,24 @@ class ClientWatch:
         self._submitted_operations = self._observed.operations
 
     def _check(self, answers: Connection) -> None:
-        for number in (signal.SIGINT, signal.SIGTERM):  # the first process ends this one
-            signal.signal(number, signal.SIG_IGN if number == signal.SIGINT else signal.SIG_DFL)
+        """Run the checkers in the forked process, and send their results. Only the parent reacts to Ctrl-C."""
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
         gc.freeze()
         answers.send(self._run_checkers())
 
     def _run_checkers(self) -> _CheckResults:
+        """Check the recent operations. Return the results, and the delays of the late reads not yet reported."""
+        nothing_lost = self._losses[0].total == self._losses[-1].total
         registers, versions = self._observed.histories(Path("clients"), closed=self._closed)
         results = check_histories(
             (registers, versions, self._observed.log_history(Path("clients"))),
             self._observed.others,
             lambda checker, history: check_safely(checker, history, _CHECK_TIMEOUT_S),
             closed=self._closed,
-            complete=self._missing[0][1] == self._missing[-1][1],
+            complete=nothing_lost,
         )
-        if self._missing[0][1] != self._missing[-1][1]:
+        if not nothing_lost:
             unread = self._traffic.describe_unread() or "the kernel dropped packets"
             results.append(
                 Result(Valid.UNKNOWN, "capture", f"unknown: a part of the traffic was not checked: {unread}")
@@ -187,7 +213,7 @@ class ClientWatch:
         elif unchecked := describe_unchecked(self._observed, registers):
             results.append(Result(Valid.UNKNOWN, "capture", f"unknown: {unchecked}"))
 
-        late = [delay_ns for read, delay_ns in late_reads(versions) if (read.return_ns or 0) > self._since_ns]
+        late = [delay_ns for read, delay_ns in late_reads(versions) if (read.return_ns or 0) > self._reported_until_ns]
         return results, late
 
     def _receive_results(self) -> _CheckResults:
@@ -209,18 +235,18 @@ class ClientWatch:
         self._verdicts[verdict] += 1
         number = self._submitted_operations - self._reported_operations
         self._reported_operations = self._submitted_operations
-        self._late += len(late_ns)
-        self._latest_ns = max(self._latest_ns, *late_ns, 0)
-        self._since_ns = self._check_began_ns
-        self._silent = False
+        self._late_reads += len(late_ns)
+        self._max_lateness_ns = max(self._max_lateness_ns, *late_ns, 0)
+        self._reported_until_ns = self._check_began_ns
+        self._silence_reported = False
 
-        late = _lateness(len(late_ns), max(late_ns, default=0))
+        late = _describe_late_reads(len(late_ns), max(late_ns, default=0))
         _say(f"{_clock()}  {verdict.value:<7}  {number:>7,} operations{late}")
         if verdict is Valid.YES:
             return
         for result in results:
             if result.valid is verdict:
-                self._decisive.setdefault(verdict, f"{result.sentence} ({_clock()})")
+                self._first_sentences.setdefault(verdict, f"{result.sentence} ({_clock()})")
                 _say(f"          {result.sentence}")
                 if result.counterexample is not None:
                     for line in result.counterexample.timeline.splitlines():
@@ -229,9 +255,9 @@ class ClientWatch:
 
     def _report_silence(self) -> None:
         """Say once that there is nothing to check, and why."""
-        if self._silent:
+        if self._silence_reported:
             return
-        self._silent = True
+        self._silence_reported = True
         why = "no operations"
         if not self._observed.operations:
             why = "no operations yet" if self._packets else "no packets yet"
@@ -246,7 +272,7 @@ class ClientWatch:
             self._report_check(*self._receive_results())
         self._table.finish()
         if self._observed.operations > self._reported_operations:
-            self._forget(time.monotonic_ns())
+            self._slide_window(time.monotonic_ns())
             self._check_began_ns = time.monotonic_ns()
             self._start_check(self._check_began_ns)
             self._report_check(*self._receive_results())
@@ -256,8 +282,22 @@ class ClientWatch:
         if self._dropped:
             _say(f"note: the kernel dropped {self._dropped:,} packets, as there were too many")
 
-        verdict = next((candidate for candidate in (Valid.NO, Valid.UNKNOWN) if self._verdicts[candidate]), Valid.YES)
-        why = self._decisive.get(verdict, "")
+        verdict, why = self._decide_verdict()
+        reason = f": {why}" if why else ""
+        seconds = (time.monotonic_ns() - self._began_ns) / 1e9
+        late = _describe_late_reads(self._late_reads, self._max_lateness_ns)
+        _say(f"verdict: {verdict.value}{reason}; {self._observed.operations:,} operations in {seconds:.0f} s{late}")
+        return verdict.exit_status
+
+    def _decide_verdict(self) -> tuple[Valid, str]:
+        """Return the worst verdict of all checks, and its reason. Skipped operations rule out *valid*."""
+        verdict = Valid.YES
+        if self._verdicts[Valid.NO]:
+            verdict = Valid.NO
+        elif self._verdicts[Valid.UNKNOWN]:
+            verdict = Valid.UNKNOWN
+
+        why = self._first_sentences.get(verdict, "")
         if self._skipped_operations:
             why = f"{self._skipped_operations:,} operations came faster than they can be checked"
             verdict = verdict if verdict is Valid.NO else Valid.UNKNOWN
@@ -267,16 +307,10 @@ class ClientWatch:
             if self._traffic.has_responses:
                 why = "no request is an operation that can be checked"
 
-        seconds = (time.monotonic_ns() - self._began_ns) / 1e9
-        why = why.removeprefix(f"{verdict.value}: ")
-        _say(
-            f"verdict: {verdict.value}{': ' * bool(why)}{why}; {self._observed.operations:,} operations in "
-            f"{seconds:.0f} s{_lateness(self._late, self._latest_ns)}"
-        )
-        return verdict.exit_status
+        return verdict, why.removeprefix(f"{verdict.value}: ")
 
 
-def _lateness(reads: int, most_ns: int) -> str:
+def _describe_late_reads(reads: int, most_ns: int) -> str:
     return f", {reads:,} reads late by up to {milliseconds(most_ns)}" if reads else ""
 
 

@@ -66,7 +66,10 @@ class ObservedLogs:
         self._sends: list[_Send] = []
         self._polls: list[_Poll] = []
         self._deletions: list[tuple[int, str]] = []
-        self.operations = self.unread = self.left_out = self.unpolled = 0
+        self.operations = 0
+        self.unread = 0
+        self.left_out = 0  # requests after the deletion of their topic
+        self.unpolled = 0  # acknowledged records that no consumer read past
 
     def __len__(self) -> int:
         return len(self._sends) + len(self._polls)
@@ -93,7 +96,7 @@ class ObservedLogs:
         self._deletions.append((call_ns, topic))
 
     def _name_logs(self, servers: Mapping[int, str | None]) -> None:
-        """Give each log one name, which differs between clusters and between the lives of a topic."""
+        """Rename the requests' logs to ``[CLUSTER: ]TOPIC-PARTITION[~N]``. N counts the deletions of the topic."""
         clusters = {client: self._cluster_of(servers[client] or "") for client in self.clients()}
         has_several = len(set(clusters.values())) > 1
         logs: dict[tuple[str, str], list[_Send | _Poll]] = {}
@@ -102,7 +105,9 @@ class ObservedLogs:
             topic = self.topic_names.get(topic, topic)
             prefix = f"{clusters[request.client]}: " if has_several and not topic.startswith(TOPIC_ID) else ""
             logs.setdefault((topic, f"{prefix}{topic}-{partition}"), []).append(request)
-        self.unnamed_topics = len({topic.startswith(TOPIC_ID) for topic, _ in logs}) > 1
+        # If some topics have only an id and others a name, two of them may be the same topic.
+        is_given_by_id = [topic.startswith(TOPIC_ID) for topic, _ in logs]
+        self.unnamed_topics = any(is_given_by_id) and not all(is_given_by_id)
 
         named: list[_Send | _Poll] = []
         for (topic, log), requests in logs.items():
@@ -131,59 +136,101 @@ class ObservedLogs:
     def history(self, clients: dict[int, NamedProcess], servers: Mapping[int, str | None], meta: Meta) -> History:
         """Return the history. May be called once."""
         self._name_logs(servers)
-        operations: list[Operation] = []
-        processes: dict[tuple[int, str, bool], NamedProcess] = {}  # each client has one for each log
+        builder = _HistoryBuilder(clients, servers, _KnownOffsets(self._sends, self._polls))
+        builder.add_polls(self._polls)
+        builder.add_sends(self._sends)
+        builder.add_outside_sends()
+        self.unpolled += builder.unpolled
+        return History(builder.operations, meta=meta)
 
-        def add(request: _Poll | _Send, f: str, value: Any, end_ns: int | None, *, apart: bool = False) -> None:
-            """Add an operation. With ``apart``, it has its own process, as the order of its client's is unknown."""
-            index = len(operations)
-            if not index % MEMORY_CHECK_INTERVAL:
-                check_memory()
-            process_key = (-1 - index if apart else request.client, request.log, f == "send")
-            process = processes.setdefault(process_key, NamedProcess(len(processes), clients[request.client].name))
-            outcome = Outcome.INFO if end_ns is None else Outcome.OK
-            node = servers[request.client]
-            operations.append(Operation(process, f, None, value, request.call_ns, end_ns, outcome, index, node))
 
-        known = _KnownOffsets(self._sends, self._polls)
-        seen: dict[tuple[str, str | None], tuple[_Poll, set[int]]] = {}
-        position: dict[tuple[int, str], int] = {}
-        for poll in _serialize_polls(self._polls):
-            if poll.begin is None or position.get((poll.client, poll.log)) != poll.begin:
+class _HistoryBuilder:
+    """Converts captured requests to the ``operations`` of the workload ``log``."""
+
+    def __init__(
+        self, clients: dict[int, NamedProcess], servers: Mapping[int, str | None], offsets: _KnownOffsets
+    ) -> None:
+        self.operations: list[Operation] = []
+        self.unpolled = 0
+        self._clients = clients
+        self._servers = servers
+        self._offsets = offsets
+        self._processes: dict[tuple[int, str, bool], NamedProcess] = {}
+
+        # By (log, value): the first poll that returned it with all of its offsets, and how often it was sent.
+        self._polled: dict[tuple[str, str | None], tuple[_Poll, set[int]]] = {}
+        self._send_counts: Counter[tuple[str, str | None]] = Counter()
+
+    def add_polls(self, polls: Iterable[_Poll]) -> None:
+        """Add the polls. An ``assign`` precedes each one that does not continue where its client had stopped."""
+        positions: dict[tuple[int, str], int] = {}
+        for poll in _serialize_polls(polls):
+            if poll.begin is None or positions.get((poll.client, poll.log)) != poll.begin:
                 before_ns = poll.call_ns - 1  # at the same time, they would be those of two processes
-                add(poll._replace(call_ns=before_ns), "assign", [poll.log], before_ns)
-            position[poll.client, poll.log] = poll.end
-            records = known.completed(poll)
+                self._add(poll._replace(call_ns=before_ns), "assign", [poll.log], before_ns)
+            positions[poll.client, poll.log] = poll.end
+
+            records = self._offsets.completed(poll)
             for offset, value in records:
-                seen.setdefault((poll.log, value), (poll, set()))[1].add(offset)
-            add(poll, "poll", [["poll", {poll.log: records}]], poll.end_ns)
+                _, offsets = self._polled.setdefault((poll.log, value), (poll, set()))
+                offsets.add(offset)
+            self._add(poll, "poll", [["poll", {poll.log: records}]], poll.end_ns)
 
-        tried: Counter[tuple[str, str | None]] = Counter()
-        unsure: set[tuple[str, str | None]] = set()
-        for sent in self._sends:
-            for record in sent.records:
-                identity = (sent.log, record.value)
-                tried[identity] += 1
-                is_known = sent.end_ns is not None and known.is_passed(sent.log, record.offset)
-                self.unpolled += sent.end_ns is not None and not is_known
-                value = [record.offset, record.value] if is_known else record.value
-                end_ns = sent.end_ns if is_known else None
-                add(sent, "send", [["send", sent.log, value]], end_ns, apart=identity in unsure)
-                if sent.end_ns is None:
-                    unsure.add(identity)  # its client may send it again
+    def add_sends(self, sends: Iterable[_Send]) -> None:
+        """Add a send per record. It counts as acknowledged only if a consumer has read past its offset."""
+        unanswered: set[tuple[str, str | None]] = set()
+        for send in sends:
+            for record in send.records:
+                identity = (send.log, record.value)
+                self._send_counts[identity] += 1
+                may_be_retry = identity in unanswered
 
-        for (log, value), (poll, offsets) in seen.items():
-            for _ in range(len(offsets) - tried[log, value]):
-                add(poll, "send", [["send", log, value]], None, apart=True)
-        return History(operations, meta=meta)
+                value: Any = record.value
+                end_ns = None
+                if send.end_ns is None:
+                    unanswered.add(identity)
+                elif self._offsets.is_passed(send.log, record.offset):
+                    value = [record.offset, record.value]
+                    end_ns = send.end_ns
+                else:
+                    self.unpolled += 1
+                self._add(send, "send", [["send", send.log, value]], end_ns, own_process=may_be_retry)
+
+    def add_outside_sends(self) -> None:
+        """Add sends of clients outside the capture, for values that are in a log more often than they were sent."""
+        for (log, value), (poll, offsets) in self._polled.items():
+            unexplained = len(offsets) - self._send_counts[log, value]
+            for _ in range(unexplained):
+                self._add(poll, "send", [["send", log, value]], end_ns=None, own_process=True)
+
+    def _add(
+        self, request: _Poll | _Send, f: str, value: Any, end_ns: int | None, *, own_process: bool = False
+    ) -> None:
+        """Add an operation. ``own_process`` is for one whose order among its client's operations is unknown."""
+        index = len(self.operations)
+        if not index % MEMORY_CHECK_INTERVAL:
+            check_memory()
+
+        # A client has a sending and a polling process for each log. No client has a negative number.
+        owner = -1 - index if own_process else request.client
+        new_process = NamedProcess(len(self._processes), self._clients[request.client].name)
+        process = self._processes.setdefault((owner, request.log, f == "send"), new_process)
+
+        outcome = Outcome.INFO if end_ns is None else Outcome.OK
+        node = self._servers[request.client]
+        self.operations.append(Operation(process, f, None, value, request.call_ns, end_ns, outcome, index, node))
 
 
 def _split_at_deletions(log: str, requests: list[_Send | _Poll], deletions_ns: list[int]) -> Iterator[_Send | _Poll]:
-    """Yield the requests that certainly belong to one life of a log, with the name of that life."""
-    births_ns = {0: -NEVER}
+    """Yield the requests that certainly belong to one life of a log, with the name of that life.
+
+    Life N follows the N-th deletion, and is named ``LOG~N``. It begins with a send that is acknowledged at offset 0.
+    """
+    births_ns = {0: -NEVER}  # life 0 began before the capture
     for request in requests:
         if isinstance(request, _Send) and request.end_ns is not None and request.records[0].offset == 0:
-            births_ns.setdefault(bisect_right(deletions_ns, request.call_ns), request.call_ns)
+            life = bisect_right(deletions_ns, request.call_ns)
+            births_ns.setdefault(life, request.call_ns)
 
     for request in requests:
         life = bisect_right(deletions_ns, request.end_ns or request.call_ns)
@@ -197,10 +244,12 @@ def _serialize_polls(polls: Iterable[_Poll]) -> Iterator[_Poll]:
     A capture may stamp a response later than the request that follows it. Polls that overlap would be written as
     those of two processes, and each would seem to skip the other's records.
     """
-    ended: dict[tuple[int, str], int] = {}
+    earliest_call_ns: dict[tuple[int, str], int] = {}
     for poll in polls:
-        call_ns = max(poll.call_ns, ended.get((poll.client, poll.log), -2) + 2)
-        end_ns = ended[poll.client, poll.log] = max(poll.end_ns, call_ns)
+        consumer = (poll.client, poll.log)
+        call_ns = max(poll.call_ns, earliest_call_ns.get(consumer, 0))
+        end_ns = max(poll.end_ns, call_ns)
+        earliest_call_ns[consumer] = end_ns + 2  # the nanosecond in between is for an ``assign``
         yield poll._replace(call_ns=call_ns, end_ns=end_ns)
 
 
@@ -208,8 +257,9 @@ class _KnownOffsets:
     """What the captures show of each offset."""
 
     def __init__(self, sends: Sequence[_Send], polls: Sequence[_Poll]) -> None:
+        """Index the acknowledged and the polled records by log and offset, and find each key's newest offset."""
         self._records: dict[str, dict[int, Record]] = {}
-        self._newest: dict[tuple[str, str], int] = {}
+        self._newest_offsets: dict[tuple[str, str], int] = {}
         reports: list[_Send | _Poll] = [*(sent for sent in sends if sent.end_ns is not None), *polls]
         for request in reports:
             by_offset = self._records.setdefault(request.log, {})
@@ -217,37 +267,40 @@ class _KnownOffsets:
                 by_offset.setdefault(record.offset, record)
                 if record.key is not None:
                     log_and_key = (request.log, record.key)
-                    self._newest[log_and_key] = max(record.offset, self._newest.get(log_and_key, -1))
+                    self._newest_offsets[log_and_key] = max(record.offset, self._newest_offsets.get(log_and_key, -1))
         self._offsets = {log: sorted(by_offset) for log, by_offset in self._records.items()}
-        self._passed = _passed(polls)
+        self._read_ranges = _find_read_ranges(polls)
 
     def completed(self, poll: _Poll) -> list[list[Any]]:
         """Return the records of a response as [offset, value], with those that compaction may have removed."""
         values = {record.offset: record.value for record in poll.records}
         offsets = self._offsets.get(poll.log, [])
         begin = poll.end if poll.begin is None else poll.begin
+        # Compaction removes records that have a newer one with their key, and tombstones, which have no value.
         for offset in offsets[bisect_left(offsets, begin) : bisect_left(offsets, poll.end)]:
             record = self._records[poll.log][offset]
-            is_replaced = record.key is not None and self._newest[poll.log, record.key] > offset
+            is_replaced = record.key is not None and self._newest_offsets[poll.log, record.key] > offset
             if offset not in values and (is_replaced or record.value is None):
                 values[offset] = record.value
         return [[offset, values[offset]] for offset in sorted(values)]
 
     def is_passed(self, log: str, offset: int) -> bool:
         """Whether a consumer got all records around this offset."""
-        ranges = self._passed.get(log, [])
+        ranges = self._read_ranges.get(log, [])
         position = bisect_right(ranges, (offset, NEVER))
         return position > 0 and offset < ranges[position - 1][1]
 
 
-def _passed(polls: Sequence[_Poll]) -> dict[str, list[tuple[int, int]]]:
+def _find_read_ranges(polls: Sequence[_Poll]) -> dict[str, list[tuple[int, int]]]:
     """Return the ranges of offsets of which consumers got all records, by log. Ranges that touch are joined."""
     by_log: dict[str, list[tuple[int, int]]] = {}
-    for poll in sorted((poll for poll in polls if poll.begin is not None), key=lambda poll: poll.begin or 0):
-        ranges = by_log.setdefault(poll.log, [])
-        begin = poll.begin or 0
-        if ranges and begin <= ranges[-1][1]:
-            ranges[-1] = (ranges[-1][0], max(ranges[-1][1], poll.end))
-        else:
-            ranges.append((begin, poll.end))
+    spans = [(poll.begin, poll.end, poll.log) for poll in polls if poll.begin is not None]
+    for begin, end, log in sorted(spans, key=lambda span: span[0]):
+        ranges = by_log.setdefault(log, [])
+        if ranges:
+            last_begin, last_end = ranges[-1]
+            if begin <= last_end:
+                ranges[-1] = (last_begin, max(last_end, end))
+                continue
+        ranges.append((begin, end))
     return by_log

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, compress
 from operator import attrgetter
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -53,21 +53,24 @@ _MOST_NAMES = 100  # of requests that are not understood
 
 
 def _select_recent(rows: Sequence[OperationRow], before_ns: int) -> tuple[list[OperationRow], list[OperationRow]]:
-    """Return the operations since ``before_ns``, changes during these, and older deletes that may still come."""
+    """Return (operations to keep, older deletes without a response, which may still take effect).
+
+    Operations since ``before_ns`` are kept. So are older changes that overlap one of them on the same key.
+    """
     is_recent = [(row.call_ns if row.outcome == INFO else row.end_ns) >= before_ns for row in rows]
-    first_ns: dict[str, int] = {}
+    first_recent_call_ns: dict[str, int] = {}
     for row in compress(rows, is_recent):
-        first_ns[row.key] = min(row.call_ns, first_ns.get(row.key, NEVER))
+        first_recent_call_ns[row.key] = min(row.call_ns, first_recent_call_ns.get(row.key, NEVER))
 
     kept = []
-    deleted = []
+    pending_deletes = []
     for row, stays in zip(rows, is_recent, strict=True):
         changed = row.outcome == OK and row.f in (WRITE, CAS, DELETE)
-        if stays or (changed and row.end_ns >= first_ns.get(row.key, NEVER)):
+        if stays or (changed and row.end_ns >= first_recent_call_ns.get(row.key, NEVER)):
             kept.append(row)
         elif row.f == DELETE and row.outcome == INFO:
-            deleted.append(row)
-    return kept, deleted
+            pending_deletes.append(row)
+    return kept, pending_deletes
 
 
 def _make_optional(row: OperationRow) -> OperationRow:
@@ -84,6 +87,14 @@ def _seen_value(f: int, value: Any) -> Any:
     return value[0] if f == CAS else _SOMETHING
 
 
+class _FirstWrites(NamedTuple):
+    """When the first write of each (key, value) and of each key began, and when the first one of a key succeeded."""
+
+    value_written_ns: dict[tuple[str, str | None], int]
+    key_written_ns: dict[str, int]
+    key_overwritten_ns: dict[str, int]  # until then, a key may have its value from before the capture
+
+
 def _add_outside_writes(
     rows: list[OperationRow], outside: int, start_ns: int, *, closed: bool, empty: bool
 ) -> set[str]:
@@ -93,25 +104,69 @@ def _add_outside_writes(
     value of a key was its value from before the capture. If the servers were ``empty`` then, a value that was read
     during its first write is not an older one.
     """
+    first_writes = _find_first_writes(rows)
+    unexplained, maybe_older = _find_unexplained_values(rows, first_writes)
+
+    shared_keys = set()
+    for (key, _), (seen_ns, _) in unexplained.items():
+        if seen_ns > first_writes.key_written_ns.get(key, NEVER):
+            shared_keys.add(key)
+
+    # All added writes begin before the capture. That of an initial value also ends before it.
+    call_ns = start_ns - 2
+    unexplained_count = Counter(key for key, _ in unexplained)
+    for (key, value), (seen_ns, version) in unexplained.items():
+        is_initial = closed and unexplained_count[key] == 1 and key not in shared_keys
+        extra = None if version is None else {"version": version}
+        end_ns = start_ns - 1 if is_initial else seen_ns
+        rows.append(OperationRow(outside, WRITE, key, value, call_ns, end_ns, OK, extra))
+
+    if not empty:
+        for (key, value), end_ns in maybe_older.items():
+            outcome = INFO if value is _SOMETHING else OK  # it may have been the captured write
+            rows.append(OperationRow(outside, WRITE, key, value, call_ns, end_ns, outcome))
+    return shared_keys
+
+
+def _find_first_writes(rows: Iterable[OperationRow]) -> _FirstWrites:
+    """Return the earliest times of the writes and compare-and-sets that did not fail."""
     value_written_ns: dict[tuple[str, str | None], int] = {}
     key_written_ns: dict[str, int] = {}
-    key_overwritten_ns: dict[str, int] = {}  # until then, a key may have its value from before the capture
+    key_overwritten_ns: dict[str, int] = {}
     for _, f, key, value, call_ns, end_ns, outcome, _, _ in rows:
-        if f in (WRITE, CAS) and outcome == OK and end_ns < key_overwritten_ns.get(key, NEVER):
+        if f not in (WRITE, CAS) or outcome == FAIL:
+            continue
+        if call_ns < key_written_ns.get(key, NEVER):
+            key_written_ns[key] = call_ns
+        if outcome == OK and end_ns < key_overwritten_ns.get(key, NEVER):
             key_overwritten_ns[key] = end_ns
-        if f in (WRITE, CAS) and outcome != FAIL:
-            key_and_value = (key, value if f == WRITE else value[1])
-            if call_ns < value_written_ns.get(key_and_value, NEVER) and not (f == CAS and value[0] == value[1]):
-                value_written_ns[key_and_value] = call_ns
-            if call_ns < key_written_ns.get(key, NEVER):
-                key_written_ns[key] = call_ns
 
-    # Find the values that were seen before a captured write of them began, or that may predate such a write.
+        written = value
+        if f == CAS:
+            expected, written = value
+            if expected == written:
+                continue  # this cannot be the origin of the value
+        if call_ns < value_written_ns.get((key, written), NEVER):
+            value_written_ns[key, written] = call_ns
+    return _FirstWrites(value_written_ns, key_written_ns, key_overwritten_ns)
+
+
+def _find_unexplained_values(
+    rows: Iterable[OperationRow], first_writes: _FirstWrites
+) -> tuple[dict[tuple[str, str], tuple[int, Any]], dict[tuple[str, str], int]]:
+    """Return two mappings from (key, value) to when an operation first saw that value.
+
+    The first has (time, version) of the values that were seen before any captured write of them began. The second has
+    those that were seen before any write of their key had succeeded, so that they may be older than the capture.
+    """
+    value_written_ns, key_written_ns, key_overwritten_ns = first_writes
     unexplained: dict[tuple[str, str], tuple[int, Any]] = {}
     maybe_older: dict[tuple[str, str], int] = {}
     for _, f, key, value, call_ns, end_ns, outcome, extra, _ in rows:
         seen_value = _seen_value(f, value)
-        if outcome != OK or f == WRITE or seen_value is None or (f == DELETE and not (extra or {}).get(FOUND)):
+        if outcome != OK or f == WRITE or seen_value is None:
+            continue
+        if f == DELETE and not (extra or {}).get(FOUND):
             continue
 
         version = None if extra is None else extra.get("version")
@@ -119,24 +174,15 @@ def _add_outside_writes(
             written_ns = key_written_ns.get(key, NEVER)
         else:
             written_ns = value_written_ns.get((key, seen_value), NEVER)
-        if written_ns <= end_ns:
-            if call_ns <= key_overwritten_ns.get(key, NEVER) and version is None:
-                maybe_older[key, seen_value] = min(end_ns, maybe_older.get((key, seen_value), NEVER))
-        elif end_ns < unexplained.get((key, seen_value), (NEVER, None))[0]:
-            unexplained[key, seen_value] = (end_ns, version)
 
-    # Add a write for each of them that begins before the capture.
-    shared_keys = {key for (key, _), (seen_ns, _) in unexplained.items() if seen_ns > key_written_ns.get(key, NEVER)}
-    unexplained_count = Counter(key for key, _ in unexplained)
-    for (key, value), (seen_ns, version) in unexplained.items():
-        initial = closed and unexplained_count[key] == 1 and key not in shared_keys
-        more = None if version is None else {"version": version}
-        end_ns = start_ns - 1 if initial else seen_ns
-        rows.append(OperationRow(outside, WRITE, key, value, start_ns - 2, end_ns, OK, more))
-    for (key, value), end_ns in () if empty else maybe_older.items():
-        outcome = INFO if value is _SOMETHING else OK  # it may have been the captured write
-        rows.append(OperationRow(outside, WRITE, key, value, start_ns - 2, end_ns, outcome))
-    return shared_keys
+        pair = (key, seen_value)
+        if written_ns > end_ns:
+            first_seen_ns, _ = unexplained.get(pair, (NEVER, None))
+            if end_ns < first_seen_ns:
+                unexplained[pair] = (end_ns, version)
+        elif call_ns <= key_overwritten_ns.get(key, NEVER) and version is None:
+            maybe_older[pair] = min(end_ns, maybe_older.get(pair, NEVER))
+    return unexplained, maybe_older
 
 
 def _make_history(
@@ -144,7 +190,10 @@ def _make_history(
 ) -> History:
     """Return the operations as a history. ``servers`` has the server of each client."""
     rows.sort(key=attrgetter("call_ns"))
-    process, f, key, value, call_ns, end_ns, outcome, extra, _ = zip(*rows, strict=True) if rows else [()] * 9
+    transposed = zip(*rows, strict=True) if rows else [()] * len(OperationRow._fields)
+    process, f, key, value, call_ns, end_ns, outcome, extra, _ = transposed
+
+    # Columns store keys and places, which are (server, client host), as indexes into these tables.
     places = Values()
     keys = Values()
     place_of = {client: places.code((servers[client], None)) for client in dict.fromkeys(process)}
@@ -179,11 +228,13 @@ class Observed:
         self._names = names or {}
         self._skew_ns = skew_ns
         self._strict = strict
+
         self._registers: list[OperationRow] = []
         self._versions: list[OperationRow] = []
         self._keys: dict[str, str] = {}  # one object for each, as each row has its key
         self._version_extras: dict[tuple[int, bool], dict[str, Any]] = {}
-        self._effects: dict[TimedEffect, None] = {}
+        self._effects: dict[TimedEffect, None] = {}  # an ordered set
+
         self._data_sets: dict[int, DataSet] = {}
         self._clients: dict[int, NamedProcess] = {}
         self._servers: dict[int, str | None] = {}
@@ -191,12 +242,15 @@ class Observed:
         self._ended_clients: set[int] = set()
         self._servers_by_data_set: dict[bytes, dict[str, None]] = {}
         self.logs = ObservedLogs(one_cluster=bool(names))
-        self.late_by_promise = 0
-        self.others: set[str] = set()
-        self.stores = 0
+
+        # For the verdict's notes.
+        self.late_by_promise = 0  # unchecked reads that the system documents as possibly stale
+        self.others: set[str] = set()  # keys that clients outside the capture wrote
+        self.stores = 0  # groups of servers with separate data
         self.uncertain_spaces = 0
         self.not_understood: Counter[str] = Counter()
         self.excuses = ExcuseCounts()
+
         self.start_ns = NEVER
         self._forgotten_ns = 0
         self._added = 0
@@ -204,11 +258,15 @@ class Observed:
     def client(self, name: str, server: str | None, protocol: str = "", space: str = "") -> int:
         """Return the number of a new client of ``server``. For ``space`` see ``DataSet``."""
         number = self._next_client
-        self._next_client = self._next_client + 1
+        self._next_client += 1
         self._clients[number] = NamedProcess(number, name)
-        self._servers[number] = server if server is None else self._names.get(server.rpartition(":")[0], server)
-        if server is not None:
-            self._data_sets[number] = DataSet(protocol, self._servers[number] or server, space)
+        if server is None:
+            self._servers[number] = None
+        else:
+            host, _, _ = server.rpartition(":")
+            server_name = self._names.get(host, server)
+            self._servers[number] = server_name
+            self._data_sets[number] = DataSet(protocol, server_name or server, space)
         return number
 
     def same_data(self, name: bytes, server: str) -> None:
@@ -253,7 +311,10 @@ class Observed:
         """Record an effect that is not one operation. If its outcome is unknown, it may come at any later time."""
         if outcome == INFO and effect.impact is Impact.REMOVES:
             effect = effect._replace(impact=Impact.MAY_REMOVE)
-        end_ns = NEVER if outcome == INFO or effect.is_lasting else max(call_ns, end_ns) + self._skew_ns
+
+        # The interval is widened by the possible error of the clocks.
+        is_open_ended = outcome == INFO or effect.is_lasting
+        end_ns = NEVER if is_open_ended else max(call_ns, end_ns) + self._skew_ns
         timed = TimedEffect(client, effect, call_ns - self._skew_ns, end_ns)
         if outcome != FAIL:
             self._effects[timed] = None
@@ -261,24 +322,27 @@ class Observed:
 
     def add(self, client: int, effect: ObservedEffect, call_ns: int, end_ns: int, outcome: int = OK) -> None:
         """Record an operation, from the time of its request to that of its response."""
-        f, key, value, found, version, late, proof = effect
+        f, key, value, found, version, may_be_stale, proof = effect
         self._added += 1
+        # The interval is widened by the possible error of the clocks.
         end_ns = (end_ns if end_ns > call_ns else call_ns) + self._skew_ns
         call_ns -= self._skew_ns
         if call_ns < self.start_ns:
             self.start_ns = call_ns
 
+        # The history of versions has values such as "blue@7". Its rows share their extras, to save memory.
         if version and outcome == OK and f in (READ, WRITE, CAS):
             text = f"{value[1] if f == CAS else value}@{version}"
             kind = READ if f == READ else WRITE
-            extra = self._version_extras.get((version, late))
+            extra = self._version_extras.get((version, may_be_stale))
             if extra is None:
-                extra = self._version_extras[version, late] = {"version": version, "synced": not late}
+                extra = self._version_extras[version, may_be_stale] = {"version": version, "synced": not may_be_stale}
             self._versions.append(
                 _new_tuple(OperationRow, (client, kind, key, text, call_ns, end_ns, OK, extra, proof))
             )
 
-        if late and not self._strict:
+        # The history of registers is checked for linearizability, which stale reads do not promise.
+        if may_be_stale and not self._strict:
             self.late_by_promise += 1
             return
         if outcome == INFO and f == CAS:  # the capture need not show how the key got the expected value
@@ -314,14 +378,18 @@ class Observed:
         self._keys = {row.key: row.key for row in self._registers}
         self.start_ns = min((row.call_ns for row in chain(self._registers, self._versions)), default=NEVER)
         self._forgotten_ns = before_ns
+
+        # A forgotten delete without a response may still remove its key at any time.
         for row in deleted:
-            self.add_broad(row.process, BroadEffect(Impact.MAY_REMOVE, (row.key, row.key + "\0")), row.call_ns, 0, INFO)
+            only_this_key = (row.key, row.key + "\0")
+            removal = BroadEffect(Impact.MAY_REMOVE, only_this_key)
+            self.add_broad(row.process, removal, row.call_ns, end_ns=0, outcome=INFO)
         self._forget_effects(min(before_ns, self.start_ns))
 
-        busy = self._clients_of_rows() | self.logs.clients() | {timed.client for timed in self._effects}
-        for client in self._ended_clients - busy:
+        referenced_clients = self._clients_of_rows() | self.logs.clients() | {timed.client for timed in self._effects}
+        for client in self._ended_clients - referenced_clients:
             del self._clients[client], self._servers[client], self._data_sets[client]
-        self._ended_clients &= busy
+        self._ended_clients &= referenced_clients
 
     def _forget_effects(self, before_ns: int) -> None:
         """Forget the effects that ended before ``before_ns``. Any key may have an expiry from before a capture."""
@@ -337,16 +405,19 @@ class Observed:
     def histories(self, source: Path, *, closed: bool) -> tuple[History, History]:
         """Return the histories of registers and versions. May be called once. ``closed``: all writers are captured."""
         outside = self.client(OUTSIDE, None)
-        sorter = self._make_sorter(1 if closed else _SHARED_VALUES)
+        sorter = self._make_sorter(enough=1 if closed else _SHARED_VALUES)
+        began_empty = bool(self._names)  # only the servers of a new cluster have names
         registers = self._registers
         if self._forgotten_ns:  # changes from before are optional, as others that happened then were forgotten
             registers = [_make_optional(row) if row.end_ns < self._forgotten_ns else row for row in registers]
-        registers = sorter.sort_values(registers, self.client(_EXPLAINER, None), began_empty=bool(self._names))
+        explainer = self.client(_EXPLAINER, None)
+        registers = sorter.sort_values(registers, explainer, began_empty=began_empty)
         versions = sorter.sort_versions(self._versions)
         self.excuses = sorter.counts
 
+        # Values that no captured client wrote get a write by an invented client.
         closed = closed and not self._forgotten_ns
-        self.others = _add_outside_writes(registers, outside, self.start_ns, closed=closed, empty=bool(self._names))
+        self.others = _add_outside_writes(registers, outside, self.start_ns, closed=closed, empty=began_empty)
         _add_outside_writes(versions, outside, self.start_ns, closed=False, empty=True)
         meta = Meta(source=source, format="capture", initial_known=True)
         return (
@@ -362,7 +433,10 @@ class Observed:
         return {row.process for row in chain(self._registers, self._versions)}
 
     def _make_sorter(self, enough: int) -> RegisterSorter:
-        """Return a sorter for which clients have the same data if ``enough`` values have passed between them."""
+        """Find out which clients work on the same data, and return a sorter that groups their operations by that.
+
+        Two servers or databases count as one if ``enough`` values were written to one and read from the other.
+        """
         clusters: list[Iterable[str]] = [self._names.values(), *self._servers_by_data_set.values()]
         data_sets = join_servers(self._data_sets, chain(self._registers, self._versions), clusters, enough)
         data_sets = join_spaces(data_sets, self._registers, self._versions, self._effects, enough)

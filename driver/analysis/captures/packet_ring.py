@@ -33,6 +33,7 @@ class PacketRing:
     """The ring of a socket of type SOCK_DGRAM. Packets that the socket has queued so far are discarded."""
 
     def __init__(self, source: socket.socket) -> None:
+        # struct tpacket_req3: size and number of blocks, the same of frames, timeout, private bytes, features.
         request = struct.pack("7I", _BLOCK_BYTES, _BLOCKS, _BLOCK_BYTES, _BLOCKS, _RETIRE_MS, 0, 0)
         source.setsockopt(_SOL_PACKET, _PACKET_VERSION, _TPACKET_V3)
         source.setsockopt(_SOL_PACKET, _PACKET_RX_RING, request)
@@ -44,8 +45,9 @@ class PacketRing:
         """Return the next IP packets with their times in ns (CLOCK_MONOTONIC), or None if none came for a while."""
         select.select([self._source], [], [], _WAIT_S)
         start = self._block * _BLOCK_BYTES
-        if not _BLOCK_HEADER.unpack_from(self._memory, start)[0] & _STATUS_USER:
-            return None
+        status, _, _ = _BLOCK_HEADER.unpack_from(self._memory, start)
+        if not status & _STATUS_USER:
+            return None  # the kernel is still filling this block
 
         _, count, offset = _BLOCK_HEADER.unpack_from(self._memory, start)
         offset += start
@@ -58,6 +60,7 @@ class PacketRing:
                 packets.append((seconds * 1_000_000_000 + rest_ns - wall_offset_ns, data))
             offset += step
 
+        # Hand the block back to the kernel.
         struct.pack_into("I", self._memory, start + _STATUS_OFFSET, 0)
         self._block = (self._block + 1) % _BLOCKS
         return packets

@@ -33,6 +33,8 @@ from raftmon.setup.process.limits import taken_bytes
 _BATCH = 2048  # packets between two checks of the memory
 _SAMPLE_BYTES = 100_000_000  # of memory, from which on the need of the whole capture is estimated
 _COMPARED = 200_000  # packets of each capture
+_UNBOUNDED_NS = 1 << 62
+_PORTS_BYTES = 4  # at the end of a segment's key, after the two addresses
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +56,11 @@ def compare_clocks(paths: Sequence[Path]) -> list[Clock]:
 
 
 def _estimate_clock(path: Path, first_times: dict[int, int]) -> Clock:
-    """Return the clock of a capture. ``first_times`` has the time of each segment in the first capture."""
+    """Return the clock of a capture. ``first_times`` has the time of each segment in the first capture.
+
+    No packet arrives before it was sent. So the time differences of packets from the first host are upper bounds of the
+    clock's offset, and those of packets to it are lower bounds.
+    """
     differences: dict[bytes, list[int]] = {}  # by addresses, source first
     counted: set[int] = set()
     for identity, addresses, time_ns in _segments(path):
@@ -62,17 +68,18 @@ def _estimate_clock(path: Path, first_times: dict[int, int]) -> Clock:
             counted.add(identity)
             differences.setdefault(addresses, []).append(time_ns - first_times[identity])
 
-    least = -(1 << 62)
-    greatest = 1 << 62
+    least = -_UNBOUNDED_NS
+    greatest = _UNBOUNDED_NS
     for addresses, outbound in differences.items():
         half = len(addresses) // 2
-        inbound = differences.get(addresses[half:] + addresses[:half])
+        reversed_addresses = addresses[half:] + addresses[:half]
+        inbound = differences.get(reversed_addresses)
         if inbound is not None and max(inbound) <= min(outbound):  # outbound: from the first host to this one
             least = max(least, max(inbound))
             greatest = min(greatest, min(outbound))
-    if greatest == 1 << 62:
-        return Clock(path, 0, None)
-    return Clock(path, (least + greatest) // 2, (greatest - least) // 2)
+    if greatest == _UNBOUNDED_NS:
+        return Clock(path, ahead_ns=0, within_ns=None)
+    return Clock(path, ahead_ns=(least + greatest) // 2, within_ns=(greatest - least) // 2)
 
 
 def _segments(path: Path) -> Iterator[tuple[int, bytes, int]]:
@@ -80,11 +87,13 @@ def _segments(path: Path) -> Iterator[tuple[int, bytes, int]]:
     for packet in itertools.islice(read_capture(path), _COMPARED):
         segment = read_segment(packet.data)
         if segment is not None and segment.payload:
-            yield hash((segment.key, segment.seq, len(segment.payload))), segment.key[:-4], packet.time_ns
+            identity = hash((segment.key, segment.seq, len(segment.payload)))
+            addresses = segment.key[:-_PORTS_BYTES]
+            yield identity, addresses, packet.time_ns
 
 
-_MASK = 0xFFFFFFFF
-_HALF = 0x80000000
+_SEQUENCE_MASK = 0xFFFFFFFF
+_HALF_SEQUENCE_SPACE = 0x80000000
 _MOST_BEGUN = 10_000  # connections that are compared with new ones
 _IDENTIFYING_BYTES = 8  # bytes that identify the protocol of a new connection
 
@@ -97,6 +106,7 @@ class Traffic:
 
     def __init__(self, observed: Observed, tls_keys: Path | None = None) -> None:
         self.observed = observed
+        # Each adapter declares the classes that read its clients' protocols.
         self.protocols: tuple[type[Conversation], ...] = tuple(
             by_name(name) for names in declared("TRAFFIC") for name in names
         )
@@ -104,10 +114,10 @@ class Traffic:
         self.buffers = Budget(64 << 20)
         self.counts: Counter[str] = Counter()
         self.shared: dict[str, Any] = {}
-        self.servers: dict[str, set[str]] = {}
+        self.servers: dict[str, set[str]] = {}  # addresses by protocol
         self.notes: list[CaptureNotes] = []
-        self._owners: dict[tuple[tuple[str, int], ...], int] = {}
-        self.encrypted: Counter[str] = Counter()
+        self._capture_of_connection: dict[tuple[tuple[str, int], ...], int] = {}
+        self.encrypted: Counter[str] = Counter()  # connections that could not be decrypted, by server
         self.tls_keys = KeyLog(tls_keys, lambda: [note.tls_keys for note in self.notes])
         self._first_segments: dict[tuple[int, int], object] = {}
         self.missing_bytes = 0
@@ -151,18 +161,25 @@ class Traffic:
 
     def acknowledges(self, response: Mark, request: Mark) -> bool:
         """Whether the packet ``response`` acknowledges all of the packet ``request``."""
-        segment = read_segment(request[2].data)
+        _, _, request_packet = request
+        segment = read_segment(request_packet.data)
         assert segment is not None  # it had payload
-        return (acknowledged_by(response) - segment.seq - len(segment.payload)) & _MASK < _HALF
+        request_end = segment.seq + len(segment.payload)
+        # This is "ack >= end" for sequence numbers that wrap around.
+        return (acknowledged_by(response) - request_end) & _SEQUENCE_MASK < _HALF_SEQUENCE_SPACE
 
     def is_copy(self, mark: Mark, connection: object) -> bool:
         """Whether a connection that begins with this packet was already seen under other addresses (NAT)."""
-        segment = read_segment(mark[2].data)
-        first = (
-            connection if segment is None else self._first_segments.setdefault((segment.seq, segment.ack), connection)
-        )
+        _, _, packet = mark
+        segment = read_segment(packet.data)
+        if segment is None:
+            return False
+
+        # NAT changes addresses and ports, but not sequence numbers.
+        first = self._first_segments.setdefault((segment.seq, segment.ack), connection)
         if len(self._first_segments) > _MOST_BEGUN:
-            del self._first_segments[next(iter(self._first_segments))]
+            oldest = next(iter(self._first_segments))
+            del self._first_segments[oldest]
         return first is not connection
 
     def read(self, clocks: Sequence[Clock]) -> None:
@@ -176,11 +193,15 @@ class Traffic:
 
         bytes_before = taken_bytes()
         for first in merged:
-            for mark in itertools.chain([first], itertools.islice(merged, _BATCH)):
-                tables[mark[1]].packet(mark[2].data, mark)
-            if not mark[2].data and not mark[2].time_ns:
-                path = clocks[mark[1]].path
-                raise InputError(f"{path} has only zeros in place of packet {mark[2].number:,}: capture again")
+            batch = itertools.chain([first], itertools.islice(merged, _BATCH))
+            for mark in batch:
+                _, capture, packet = mark
+                tables[capture].packet(packet.data, mark)
+
+            # For speed, the file and the memory are checked only once per batch.
+            if not packet.data and not packet.time_ns:
+                path = clocks[capture].path
+                raise InputError(f"{path} has only zeros in place of packet {packet.number:,}: capture again")
             self._check_size(taken_bytes() - bytes_before)
 
         for table in tables:
@@ -196,13 +217,15 @@ class Traffic:
         """Return a table that follows the connections of the capture with the number ``place``, from 0."""
 
         def opened(client: Flow, server: Flow) -> tuple[_Side, _Side]:
+            """Return the consumers of a new connection. Only the first capture that has the connection reads it."""
             ends = tuple(sorted(((client.source, client.source_port), (server.source, server.source_port))))
-            link = _Connection(self, client, server)
-            link.sides = link.side(CLIENT), link.side(SERVER)
-            if len(self.notes) > 1 and self._owners.setdefault(ends, place) != place:
-                link.foreign = True  # another capture has this connection, too
+            connection = _Connection(self, client, server)
+            connection.sides = connection.side(CLIENT), connection.side(SERVER)
+            has_several_captures = len(self.notes) > 1
+            if has_several_captures and self._capture_of_connection.setdefault(ends, place) != place:
+                connection.is_ignored = True
                 self.counts["connections in several captures"] += 1
-            return link.sides
+            return connection.sides
 
         return StreamTable(opened, failed=self._failed)
 
@@ -214,11 +237,12 @@ class Traffic:
 
     def sentences(self) -> list[str]:
         """Return messages for the user on what was found in the captures, and on what they lack."""
-        sentences = [
-            f"{name}: {len(servers)} server{'s' * (len(servers) != 1)} ({', '.join(sorted(servers)[:5])}), "
-            f"{self.counts[f'{name} connections']} connections"
-            for name, servers in sorted(self.servers.items())
-        ]
+        sentences = []
+        for name, servers in sorted(self.servers.items()):
+            noun = "server" if len(servers) == 1 else "servers"
+            examples = ", ".join(sorted(servers)[:5])
+            connections = self.counts[f"{name} connections"]
+            sentences.append(f"{name}: {len(servers)} {noun} ({examples}), {connections} connections")
         if self.encrypted:
             named = ", ".join(f"{server} ({count})" for server, count in self.encrypted.most_common(5))
             sentences.append(
@@ -267,15 +291,15 @@ class _Connection:
     def __init__(self, traffic: Traffic, client: Flow, server: Flow) -> None:
         self._traffic = traffic
         self._flows = (client, server)
-        self._joined = not client.from_start
+        self._began_before_capture = not client.from_start
         self._conversation: Conversation | None = None
         self._tls: TlsConnection | None = None
         self._client_side = 0  # 1 if the first captured packet was the server's
-        self._start = b""
+        self._first_bytes = b""
         self._sides_ended = 0
-        self._seen = [False, False]
-        self._acknowledged: list[int | None] = [None, None]
-        self.foreign = False
+        self._has_sent = [False, False]
+        self._last_ack: list[int | None] = [None, None]
+        self.is_ignored = False  # a duplicate, encrypted, or of an unknown protocol
         self._is_unrecognised = False
         self._strays: list[StrayRequest | None] = [None, None]  # of each side, until the other one sends
         self.sides: tuple[_Side, _Side]
@@ -284,111 +308,138 @@ class _Connection:
         return _Side(functools.partial(self.data, side), functools.partial(self.hole, side), self.end)
 
     def data(self, side: int, payload: bytes, mark: Mark) -> None:
-        if not any(self._seen) and self._traffic.is_copy(mark, self):
-            self.foreign = True
-            self._traffic.counts["copies of connections"] += 1
-        if not any(self._seen) and not self.foreign:
-            self._traffic.strays.note_first_data(address(self._flows[side]), mark[0], joined=self._joined)
-        self._end_stray(1 - side, mark[0])
-        self._seen[side] = True
-        if not self._seen[1 - side]:
-            acknowledged = acknowledged_by(mark)
-            before = self._acknowledged[side]
-            self._acknowledged[side] = acknowledged
-            if before is not None and self._joined:  # none of the other side's bytes are in the capture
-                self._traffic.missing_bytes += (acknowledged - before) & _MASK
+        """Decrypt the next bytes of a side (0 or 1), and pass them to the protocol's reader, or find the protocol."""
+        time_ns = mark[0]
+        other_side = 1 - side
+        if not any(self._has_sent):
+            self._note_first_data(side, mark)
+        self._end_stray(other_side, time_ns)
+        self._has_sent[side] = True
+        if not self._has_sent[other_side]:
+            self._count_uncaptured_bytes(side, mark)
 
         if self._tls is not None:
             payload = self._tls.data(side, payload)
             if self._tls.is_sealed:
-                self._give_up()
+                self._give_up_decrypting()
+
         if self._conversation is not None:
-            receive = self._conversation.receiver(side ^ self._client_side)
-            self._traffic.has_responses |= side != self._client_side
-            if self._seen[1 - side] and self._tls is None:
+            role = CLIENT if side == self._client_side else SERVER
+            receive = self._conversation.receiver(role)
+            self._traffic.has_responses |= role == SERVER
+            if self._has_sent[other_side] and self._tls is None:
                 self.sides[side].data = receive  # further bytes can skip this method
             if payload:
                 receive(payload, mark)
-        elif payload and not self.foreign:
+        elif payload and not self.is_ignored:
             self._identify(side, payload, mark)
         elif payload and self._is_unrecognised and side == CLIENT:
             self._begin_stray(side, payload, mark)
+
+    def _note_first_data(self, side: int, mark: Mark) -> None:
+        """Ignore the connection if it is a copy of another one. Else note when its first data came."""
+        if self._traffic.is_copy(mark, self):
+            self.is_ignored = True
+            self._traffic.counts["copies of connections"] += 1
+        if not self.is_ignored:
+            time_ns, _, _ = mark
+            self._traffic.strays.note_first_data(address(self._flows[side]), time_ns, joined=self._began_before_capture)
+
+    def _count_uncaptured_bytes(self, side: int, mark: Mark) -> None:
+        """Count as missing what this side acknowledges, while the capture has no data of the other side."""
+        ack = acknowledged_by(mark)
+        previous_ack = self._last_ack[side]
+        self._last_ack[side] = ack
+        if previous_ack is not None and self._began_before_capture:
+            self._traffic.missing_bytes += (ack - previous_ack) & _SEQUENCE_MASK
 
     def _begin_stray(self, side: int, payload: bytes, mark: Mark) -> None:
         if self._strays[side] is None:
             self._strays[side] = self._traffic.strays.note_request(address(self._flows[1 - side]), payload, mark[0])
 
     def _end_stray(self, side: int, time_ns: int) -> None:
+        """End the unrecognised request of this side, if it has one, because the other side has responded."""
         if (request := self._strays[side]) is not None:
             request.end_ns = time_ns
             self._traffic.observed.end_unknown(request.effects, time_ns)
             self._strays[side] = None
 
     def _identify(self, side: int, payload: bytes, mark: Mark) -> None:
-        if not self._joined:
+        """Start the reader of the protocol that recognises these bytes as a request. Their sender is the client."""
+        if not self._began_before_capture:
             if side == SERVER:  # some servers speak first
                 return
-            payload = self._start + payload
-            if len(payload) < _IDENTIFYING_BYTES and (payload[:1] == b"*" or not payload.endswith(b"\r\n")):
-                self._start = payload
+            payload = self._first_bytes + payload
+            # Wait for more bytes, unless these are a complete line. "*" begins a Redis command of several lines.
+            is_complete = payload.endswith(b"\r\n") and payload[:1] != b"*"
+            if len(payload) < _IDENTIFYING_BYTES and not is_complete:
+                self._first_bytes = payload
                 return
 
         traffic = self._traffic
-        sender = address(self._flows[side])
-        protocol = next(
-            (
-                candidate
-                for candidate in traffic.protocols
-                if candidate.recognises(payload, from_start=not self._joined)
-            ),
-            None,
-        )
-        if protocol is not None and sender in traffic.servers.get(protocol.name, ()):
-            return  # a response that looks like a request
+        from_start = not self._began_before_capture
+        matching = (protocol for protocol in traffic.protocols if protocol.recognises(payload, from_start=from_start))
+        protocol = next(matching, None)
         if protocol is None:
-            if self._tls is None and is_tls(payload):
-                self._tls = TlsConnection(traffic.tls_keys)
-                self._start = b""
-                if not self._joined:
-                    self._tls.data(CLIENT, payload)
-                    return
-                self._give_up()
-            else:
-                self._is_unrecognised = True
-                self._begin_stray(side, payload, mark)
-            self.foreign |= not self._joined
+            self._handle_unknown_protocol(side, payload, mark)
             return
+        if address(self._flows[side]) in traffic.servers.get(protocol.name, ()):
+            return  # a response that looks like a request
 
         self._client_side = side
-        client, server = self._flows[::-1] if side else self._flows
-        self._conversation = protocol(traffic, client, server, joined=self._joined)
-        traffic.counts["joined"] += self._joined
+        client = self._flows[side]
+        server = self._flows[1 - side]
+        self._conversation = protocol(traffic, client, server, joined=self._began_before_capture)
+        traffic.counts["joined"] += self._began_before_capture
         self._conversation.data(CLIENT, payload, mark)
 
-    def _give_up(self) -> None:
+    def _handle_unknown_protocol(self, side: int, payload: bytes, mark: Mark) -> None:
+        """Begin to decrypt if the bytes are TLS. Else note them as a request with an unknown effect."""
+        if self._tls is None and is_tls(payload):
+            self._tls = TlsConnection(self._traffic.tls_keys)
+            self._first_bytes = b""
+            if self._began_before_capture:
+                self._give_up_decrypting()  # the handshake is not in the capture
+            else:
+                self._tls.data(CLIENT, payload)
+            return
+
+        self._is_unrecognised = True
+        self._begin_stray(side, payload, mark)
+        # If the capture began within a message, a later packet may still be recognised.
+        if not self._began_before_capture:
+            self.is_ignored = True
+
+    def _give_up_decrypting(self) -> None:
         """Count a connection that cannot be decrypted, or not any more."""
-        server = min(self._flows, key=lambda flow: flow.source_port) if self._joined else self._flows[SERVER]
+        # Without the handshake, the lower port is taken to be the server's.
+        server = (
+            min(self._flows, key=lambda flow: flow.source_port) if self._began_before_capture else self._flows[SERVER]
+        )
         self._traffic.encrypted[address(server)] += 1
         self._tls = None
-        self.foreign = True
+        self.is_ignored = True
         if self._conversation is not None:
+            # The amount is unknown. Any missing byte marks the capture as incomplete.
             self._traffic.missing_bytes += 1
             self._conversation.close()
             self._conversation = None
 
     def hole(self, side: int, size: int) -> None:
+        """Handle ``size`` bytes of one side that are missing in the capture."""
         if self._tls is not None:
             self._tls.hole(side)
         if self._conversation is not None:
             self._traffic.missing_bytes += size
-            self._conversation.hole(side ^ self._client_side)
+            self._conversation.hole(CLIENT if side == self._client_side else SERVER)
 
     def end(self) -> None:
+        """Handle the end of one side. After both have ended, close the protocol's reader."""
         self._sides_ended += 1
         if self._sides_ended != 2:
             return
         if self._tls is not None and not self._tls.is_open:
-            self._give_up()
+            self._give_up_decrypting()
         if self._conversation is not None:
             self._traffic.counts["decrypted connections"] += self._tls is not None
             self._conversation.close()

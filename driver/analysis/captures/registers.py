@@ -22,45 +22,59 @@ class RegisterSorter:
     def __init__(self, data_sets: Mapping[int, DataSet], used: set[DataSet], effects: Collection[TimedEffect]) -> None:
         self._data_sets = data_sets
         self._effects = effects
-        self._names_servers = len({data_set.server for data_set in used}) > 1
-        self._names_uncertain = len({data_set.space for data_set in used}) > 1
+        self._has_several_servers = len({data_set.server for data_set in used}) > 1
+        self._has_several_spaces = len({data_set.space for data_set in used}) > 1
         self._owners: dict[str, tuple[DataSet, str, int]] = {}
         self.counts = ExcuseCounts()
 
     def sort_values(self, rows: Iterable[OperationRow], explainer: int, *, began_empty: bool) -> list[OperationRow]:
-        """Return the operations whose values are checked. For the arguments see ``KeyExcuses``."""
+        """Return the operations to check, without the results that an uncertain effect may have caused.
+
+        For the arguments see ``KeyExcuses``.
+        """
         groups = self._group(rows)
         checked: list[OperationRow] = []
         for data_set, by_key in groups.items():
             timelines = index_by_key(self._effects_on(data_set), by_key)
-            aliases = [keys for other, keys in groups.items() if other != data_set and other.may_be(data_set)]
-            for key, of_key in by_key.items():
-                foreign = [row for keys in aliases for row in keys.get(key, ())]
-                kept: Iterable[OperationRow] = of_key
-                if foreign or key in timelines or (len(of_key) > 1 and needs_excuses(of_key)):
-                    excuses = KeyExcuses(of_key, timelines.get(key, {}), foreign, began_empty=began_empty)
+            # Aliases are other data sets that may be this one. Their writes are uncertain effects here.
+            aliases = [
+                other_by_key for other, other_by_key in groups.items() if other != data_set and other.may_be(data_set)
+            ]
+            for key, key_rows in by_key.items():
+                foreign = [row for other_by_key in aliases for row in other_by_key.get(key, ())]
+                kept: Iterable[OperationRow] = key_rows
+                is_uncertain = foreign or key in timelines or (len(key_rows) > 1 and needs_excuses(key_rows))
+                if is_uncertain:
+                    excuses = KeyExcuses(key_rows, timelines.get(key, {}), foreign, began_empty=began_empty)
                     kept = excuses.apply(explainer, self.counts)
                 checked += self._rename(kept, data_set, key)
             check_memory()
         return checked
 
     def sort_versions(self, rows: Iterable[OperationRow]) -> list[OperationRow]:
-        """Return the operations whose versions are checked. A key is a new register after each renumbering."""
+        """Return the operations whose versions are checked. A key is a new register after each renumbering.
+
+        A renumbering is a request after which versions may have gone back. Operations during one are left out.
+        """
         checked: list[OperationRow] = []
         for data_set, by_key in self._group(rows).items():
-            renumberings = (pair for pair in self._effects_on(data_set) if pair[0] is Impact.RENUMBERS)
+            effects = self._effects_on(data_set)
+            renumberings = ((impact, timed) for impact, timed in effects if impact is Impact.RENUMBERS)
             timelines = index_by_key(renumberings, by_key)
-            for key, of_key in by_key.items():
+            for key, key_rows in by_key.items():
                 if key not in timelines:
-                    checked += self._rename(of_key, data_set, key)
+                    checked += self._rename(key_rows, data_set, key)
                     continue
-                for row in of_key:
+                for row in key_rows:
                     if last_end(timelines[key], row.end_ns, Impact.RENUMBERS) < row.call_ns:
-                        part = sum(timeline.count_begun(row.end_ns) for timeline in timelines[key][Impact.RENUMBERS])
-                        checked += self._rename([row], data_set, key, part)
+                        generation = sum(
+                            timeline.count_begun(row.end_ns) for timeline in timelines[key][Impact.RENUMBERS]
+                        )
+                        checked += self._rename([row], data_set, key, generation)
         return checked
 
     def _group(self, rows: Iterable[OperationRow]) -> dict[DataSet, dict[str, list[OperationRow]]]:
+        """Group the operations by their client's data set, and then by key."""
         groups: dict[DataSet, dict[str, list[OperationRow]]] = defaultdict(lambda: defaultdict(list))
         of_client = {client: groups[data_set] for client, data_set in self._data_sets.items()}
         for row in rows:
@@ -77,6 +91,7 @@ class RegisterSorter:
             if origin == data_set:
                 yield impact, timed
             elif impact is not Impact.LISTS and origin.may_be(data_set):
+                # The data set may be another one, so a listing proves nothing, and a removal is only possible.
                 yield (Impact.MAY_REMOVE if impact is Impact.REMOVES else impact), timed
 
     def _rename(
@@ -88,9 +103,9 @@ class RegisterSorter:
             name = f"{name}[{fields[0]}]"
         if part:
             name = f"{name}~{part}"
-        if data_set.space and (self._names_uncertain or not data_set.is_uncertain):
+        if data_set.space and (self._has_several_spaces or not data_set.is_uncertain):
             name = f"{data_set.space}/{name}"
-        if self._names_servers:
+        if self._has_several_servers:
             name = f"{data_set.server}: {name}"
 
         # A key may be spelled like the name of another register.

@@ -31,6 +31,22 @@ _TIMESPEC = struct.Struct("qq")
 _SOL_PACKET = 263
 _PACKET_STATISTICS = 6
 
+# Classic BPF. An instruction is (opcode, jump if true, jump if false, operand). Jumps count the instructions to skip.
+_INSTRUCTION = struct.Struct("HBBI")
+_LOAD_BYTE = 0x30
+_LOAD_SHORT_AT_X = 0x48
+_SET_X_TO_IPV4_HEADER_SIZE = 0xB1
+_SET_X = 0x01
+_AND = 0x54
+_JUMP_IF_EQUAL = 0x15
+_JUMP = 0x05
+_LOAD_INTERFACE = (0x20, 0, 0, 0xFFFFF008)
+_LOAD_DIRECTION = (0x20, 0, 0, 0xFFFFF004)
+_ACCEPT = (0x06, 0, 0, _LARGEST)
+_DROP = (0x06, 0, 0, 0)
+_LOOPBACK_INDEX = 1
+_PORT_OFFSETS = (0, 2)  # of the source and the destination, in the TCP header
+
 
 class PacketSocket(socket.socket):
     """Copies of the IP packets that pass through an interface, or through any. The packets themselves are not delayed.
@@ -46,7 +62,7 @@ class PacketSocket(socket.socket):
         super().__init__(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(_EVERY_PROTOCOL))
         program = _filter_interfaces(interfaces) + _filter(ports)
         program_buffer = ctypes.create_string_buffer(program)
-        sock_fprog = struct.pack("HL", len(program) // 8, ctypes.addressof(program_buffer))
+        sock_fprog = struct.pack("HL", len(program) // _INSTRUCTION.size, ctypes.addressof(program_buffer))
         self.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, sock_fprog)
 
         try:
@@ -65,8 +81,10 @@ class PacketSocket(socket.socket):
                 data, ancillary, _, address = self.recvmsg(_LARGEST, socket.CMSG_SPACE(_TIMESPEC.size))
             except TimeoutError:
                 return None
-            if address[1] in _IP:
-                seconds, rest_ns = _TIMESPEC.unpack(ancillary[0][2])
+            ether_type = address[1]
+            if ether_type in _IP:
+                _, _, timestamp = ancillary[0]
+                seconds, rest_ns = _TIMESPEC.unpack(timestamp)
                 ahead_ns = time.time_ns() - time.monotonic_ns()  # clocks may be set meanwhile
                 return seconds * 1_000_000_000 + rest_ns - ahead_ns, data
 
@@ -80,58 +98,62 @@ def _filter_interfaces(names: Sequence[str]) -> bytes:
     if not names:
         return b""
 
-    load_interface = (0x20, 0, 0, 0xFFFFF008)
-    jump_if_equal = 0x15
-    drop = (0x06, 0, 0, 0)
-    jumps = [(jump_if_equal, len(names) - index, 0, socket.if_nametoindex(name)) for index, name in enumerate(names)]
-    return _packed([load_interface, *jumps, drop])
+    program = [_LOAD_INTERFACE]
+    for index, name in enumerate(names):
+        skipped_on_match = len(names) - index  # the remaining comparisons, and the drop
+        program.append((_JUMP_IF_EQUAL, skipped_on_match, 0, socket.if_nametoindex(name)))
+    return _packed([*program, _DROP])
 
 
 def _filter(ports: Sequence[int] | None) -> bytes:
     """Return a classic BPF program that selects packets (see ``PacketSocket``)."""
-    load_byte = 0x30
-    load_port = 0x48
-    load_length = 0xB1
-    set_x = 0x01
-    mask = 0x54
-    equal = 0x15
-    jump = 0x05
-    end = 0x06
-
-    # An instruction is (opcode, jump if true, jump if false, operand). Jumps count the instructions to skip.
-    load_interface = (0x20, 0, 0, 0xFFFFF008)
-    load_direction = (0x20, 0, 0, 0xFFFFF004)
-    accept_or_drop = [(end, 0, 0, _LARGEST), (end, 0, 0, 0)]
-    program = [load_interface, (equal, 0, 3, 1), load_direction, (equal, 0, 1, 4), accept_or_drop[1]]  # loopback, sent
-    if ports is None:
-        return _packed(program + accept_or_drop)
-
-    prefix_length = len(program)
-    port_instructions = 2 * len(ports) + 2 if ports else 0
-    program += [
-        (load_byte, 0, 0, 0),
-        (mask, 0, 0, 0xF0),
-        (equal, 4, 0, 0x60),  # is the IP version 6?
-        (load_byte, 0, 0, 9),  # IPv4: the protocol
-        (equal, 0, 6 + port_instructions, socket.IPPROTO_TCP),
-        (load_length, 0, 0, 0),  # X is the offset of the TCP header
-        (jump, 0, 0, 3),
-        (load_byte, 0, 0, 6),  # IPv6: the next header
-        (equal, 0, 2 + port_instructions, socket.IPPROTO_TCP),
-        (set_x, 0, 0, 40),
+    # An instruction is (opcode, instructions to skip if true, to skip if false, operand).
+    drop_sent_on_loopback = [
+        _LOAD_INTERFACE,
+        (_JUMP_IF_EQUAL, 0, 3, _LOOPBACK_INDEX),
+        _LOAD_DIRECTION,
+        (_JUMP_IF_EQUAL, 0, 1, socket.PACKET_OUTGOING),
+        _DROP,
     ]
+    if ports is None:
+        return _packed([*drop_sent_on_loopback, _ACCEPT, _DROP])
 
-    # Compare the source port, then the destination port. The last comparison drops the packet if it fails.
-    for port_offset in (0, 2) if ports else ():
-        program.append((load_port, 0, 0, port_offset))
+    compare_ports = _compare_ports(ports)
+    # Set X to the offset of the TCP header. Other protocols jump to the final drop.
+    find_tcp_header = [
+        (_LOAD_BYTE, 0, 0, 0),
+        (_AND, 0, 0, 0xF0),
+        (_JUMP_IF_EQUAL, 4, 0, 0x60),  # is the IP version 6?
+        (_LOAD_BYTE, 0, 0, 9),  # IPv4: the protocol
+        (_JUMP_IF_EQUAL, 0, 6 + len(compare_ports), socket.IPPROTO_TCP),
+        (_SET_X_TO_IPV4_HEADER_SIZE, 0, 0, 0),
+        (_JUMP, 0, 0, 3),
+        (_LOAD_BYTE, 0, 0, 6),  # IPv6: the next header
+        (_JUMP_IF_EQUAL, 0, 2 + len(compare_ports), socket.IPPROTO_TCP),
+        (_SET_X, 0, 0, 40),
+    ]
+    return _packed([*drop_sent_on_loopback, *find_tcp_header, *compare_ports, _ACCEPT, _DROP])
+
+
+def _compare_ports(ports: Sequence[int]) -> list[tuple[int, int, int, int]]:
+    """Return BPF instructions that compare both TCP ports with ``ports``. An accept and a drop must follow them."""
+    if not ports:
+        return []
+
+    length = len(_PORT_OFFSETS) * (1 + len(ports))
+    program = []
+    for offset in _PORT_OFFSETS:
+        program.append((_LOAD_SHORT_AT_X, 0, 0, offset))
         for port in ports:
-            accept = prefix_length + 9 + port_instructions - len(program)
-            program.append((equal, accept, accept + 1 if (port_offset, port) == (2, ports[-1]) else 0, port))
-    return _packed(program + accept_or_drop)
+            to_accept = length - len(program) - 1
+            to_drop = to_accept + 1
+            is_last = offset == _PORT_OFFSETS[-1] and port == ports[-1]
+            program.append((_JUMP_IF_EQUAL, to_accept, to_drop if is_last else 0, port))
+    return program
 
 
 def _packed(program: list[tuple[int, int, int, int]]) -> bytes:
-    return b"".join(struct.pack("HBBI", *instruction) for instruction in program)
+    return b"".join(_INSTRUCTION.pack(*instruction) for instruction in program)
 
 
 def _is_between_clients(packet: bytes) -> bool:
@@ -141,9 +163,10 @@ def _is_between_clients(packet: bytes) -> bool:
 
 def main(path: str, *interfaces: str) -> int:
     """Capture packets into the file ``path`` until SIGTERM or SIGINT. Return 1 if the kernel dropped some, else 0."""
-    ended: list[int] = []  # when each signal came
+    signal_times_ns: list[int] = []  # when each signal came
     for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: ended.append(time.monotonic_ns()))
+        signal.signal(number, lambda *_: signal_times_ns.append(time.monotonic_ns()))
+
     writer = PcapngWriter(["clients"], 0, "raftmon")
     with PacketSocket(interfaces=interfaces) as packets:
         ring = PacketRing(packets)
@@ -151,12 +174,13 @@ def main(path: str, *interfaces: str) -> int:
             file.write(writer.header)
             while True:
                 file.flush()
-                is_ending = bool(ended)  # read before the wait, so that the last block is not missed
+                is_ending = bool(signal_times_ns)  # read before the wait, so that the last block is not missed
                 block = ring.read_block()
                 for time_ns, packet in block or ():
                     if not _is_between_clients(packet):
                         file.write(writer.packet(0, time_ns, packet))
-                if is_ending and (block is None or any(time_ns > ended[0] for time_ns, _ in block)):
+                # Stop once all packets from before the signal are written.
+                if is_ending and (block is None or any(time_ns > signal_times_ns[0] for time_ns, _ in block)):
                     break
         return 1 if packets.dropped() else 0
 

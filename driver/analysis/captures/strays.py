@@ -49,6 +49,7 @@ class StrayRequests:
             self._add(sender, self._start_ns).end_ns = time_ns
 
     def _add(self, receiver: str, call_ns: int) -> StrayRequest:
+        """Add and return a request. To bound the memory, forget the oldest receiver, and merge the newest requests."""
         requests = self.by_receiver.setdefault(receiver, [])
         if len(self.by_receiver) > _MOST_ADDRESSES:
             del self.by_receiver[next(iter(self.by_receiver))]

@@ -83,10 +83,12 @@ def index_by_key(effects: Iterable[tuple[Impact, TimedEffect]], keys: Iterable[s
 
     index: dict[str, KeyTimelines] = {}
     for (impact, reach), group in groups.items():
+        # A reach is one key with its fields, or a range of keys.
         if isinstance(reach, str):
             reached = with_fields.get(reach, [])
         else:
-            reached = ordered[bisect_left(ordered, reach[0]) : bisect_left(ordered, reach[1])]
+            first_key, end_key = reach
+            reached = ordered[bisect_left(ordered, first_key) : bisect_left(ordered, end_key)]
         if reached:
             timeline = EffectTimeline(group)
             for key in reached:

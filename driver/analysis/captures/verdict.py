@@ -53,7 +53,10 @@ def check_captures(
     results = check_histories(histories, observed.others, check, closed=closed, complete=traffic.is_complete)
     count_uncertain(results, observed)
     history = next((candidate for candidate in (registers, versions) if len(candidate)), logs)
-    if not any(operation.ok and operation.node is not None for checked in histories for operation in checked):
+
+    # Operations without a node were not captured, but added to explain values.
+    has_success = any(operation.ok and operation.node is not None for checked in histories for operation in checked)
+    if not has_success:
         results = [Result(Valid.UNKNOWN, "capture", f"unknown: {_describe_nothing_checked(traffic)}")]
     elif gap := describe_gap(traffic, registers):
         results = [result for result in results if result.valid is not Valid.YES]
@@ -140,11 +143,16 @@ def check_histories(
 
 
 def _check_registers(history: History, others: set[str], check: Check, *, closed: bool, complete: bool) -> Result:
-    """Check the registers. A violation must hold without what the capture does not prove."""
+    """Check the registers. A violation becomes *unknown* if traffic outside the capture may explain it.
+
+    ``others`` are the keys that outside clients wrote. ``closed``: no such client exists. ``complete``: no packet is
+    missing.
+    """
     result = check(RegisterChecker(), history)
     if result.valid is not Valid.NO or (closed and complete):
         return result
 
+    # Check again without those keys, and without the results that an unseen delete may have caused.
     certain = [
         operation
         for operation in map(_without_absence, history)
@@ -162,7 +170,7 @@ def _check_registers(history: History, others: set[str], check: Check, *, closed
 
 
 def _unless(result: Result, condition: str) -> Result:
-    """Add the condition under which a violation is none."""
+    """Insert "; unless CONDITION" into the sentence of an *invalid* result, before its final parentheses."""
     if result.valid is Valid.NO:
         finding, bracket, extent = result.sentence.rpartition(" (")
         result.sentence = f"{finding}; unless {condition}{bracket}{extent}"
@@ -173,12 +181,15 @@ def _without_absence(operation: Operation) -> Operation | None:
     """Return the operation without its claim that a key was absent, or existed. Another client may have caused that."""
     if operation.f == "exists" or (operation.f == "read" and operation.value is None):
         return None
-    if operation.f == "cas" and operation.value[0] is None:
-        return replace(operation, f="write", value=operation.value[1])
+    if operation.f == "cas":
+        expected, new = operation.value
+        if expected is None:
+            return replace(operation, f="write", value=new)
     return replace(operation, extra=None) if operation.f == "delete" else operation
 
 
 def _describe_captures(traffic: Traffic, observed: Observed, clocks: Sequence[Clock]) -> list[str]:
+    """Return notes for the user on what the captures contain, what was not checked, and how their clocks differ."""
     sentences = traffic.sentences()
     if observed.stores > 1:
         sentences.append(

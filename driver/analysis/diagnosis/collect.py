@@ -43,7 +43,7 @@ _MOST_ENTRIES = 50
 _MOST_READ = 2000
 _APPLY_NS = 50_000_000  # a node may answer its client this long before it answers the append
 _STORES_DIFFER = ("hash-differs", "revision-differs")  # the other anomalies of stores concern a single node
-_LED = "kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap')"
+_SENT_BY_LEADER = "kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap')"
 _POWER_CUT = re.compile(r"(?:^|[:;] )(n\d+|[A-Za-z][\w.-]*) lost (?!nothing)(.+?)(?=; |$)")
 _OF_KEY = """(e.key IN (SELECT value FROM json_each(?4))
     OR (e.key IS NULL AND e.value IS NOT NULL AND instr(e.value, CAST(?3 AS BLOB))))"""
@@ -71,39 +71,39 @@ def collect(
     together: Iterable[LeaderOverlap] = (),
     ruled: Iterable[str] = (),
 ) -> Evidence:
-    """Return the evidence about one *invalid* result. ``together`` and ``ruled`` are those of the complete run."""
-    counterexample = result.counterexample
-    involved, key = ((), None) if counterexample is None else (counterexample.operations, counterexample.key)
-    violation = (result.details.get("violations") or [{}])[0]
-    rule = violation.get("invariant")
+    """Return the evidence about one *invalid* result.
 
-    appends = (
-        "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT 8"
-    )
-    groups = [] if wire is None else [RecordedGroup(wire, str(name)) for (name,) in wire.execute(appends)]
-    # of several groups, the one whose log has the most of these writes, or else the one with the most appends
-    by_group = [[group.witnessed(operation) for operation in involved[:MOST_OPERATIONS]] for group in groups]
-    logged_writes = [sum(bool(operation.entries) for operation in operations) for operations in by_group]
-    best = logged_writes.index(max(logged_writes)) if groups else None
-    group = None if best is None else groups[best]
+    ``wire`` is the message database. ``stores`` describes each node's final data. ``together`` are the run's
+    overlapping leaders, and ``ruled`` describes what the user's rules did.
+    """
+    counterexample = result.counterexample
+    involved = () if counterexample is None else counterexample.operations
+    key = None if counterexample is None else counterexample.key
+    violations = result.details.get("violations")
+    violation = violations[0] if violations else {}
+    rule = violation.get("invariant")
+    group, operations = _find_group(wire, involved[:MOST_OPERATIONS])
 
     of_key = history.by_key().get(key, []) if key is not None else []
     witnesses = _read_witnesses(violation.get("witnesses", ()))
     changes = [event for event in events if event.get("event") == OTHER_DATA]
     compares_stores = result.checker == StoresAgree.name
     anomalies = _name_anomalies(result)
+    data_by_node = _describe_last_reads(of_key)
+    if key is None or compares_stores:
+        data_by_node.update(stores)
 
     return Evidence(
         checker=result.checker,
         sentence=result.sentence,
         key=key,
-        operations=tuple(map(OperationEvidence, involved[:MOST_OPERATIONS]) if best is None else by_group[best]),
+        operations=operations,
         rule=rule,
         broken=violation.get("sentence", ""),
         messages=witnesses,
         means=RULES.get(rule, INVARIANTS.get(rule, "")) if rule else "",
-        restarts=tuple(_restarts(events, group)),
-        stores={**_last_reads(of_key), **(stores if key is None or compares_stores else {})},
+        restarts=tuple(_find_restarts(events, group)),
+        stores=data_by_node,
         differ=compares_stores and not anomalies.isdisjoint(_STORES_DIFFER),
         copies=tuple(copies(wire, events)),
         wire=group is not None,
@@ -120,6 +120,23 @@ def collect(
         logged_values=frozenset() if group is None else group.list_values(key),
         anomalies=anomalies,
     )
+
+
+def _find_group(
+    wire: sqlite3.Connection | None, operations: Sequence[Operation]
+) -> tuple[RecordedGroup | None, tuple[OperationEvidence, ...]]:
+    """Return the Raft group whose log has the most of these operations, and its evidence on each of them.
+
+    Of equal groups, the one with the most appends wins. The group is None if no append was recorded.
+    """
+    query = "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT 8"
+    groups = [] if wire is None else [RecordedGroup(wire, str(name)) for (name,) in wire.execute(query)]
+    if not groups:
+        return None, tuple(map(OperationEvidence, operations))
+
+    evidence = {group: tuple(map(group.witnessed, operations)) for group in groups}
+    best = max(groups, key=lambda group: sum(1 for operation in evidence[group] if operation.entries))
+    return best, evidence[best]
 
 
 def _name_anomalies(result: Result) -> frozenset[str]:
@@ -155,14 +172,20 @@ def _find_first_violation(wire: sqlite3.Connection) -> tuple[int, str] | None:
 def _find_ignored_condition(
     group: RecordedGroup, key: object, of_key: Sequence[Operation], named: Sequence[Operation]
 ) -> IgnoredCondition | None:
-    """Return the first compare-and-set whose condition did not hold, from the named operations or those among them."""
+    """Return an acknowledged compare-and-set whose condition did not hold in the log, or None.
+
+    One of the anomaly's operations (``named``) is preferred. Else it is the first one that was called during them.
+    """
     if not named or not any(operation.f == "cas" and operation.ok for operation in of_key):
         return None
 
     first_ns = min(operation.call_ns for operation in named)
     last_ns = max(operation.last_ns for operation in named)
     swaps = [swap for swap in group.ignored(key, of_key) if first_ns <= swap.operation.call_ns <= last_ns]
-    return next((swap for swap in swaps if swap.operation in named), swaps[0] if swaps else None)
+    for swap in swaps:
+        if swap.operation in named:
+            return swap
+    return swaps[0] if swaps else None
 
 
 def _as_logged(value: object) -> bytes:
@@ -194,19 +217,27 @@ class RecordedGroup(NamedTuple):
         of an operation is unknown, its bytes contain the key. Entries may also have the client's key after a separator.
         ``most`` limits the number of entries.
         """
-        text = str(key)
-        names = [str(key)]
-        if not self.wire.execute("SELECT 1 FROM entries WHERE key = ? LIMIT 1", names).fetchone():
-            suffix_matches = self.wire.execute(
-                "SELECT DISTINCT key FROM entries WHERE substr(key, -length(?1)) = ?1", names
-            )
-            names = (
-                [str(name) for (name,) in suffix_matches if not str(name)[: -len(text)][-1:].isalnum()] if text else []
-            )
-        return self.rows(_ROWS, since_ns, text, orjson.dumps(names).decode(), most)
+        names = self._find_logged_names(str(key))
+        return self.rows(_ROWS, since_ns, str(key), orjson.dumps(names).decode(), most)
+
+    def _find_logged_names(self, key: str) -> list[str]:
+        """Return the key if the log has it. Else return those that end with it after a separator, as ``/app/k1``."""
+        if self.wire.execute("SELECT 1 FROM entries WHERE key = ? LIMIT 1", (key,)).fetchone():
+            return [key]
+        if not key:
+            return []
+
+        names = []
+        for (name,) in self.wire.execute(
+            "SELECT DISTINCT key FROM entries WHERE substr(key, -length(?1)) = ?1", (key,)
+        ):
+            prefix = str(name)[: -len(key)]
+            if not prefix[-1:].isalnum():
+                names.append(str(name))
+        return names
 
     def number(self, row: sqlite3.Row) -> int:
-        """Return which of the values at its index an operation writes, from 1. 0 if it is the only one."""
+        """Return the rank of a write among those that share its log index, from 1. Return 0 if it is the only one."""
         query = """
             SELECT position, part FROM entries WHERE message = ? AND log_index = ? AND term = ? AND value IS NOT NULL
             ORDER BY position, part
@@ -226,8 +257,10 @@ class RecordedGroup(NamedTuple):
 
     def quorum_ns(self, times: Iterable[int]) -> int | None:
         """Return the time of the response that completes a quorum with the leader. ``times``: one per other node."""
-        need = max(int(self.value("SELECT count(DISTINCT source) FROM messages WHERE grp = ?1")) // 2, 1)
-        return next(iter([*times][need - 1 : need]), None)
+        node_count = int(self.value("SELECT count(DISTINCT source) FROM messages WHERE grp = ?1"))
+        needed_followers = max(node_count // 2, 1)
+        responses_ns = list(times)
+        return responses_ns[needed_followers - 1] if len(responses_ns) >= needed_followers else None
 
     def ignored(self, key: object, operations: Iterable[Operation]) -> Iterator[IgnoredCondition]:
         """Yield compare-and-sets that were acknowledged although the log had another value than the expected one.
@@ -246,27 +279,37 @@ class RecordedGroup(NamedTuple):
         for row, text in rows:
             candidates = writers.get(text, [])
             if candidates and all(operation.f == "cas" and operation.failed for operation in candidates):
-                continue
-            written = bool(candidates) and all(
-                operation.f == "write" and not operation.failed for operation in candidates
-            )
-            swapped = (
-                candidates[0]
-                if len(candidates) == 1 and candidates[0].f == "cas" and candidates[0].ok and occurrences[text] == 1
-                else None
-            )
-            if swapped is not None and before is not None and before[1] != _as_logged(swapped.value[0]):
-                pair = row, before[0]
-                if not any(map(self.replaced, pair)):
-                    names = [entry_name(entry["log_index"], self.number(entry)) for entry in pair]
-                    yield IgnoredCondition(swapped, names[0], before[1].decode("utf-8", "replace"), names[1])
-            before = (row, text) if written or swapped is not None else None
+                continue  # the entry changed nothing
+
+            is_unique = len(candidates) == 1 and occurrences[text] == 1
+            if is_unique and candidates[0].f == "cas" and candidates[0].ok:
+                if before is not None:
+                    yield from self._check_condition(candidates[0], row, *before)
+                before = (row, text)
+            elif candidates and all(operation.f == "write" and not operation.failed for operation in candidates):
+                before = (row, text)
+            else:
+                before = None
+
+    def _check_condition(
+        self, cas: Operation, entry: sqlite3.Row, previous_entry: sqlite3.Row, previous_value: bytes
+    ) -> Iterator[IgnoredCondition]:
+        """Yield a finding if ``cas`` expected another value than the previous one, and both entries stayed."""
+        expected = _as_logged(cas.value[0])
+        if previous_value == expected or self.replaced(entry) or self.replaced(previous_entry):
+            return
+        yield IgnoredCondition(
+            operation=cas,
+            entry=entry_name(entry["log_index"], self.number(entry)),
+            value=previous_value.decode("utf-8", "replace"),
+            writer=entry_name(previous_entry["log_index"], self.number(previous_entry)),
+        )
 
     def witnessed(self, operation: Operation) -> OperationEvidence:
         """Return what the messages contain about an operation."""
         if operation.f == "read":
             return replace(self._witness_read(operation), deposed=self._find_deposal(operation))
-        entries = tuple(self._entries(operation, written_value(operation)))
+        entries = tuple(self._find_entries(operation, written_value(operation)))
         grows = operation.f in ("add", "append")  # later writes of a set or list may contain the value, too
         return OperationEvidence(operation, entries[:1] if grows else entries, deposed=self._find_deposal(operation))
 
@@ -276,16 +319,18 @@ class RecordedGroup(NamedTuple):
         return frozenset(_value_bytes(row).strip(b'"') for row in rows)
 
     def _find_deposal(self, operation: Operation) -> Succession | None:
-        """Return when the leader that an operation waited at first accepted an append of its successor, or None."""
+        """Return the change of leader if the operation's node lost its leadership while the client waited, or None."""
         node = operation.node
         if node is None or operation.return_ns is None or operation.return_ns - operation.call_ns < _APPLY_NS:
             return None
 
+        # At the call, the node must have been the leader of its newest term.
         newest = "SELECT max(term) FROM messages WHERE grp = ?1 AND source = ?2 AND time_ns <= ?3"
-        term = self.value(f"{newest} AND {_LED}", node, operation.call_ns)
+        term = self.value(f"{newest} AND {_SENT_BY_LEADER}", node, operation.call_ns)
         if term is None or self.value(newest, node, operation.call_ns) > term:
             return None
 
+        # By the response, it must have accepted an append of a later term.
         follows = """
             SELECT target, time_ns FROM messages
             WHERE grp = ?1 AND source = ?2 AND kind = 'MsgAppResp' AND NOT reject AND term > ?3 AND time_ns <= ?4
@@ -294,14 +339,15 @@ class RecordedGroup(NamedTuple):
         rows = self.rows(follows, node, term, operation.return_ns + _APPLY_NS)
         return Succession(node, *rows[0]) if rows else None
 
-    def _entries(self, operation: Operation, value: Any) -> Iterator[LogEntry]:
-        """Yield the log entries with an operation's value that were first sent after its call.
+    def _find_rows_with_value(self, operation: Operation, value: Any) -> list[sqlite3.Row]:
+        """Return the log entries with an operation's value that were first sent after its call.
 
         If some entries are equal to the value, others that only contain it do not count. Of these, the first one
         counts, and those with the same bytes: a later compare-and-set contains the value that it expects.
         """
         text = _as_logged(value)
-        pattern = re.compile(rb"(?<![0-9A-Za-z_.-])" + re.escape(text) + rb"(?![0-9A-Za-z_])")
+        as_whole_word = re.compile(rb"(?<![0-9A-Za-z_.-])" + re.escape(text) + rb"(?![0-9A-Za-z_])")
+        key = str(operation.key).encode()
         containing: dict[tuple[int, ...], sqlite3.Row] = {}  # of a transaction that has the value twice, the first one
         equal: dict[tuple[int, ...], sqlite3.Row] = {}
         for row in self.of_key(operation.key, operation.call_ns, _MOST_READ):
@@ -309,40 +355,46 @@ class RecordedGroup(NamedTuple):
             place = (row["log_index"], row["term"], row["position"])
             if row["key"] is not None and blob.strip(b'"') == text:
                 equal.setdefault(place, row)
-            elif _is_pickled_write(blob, operation.key, value) or pattern.search(
-                _payload(row, str(operation.key).encode())
-            ):
+            elif _is_pickled_write(blob, operation.key, value) or as_whole_word.search(_payload(row, key)):
                 containing.setdefault(place, row)
-        identical = [row for row in containing.values() if row["value"] == next(iter(containing.values()))["value"]]
 
+        if equal:
+            return list(equal.values())
+        rows = list(containing.values())
+        return [row for row in rows if row["value"] == rows[0]["value"]]
+
+    def _find_entries(self, operation: Operation, value: Any) -> Iterator[LogEntry]:
+        """Yield the log entries of a write, each with the time at which a quorum had acknowledged it."""
+        # Each follower's first acknowledgement of an index that reached the leader, perhaps late.
         acknowledged = """
             SELECT min(time_ns) FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2
                 AND log_index >= ?3 AND time_ns >= ?4
                 AND (delivered IS NOT 0 OR verdict LIKE 'delay Msg%' OR verdict LIKE 'hold Msg%')
             GROUP BY source ORDER BY 1
         """
-        answers = """
+        # Some systems' responses have no index. Then a missing quorum proves nothing.
+        any_indexed_response = """
             SELECT 1 FROM messages
             WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2 AND log_index > 0 LIMIT 1
         """
         is_doubted = "commit_majority" in list_doubted(read_meta(self.wire))
-        for row in (list(equal.values()) or identical)[:_MOST_ENTRIES]:
+        for row in self._find_rows_with_value(operation, value)[:_MOST_ENTRIES]:
             index = row["log_index"]
             leader = row["source"]
             sent_ns = row["time_ns"]
-            at_ns = self.quorum_ns(time for (time,) in self.rows(acknowledged, leader, index, sent_ns))
-            known = at_ns is not None or self.value(answers, leader) is not None
+            quorum_ns = self.quorum_ns(time for (time,) in self.rows(acknowledged, leader, index, sent_ns))
+            quorum_known = quorum_ns is not None or self.value(any_indexed_response, leader) is not None
             if is_doubted:
-                at_ns = None
-                known = False
+                quorum_ns = None
+                quorum_known = False
             yield LogEntry(
                 index=index,
                 term=row["term"],
                 leader=str(leader),
                 proposed_ns=sent_ns,
-                quorum_ns=at_ns,
+                quorum_ns=quorum_ns,
                 packet=row["first_packet"],
-                quorum_known=known,
+                quorum_known=quorum_known,
                 replaced=self.replaced(row),
                 number=self.number(row),
             )
@@ -351,21 +403,22 @@ class RecordedGroup(NamedTuple):
         """Return which node led when it served a read, and when it last heard from a quorum of its term."""
         at_ns = operation.last_ns
         node = operation.node
-        led = f"SELECT max(term) FROM messages WHERE grp = ?1 AND time_ns <= ?2 AND {_LED}"
+        led = f"SELECT max(term) FROM messages WHERE grp = ?1 AND time_ns <= ?2 AND {_SENT_BY_LEADER}"
         own_term = self.value(f"{led} AND source = ?3", at_ns, node)
         newest_term = self.value(led, at_ns)
         if own_term is None or own_term == newest_term:
             return OperationEvidence(operation, leader=None if own_term is None else node)
 
+        # The node led an older term. Check whether it had learned of a newer one.
         moved_on = """
             SELECT 1 FROM messages WHERE grp = ?1 AND source = ?2 AND term > ?3 AND time_ns <= ?4
                 AND kind IN ('MsgAppResp', 'MsgHeartbeatResp', 'MsgVote') LIMIT 1
         """
         if self.value(moved_on, node, own_term, at_ns):
-            return OperationEvidence(
-                operation
-            )  # it is a follower or candidate again, so another leader served the read
+            # It is a follower or candidate again, so another leader served the read.
+            return OperationEvidence(operation)
 
+        # The last response of each follower, the newest first.
         heard = """
             SELECT max(time_ns) FROM messages WHERE grp = ?1 AND target = ?2 AND time_ns <= ?3 AND delivered IS NOT 0
                 AND kind IN ('MsgAppResp', 'MsgHeartbeatResp') AND NOT reject AND term <= ?4
@@ -380,22 +433,26 @@ class RecordedGroup(NamedTuple):
         After the restart, only the first message on a new connection counts: the kernel may still send data on old
         ones.
         """
-        own = "grp = ?1 AND source = ?2 AND kind IN ('MsgVote', 'MsgApp', 'MsgHeartbeat', 'MsgSnap')"
-        log = """
+        sent_as_leader_or_candidate = (
+            "grp = ?1 AND source = ?2 AND kind IN ('MsgVote', 'MsgApp', 'MsgHeartbeat', 'MsgSnap')"
+        )
+        last_index_before = """
             SELECT max(log_index) FROM messages WHERE grp = ?1 AND source = ?2 AND time_ns < ?3
                 AND (kind = 'MsgApp' OR (kind = 'MsgAppResp' AND NOT reject))
         """
-        after = f"""
+        first_message_after = f"""
             SELECT term, iif(kind IN ('MsgVote', 'MsgApp'), log_index, NULL) FROM messages
-            WHERE {own} AND time_ns > ?3 AND channel NOT IN (
+            WHERE {sent_as_leader_or_candidate} AND time_ns > ?3 AND channel NOT IN (
                 SELECT m.channel FROM messages m JOIN channels c ON c.id = m.channel
                 WHERE m.source = ?2 AND m.time_ns <= ?3
             ) ORDER BY id LIMIT 1
         """
-        term_after, log_after = next(iter(self.rows(after, node, up_ns)), (None, None))
-        term = self.value(f"SELECT max(term) FROM messages WHERE {own} AND time_ns < ?3", node, down_ns)
-        before = self.value(log, node, down_ns)
-        return {"log_before": before, "log_after": log_after, "term_before": term, "term_after": term_after}
+        term_after, log_after = next(iter(self.rows(first_message_after, node, up_ns)), (None, None))
+        term_before = self.value(
+            f"SELECT max(term) FROM messages WHERE {sent_as_leader_or_candidate} AND time_ns < ?3", node, down_ns
+        )
+        log_before = self.value(last_index_before, node, down_ns)
+        return {"log_before": log_before, "log_after": log_after, "term_before": term_before, "term_after": term_after}
 
 
 def _payload(row: sqlite3.Row, key: bytes) -> bytes:
@@ -404,8 +461,8 @@ def _payload(row: sqlite3.Row, key: bytes) -> bytes:
     if row["key"] is not None:
         return blob
     rest = blob[blob.find(key) + len(key) :]
-    headers = rest.rfind(b"\r\n\r\n")
-    return rest[headers + 4 :] if headers >= 0 else rest
+    _, _, after_headers = rest.rpartition(b"\r\n\r\n")
+    return after_headers
 
 
 def _is_pickled_write(blob: bytes, key: object, value: object) -> bool:
@@ -422,21 +479,21 @@ def _is_pickled_write(blob: bytes, key: object, value: object) -> bool:
     return key in atoms[:-1] and atoms[-1] == value
 
 
-def _restarts(events: Iterable[Mapping[str, Any]], group: RecordedGroup | None) -> Iterator[NodeRestart]:
+def _find_restarts(events: Iterable[Mapping[str, Any]], group: RecordedGroup | None) -> Iterator[NodeRestart]:
     """Yield the restarts of nodes, with their logs and terms before and after, as far as messages show them."""
-    down: dict[str, int] = {}
-    lost: dict[str, str] = {}
+    down_since_ns: dict[str, int] = {}
+    lost_data: dict[str, str] = {}
     for event in events:
         name = event.get("event")
         node = str(event.get("node", ""))
         if name in NODE_ENDS:
-            down.setdefault(node, int(event["time_ns"]))
+            down_since_ns.setdefault(node, int(event["time_ns"]))
         elif name == "fault started":
-            lost.update(_read_lost_data(event))
-        elif name == "node started" and node in down:
-            span = down.pop(node), int(event["time_ns"])
+            lost_data.update(_read_lost_data(event))
+        elif name == "node started" and node in down_since_ns:
+            span = down_since_ns.pop(node), int(event["time_ns"])
             log_and_term = {} if group is None else group.around(node, *span)
-            yield NodeRestart(node, *span, lost=lost.pop(node, None), **log_and_term)
+            yield NodeRestart(node, *span, lost=lost_data.pop(node, None), **log_and_term)
 
 
 def _read_lost_data(event: Mapping[str, Any]) -> dict[str, str]:
@@ -448,7 +505,8 @@ def _read_lost_data(event: Mapping[str, Any]) -> dict[str, str]:
     return dict(_POWER_CUT.findall(effect)) if "power cut" in effect else {}
 
 
-def _last_reads(of_key: Iterable[Operation]) -> dict[str, str]:
+def _describe_last_reads(of_key: Iterable[Operation]) -> dict[str, str]:
+    """Describe for each node the value that the final read through it returned."""
     reads = [read for read in of_key if read.process in LAST_READS and read.f == "read" and read.ok]
     texts = {read.node: repr(read.value) for read in reads if read.node is not None}
     shown = {node: text if len(text) <= 60 else f"{text[:57]}…" for node, text in texts.items()}

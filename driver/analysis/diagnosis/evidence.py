@@ -9,6 +9,7 @@ import sqlite3
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any, NamedTuple
 
 from raftmon.driver.histories.operation import NEVER, Operation
@@ -49,12 +50,15 @@ class LeaderOverlap(NamedTuple):
 
     def sentence(self, zero_ns: int) -> str:
         """Describe the overlap. Times count from ``zero_ns``."""
-        leaders = [f"{node} (term {term})" if term else node for node, term in zip(self.nodes, self.terms, strict=True)]
+        first, second = (
+            f"{node} (term {term})" if term else node for node, term in zip(self.nodes, self.terms, strict=True)
+        )
         where = f" of {self.group}" if self.group else ""
         how = "acted as leader" if self.witness == "wire" else "said that they led"
-        times = [f"{(at_ns - zero_ns) / 1e9:.1f} s" for at_ns in (self.start_ns, self.stop_ns)]
+        start_s = (self.start_ns - zero_ns) / 1e9
+        stop_s = (self.stop_ns - zero_ns) / 1e9
         return (
-            f"{leaders[0]} and {leaders[1]} both {how}{where} from {times[0]} to {times[1]}, for {self.ms / 1000:.1f} s"
+            f"{first} and {second} both {how}{where} from {start_s:.1f} s to {stop_s:.1f} s, for {self.ms / 1000:.1f} s"
         )
 
 
@@ -110,42 +114,51 @@ def _overlaps_in_messages(wire: sqlite3.Connection, ends: Mapping[str, list[int]
             AND (verdict IS NULL OR (verdict NOT LIKE '%forge%' AND verdict NOT LIKE '%replay%'))
         GROUP BY grp, source, term, time_ns / ? ORDER BY 4
     """
-    groups: dict[str, dict[tuple[str, int], list[list[int]]]] = defaultdict(lambda: defaultdict(list))
+    # Join the intervals of a (node, term) into reigns. A silence as long as an interval ends a reign.
+    groups: dict[str, dict[tuple[str, int], list[_Reign]]] = defaultdict(dict)
     for group, source, term, first_ns, last_ns in wire.execute(query, (_INTERVAL_NS,)):
-        spans = groups[str(group)][str(source), int(term)]
-        if spans and first_ns - spans[-1][1] < _INTERVAL_NS:
-            spans[-1][1] = max(spans[-1][1], last_ns)
+        reign = _Reign(str(source), int(term), first_ns, last_ns)
+        reigns = groups[str(group)].setdefault((reign.node, reign.term), [])
+        if reigns and first_ns - reigns[-1].stop_ns < _INTERVAL_NS:
+            reigns[-1] = reigns[-1]._replace(stop_ns=max(reigns[-1].stop_ns, last_ns))
         else:
-            spans.append([first_ns, last_ns])
+            reigns.append(reign)
 
-    for group, active_spans in groups.items():
-        reigns = [
-            _Reign(
-                node, term, start_ns, min((at for at in ends.get(node, ()) if start_ns < at < stop_ns), default=stop_ns)
-            )
-            for (node, term), spans in active_spans.items()
-            for start_ns, stop_ns in spans
-        ]
-        yield from _find_overlaps(reigns, group, "wire")
+    for group, by_leader in groups.items():
+        reigns = [_cut_at_node_end(reign, ends) for reign in chain.from_iterable(by_leader.values())]
+        yield from _find_overlaps(reigns, group, witness="wire")
+
+
+def _cut_at_node_end(reign: _Reign, ends: Mapping[str, list[int]]) -> _Reign:
+    """Return the reign up to the first time that its node's process ended."""
+    ends_within_ns = [end_ns for end_ns in ends.get(reign.node, ()) if reign.start_ns < end_ns < reign.stop_ns]
+    return reign._replace(stop_ns=min(ends_within_ns, default=reign.stop_ns))
 
 
 def _overlaps_in_reports(events: Iterable[Mapping[str, Any]]) -> Iterator[LeaderOverlap]:
     """Yield the overlaps according to the events ``status``, each of which is valid until the node's next one."""
-    leading: dict[str, tuple[int, int]] = {}
+    terms: dict[str, int] = {}
+    leading_since_ns: dict[str, int] = {}
     reigns: list[_Reign] = []
     for event in events:
         name = event.get("event")
         node = str(event.get("node", ""))
-        leads = name == "status" and event.get("role") == "leader"
-        if name in ("status", *NODE_ENDS, "workload ended") and not (leads and node in leading):
-            for leader in list(leading) if name == "workload ended" else leading.keys() & {node}:
-                reigns.append(_Reign(leader, *leading.pop(leader), int(event["time_ns"])))
-        if leads:  # perhaps still, in a newer term
-            leading[node] = int(event.get("term") or 0), leading.get(node, (0, int(event["time_ns"])))[1]
-    yield from _find_overlaps(reigns, "", "status")
+        former_leaders = []
+        if name == "status" and event.get("role") == "leader":  # perhaps still, in a newer term
+            terms[node] = int(event.get("term") or 0)
+            leading_since_ns.setdefault(node, int(event["time_ns"]))
+        elif name == "workload ended":
+            former_leaders = list(leading_since_ns)
+        elif name in ("status", *NODE_ENDS) and node in leading_since_ns:
+            former_leaders = [node]
+
+        for leader in former_leaders:
+            reigns.append(_Reign(leader, terms[leader], leading_since_ns.pop(leader), int(event["time_ns"])))
+    yield from _find_overlaps(reigns, group="", witness="status")
 
 
 def _find_overlaps(reigns: Iterable[_Reign], group: str, witness: str) -> Iterator[LeaderOverlap]:
+    """Yield the pairs of nodes whose times as the leader overlap long enough. ``witness`` is the times' source."""
     by_start = sorted(reigns, key=lambda reign: reign.start_ns)
     for position, reign in enumerate(by_start, 1):
         for other in by_start[position:]:
@@ -167,7 +180,7 @@ A node did not recover, or a leader acted without the others.
 
 def entry_name(index: int, number: int, *more: str) -> str:
     """Return ``57``, or ``57 (operation 2)`` if the entry has several. ``more`` is added to the parentheses."""
-    words = [f"operation {number}"] * bool(number) + list(more)
+    words = [f"operation {number}", *more] if number else list(more)
     return f"{index} ({', '.join(words)})" if words else str(index)
 
 

@@ -51,6 +51,15 @@ _ELECTION_RULES = (
 )
 _SINGLE_NODE_RULES = ("one_vote", "vote_own", "term_remembered", "vote_log", "log_kept", "ack_kept")
 _LOST_ENTRY_RULES = ("leader_completeness", "state_machine_safety", "log_matching", "no_cut_below_commit")
+_FORGOTTEN_TERM_RULES = (
+    "term_remembered",
+    "election_safety",
+    "one_vote",
+    "vote_own",
+    "leader_completeness",
+    "state_machine_safety",
+    "log_matching",
+)
 _UNCHECKED = "it does not check the condition in the order of its log"
 _CAUSE_BY_CHECKER = {
     RECOVERY: "a server ended, or did not serve again; its own log, in nodes/NAME of the run's folder, says why",
@@ -62,14 +71,16 @@ def blame(evidence: Evidence) -> str:
     """Return one sentence that names the cause, or says that it is unknown."""
     if evidence.checker in _CAUSE_BY_CHECKER:
         return _CAUSE_BY_CHECKER[evidence.checker]
-    cause = next((sentence for suspicion in _SUSPICIONS if (sentence := suspicion(evidence))), None)
-    if cause is not None:
-        return cause
+    for suspicion in _SUSPICIONS:
+        cause = suspicion(evidence)
+        if cause:
+            return cause
+
     if evidence.wire:
-        return f"{UNKNOWN}{_earlier_rule(evidence)}{_meanwhile(evidence)}"
+        return f"{UNKNOWN}{_describe_earlier_violation(evidence)}{_describe_user_rules(evidence)}"
     read = f"the {evidence.read:,} Raft messages of this run carry no entries"
     why = read if evidence.read else "no Raft message of this run was decoded"
-    return f"cause unknown: {why}{_meanwhile(evidence)}"
+    return f"cause unknown: {why}{_describe_user_rules(evidence)}"
 
 
 def blames_rule_only(explanation: Mapping[str, Any]) -> bool:
@@ -86,15 +97,17 @@ def read_violating_messages(explanation: Mapping[str, Any]) -> list[str]:
     return [line for line in explanation["wire"] if line.startswith("Msg")]
 
 
-def _earlier_rule(evidence: Evidence) -> str:
+def _describe_earlier_violation(evidence: Evidence) -> str:
     """Return a clause about the first broken rule, if that preceded an anomaly of clients."""
-    if evidence.first_violation is None or evidence.first_violation[0] > evidence.complete_ns:
+    if evidence.first_violation is None:
         return ""
     time_ns, rule = evidence.first_violation
+    if time_ns > evidence.complete_ns:
+        return ""
     return f"; the first broken rule was {rule}, at {evidence.at(time_ns)}"
 
 
-def _meanwhile(evidence: Evidence) -> str:
+def _describe_user_rules(evidence: Evidence) -> str:
     """Return what the user's own rules did. They may be the cause if nothing else is known."""
     return f"; meanwhile {', '.join(evidence.ruled)}" if evidence.ruled else ""
 
@@ -106,16 +119,18 @@ def _join_node_names(restarts: Iterable[NodeRestart]) -> str:
 
 def _relevant_restarts(evidence: Evidence) -> list[NodeRestart]:
     """Return the restarts that began after the first response, and were over before the anomaly was complete."""
-    named = [witnessed.operation for witnessed in evidence.operations]
-    first_ns = min((operation.return_ns for operation in named if operation.return_ns is not None), default=NEVER)
+    operations = [witnessed.operation for witnessed in evidence.operations]
+    first_response_ns = min(
+        (operation.return_ns for operation in operations if operation.return_ns is not None), default=NEVER
+    )
     restarts = [restart for restart in evidence.restarts if restart.up_ns < evidence.complete_ns]
     if evidence.rule in _SINGLE_NODE_RULES:
         return [restart for restart in restarts if restart.node == evidence.offender]
-    return [restart for restart in restarts if not named or first_ns < restart.down_ns]
+    return [restart for restart in restarts if not operations or first_response_ns < restart.down_ns]
 
 
-def _changed_data(evidence: Evidence) -> str | None:
-    """A fault took entries from a node's disk, between their commit and the message that lacks them."""
+def _blame_changed_data(evidence: Evidence) -> str | None:
+    """Return a cause if a fault changed a node's disk between a commit and the message that lacks the entry."""
     if evidence.rule not in _LOST_ENTRY_RULES or not evidence.messages:
         return None
     first_ns = min(message.time_ns for message in evidence.messages)
@@ -132,9 +147,9 @@ def _changed_data(evidence: Evidence) -> str | None:
     )
 
 
-def _got_other_result(evidence: Evidence) -> str | None:
-    """A client waited at a leader that was deposed, and got a result that its own entry cannot have produced."""
-    for witnessed in _succeeded(evidence, "read", "write", "cas"):
+def _blame_displaced_entry(evidence: Evidence) -> str | None:
+    """Return a cause if a client of a deposed leader got a result that its own log entry cannot have produced."""
+    for witnessed in _select_acknowledged(evidence, "read", "write", "cas"):
         deposed = witnessed.deposed
         operation = witnessed.operation
         if deposed is None or not evidence.logged_values:
@@ -162,28 +177,22 @@ def _got_other_result(evidence: Evidence) -> str | None:
 
 def _was_replaced_unanswered(entry: LogEntry, operation: Operation) -> bool:
     """Whether an entry was replaced before the operation's response, and before a quorum had it."""
-    if entry.replaced is None or entry.replaced[2] > operation.last_ns:
+    if entry.replaced is None:
         return False
-    return entry.quorum_ns is None or entry.quorum_ns > entry.replaced[2]
+    _, _, replaced_ns = entry.replaced
+    had_quorum = entry.quorum_ns is not None and entry.quorum_ns <= replaced_ns
+    return replaced_ns <= operation.last_ns and not had_quorum
 
 
-def _forgot_term(evidence: Evidence) -> str | None:
-    """A node was in a lower term after a restart than before."""
+def _blame_forgotten_term(evidence: Evidence) -> str | None:
+    """Return a cause if a node was in a lower term after a restart than before."""
     forgot = [
         restart
         for restart in _relevant_restarts(evidence)
         if restart.term_after is not None and restart.term_after < (restart.term_before or 0)
     ]
-    if not forgot or evidence.rule not in (
-        None,
-        "term_remembered",
-        "election_safety",
-        "one_vote",
-        "vote_own",
-        "leader_completeness",
-        "state_machine_safety",
-        "log_matching",
-    ):
+    fits_anomaly = evidence.rule is None or evidence.rule in _FORGOTTEN_TERM_RULES
+    if not forgot or not fits_anomaly:
         return None
 
     first = forgot[0]
@@ -195,8 +204,8 @@ def _forgot_term(evidence: Evidence) -> str | None:
     )
 
 
-def _forgot_vote(evidence: Evidence) -> str | None:
-    """Votes or leaders of one term contradict each other, with a restart or a power cut in between."""
+def _blame_forgotten_vote(evidence: Evidence) -> str | None:
+    """Return a cause if a node restarted between two votes, or two leaders' messages, that contradict each other."""
     if evidence.rule not in ("one_vote", "vote_own", "vote_log", "election_safety"):
         return None
     times = [message.time_ns for message in evidence.messages]
@@ -218,8 +227,8 @@ def _forgot_vote(evidence: Evidence) -> str | None:
     )
 
 
-def _lost_log(evidence: Evidence) -> str | None:
-    """A node's log was shorter after a restart than before."""
+def _blame_lost_log(evidence: Evidence) -> str | None:
+    """Return a cause if a node's log was shorter after a restart than before."""
     shortened = [
         restart
         for restart in _relevant_restarts(evidence)
@@ -243,8 +252,8 @@ def _lost_log(evidence: Evidence) -> str | None:
     )
 
 
-def _power_cut(evidence: Evidence) -> str | None:
-    """A power cut removed unsynced data between an acknowledgement and the anomaly, and the messages show no more."""
+def _blame_power_cut(evidence: Evidence) -> str | None:
+    """Return a cause if a power cut removed unsynced data between an acknowledgement and an anomaly of clients."""
     cut = [restart for restart in _relevant_restarts(evidence) if restart.lost]
     if not cut or evidence.rule is not None:
         return None
@@ -255,52 +264,56 @@ def _power_cut(evidence: Evidence) -> str | None:
     )
 
 
-def _succeeded(evidence: Evidence, *functions: str) -> list[OperationEvidence]:
+def _select_acknowledged(evidence: Evidence, *functions: str) -> list[OperationEvidence]:
     """Return the acknowledged operations of these functions. Default: all except reads."""
     done = [
         witnessed
         for witnessed in evidence.operations
         if witnessed.operation.ok and witnessed.operation.return_ns is not None
     ]
-    return [
-        witnessed
-        for witnessed in done
-        if (witnessed.operation.f in functions if functions else witnessed.operation.f != "read")
-    ]
+    if functions:
+        return [witnessed for witnessed in done if witnessed.operation.f in functions]
+    return [witnessed for witnessed in done if witnessed.operation.f != "read"]
 
 
 def _describe_acknowledgement(witnessed: OperationEvidence) -> str:
     return f"{witnessed.operation.f} {witnessed.operation.value!r} through {witnessed.operation.node} was acknowledged"
 
 
-def _before_quorum(evidence: Evidence) -> str | None:
-    """A write was acknowledged before a quorum had its entry."""
-    for write in _succeeded(evidence):
+def _blame_early_response(evidence: Evidence) -> str | None:
+    """Return a cause if a write was acknowledged before a quorum had any of its entries."""
+    for write in _select_acknowledged(evidence):
         returned_ns = write.operation.return_ns or 0
-        late = [entry for entry in write.entries if entry.quorum_ns is None or entry.quorum_ns > returned_ns]
-        if late and len(late) == len(write.entries) and all(entry.quorum_known for entry in late):
-            quorum = (
-                f"a quorum had it at {evidence.at(late[0].quorum_ns)}" if late[0].quorum_ns else "no quorum ever had it"
-            )
-            return (
-                "the server answered before a quorum had it: "
-                f"{_describe_acknowledgement(write)} at {evidence.at(returned_ns)}, and of entry "
-                f"{late[0].named()} of term {late[0].term} {quorum}"
-            )
+        if not write.entries or not all(entry.quorum_known for entry in write.entries):
+            continue
+        if any(entry.quorum_ns is not None and entry.quorum_ns <= returned_ns for entry in write.entries):
+            continue
+
+        first = write.entries[0]
+        quorum = f"a quorum had it at {evidence.at(first.quorum_ns)}" if first.quorum_ns else "no quorum ever had it"
+        return (
+            "the server answered before a quorum had it: "
+            f"{_describe_acknowledgement(write)} at {evidence.at(returned_ns)}, and of entry "
+            f"{first.named()} of term {first.term} {quorum}"
+        )
     return None
 
 
-def _both_won(evidence: Evidence, *, applied: bool) -> str | None:
-    """Several acknowledged compare-and-sets replaced one value.
+def _blame_double_cas(evidence: Evidence, *, applied: bool) -> str | None:
+    """Return a cause if several acknowledged compare-and-sets expected the same value.
 
-    If the entries of some are missing (not ``applied``), one may have been lost, though conditions are checked.
+    With ``applied``, all of them must be in the recorded log, which proves that the condition was not checked. Without
+    it, one of them may have been lost instead.
     """
     winners: dict[str, list[OperationEvidence]] = {}
-    for swap in _succeeded(evidence, "cas"):
+    for swap in _select_acknowledged(evidence, "cas"):
         if isinstance(swap.operation.value, tuple | list):
             winners.setdefault(repr(swap.operation.value[0]), []).append(swap)
-    expected, several = next(((value, swaps) for value, swaps in winners.items() if len(swaps) > 1), ("", []))
-    if not several or (applied and not all(swap.entries for swap in several)):
+    expected = next((value for value, swaps in winners.items() if len(swaps) > 1), None)
+    if expected is None:
+        return None
+    several = winners[expected]
+    if applied and not all(swap.entries for swap in several):
         return None
 
     won = f"the server let several compare-and-sets of one value win: {len(several)} replaced {expected}"
@@ -312,7 +325,7 @@ def _both_won(evidence: Evidence, *, applied: bool) -> str | None:
     return f"{won}, entries {places} were both committed, and all were acknowledged; {_UNCHECKED}"
 
 
-def _condition_ignored(evidence: Evidence) -> str | None:
+def _blame_ignored_condition(evidence: Evidence) -> str | None:
     if evidence.ignored is None:
         return None
     cas, entry, value, writer = evidence.ignored
@@ -324,11 +337,11 @@ def _condition_ignored(evidence: Evidence) -> str | None:
 
 def _may_be_cause(evidence: Evidence, time_ns: int) -> bool:
     """Whether an event in the log came in time. An anomaly without a read may be about the log itself."""
-    return not _succeeded(evidence, "read") or time_ns <= evidence.complete_ns
+    return not _select_acknowledged(evidence, "read") or time_ns <= evidence.complete_ns
 
 
-def _sent_twice(evidence: Evidence) -> str | None:
-    """One write is in the log more than once. Libraries such as librdkafka send again to the next leader."""
+def _blame_duplicate(evidence: Evidence) -> str | None:
+    """Return a cause if one write is in the log twice. Libraries such as librdkafka resend to the next leader."""
     for witnessed in evidence.operations:
         if (
             len(witnessed.entries) > 1
@@ -341,9 +354,9 @@ def _sent_twice(evidence: Evidence) -> str | None:
     return None
 
 
-def _stale_leader(evidence: Evidence) -> str | None:
-    """A leader of an older term served a read."""
-    for read in _succeeded(evidence, "read"):
+def _blame_stale_leader(evidence: Evidence) -> str | None:
+    """Return a cause if a leader of an older term served a read."""
+    for read in _select_acknowledged(evidence, "read"):
         if read.served_without_quorum_ns is not None:
             return (
                 f"the read was served without a quorum: {read.leader} answered at "
@@ -353,58 +366,73 @@ def _stale_leader(evidence: Evidence) -> str | None:
     return None
 
 
-def _never_sent(evidence: Evidence) -> str | None:
-    reads = [] if evidence.rule is not None else _succeeded(evidence, "read")
-    unsent = next((sentence for read in reads if (sentence := evidence.unsent.get(read.operation.node or ""))), None)
-    return unsent and f"the leaders left entries out for the node that served the read: {unsent}"
+def _blame_unsent_entries(evidence: Evidence) -> str | None:
+    """Return a cause if the node that served a read was never sent some committed entries."""
+    if evidence.rule is not None:
+        return None
+    for read in _select_acknowledged(evidence, "read"):
+        if unsent := evidence.unsent.get(read.operation.node or ""):
+            return f"the leaders left entries out for the node that served the read: {unsent}"
+    return None
 
 
-def _lacks_entry(evidence: Evidence) -> str | None:
-    """A read misses an entry that a quorum had, and that was acknowledged, before the read began."""
-    written = [(witnessed.entries[-1], witnessed.operation) for witnessed in _succeeded(evidence) if witnessed.entries]
-    for read in (witnessed.operation for witnessed in _succeeded(evidence, "read")):
-        before = [
-            (entry, write)
-            for entry, write in written
-            if write.key == read.key and max(write.return_ns or 0, entry.quorum_ns or read.call_ns) < read.call_ns
-        ]
+def _was_settled_before(read: Operation, write: Operation, entry: LogEntry) -> bool:
+    """Whether a write of the read's key was acknowledged, and a quorum had its entry, before the read began."""
+    if write.key != read.key or not entry.quorum_ns:
+        return False
+    return max(write.return_ns or 0, entry.quorum_ns) < read.call_ns
+
+
+def _blame_stale_read(evidence: Evidence) -> str | None:
+    """Return a cause if a read misses a write that was committed and acknowledged before the read began."""
+    written = [
+        (witnessed.entries[-1], witnessed.operation)
+        for witnessed in _select_acknowledged(evidence)
+        if witnessed.entries
+    ]
+    for read in (witnessed.operation for witnessed in _select_acknowledged(evidence, "read")):
+        before = [(entry, write) for entry, write in written if _was_settled_before(read, write, entry)]
         if not before:
             continue
 
         last, write = max(before, key=lambda pair: pair[0].place)
-        older = any(written_value(other) == read.value and entry.place < last.place for entry, other in written)
+        read_older_value = any(
+            written_value(other) == read.value and entry.place < last.place for entry, other in written
+        )
         found_stale = evidence.checker == Wire.name and "stale-read" in evidence.anomalies
-        if read.value is None or older or found_stale:
+        if read.value is None or read_older_value or found_stale:
             return (
                 f"the read lacks an entry of the log: {read.node} answered {read.value!r} at "
                 f"{evidence.at(read.return_ns)} without entry {last.named(f'{write.f} {written_value(write)!r}')}, "
                 f"which a quorum had at {evidence.at(last.quorum_ns)}; before a node answers it has to ask how far the "
-                f"log is committed, and to apply that{_meanwhile(evidence)}"
+                f"log is committed, and to apply that{_describe_user_rules(evidence)}"
             )
     return None
 
 
-def _two_leaders(evidence: Evidence) -> str | None:
-    """Two nodes were leaders at once while the anomaly's operations ran."""
+def _blame_two_leaders(evidence: Evidence) -> str | None:
+    """Return a cause if two nodes were leaders at once while the anomaly's operations ran."""
     if evidence.rule is not None or not evidence.operations:
         return None
     first_ns = min(witnessed.operation.call_ns for witnessed in evidence.operations)
     last_ns = max(witnessed.operation.last_ns for witnessed in evidence.operations)
-    for pair in evidence.together:
-        if pair.start_ns < last_ns and first_ns < pair.stop_ns:
-            leaders = pair.sentence(evidence.zero_ns)
+    for overlap in evidence.together:
+        if overlap.start_ns < last_ns and first_ns < overlap.stop_ns:
+            leaders = overlap.sentence(evidence.zero_ns)
             return f"two nodes led at once: {leaders}; what one of them acknowledged the other need not have had"
     return None
 
 
-def _another_led(evidence: Evidence) -> str | None:
-    """The leader changed between an acknowledgement and the anomaly, and no messages show more."""
+def _blame_leader_change(evidence: Evidence) -> str | None:
+    """Return a cause if the leader changed after a write's acknowledgement, in a run without decoded entries."""
     if evidence.rule is not None or evidence.wire:
         return None
-    first_ns = min((witnessed.operation.return_ns or 0 for witnessed in _succeeded(evidence)), default=NEVER)
-    last_ns = max((witnessed.operation.call_ns for witnessed in evidence.operations), default=0)
+    first_acknowledged_ns = min(
+        (witnessed.operation.return_ns or 0 for witnessed in _select_acknowledged(evidence)), default=NEVER
+    )
+    last_call_ns = max((witnessed.operation.call_ns for witnessed in evidence.operations), default=0)
     for change in evidence.successions:
-        if first_ns < change.at_ns < last_ns + _POLL_DELAY_NS:
+        if first_acknowledged_ns < change.at_ns < last_call_ns + _POLL_DELAY_NS:
             return (
                 f"the leader changed: from {evidence.at(change.at_ns)} on, or shortly before, {change.after} led "
                 f"instead of {change.before}, and need not have had all that {change.before} had acknowledged"
@@ -412,24 +440,25 @@ def _another_led(evidence: Evidence) -> str | None:
     return None
 
 
-def _replaced_entry(evidence: Evidence) -> str | None:
-    """An entry that a quorum had is missing in the log of a later leader, and no restart explains it."""
-    for write in _succeeded(evidence):
+def _blame_replaced_entry(evidence: Evidence) -> str | None:
+    """Return a cause if a later leader replaced an acknowledged entry after a quorum had it."""
+    for write in _select_acknowledged(evidence):
         lost = write.entries[-1] if write.entries else None
-        if lost and lost.quorum_ns is not None and lost.replaced and lost.replaced[2] >= lost.quorum_ns:
-            leader, term, when_ns = lost.replaced
-            if not _may_be_cause(evidence, when_ns):
-                continue
+        if lost is None or lost.quorum_ns is None or lost.replaced is None:
+            continue
+
+        leader, term, when_ns = lost.replaced
+        if when_ns >= lost.quorum_ns and _may_be_cause(evidence, when_ns):
             return (
                 f"a committed entry was lost: {_describe_acknowledgement(write)}, "
                 f"a quorum had it (entry {lost.named()} of term {lost.term}) "
                 f"at {evidence.at(lost.quorum_ns)}, and {leader}, leader of term {term}, put another in its place at "
-                f"{evidence.at(when_ns)}{_earlier_rule(evidence)}"
+                f"{evidence.at(when_ns)}{_describe_earlier_violation(evidence)}"
             )
     return None
 
 
-def _broke_rule(evidence: Evidence) -> str | None:
+def _blame_broken_rule(evidence: Evidence) -> str | None:
     return None if evidence.rule is None else evidence.origin or _describe_rule(evidence)
 
 
@@ -437,7 +466,7 @@ def _describe_rule(evidence: Evidence) -> str:
     return f"a server broke a rule of Raft, {evidence.rule} ({evidence.means}): {evidence.broken}"
 
 
-def _stores_differ(evidence: Evidence) -> str | None:
+def _blame_differing_stores(evidence: Evidence) -> str | None:
     if not evidence.differ:
         return None
     held = "; ".join(f"{node}: {words}" for node, words in evidence.stores.items())
@@ -445,25 +474,25 @@ def _stores_differ(evidence: Evidence) -> str | None:
 
 
 _SUSPICIONS: tuple[Callable[[Evidence], str | None], ...] = (
-    _got_other_result,
-    _changed_data,
-    _forgot_term,
-    _forgot_vote,
-    _lost_log,
-    _power_cut,
-    _replaced_entry,
-    _broke_rule,
-    _stores_differ,
-    _never_sent,
-    _before_quorum,
-    partial(_both_won, applied=True),
-    _condition_ignored,
-    _sent_twice,
-    _stale_leader,
-    _two_leaders,
-    _another_led,
-    partial(_both_won, applied=False),
-    _lacks_entry,
+    _blame_displaced_entry,
+    _blame_changed_data,
+    _blame_forgotten_term,
+    _blame_forgotten_vote,
+    _blame_lost_log,
+    _blame_power_cut,
+    _blame_replaced_entry,
+    _blame_broken_rule,
+    _blame_differing_stores,
+    _blame_unsent_entries,
+    _blame_early_response,
+    partial(_blame_double_cas, applied=True),
+    _blame_ignored_condition,
+    _blame_duplicate,
+    _blame_stale_leader,
+    _blame_two_leaders,
+    _blame_leader_change,
+    partial(_blame_double_cas, applied=False),
+    _blame_stale_read,
 )
 
 
@@ -512,7 +541,11 @@ def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Expl
 
     nodes = [f"{node} holds {words}" for node, words in evidence.stores.items()]
     nodes += [_restart_line(evidence, restart) for restart in evidence.restarts]
-    decoded = evidence.read or evidence.wire
+    clients = [_client_line(evidence, witnessed.operation) for witnessed in evidence.operations]
+    if not wire:
+        decoded = evidence.read or evidence.wire
+        wire.append("nothing about these operations" if decoded else "no Raft message was decoded")
+
     cause = blame(evidence)
     return Explanation(
         checker=evidence.checker,
@@ -520,9 +553,8 @@ def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Expl
         blame=cause,
         rule_only=cause == _describe_rule(evidence),
         messages=tuple(messages),
-        clients=tuple(_client_line(evidence, witnessed.operation) for witnessed in evidence.operations)
-        or ("the anomaly names no operation of a client",),
-        wire=tuple(wire) or ("nothing about these operations" if decoded else "no Raft message was decoded",),
+        clients=tuple(clients) or ("the anomaly names no operation of a client",),
+        wire=tuple(wire),
         nodes=tuple(nodes) or ("they were not asked, and none was restarted",),
         known=looks_like(evidence, config or {}),
         symptoms=symptoms_of(evidence, config or {}),
@@ -538,6 +570,7 @@ def _client_line(evidence: Evidence, operation: Operation) -> str:
 
 
 def _wire_lines(evidence: Evidence, witnessed: OperationEvidence) -> Iterator[str]:
+    """Yield what the Raft messages show about an operation: a read's stale leader, or a write's log entries."""
     what = f"{witnessed.operation.f} {witnessed.operation.value!r}"
     if witnessed.operation.f == "read":
         if witnessed.served_without_quorum_ns is not None:
@@ -546,11 +579,11 @@ def _wire_lines(evidence: Evidence, witnessed: OperationEvidence) -> Iterator[st
         return
 
     for entry in witnessed.entries:
-        had = "no quorum had it" if entry.quorum_known else "whether a quorum had it is unknown"
+        quorum = "no quorum had it" if entry.quorum_known else "whether a quorum had it is unknown"
         if entry.quorum_ns:
-            had = f"a quorum had it at {evidence.at(entry.quorum_ns)}"
+            quorum = f"a quorum had it at {evidence.at(entry.quorum_ns)}"
         sent = f"sent by {entry.leader} at {evidence.at(entry.proposed_ns)} [packet {entry.packet}]"
-        yield f"{what}: entry {entry.named()} of term {entry.term}, {sent}, {had}"
+        yield f"{what}: entry {entry.named()} of term {entry.term}, {sent}, {quorum}"
     if not witnessed.entries and evidence.wire:
         yield f"{what}: no entry found"
 

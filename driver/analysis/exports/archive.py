@@ -54,6 +54,7 @@ def is_packed_run(source: Path) -> bool:
         return False
     try:
         with zipfile.ZipFile(source) as archive:
+            # A packed run has its files in a folder NAME/TIME.
             return any(Path(name).parts[2:] == (CONFIG,) for name in archive.namelist())
     except _UNREADABLE:
         return False
@@ -68,6 +69,7 @@ def unpack(source: Path, into: Path) -> RunFolder:
         with zipfile.ZipFile(source) as archive:
             members = [member for member in archive.infolist() if not member.is_dir()]
             _check(source, members)
+            # All files are in one folder NAME/TIME.
             folder = into.joinpath(*Path(members[0].filename).parts[:2])
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             for member in members:
@@ -81,8 +83,11 @@ def unpack(source: Path, into: Path) -> RunFolder:
 
 
 def _check(source: Path, members: list[zipfile.ZipInfo]) -> None:
+    """Raise InputError unless the files are all in one run folder, NAME/TIME, and within the limits of size."""
     paths = [Path(member.filename).parts for member in members]
-    if len({parts[:2] for parts in paths}) != 1 or not any(parts[2:] == (CONFIG,) for parts in paths):
+    run_folders = {parts[:2] for parts in paths}
+    has_config = any(parts[2:] == (CONFIG,) for parts in paths)
+    if len(run_folders) != 1 or not has_config:
         raise InputError(f"{source} is no zip of a run: raftmon export RUN --zip makes one")
     if any(len(parts) < 3 or ".." in parts or parts[0].startswith("/") for parts in paths):
         raise InputError(f"{source} would write outside its folder: it was not made by raftmon")

@@ -25,6 +25,7 @@ def write_commented_capture(connection: sqlite3.Connection, capture: Path, targe
         for packet in read_capture(capture):
             parts = [packet.comment] if packet.comment else []
             has_message = False
+            # The messages are sorted by their last packet, so they are read in step with the capture.
             while row is not None and row["last_packet"] <= packet.number:
                 if row["last_packet"] == packet.number:
                     parts.append(describe(row))
@@ -52,6 +53,7 @@ def describe(row: sqlite3.Row) -> str:
     entries = f"{row['entries']} entries"
     if row["first_index"]:
         entries = f"entries {row['first_index']}..{row['last_index']}"
+    # Each part is shown only if its column is set.
     parts = {
         "entries": entries,
         "commit_index": f"commit {row['commit_index']}",

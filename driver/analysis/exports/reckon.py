@@ -30,6 +30,7 @@ def reckon_results(events: Iterable[dict[str, Any]], wall_minus_monotonic_ns: in
             continue
 
         call = calls.pop(event["process"], None)
+        # Client hosts are named c1, c2, and so on.
         host = str(call.get("host")) if call else ""
         if call is None or not host.startswith("c") or call["f"] not in ("read", "write"):
             continue

@@ -106,7 +106,7 @@ class RunRows:
             if not isinstance(event.get("time_ns"), int):
                 continue
             at_s = (event.pop("time_ns") - began_ns) / 1e9
-            columns = [text_of(event.pop(name, None)) for name in EVENT_COLUMNS[1:5]]
+            columns = [text_of(event.pop(name, None)) for name in ("component", "event", "node", "sentence")]
             yield (at_s, *columns, orjson.dumps(event).decode())
 
     def table(self, name: str) -> Iterator[tuple[Any, ...]]:
@@ -124,7 +124,8 @@ class RunRows:
         results = by_one_clock(self.folder.read(RESULTS))
         for number, fault in enumerate(results.get("faults") or [], 1):
             if isinstance(fault, dict) and isinstance(fault.get("start_ns"), int):
-                yield number, fault, fault.get("stop_ns") or results.get("ended_ns") or fault["start_ns"]
+                end_ns = fault.get("stop_ns") or results.get("ended_ns") or fault["start_ns"]
+                yield number, fault, end_ns
 
 
 def text_of(value: Any) -> str | None:
@@ -151,15 +152,21 @@ def write_tables(rows: RunRows, folder: Path, form: str, *, quote_formulas: bool
         with written_whole(path) as partial:
             if form == "parquet":
                 written[path] = _write_parquet(partial, columns, rows.table(name))
-                continue
-            with partial.open("w", newline="", encoding="utf-8", errors="backslashreplace") as file:
-                writer = csv.writer(file)
-                written[path] = 0
-                writer.writerow(columns)
-                for row in rows.table(name):
-                    writer.writerow(map(_quoted, row) if quote_formulas else row)
-                    written[path] += 1
+            else:
+                written[path] = _write_csv(partial, columns, rows.table(name), quote_formulas=quote_formulas)
     return written
+
+
+def _write_csv(path: Path, columns: Sequence[str], table: Iterator[tuple[Any, ...]], *, quote_formulas: bool) -> int:
+    """Write a header and the rows, and return the number of rows."""
+    count = 0
+    with path.open("w", newline="", encoding="utf-8", errors="backslashreplace") as file:
+        writer = csv.writer(file)
+        writer.writerow(columns)
+        for row in table:
+            writer.writerow(map(_quoted, row) if quote_formulas else row)
+            count += 1
+    return count
 
 
 def _quoted(cell: Any) -> Any:
@@ -174,6 +181,7 @@ _INTEGERS = (
 
 
 def _write_parquet(path: Path, columns: Sequence[str], table: Iterator[tuple[Any, ...]]) -> int:
+    """Write the rows in batches, and return their number. Raises InputError if pyarrow is missing."""
     try:
         import pyarrow
         import pyarrow.parquet
@@ -185,14 +193,15 @@ def _write_parquet(path: Path, columns: Sequence[str], table: Iterator[tuple[Any
     count = 0
     with pyarrow.parquet.ParquetWriter(path, schema) as writer:
         while batch := list(itertools.islice(table, _BATCH)):
-            columns_of = zip(zip(*batch, strict=True), schema, strict=True)
-            arrays = [pyarrow.array(column, type=field.type) for column, field in columns_of]
+            by_column = zip(*batch, strict=True)
+            arrays = [pyarrow.array(cells, type=field.type) for cells, field in zip(by_column, schema, strict=True)]
             writer.write_table(pyarrow.Table.from_arrays(arrays, schema=schema))
             count += len(batch)
     return count
 
 
 def _target(folder: Path, name: str) -> Path:
+    """Create the folder, and return the path of a new file in it. Raises InputError if the file exists."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:

@@ -34,6 +34,7 @@ _SLICE_US = 60.0
 def write_perfetto(rows: RunRows, target: Path, most_messages: int) -> tuple[int, int]:
     """Write a trace for Perfetto. Return (events written, messages left out because of ``most_messages``)."""
     count = 0
+    # The generator counts in this cell.
     left_out = [0]
     with written_whole(target) as partial, partial.open("wb") as file:
         file.write(b'{"displayTimeUnit": "ms", "traceEvents": [\n')
@@ -45,6 +46,7 @@ def write_perfetto(rows: RunRows, target: Path, most_messages: int) -> tuple[int
 
 def trace_events(rows: RunRows, most_messages: int, left_out: list[int]) -> Iterator[dict[str, Any]]:
     """Yield every event of the trace. ``left_out[0]`` counts the messages beyond the limit."""
+    # Metadata events ("M") name and order the three groups of tracks.
     for pid, name in _NAMES.items():
         yield {"ph": "M", "pid": pid, "tid": 0, "name": "process_name", "args": {"name": name}}
         yield {"ph": "M", "pid": pid, "tid": 0, "name": "process_sort_index", "args": {"sort_index": pid}}
@@ -53,23 +55,26 @@ def trace_events(rows: RunRows, most_messages: int, left_out: list[int]) -> Iter
     yield from _fault_events(rows)
 
 
-def _thread(pid: int, tid: int, name: str) -> dict[str, Any]:
+def _name_track(pid: int, tid: int, name: str) -> dict[str, Any]:
     return {"ph": "M", "pid": pid, "tid": tid, "name": "thread_name", "args": {"name": name}}
 
 
 def _operation_events(rows: RunRows) -> Iterator[dict[str, Any]]:
+    """Yield a track for each client process, and a slice (phase "X", in µs) for each of its operations."""
     seen: set[int] = set()
     for row in rows.records("operations"):
         process = row["process"]
         if process not in seen:
             seen.add(process)
-            yield _thread(CLIENTS, process, f"process {process}")
+            yield _name_track(CLIENTS, process, f"process {process}")
+
+        failure = "" if row["outcome"] == "ok" else row["outcome"]
         yield {
             "ph": "X",
             "pid": CLIENTS,
             "tid": process,
             "cat": f"operation,{row['outcome']}",
-            "name": f"{row['f']} {row['key'] or ''} {'' if row['outcome'] == 'ok' else row['outcome']}".strip(),
+            "name": f"{row['f']} {row['key'] or ''} {failure}".strip(),
             "ts": round(row["at_s"] * 1e6, 3),
             "dur": round((row["latency_ms"] or 0.0) * 1e3, 3),
             "args": {name: row[name] for name in ("value", "outcome", "node", "error") if row[name] is not None},
@@ -77,43 +82,58 @@ def _operation_events(rows: RunRows) -> Iterator[dict[str, Any]]:
 
 
 def _message_events(rows: RunRows, most: int, left_out: list[int]) -> Iterator[dict[str, Any]]:
+    """Yield a track for each node, and for each message a slice at both ends with an arrow between them.
+
+    ``left_out[0]`` counts the messages after the first ``most``.
+    """
     slices: list[dict[str, Any]] = []
     nodes: dict[str, int] = {}
     for number, message in enumerate(rows.records("messages"), 1):
         if number > most:
             left_out[0] += 1
             continue
-        ends = [message["source"] or "?", message["target"] or "?"]
-        for end in ends:
+        source = message["source"] or "?"
+        target = message["target"] or "?"
+        for end in (source, target):
             if end not in nodes:
                 nodes[end] = len(nodes) + 1
-                yield _thread(NODES, nodes[end], end)
+                yield _name_track(NODES, nodes[end], end)
 
         arguments = {name: value for name, value in message.items() if value is not None and name != "at_s"}
         begin_us = message["at_s"] * 1e6 - _FLIGHT_US / 2
         common = {"pid": NODES, "cat": "message", "name": message["kind"]}
-        lost = message["delivered"] == 0
-        for end, at_us, flow in ((ends[0], begin_us, "s"), (ends[1], begin_us + _FLIGHT_US, "f")):
-            if flow == "f" and lost:
-                continue  # the message was dropped, so no arrow arrives
-            where = {**common, "tid": nodes[end], "ts": round(at_us, 3)}
-            slices.append({**where, "ph": "X", "args": arguments})
-            if not lost:
-                yield {**where, "ph": flow, "id": number, **({"bp": "e"} if flow == "f" else {})}
+        sent = {**common, "tid": nodes[source], "ts": round(begin_us, 3)}
+        slices.append({**sent, "ph": "X", "args": arguments})
+        if message["delivered"] == 0:
+            continue  # the message was dropped, so no arrow arrives
 
-    nearest: dict[int, tuple[float, float]] = {}  # track -> begin of its next slice, and of the one behind that
-    # A slice ends where the next one begins, because viewers draw no overlap.
+        received = {**common, "tid": nodes[target], "ts": round(begin_us + _FLIGHT_US, 3)}
+        slices.append({**received, "ph": "X", "args": arguments})
+        # The phases "s" and "f" start and finish an arrow. "bp": "e" binds its tip to the enclosing slice.
+        yield {**sent, "ph": "s", "id": number}
+        yield {**received, "ph": "f", "id": number, "bp": "e"}
+
+    yield from _add_durations(slices)
+
+
+def _add_durations(slices: list[dict[str, Any]]) -> Iterator[dict[str, Any]]:
+    """Yield the slices, the latest first. Each ends before the next one on its track, as viewers draw no overlap."""
+    begin_us: dict[int, float] = {}
+    next_begin_us: dict[int, float] = {}
     for event in sorted(slices, key=lambda event: -event["ts"]):
-        begin_us, next_us = nearest.get(event["tid"], (math.inf, math.inf))
-        if event["ts"] < begin_us:
-            begin_us, next_us = nearest[event["tid"]] = event["ts"], begin_us
-        yield {**event, "dur": round(min(_SLICE_US, next_us - begin_us), 3)}
+        track = event["tid"]
+        if event["ts"] != begin_us.get(track):  # slices that begin together also end together
+            next_begin_us[track] = begin_us.get(track, math.inf)
+            begin_us[track] = event["ts"]
+        room_us = next_begin_us[track] - event["ts"]
+        yield {**event, "dur": round(min(_SLICE_US, room_us), 3)}
 
 
 def _fault_events(rows: RunRows) -> Iterator[dict[str, Any]]:
+    """Yield a track for each fault, with one slice (phase "X", in µs) for its duration."""
     began_ns = rows.folder.zero_ns()
     for number, fault, stop_ns in rows.faults():
-        yield _thread(FAULTS, number, str(fault.get("name")))
+        yield _name_track(FAULTS, number, str(fault.get("name")))
         yield {
             "ph": "X",
             "pid": FAULTS,
@@ -138,7 +158,8 @@ def write_spans(value: dict[str, Any], target: Path) -> int:
     """Write what ``otlp`` or ``jaeger`` returned as JSON, and return the number of spans."""
     with written_whole(target) as partial:
         partial.write_bytes(orjson.dumps(value))
-    (trace,) = value["data"] if "data" in value else value["resourceSpans"][0]["scopeSpans"]
+    is_jaeger = "data" in value
+    (trace,) = value["data"] if is_jaeger else value["resourceSpans"][0]["scopeSpans"]
     return len(trace["spans"])
 
 
@@ -157,7 +178,9 @@ def jaeger(rows: RunRows) -> dict[str, Any]:
         parent = {"refType": "CHILD_OF", "traceID": span["traceId"], "spanID": span["parentSpanId"]}
         start_ns = int(span["startTimeUnixNano"])
         stop_ns = int(span["endTimeUnixNano"])
-        failed = span.get("status", {}).get("code") == _ERROR
+        span_tags = _tags(span["attributes"])
+        if span.get("status", {}).get("code") == _ERROR:
+            span_tags.append({"key": "error", "type": "bool", "value": True})
         converted.append(
             {
                 "traceID": span["traceId"],
@@ -166,7 +189,7 @@ def jaeger(rows: RunRows) -> dict[str, Any]:
                 "references": [parent] if span["parentSpanId"] else [],
                 "startTime": start_ns // 1000,
                 "duration": max(stop_ns - start_ns, 0) // 1000,
-                "tags": _tags(span["attributes"]) + [{"key": "error", "type": "bool", "value": True}] * failed,
+                "tags": span_tags,
                 "logs": [],
                 "processID": "p1",
             }
@@ -177,6 +200,7 @@ def jaeger(rows: RunRows) -> dict[str, Any]:
 
 
 def _tags(attributes: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """Convert OTLP's attributes, which are integers or strings, to Jaeger's tags."""
     tags = []
     for attribute in attributes:
         number = attribute["value"].get("intValue")
@@ -204,34 +228,39 @@ def otlp(rows: RunRows) -> dict[str, Any]:
 
 
 def _spans(rows: RunRows) -> Iterator[dict[str, Any]]:
+    """Yield the run as an OTLP root span, and each fault and operation as its child. Times are Unix ns."""
     trace = hashlib.sha256(str(rows.folder.path.name).encode()).hexdigest()[:32]
-    root = _id(trace, "run")
+    root = _make_span_id(trace, "run")
     wall_ns = rows.wall_ns
     began_ns = rows.folder.zero_ns()
     ended_ns = rows.folder.read(RESULTS).get("ended_ns") or began_ns
-    yield _span(trace, root, "", "run", _INTERNAL, wall_ns, wall_ns + ended_ns - began_ns, {})
+    wall_end_ns = wall_ns + ended_ns - began_ns
+    yield _span(
+        trace, root, parent="", name="run", kind=_INTERNAL, start_ns=wall_ns, stop_ns=wall_end_ns, attributes={}
+    )
 
     for number, fault, until_ns in rows.faults():
         start_ns = wall_ns + fault["start_ns"] - began_ns
         stop_ns = wall_ns + until_ns - began_ns
         name = f"fault {fault.get('name')}"
         attributes = {"did": fault.get("did")}
-        yield _span(trace, _id(trace, f"f{number - 1}"), root, name, _INTERNAL, start_ns, stop_ns, attributes)
+        yield _span(trace, _make_span_id(trace, f"f{number - 1}"), root, name, _INTERNAL, start_ns, stop_ns, attributes)
 
     for number, operation in enumerate(rows.records("operations")):
         start_ns = wall_ns + round(operation["at_s"] * 1e9)
         latency_ms = operation["latency_ms"]
-        stop_ns = (
-            max(start_ns, wall_ns + ended_ns - began_ns) if latency_ms is None else start_ns + round(latency_ms * 1e6)
-        )
+        # An operation that never returned lasts until the run ends.
+        stop_ns = max(start_ns, wall_end_ns) if latency_ms is None else start_ns + round(latency_ms * 1e6)
         attributes = {
             f"raftmon.{name}": operation[name] for name in ("process", "node", "key", "value", "outcome", "error")
         }
-        span = _span(trace, _id(trace, f"o{number}"), root, operation["f"], _CLIENT, start_ns, stop_ns, attributes)
+        span = _span(
+            trace, _make_span_id(trace, f"o{number}"), root, operation["f"], _CLIENT, start_ns, stop_ns, attributes
+        )
         yield {**span, "status": {"code": _STATUS.get(operation["outcome"], _UNSET)}}
 
 
-def _id(trace: str, what: str) -> str:
+def _make_span_id(trace: str, what: str) -> str:
     return hashlib.sha256(f"{trace}/{what}".encode()).hexdigest()[:16]
 
 

@@ -72,6 +72,7 @@ class _Direction:
             self._acknowledged = ack
             self._segment_ends = {end for end in self._segment_ends if not _covers(ack, end)}
         elif self._acknowledged is not None and not _covers(self._acknowledged, ack):
+            # A new acknowledgement that is no segment's end: a rule has inserted or removed bytes.
             self.is_shifted = True
 
         while self.gaps and not self.is_shifted and _covers(ack, self.gaps[0].end):
@@ -97,11 +98,13 @@ class Arrivals:
 
         if removal := _REMOVED_BY_RULE.search(message["verdict"] or ""):
             # The monitor delivers delayed and held messages itself, outside of the recorded stream.
-            return Arrival(Fate.LOST if removal[1] == "drop" else Fate.UNKNOWN)
+            action = removal[1]
+            return Arrival(Fate.LOST if action == "drop" else Fate.UNKNOWN)
 
         packet = message["last_packet"]
-        if self._first_dropped is not None and packet >= self._first_dropped and packet in self._by_packet:
-            return self._by_packet[packet]
+        # The cheap conditions come first, because the fates need the whole capture to be read.
+        if self._first_dropped is not None and packet >= self._first_dropped and packet in self._fates_by_packet:
+            return self._fates_by_packet[packet]
         return None if message["delivered"] else Arrival(Fate.UNKNOWN)
 
     @cached_property
@@ -114,6 +117,7 @@ class Arrivals:
 
         # Splicing shifts sequence numbers, so the receiver's acknowledgements do not fit the sender's segments.
         edited_in_place = {codec.name for codec in BUILT_IN if codec.editable}
+        # A verdict such as "drop MsgApp" is that of a rule on messages, not on packets.
         edited = [row for row in rows if " Msg" in (row["verdict"] or "")]
         spliced = {row["channel"] for row in edited if row["system"] not in edited_in_place}
         return frozenset(
@@ -129,7 +133,8 @@ class Arrivals:
         return min(self._dropped, default=None)
 
     @cached_property
-    def _by_packet(self) -> dict[int, Arrival]:
+    def _fates_by_packet(self) -> dict[int, Arrival]:
+        """The fates of the dropped packets and of those behind them, by packet number. Empty without a capture."""
         if self._capture is None:
             return {}
 
@@ -150,6 +155,7 @@ def follow_dropped(
     waiting: list[tuple[int, int, _Direction, _Gap]] = []
     is_complete = False
 
+    # A dropped segment opens a gap in its stream. Data waits until the receiver has acknowledged the gap.
     for packet in packets:
         is_complete = last_packet is not None and packet.number >= last_packet
         view = PacketView(packet.data)
@@ -166,12 +172,13 @@ def follow_dropped(
 
         direction = directions[sender, receiver]
         end = view.seq + view.payload_size
-        direction.add_segment(end + 1 if view.syn or view.fin else end)
+        direction.add_segment(end + 1 if view.syn or view.fin else end)  # these flags use a sequence number
         if packet.number in dropped:
             direction.gaps.append(_Gap(end))
         if direction.gaps and view.payload_size:
             waiting.append((packet.number, packet.time_ns, direction, direction.gaps[-1]))
 
+    # If a rule has shifted the sequence numbers, a missing acknowledgement proves nothing.
     fates = {}
     for number, sent_ns, direction, gap in waiting:
         if gap.acknowledged_ns is not None:

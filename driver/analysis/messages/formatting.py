@@ -26,6 +26,7 @@ def format_operation(operation: dict[str, Any]) -> str:
         return f"conf_change {detail} {operation['member'] or ''}".strip()
 
     words = []
+    # In a transaction, the detail begins with the branches that lead to the operation, such as "then, else".
     if branches := _BRANCHES.match(detail):
         words += branches[0].replace(",", "").split()
         detail = detail[branches.end() :]
@@ -50,14 +51,16 @@ def format_operations(operations: Sequence[dict[str, Any]], *, complete: bool) -
 
 
 def format_context(context: str) -> str:
-    """A message's context, given in hex: text where it is that (``CampaignTransfer``), a counter of raft 3.7 (8 bytes,
-    little-endian, of which the upper are 0) as a number, else its bytes as rules take them.
+    """Format a message's context, which is given in hex: as text, as a number, or else as ``0x…``.
+
+    ``CampaignTransfer`` is such a text. The number is the counter of raft 3.7: 8 bytes, little-endian.
     """
     data = bytes.fromhex(context)
     text = data.decode("ascii", "replace")
     if text.isprintable() and text.isascii():
         return text
-    if len(data) == 8 and data[5:] == bytes(3):
+    is_small_counter = len(data) == 8 and data.endswith(b"\0\0\0")
+    if is_small_counter:
         return str(int.from_bytes(data, "little"))
     return f"0x{context[:32]}"
 

@@ -82,6 +82,7 @@ class _GroupLag:
             follower.longest_wait_ns = max(follower.longest_wait_ns, time_ns - self._commit_times_ns[oldest])
 
     def _apply_member_changes(self, commit: int) -> None:
+        """Apply the changes of members up to the index ``commit``. A node that is added again starts without lag."""
         while self.member_changes and self.member_changes[0][0] <= commit:
             _, node, change = self.member_changes.popleft()
             if change == "remove_node":

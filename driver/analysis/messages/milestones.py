@@ -68,6 +68,7 @@ def find_milestones(connection: sqlite3.Connection) -> Iterator[Milestone]:
 
 
 def _find_ended_leases(connection: sqlite3.Connection) -> Iterator[Milestone]:
+    """Yield each revocation of a lease, with its time to live and the keys that were attached to it."""
     revocations = select_new_entries(connection, "lease_revoke")
     if not revocations:
         return
@@ -76,11 +77,14 @@ def _find_ended_leases(connection: sqlite3.Connection) -> Iterator[Milestone]:
     keys: dict[str, set[str]] = defaultdict(set)
     query = "SELECT DISTINCT operation, key, detail FROM entries WHERE log_index > 0 AND detail LIKE '%lease %'"
     for operation, key, detail in connection.execute(query):
-        lease = _LEASE.search(detail)
-        if lease and operation == "lease_grant":
-            time_to_live[lease[0]] = detail.partition(",")[0]
-        elif lease and key:
-            keys[lease[0]].add(key)
+        match = _LEASE.search(detail)
+        if match is None:
+            continue
+        lease = match.group()  # such as "lease 7b", which is also the detail of its revocation
+        if operation == "lease_grant":
+            time_to_live[lease] = detail.partition(",")[0]
+        elif key:
+            keys[lease].add(key)
 
     for entry in revocations:
         parts = [f"revoke {entry['detail']}"]
@@ -105,12 +109,15 @@ def find_leases(connection: sqlite3.Connection) -> list[LeaseSpan]:
     time_to_live: dict[str, str] = {}
     leases: dict[str, LeaseSpan] = {}
     for time_ns, operation, key, detail in connection.execute(query):
-        lease = _LEASE.search(detail)
-        if lease and operation == "lease_grant":
-            time_to_live[lease[0]] = detail.partition(",")[0]
-        elif lease and key:
-            text = ", ".join(filter(None, (lease[0], time_to_live.get(lease[0]), f"for {key}")))
-            leases.setdefault(lease[0], LeaseSpan(time_ns, revoked_ns.get(lease[0]), text))
+        match = _LEASE.search(detail)
+        if match is None:
+            continue
+        lease = match.group()  # such as "lease 7b", which is also the detail of its revocation
+        if operation == "lease_grant":
+            time_to_live[lease] = detail.partition(",")[0]
+        elif key and lease not in leases:
+            parts = (lease, time_to_live.get(lease), f"for {key}")
+            leases[lease] = LeaseSpan(time_ns, revoked_ns.get(lease), text=", ".join(filter(None, parts)))
     return list(leases.values())
 
 

@@ -27,6 +27,8 @@ class MessageSource:
         self.connection = connection
         self.folder = folder
         self.capture = capture
+
+        # A run's times are CLOCK_MONOTONIC, but a database that was decoded from a capture has UTC.
         self.run_offset_ns = 0
         began_ns = None
         if folder is not None:
@@ -35,6 +37,7 @@ class MessageSource:
             if read_meta(connection).get("clock") == "utc" and "wall_ns" in config:
                 self.run_offset_ns = config["wall_ns"] - config["monotonic_ns"]
 
+        # Printed seconds count from ``zero_ns``, and ``zero`` names that moment.
         self.began_ns = None if began_ns is None else began_ns + self.run_offset_ns
         self.zero_ns = first_time(connection) if self.began_ns is None else self.began_ns
         self.zero = "the first message" if self.began_ns is None else "the clients' first operation"

@@ -55,9 +55,8 @@ class WriteTrace:
         self._connection = connection
         self._arrivals = arrivals
         self._in_log_of_term: dict[int, bool] = {write.term: True}
-        self._sent_by_holder: dict[
-            tuple[str, str], bool
-        ] = {}  # whether the newest append on a link had the entry's log
+        # By (sender, receiver): whether the newest message on the link came from a leader whose log has the entry.
+        self._leader_had_entry: dict[tuple[str, str], bool] = {}
 
         self._add_proposals()
         if write.index:
@@ -69,6 +68,7 @@ class WriteTrace:
             self.steps.append(TraceStep(message, "forwards the proposal"))
 
     def _follow_replication(self) -> None:
+        """Go through the group's messages from the entry's first append, until all nodes know of its commit."""
         members = self._connection.execute(
             "SELECT DISTINCT target FROM messages WHERE kind = 'MsgApp' AND grp = ? AND target IS NOT NULL",
             (self.write.group,),
@@ -82,8 +82,8 @@ class WriteTrace:
                 self._add_response(message)
                 continue
 
-            has_entry = self._is_in_log(message["term"])
-            self._sent_by_holder[message["source"], message["target"]] = has_entry
+            has_entry = self._is_in_leaders_log(message["term"])
+            self._leader_had_entry[message["source"], message["target"]] = has_entry
             if has_entry:
                 self._add_leader_message(message)
             elif self.replaced_by is None and message["term"] > self.write.term and self._carries_index(message):
@@ -105,6 +105,7 @@ class WriteTrace:
             leader.is_author = True
             leader.received_ns = message["time_ns"]
 
+        # The message may bring the entry to a follower that still lacks it.
         in_snapshot = (message["snapshot_index"] or 0) >= index
         if (in_snapshot or self._carries_index(message)) and follower.acknowledged_ns is None:
             if arrived_ns is None:
@@ -114,6 +115,7 @@ class WriteTrace:
             if arrived_ns is not None or follower.failed_attempts <= _SHOWN_ATTEMPTS:
                 meanings.append(f"sends entry {index}" + (" in a snapshot" if in_snapshot else ""))
 
+        # It may also announce that the entry is committed. A snapshot contains only committed entries.
         if in_snapshot or message["commit_index"] >= index:
             is_first = self.committed_by is None
             if is_first:
@@ -137,13 +139,14 @@ class WriteTrace:
         return True
 
     def _add_response(self, message: sqlite3.Row) -> None:
+        """Record the response if it is a follower's first acknowledgement of the entry."""
         follower = self._find_node(message["source"])
         if message["reject"] or message["log_index"] < self.write.index:
             return
         if follower.is_author or follower.acknowledged_ns is not None:
             return
         # The link decides, because the responses of some systems have no term.
-        if self._sent_by_holder.get((message["target"], message["source"])):
+        if self._leader_had_entry.get((message["target"], message["source"])):
             follower.acknowledged_ns = message["time_ns"]
             self.steps.append(TraceStep(message, f"acknowledges entry {self.write.index}"))
 
@@ -160,13 +163,14 @@ class WriteTrace:
             return int(message["time_ns"])
         return message["time_ns"] + arrival.late_ns if arrival.fate is Fate.LATE else None
 
-    def _is_in_log(self, term: int) -> bool:
+    def _is_in_leaders_log(self, term: int) -> bool:
         """Whether the appends of a term's leader show that its log has the entry."""
         if term not in self._in_log_of_term:
             self._in_log_of_term[term] = term > self.write.term and self._search_log(term)
         return self._in_log_of_term[term]
 
     def _search_log(self, term: int) -> bool:
+        """Whether the leader of ``term`` sent the entry, or appended after an entry of a leader that had it."""
         parameters = (self.write.group, term, self.write.index)
         sent = self._connection.execute(
             "SELECT e.term FROM entries e JOIN messages m ON m.id = e.message "
@@ -182,4 +186,4 @@ class WriteTrace:
             "AND log_term BETWEEN 1 AND ?2 - 1 LIMIT 1",
             parameters,
         ).fetchone()
-        return inherited is not None and self._is_in_log(inherited["log_term"])
+        return inherited is not None and self._is_in_leaders_log(inherited["log_term"])

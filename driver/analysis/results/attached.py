@@ -74,6 +74,7 @@ def _explain_missing_messages(counters: Counters, system: str | None) -> str:
 
 
 def _check_fidelity(counters: Counters) -> Iterator[Result]:
+    """Yield an *unknown* result if the monitor's recording has gaps."""
     gaps = [gap for gap in find_disturbances(counters, math.inf) if gap.spoils is Spoils.RECORD]
     if gaps:
         sentence = "; ".join(gap.sentence for gap in gaps)

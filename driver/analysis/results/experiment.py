@@ -81,6 +81,7 @@ def _is_mismatch(fault: FaultRow) -> bool:
 
 
 def _find_fault_shortfalls(faults: Sequence[FaultRow], counters: Counters) -> Iterator[Shortfall]:
+    """Yield the faults that raised, and those without their effect, unless another fault on the node explains that."""
     advice = "see the fault's events in events.jsonl, and run it again without other faults at the same time"
     for fault in faults:
         if fault.get("error"):
@@ -105,9 +106,11 @@ def _find_rival(fault: FaultRow, faults: Sequence[FaultRow], counters: Counters)
         if other is not fault and (other.get("hard") in (CRASH, POWER_CUT) or other["name"].startswith(_ON_PROCESSES))
     ]
     for other in [*on_processes, *list_node_acts(counters)]:
-        if not set(other["nodes"]) & set(fault["nodes"]):
+        shares_node = not set(other["nodes"]).isdisjoint(fault["nodes"])
+        if not shares_node:
             continue
-        if other["start_ns"] < (fault["stop_ns"] or NEVER) and fault["start_ns"] < (other["stop_ns"] or NEVER):
+        overlaps = other["start_ns"] < (fault["stop_ns"] or NEVER) and fault["start_ns"] < (other["stop_ns"] or NEVER)
+        if overlaps:
             return str(other["name"])
     return None
 
@@ -119,9 +122,11 @@ def _find_write_shortfall(history: History) -> Iterator[Shortfall]:
     if not succeeded.any():
         return  # a broken assumption already reports this
 
-    may_store = np.array([name not in _STORING_NOTHING for name in columns.f_names])[columns.f]
-    if any(not only_reads(columns.operation(int(row))) for row in np.flatnonzero(succeeded & may_store)):
-        return
+    function_may_store = np.array([name not in _STORING_NOTHING for name in columns.f_names])
+    may_store = function_may_store[columns.f]  # one flag per operation
+    for row in np.flatnonzero(succeeded & may_store):
+        if not only_reads(columns.operation(int(row))):
+            return  # a write succeeded
 
     errors: Counter[str] = Counter()
     for row in np.flatnonzero(~succeeded & may_store):

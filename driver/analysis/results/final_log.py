@@ -25,12 +25,14 @@ def find_final_terms(connection: sqlite3.Connection, group: str, sent: Iterable[
         terms_by_index[index].append(term)
 
     rows = connection.execute(_PREVIOUS_ENTRIES, (group,)).fetchall()
+    # The term that each leader stated for an index of its log, as the previous entry of an append.
     named_terms = {(leader_term, index): term for leader_term, index, term in rows if term}
     last_leader_term = max((leader_term for leader_term, _, _ in rows), default=0)
 
     final_terms = {}
     next_term = last_leader_term
     for index, terms in sorted(terms_by_index.items(), reverse=True):
+        # Trust the last leader, else the leader of the next entry. If neither named this one, terms never decrease.
         upper_bound = named_terms.get((last_leader_term, index)) or named_terms.get((next_term, index), next_term)
         # No term fits if a server is faulty, or if the record has a gap.
         next_term = max((term for term in terms if term <= upper_bound), default=max(terms))

@@ -32,6 +32,7 @@ class LiveWarnings:
         """Return the warnings that these counters of a live monitor add to the earlier ones."""
         problems = dict(_find_problems(counters))
 
+        # An absence becomes a problem only if it lasts. Its timer restarts if it ends in between.
         absences = dict(_find_absences(counters))
         self._absent_since_s = {subject: self._absent_since_s.get(subject, now_s) for subject in absences}
         for subject, sentence in absences.items():

@@ -60,6 +60,7 @@ def recovery_result(
     elif config.get("scripts") and (monitor or {}).get("modified"):
         tampered = [*tampered, "rules in Python may have changed what nodes sent"]
 
+    # Find the faults, including kills by rules, that exceed what the system promises to survive.
     survives = frozenset(plan.get("survives", SURVIVES))
     kills = [{**act, "hard": CRASH} for act in list_node_acts(monitor or {}, facts.ended_ns) if act["what"] == "killed"]
     destructive = list(_find_destructive_faults([*facts.faults, *kills], len(nodes), survives))
@@ -68,12 +69,14 @@ def recovery_result(
     failures: list[str] = []
     doubts: list[str] = []
     for crash in facts.stayed_down:
-        excuse = _find_excuse(destructive, str(crash["node"]), int(crash["at_ns"]), tampered)
+        is_excused, doubt = _find_excuse(destructive, str(crash["node"]), int(crash["at_ns"]), tampered)
+        if is_excused:
+            continue
         reason = f"{crash['program']} ended by itself at {(crash['at_ns'] - zero_ns) / 1e9:.1f} s and did not come back"
-        if excuse is None:
+        if doubt:
+            doubts.append(f"{reason}; whether it has to survive that is not known: {doubt}")
+        else:
             failures.append(reason)
-        elif excuse:
-            doubts.append(f"{reason}; whether it has to survive that is not known: {excuse}")
     if (silent := _describe_silent_majority(facts, plan, destructive, monitor, tampered)) is not None:
         failures.append(silent)
 
@@ -119,31 +122,36 @@ def _find_destructive_faults(
         nodes = frozenset(fault.get("nodes") or ())
         start_ns = int(fault["start_ns"])
         if severity == CRASH:
-            down = {
-                node
-                for other in crashes
-                if other["start_ns"] <= start_ns < (other.get("stop_ns") or start_ns + 1)
-                for node in other.get("nodes") or ()
-            }
-            if 2 * len(down) > size and CRASH in survives:
+            is_majority_down = 2 * len(_find_crashed_nodes(crashes, start_ns)) > size
+            if is_majority_down and CRASH in survives:
                 severity = CRASH_OF_MOST
-                nodes = frozenset()
+                nodes = frozenset()  # no names means all nodes
         if severity and severity not in survives:
             yield _DestructiveFault(str(fault["name"]), start_ns, nodes, severity)
 
 
+def _find_crashed_nodes(crashes: Iterable[Mapping[str, Any]], at_ns: int) -> set[str]:
+    """Return the nodes of the crashes that had begun at a time, and were not yet healed."""
+    nodes: set[str] = set()
+    for crash in crashes:
+        is_healed = crash.get("stop_ns") and crash["stop_ns"] <= at_ns
+        if crash["start_ns"] <= at_ns and not is_healed:
+            nodes.update(crash.get("nodes") or ())
+    return nodes
+
+
 def _find_excuse(
     destructive: Iterable[_DestructiveFault], node: str, at_ns: int, tampered: Sequence[str]
-) -> str | None:
-    """Return why a node may have exited at that time: empty if it may, None if it may not, else what is unclear."""
+) -> tuple[bool, str]:
+    """Return whether an earlier fault certainly excuses a node's exit, and if not, what might excuse it (or "")."""
     doubts = list(tampered)
     for fault in destructive:
         if fault.start_ns > at_ns or (fault.nodes and node not in fault.nodes):
             continue
         if fault.severity != UNCLEAR:
-            return ""
+            return True, ""
         doubts.append(f"{fault.name} came before")
-    return "; ".join(doubts) if doubts else None
+    return False, "; ".join(doubts)
 
 
 def _describe_silent_majority(
@@ -215,14 +223,12 @@ def last_reads_result(
     unread = _count_unread_keys(history, final) if final.unread is None else final.unread
     when = "after the last heal" if injected else "at the end"
     first_error = f"; the first error: {final.error}" if final.error else ""
+    is_sufficient_sample = not injected and unread < final.wanted and not final.error
     if not final.wanted:
-        heals = [fault["stop_ns"] for fault in injected if fault.get("stop_ns")]
-        columns = history.columns
-        succeeded = (columns.outcome == OUTCOMES.index(Outcome.OK)) & (columns.call_ns >= max(heals, default=0))
-        if not heals or facts.health_after is not False or np.any(succeeded):
+        if facts.health_after is not False or not _is_silent_since_heal(history, injected):
             return []
         why = "after the last heal no operation succeeded, and no quorum of the nodes answered"
-    elif not unread or (not injected and unread < final.wanted and not final.error):
+    elif not unread or is_sufficient_sample:
         return []
     elif unread == final.wanted:
         why = f"nobody saw what the system holds {when}: no node answered any of the {unread:,} last reads{first_error}"
@@ -234,6 +240,16 @@ def last_reads_result(
 
     details = {"wanted": final.wanted, "unread": unread}
     return [Result(Valid.UNKNOWN, LAST_READS_NAME, f"unknown: {why}", details).with_advice(advice)]
+
+
+def _is_silent_since_heal(history: History, faults: Sequence[Mapping[str, Any]]) -> bool:
+    """Whether a fault was healed, and no operation that was called after the last heal succeeded."""
+    heals_ns = [fault["stop_ns"] for fault in faults if fault.get("stop_ns")]
+    if not heals_ns:
+        return False
+    columns = history.columns
+    succeeded = columns.outcome == OUTCOMES.index(Outcome.OK)
+    return not np.any(succeeded & (columns.call_ns >= max(heals_ns)))
 
 
 def kept_last_reads(folder: RunFolder, history: History) -> list[Result]:
@@ -267,13 +283,14 @@ def describe_partial_reads(final: FinalReads) -> str | None:
 
 def _count_unread_keys(history: History, final: FinalReads) -> int:
     """Return the number of unread keys for older runs, in which every node was asked the same calls once, in order."""
-    last_position: dict[str | None, int] = {}
+    reads_by_node: dict[str | None, int] = {}
     answered: set[int] = set()
     columns = history.columns
     is_final_read = (columns.process >= LAST_READS.start) & (columns.process < LAST_READS.stop)
     for row in sorted(np.flatnonzero(is_final_read).tolist(), key=lambda row: int(columns.call_ns[row])):
-        node = columns.places[int(columns.place[row])][0]
-        position = last_position[node] = last_position.get(node, -1) + 1
+        node, _ = columns.places[int(columns.place[row])]
+        position = reads_by_node.get(node, 0)  # the n-th read through each node is of the same key
+        reads_by_node[node] = position + 1
         if OUTCOMES[int(columns.outcome[row])] is Outcome.OK:
             answered.add(position)
     return final.wanted - len(answered)

@@ -61,7 +61,7 @@ class RunFacts:
         facts = {fact.name: getattr(self, fact.name) for fact in fields(self)}
         for name, value in facts.items():
             if isinstance(value, LeaderAt | FinalReads):
-                facts[name] = {name: part for name, part in value._asdict().items() if part is not None and part != ""}
+                facts[name] = {key: part for key, part in value._asdict().items() if part not in (None, "")}
         return facts
 
     @classmethod
@@ -70,12 +70,13 @@ class RunFacts:
         arguments = _read_fields(cls, value)
         for name, kind in (("leader_before", LeaderAt), ("leader_after", LeaderAt), ("final_reads", FinalReads)):
             if name in arguments:
-                arguments[name] = kind(**{field: part for field, part in value[name].items() if field in kind._fields})
+                known_fields = {key: part for key, part in value[name].items() if key in kind._fields}
+                arguments[name] = kind(**known_fields)
         return cls(**arguments)
 
 
 def _read_fields(kind: type[RunFacts | Results], value: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields of a class that a JSON object has. Raises TypeError or ValueError for lists that are none."""
+    """Return the arguments for a dataclass from a JSON object. Raises TypeError or ValueError for a wrong type."""
     arguments = {}
     for declared in fields(kind):
         stored = value.get(declared.name)

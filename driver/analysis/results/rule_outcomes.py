@@ -74,6 +74,7 @@ def _find_unread_traffic(counters: Counters) -> Iterator[Shortfall]:
     if not names:
         return
 
+    # The reach counts the messages that rules read, and the packets that passed unread.
     reach = reach_of(counters)
     if is_encrypted(counters) and not reach.read:
         sentence = f"rule {', '.join(names)} could not act: {ENCRYPTED}"
@@ -83,7 +84,8 @@ def _find_unread_traffic(counters: Counters) -> Iterator[Shortfall]:
     # A link between two followers has health probes and no messages, which is harmless if the codec fits the cluster.
     # A live recorder may not have decoded anything yet.
     nothing_decoded = reach.blind and counters.get("finished") and get_decoder_counts(counters).get("messages") == 0
-    if nothing_decoded or (reach.short and reach.unread > _UNREAD_AT_START):
+    missed_packets = reach.short and reach.unread > _UNREAD_AT_START
+    if nothing_decoded or missed_packets:
         sentence = f"rule {', '.join(names)} did not see all messages: {unread_words(reach)}"
         advice = "give the rule from the start, or use a rule on packets"
         yield Shortfall("unread messages", sentence, advice)

@@ -78,8 +78,11 @@ def operation_table(history: History) -> dict[str, dict[str, Any]]:
 
         failed = np.flatnonzero(rows & (columns.outcome == OUTCOMES.index(Outcome.FAIL))).tolist()
         rare = [columns.rare.get(row, {}) for row in failed]
-        lost = sum(bool(fields.get("has_seen") or (fields.get("extra") or {}).get("mismatch")) for fields in rare)
-        table[name] = {**counts, **({"lost_races": lost} if lost else {}), "latency_ms": quantiles}
+        # A lost race reports the value that it found, or is marked as a mismatch.
+        lost_races = sum(1 for fields in rare if fields.get("has_seen") or (fields.get("extra") or {}).get("mismatch"))
+        if lost_races:
+            counts["lost_races"] = lost_races
+        table[name] = {**counts, "latency_ms": quantiles}
     return table
 
 
@@ -104,7 +107,10 @@ def client_outages(
             is_waiting &= is_slow | (columns.outcome != OUTCOMES.index(Outcome.OK))
 
         calls_ns = columns.call_ns[is_waiting]
-        if len(calls_ns) and stop_ns - max(start_ns, float(calls_ns.min())) >= least_ms * 1e6:
+        if not len(calls_ns):
+            continue
+        waiting_since_ns = max(start_ns, float(calls_ns.min()))
+        if stop_ns - waiting_since_ns >= least_ms * 1e6:
             noticed.append(outage)
     return noticed
 
@@ -182,7 +188,10 @@ class Observation:
 
 
 def observe(folder: RunFolder) -> Observation:
-    """Return the observation of a run. Raises InputError if no fault was healed, or no message decoded."""
+    """Measure the outages and terms around the first healed fault of a run.
+
+    Raises InputError if no fault was healed, or no message decoded.
+    """
     results = Results.from_json(folder.read(RESULTS))
     began_ns = results.facts.began_ns
     ended_ns = results.facts.ended_ns
@@ -193,15 +202,23 @@ def observe(folder: RunFolder) -> Observation:
     start_ns = healed_faults[0]["start_ns"]
     heal_ns = healed_faults[0]["stop_ns"]
     after_ns = min(heal_ns + round(AFTER_S * 1e9), ended_ns)
-    clients_end_ns = max(heal_ns, min(after_ns, work_ended_ns(results.config, results.facts) or after_ns))
+    work_end_ns = work_ended_ns(results.config, results.facts) or after_ns
+    clients_end_ns = max(heal_ns, min(after_ns, work_end_ns))
     answers = successes(read_history(folder.path))
 
     leaders = "SELECT count(*) FROM changes WHERE grp = ? AND what = 'leader' AND time_ns BETWEEN ? AND ?"
     with contextlib.closing(open_store(folder.path / "messages.sqlite")) as wire:
         group = busiest_group(wire)
-        before, healed, after = (newest_term(wire, group, at_ns) for at_ns in (start_ns, heal_ns, after_ns))
+        term_before = newest_term(wire, group, start_ns)
+        term_at_heal = newest_term(wire, group, heal_ns)
+        term_after = newest_term(wire, group, after_ns)
         changes = wire.execute(leaders, (group, heal_ns, after_ns)).fetchone()[0]
 
-    gap_ms = longest_silence_ms(answers, began_ns, start_ns)
-    outage_ms = longest_silence_ms(answers, heal_ns, clients_end_ns)
-    return Observation(results.valid.value, gap_ms, outage_ms, after - before, healed - before, int(changes))
+    return Observation(
+        verdict=results.valid.value,
+        longest_gap_before_ms=longest_silence_ms(answers, began_ns, start_ns),
+        outage_at_heal_ms=longest_silence_ms(answers, heal_ns, clients_end_ns),
+        term_jump=term_after - term_before,
+        cut_off_terms=term_at_heal - term_before,
+        leader_changes=int(changes),
+    )

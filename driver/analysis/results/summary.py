@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 from rich.console import Group, RenderableType
 from rich.panel import Panel
@@ -42,21 +43,10 @@ def fault_lines(results: Results, *, receipts: bool = True) -> list[Text]:
 
     Without ``receipts``, evidence and recovery times are only included if they show a problem.
     """
-    began = results.facts.began_ns or 0
-    ended_ns = work_ended_ns(results.config, results.facts)
     lines = []
     for fault in sorted([*results.facts.faults, *results.rule_windows], key=lambda row: in_force_ns(row) or 0):
         if (from_ns := in_force_ns(fault)) and fault["did"]:
-            start = (from_ns - began) / 1e9
-            stop = (fault["stop_ns"] - began) / 1e9 if fault["stop_ns"] else None
-            span = f"{start:5.1f}s .. {f'{stop:.1f}s' if stop is not None else 'not healed'}"
-            recovered_ms = fault.get("recovered_ms")
-            notable = recovered_ms is not None and (receipts or recovered_ms >= _LONG_MS)
-            recovery = f"; a quorum answered {milliseconds(recovered_ms)} after the heal" if notable else ""
-            late = " (after the clients had ended)" if ended_ns is not None and from_ns >= ended_ns else ""
-            first_term, last_term = fault.get("terms") or (0, 0)
-            terms = f"; term {first_term} → {last_term}" if last_term > first_term else ""
-            lines.append(Text(f"{span}  {fault['did']}{late}{terms}{recovery}"))
+            lines.append(_describe_fault(results, fault, from_ns, verbose=receipts))
 
             receipt = fault.get("receipt")
             if receipt is not None and (receipts or receipt["verdict"] == "mismatch"):
@@ -68,6 +58,27 @@ def fault_lines(results: Results, *, receipts: bool = True) -> list[Text]:
         if fault.get("error"):
             lines.append(Text(f"failed: {fault['name']}: {fault['error']}", style="red"))
     return lines or [Text("those of the rules" if results.interventions else "none")]
+
+
+def _describe_fault(results: Results, fault: Mapping[str, Any], from_ns: int, *, verbose: bool) -> Text:
+    """Return a line with a fault's times and effect, the rise of the term, and the recovery if slow or ``verbose``."""
+    began_ns = results.facts.began_ns or 0
+    start_s = (from_ns - began_ns) / 1e9
+    stop = f"{(fault['stop_ns'] - began_ns) / 1e9:.1f}s" if fault["stop_ns"] else "not healed"
+    text = f"{start_s:5.1f}s .. {stop}  {fault['did']}"
+
+    ended_ns = work_ended_ns(results.config, results.facts)
+    if ended_ns is not None and from_ns >= ended_ns:
+        text += " (after the clients had ended)"
+
+    first_term, last_term = fault.get("terms") or (0, 0)
+    if last_term > first_term:
+        text += f"; term {first_term} → {last_term}"
+
+    recovered_ms = fault.get("recovered_ms")
+    if recovered_ms is not None and (verbose or recovered_ms >= _LONG_MS):
+        text += f"; a quorum answered {milliseconds(recovered_ms)} after the heal"
+    return Text(text)
 
 
 def leader_words(results: Results) -> list[Text]:
@@ -95,6 +106,7 @@ def leader_words(results: Results) -> list[Text]:
 
 
 def _describe_monitor(results: Results) -> Text:
+    """Return a line with the monitor's counts of packets, its processing times and its stalls."""
     counters = results.monitor
     if not counters:
         ended = "did not end properly: what it counted is not known"
@@ -114,11 +126,13 @@ def _describe_monitor(results: Results) -> Text:
     )
 
     if queued := packets - counters.get("passed", 0):
-        text += f"; {queued:,} were on links with rules" * bool(counters.get("passed"))
+        if counters.get("passed"):
+            text += f"; {queued:,} were on links with rules"
         text += (
             f"; processing time per packet {times_us.get('p50', 0):.0f} µs (p50), {times_us.get('p99', 0):.0f} µs (p99)"
         )
-        text += f", {milliseconds(times_us['max'] / 1000)} (max)" if "max" in times_us else ""
+        if "max" in times_us:
+            text += f", {milliseconds(times_us['max'] / 1000)} (max)"
     if stalls := counters.get("stalls_ms"):
         text += "; longest standstill: " + ", ".join(f"{name} {milliseconds(ms)}" for name, ms in stalls.items())
     return Text(text)
@@ -131,8 +145,10 @@ def outage_lines(results: Results) -> list[Text]:
     shown = sorted(longest, key=lambda outage: outage["start_s"])
     for outage in shown:
         length = milliseconds(outage["ms"])
-        parts = {name: milliseconds(ms) for name, ms in (outage.get("during") or {}).items()}
-        during = "".join(f", {f'{part} of it ' * (part != length)}during {name}" for name, part in parts.items())
+        during = ""
+        for fault, overlap_ms in (outage.get("during") or {}).items():
+            part = milliseconds(overlap_ms)
+            during += f", during {fault}" if part == length else f", {part} of it during {fault}"
         lines.append(Text(f"{outage['start_s']:5.1f}s  no operation of any client succeeded for {length}{during}"))
     if rest := len(results.outages) - len(shown):
         lines.append(Text(f"and {rest:,} more, none longer than {milliseconds(min(outage['ms'] for outage in shown))}"))
@@ -154,7 +170,8 @@ def rule_lines(results: Results, *, listed: Collection[str] = ()) -> list[Text]:
         verb = "was called for" if counts.get("scripted") else "matched"
         matches = format_rule_count(counters, name, counts.get("packets", 0))
         counts_text = f"{verb} {matches}, acted on {counts.get('hits', 0):,} of them" if counts.get("packets") else ""
-        lines.append(Text(f"{name}{' (removed)' * counts.get('removed', False)}: {counts_text or 'matched nothing'}"))
+        title = f"{name} (removed)" if counts.get("removed") else name
+        lines.append(Text(f"{title}: {counts_text or 'matched nothing'}"))
         if counts.get("errors"):
             problem = f"{name}: your code raised {counts['errors']:,} times, and the packets passed; see monitor.log"
             lines.append(Text(problem, style="red"))
@@ -165,9 +182,10 @@ def rule_lines(results: Results, *, listed: Collection[str] = ()) -> list[Text]:
         if act["done_ns"] > act["packet_ns"]:
             text += f", {milliseconds((act['done_ns'] - act['packet_ns']) / 1e6)} after its packet came"
         lines.append(Text(text))
-    return _truncate(
-        sorted(lines, key=lambda line: not line.style) if len(lines) > _MAX_LINES else lines, "monitor.json"
-    )
+
+    if len(lines) > _MAX_LINES:
+        lines.sort(key=lambda line: bool(line.style), reverse=True)  # problems have a colour
+    return _truncate(lines, "monitor.json")
 
 
 def _truncate(lines: Sequence[Text], where: str) -> list[Text]:
@@ -204,46 +222,58 @@ def box(results: Results, folder: str, *, verbose: bool = False) -> Panel:
     )
 
 
-def _verdict_lines(results: Results) -> Iterator[Text]:
-    """Yield the checkers' messages, the decisive ones first. Those of a valid run do not repeat that it is valid."""
-    verdict_of = {row["sentence"]: row["valid"] for row in results.checkers.values()}
-    explanations = {explanation["anomaly"]: explanation for explanation in results.explanations}
-    doubted = results.valid is Valid.UNKNOWN  # a broken assumption makes every finding doubtful
+def _order_sentences(results: Results, verdict_of: Mapping[str, str]) -> list[str]:
+    """Return the checkers' sentences, the decisive ones first. ``verdict_of`` has the verdict of each sentence."""
+    doubted = results.valid is Valid.UNKNOWN
     order = ("unknown", "invalid", "valid") if doubted else ("invalid", "unknown", "valid")
 
     availability = results.checkers.get("availability", {})
     details = availability.get("details", {})
-    repeated = availability["sentence"] if details.get("label") == "unknown" and not details.get("how") else None
-    sentences = [
-        sentence for sentence in results.sentences if sentence != repeated
-    ]  # another checker gives that reason
+    sentences = list(results.sentences)
+    if details.get("label") == "unknown" and not details.get("how"):  # another checker gives that reason
+        sentences = [sentence for sentence in sentences if sentence != availability["sentence"]]
+
     invariants = results.checkers.get("invariants", {})
     if invariants.get("valid") == "invalid":  # what clients saw is usually a consequence
-        sentences.sort(key=lambda sentence: sentence != invariants["sentence"])
+        sentences.sort(key=lambda sentence: sentence == invariants["sentence"], reverse=True)
+    return sorted(sentences, key=lambda sentence: order.index(verdict_of.get(sentence, "valid")))
 
-    for sentence in sorted(sentences, key=lambda sentence: order.index(verdict_of.get(sentence, "valid"))):
+
+def _verdict_lines(results: Results) -> Iterator[Text]:
+    """Yield the checkers' messages, each followed by its explanation. They do not repeat the run's verdict."""
+    verdict_of = {row["sentence"]: row["valid"] for row in results.checkers.values()}
+    explanations = {explanation["anomaly"]: explanation for explanation in results.explanations}
+    doubted = results.valid is Valid.UNKNOWN  # a broken assumption makes every finding doubtful
+
+    for sentence in _order_sentences(results, verdict_of):
         verdict = verdict_of.get(sentence, "valid")
         plain = _COUNTED.sub("", judged_words(sentence).removeprefix(f"{verdict}: "))
         if doubted and verdict == "invalid":
             yield Text(f"doubtful: {plain}", style="dim")
             continue
-        yield Text(
-            plain if verdict in (results.valid.value, "valid") else f"{verdict}: {plain}",
-            style=COLOURS[verdict] * (verdict != "valid"),
-        )
-        if (explained := explanations.get(sentence)) is not None:
-            if blames_rule_only(explained):
-                yield from (Text(f"  {line}") for line in read_violating_messages(explained))
-            else:
-                yield Text(f"  blame: {explained['blame']}")
-            if explained.get("known"):
-                yield Text(f"  {explained['known']}", style="bold")
+
+        if verdict == "valid":
+            yield Text(plain)
+        else:
+            yield Text(plain if verdict == results.valid.value else f"{verdict}: {plain}", style=COLOURS[verdict])
+        if sentence in explanations:
+            yield from _explanation_lines(explanations[sentence])
+
+
+def _explanation_lines(explanation: Mapping[str, Any]) -> Iterator[Text]:
+    """Yield an anomaly's cause and the similar known bugs. A mere broken rule is shown by its messages."""
+    if blames_rule_only(explanation):
+        for line in read_violating_messages(explanation):
+            yield Text(f"  {line}")
+    else:
+        yield Text(f"  blame: {explanation['blame']}")
+    if explanation.get("known"):
+        yield Text(f"  {explanation['known']}", style="bold")
 
 
 def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str, Iterable[RenderableType]]]:
-    """Yield (name, lines) in the order of time and importance."""
+    """Yield (label, lines) for each row of the summary. The caller leaves out rows without lines."""
     config = results.config
-    where = shlex.quote(folder)
     causes = results.checkers.get(EXPERIMENT, {}).get("details", {}).get("causes", ())  # shown above the rows
     yield "verdicts", (Text(f"{part}: {word}", style=COLOURS[word]) for part, word in results.verdicts.items())
     yield "because", (Text(reason, style="yellow") for reason in results.reasons if reason not in causes)
@@ -263,9 +293,10 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
     yield "crash", (Text(death, style="red") for death in results.facts.deaths)
     yield "leaders", leader_words(results)
 
-    if inferred := results.checkers.get("invariants", {}).get("details", {}).get("inferred"):
+    raft_details = results.checkers.get("invariants", {}).get("details", {})
+    if inferred := raft_details.get("inferred"):
         yield "inferred", [Text(inferred)]
-    deviations = results.checkers.get("invariants", {}).get("details", {}).get("deviations", ()) if verbose else ()
+    deviations = raft_details.get("deviations", ()) if verbose else ()
     yield "protocol", (Text(f"{deviation} (allowed, not a violation)") for deviation in deviations)
     if results.disturbed:  # the verdict is still right, but the measured times are not
         why = f"disturbed: {'; '.join(results.disturbed)}. The verdict stands"
@@ -273,20 +304,36 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
 
     if verbose or (results.monitor is None and config.get("monitored", True)):
         yield "monitor", [_describe_monitor(results)]
-    if verbose:  # system, server, workload and seed repeat the run
-        nodes = [f"{node} {spec}" for node, spec in (config.get("servers") or {}).items()]
-        named = ", ".join(filter(None, (spec_of(str(config.get("server") or "")), *nodes)))
-        system = f"{config.get('system', '')}{f' ({named})' * bool(named)}"
-        yield "run", [Text(f"{system}, workload {config.get('workload')}, seed {config.get('seed')}")]
+    if verbose:
+        yield "run", [_describe_setup(config)]
     elif results.valid is not Valid.YES and "seed" in config:
         yield "seed", [Text(str(config["seed"]))]
 
     yield "report", [Text(str(Path(folder) / "report.html"))]
-    kinds = [kind for row in results.checkers.values() if row["valid"] == "unknown" for kind in read_advice(row)]
-    advice = what_to_do(kinds, where) if results.valid is Valid.UNKNOWN else ""
-    if results.valid is Valid.UNKNOWN and config.get("programs"):
-        advice = advice or f"raftmon timeline {where}"
-    yield "next", [Text(advice or _NEXT_COMMAND[results.valid.value].format(where))]
+    yield "next", [Text(_suggest_next_step(results, shlex.quote(folder)))]
+
+
+def _describe_setup(config: Mapping[str, Any]) -> Text:
+    """Return what is needed to repeat the run: the system, its servers, the workload and the seed."""
+    default_server = spec_of(str(config.get("server") or ""))
+    node_servers = [f"{node} {spec}" for node, spec in (config.get("servers") or {}).items()]
+    servers = ", ".join(filter(None, (default_server, *node_servers)))
+    system = str(config.get("system", ""))
+    if servers:
+        system += f" ({servers})"
+    return Text(f"{system}, workload {config.get('workload')}, seed {config.get('seed')}")
+
+
+def _suggest_next_step(results: Results, quoted_folder: str) -> str:
+    """Return the checkers' advice if the verdict is unknown, or else the command that fits the verdict."""
+    if results.valid is Valid.UNKNOWN:
+        undecided = [row for row in results.checkers.values() if row["valid"] == "unknown"]
+        kinds = [kind for row in undecided for kind in read_advice(row)]
+        if advice := what_to_do(kinds, quoted_folder):
+            return advice
+        if results.config.get("programs"):
+            return f"raftmon timeline {quoted_folder}"
+    return _NEXT_COMMAND[results.valid.value].format(quoted_folder)
 
 
 def _operation_table(results: Results) -> Table:
@@ -323,6 +370,7 @@ def _attached_rows(results: Results, folder: str) -> Iterator[tuple[str, Iterabl
 
 
 def _describe_clients(results: Results) -> Iterator[Text]:
+    """Yield one line with the outcomes and the latency of all operations, if there were any."""
     rows = results.operations.values()
     clients = results.facts.clients
     if not rows:
@@ -333,6 +381,9 @@ def _describe_clients(results: Results) -> Iterator[Text]:
     refused = f", {fail - lost:,} were refused" if fail > lost else ""
     races = f" ({lost:,} compare-and-sets lost a race{refused})" if lost else ""
 
-    latencies = {name: ms for name in _QUANTILES[:2] if (ms := clients.get(f"all_{name}_ms"))}
-    times = ", ".join(f"{milliseconds(ms)} ({name})" for name, ms in latencies.items())
-    yield Text(f"{ok:,} ok, {fail:,} fail{races}, {info:,} unknown{'; latency ' * bool(times)}{times}")
+    text = f"{ok:,} ok, {fail:,} fail{races}, {info:,} unknown"
+    latencies_ms = {"p50": clients.get("all_p50_ms"), "p99": clients.get("all_p99_ms")}
+    latencies = [f"{milliseconds(ms)} ({name})" for name, ms in latencies_ms.items() if ms]
+    if latencies:
+        text += f"; latency {', '.join(latencies)}"
+    yield Text(text)

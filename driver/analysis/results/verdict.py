@@ -87,39 +87,44 @@ def majority_result(
     if len(nodes) < 2 or needs_majority is False:
         return []
 
-    by_time = sorted(
-        (event for event in events if isinstance(event.get("time_ns"), int)), key=lambda event: int(event["time_ns"])
-    )
+    by_time = [event for event in events if isinstance(event.get("time_ns"), int)]
+    by_time.sort(key=lambda event: int(event["time_ns"]))
     if any("member-" in str(event.get("fault", "")) for event in by_time if event.get("event") == "fault started"):
         return []  # a node may be the only member left, and so a majority
 
     for isolation in find_isolations(nodes, (monitor or {}).get("rule_windows") or ()):
+        # A follower may forward writes, so only those count after which the node still claimed to lead.
         until_ns = _led_until(by_time, isolation)
         acknowledged = [
             write
             for write in _acknowledged_writes(history, isolation)
             if (write.return_ns or NEVER) + _REPORT_DELAY_NS < until_ns
         ]
-        if not acknowledged:
-            continue
+        if acknowledged:
+            return [_report_isolated_leader(isolation, acknowledged, began_ns, is_bug=bool(needs_majority or raft))]
+    return []
 
-        times = [f"{(at_ns - began_ns) / 1e9:.1f} s" for at_ns in isolation[1:]]
-        writes = "a write" if len(acknowledged) == 1 else f"{len(acknowledged):,} writes"
-        reason = f"{isolation.node} led, reached no other node from {times[0]} to {times[1]}, and acknowledged {writes}"
+
+def _report_isolated_leader(isolation: Isolation, writes: list[Operation], began_ns: int, *, is_bug: bool) -> Result:
+    """Return the result for writes that an isolated leader acknowledged: *invalid* if ``is_bug``, else *unknown*."""
+    start_s = (isolation.start_ns - began_ns) / 1e9
+    stop_s = (isolation.stop_ns - began_ns) / 1e9
+    count = "a write" if len(writes) == 1 else f"{len(writes):,} writes"
+    reason = (
+        f"{isolation.node} led, reached no other node from {start_s:.1f} s to {stop_s:.1f} s, and acknowledged {count}"
+    )
+    if is_bug:
+        valid = Valid.NO
+        why = "a leader needs a majority"
+        advice = "see that every node votes before it counts as ready, and that writes wait for a majority"
+    else:
         valid = Valid.UNKNOWN
         why = "whether it needs a majority is not known"
         advice = "give the adapter needs_majority = True or False (docs/adapters.md)"
-        if needs_majority or raft:
-            valid = Valid.NO
-            why = "a leader needs a majority"
-            advice = "see that every node votes before it counts as ready, and that writes wait for a majority"
 
-        counterexample = Counterexample(
-            tuple(acknowledged[:_SHOWN]), reason, acknowledged[0].key, acknowledged[0].return_ns
-        )
-        details = {**isolation._asdict(), "writes": len(acknowledged)}
-        return [Result(valid, MAJORITY, f"{valid.value}: {reason}; {why}", details, counterexample).with_advice(advice)]
-    return []
+    counterexample = Counterexample(tuple(writes[:_SHOWN]), reason, writes[0].key, writes[0].return_ns)
+    details = {**isolation._asdict(), "writes": len(writes)}
+    return Result(valid, MAJORITY, f"{valid.value}: {reason}; {why}", details, counterexample).with_advice(advice)
 
 
 def find_isolations(nodes: Sequence[str], windows: Iterable[Mapping[str, Any]]) -> Iterator[Isolation]:
@@ -133,13 +138,24 @@ def find_isolations(nodes: Sequence[str], windows: Iterable[Mapping[str, Any]]) 
             cuts.setdefault(pair, []).append((int(window["start_ns"]), int(window["stop_ns"] or NEVER)))
 
     for node in nodes:
+        # Begin with all of time, and keep the parts in which the link to each other node was cut.
         spans = [(0, NEVER)]
         for other in nodes:
             if other != node:
-                pairs = itertools.product(spans, _merge_spans(cuts.get(frozenset((node, other)), ())))
-                shared = [(max(span[0], cut[0]), min(span[1], cut[1])) for span, cut in pairs]
-                spans = [span for span in shared if span[0] < span[1]]
+                link_cuts = _merge_spans(cuts.get(frozenset((node, other)), ()))
+                spans = _intersect_spans(spans, link_cuts)
         yield from (Isolation(node, *span) for span in spans)
+
+
+def _intersect_spans(first: list[tuple[int, int]], second: list[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Return the (start, stop) of the times that both lists of spans cover."""
+    shared = []
+    for (first_start, first_stop), (second_start, second_stop) in itertools.product(first, second):
+        start = max(first_start, second_start)
+        stop = min(first_stop, second_stop)
+        if start < stop:
+            shared.append((start, stop))
+    return shared
 
 
 def _merge_spans(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
@@ -154,7 +170,7 @@ def _merge_spans(spans: Iterable[tuple[int, int]]) -> list[tuple[int, int]]:
 
 
 def _led_until(events: Iterable[Mapping[str, Any]], isolation: Isolation) -> int:
-    """Return until when a node that was the leader when it was cut off reported that it is. 0 if it was not."""
+    """Return when an isolated leader ended or reported another role: NEVER if it did not, 0 if it was no leader."""
     was_leader = False
     for event in events:
         if event.get("node") != isolation.node or event.get("event") not in ("status", *NODE_ENDS):
@@ -171,7 +187,9 @@ def _acknowledged_writes(history: History, isolation: Isolation) -> Iterator[Ope
     """Yield the writes through a node that were called and acknowledged while it was cut off."""
     columns = history.columns
     inside = (columns.call_ns >= isolation.start_ns) & (columns.return_ns <= isolation.stop_ns)
-    for row in (inside & (columns.outcome == OUTCOMES.index(Outcome.OK))).nonzero()[0].tolist():
+    succeeded = columns.outcome == OUTCOMES.index(Outcome.OK)
+    (rows,) = (inside & succeeded).nonzero()
+    for row in rows.tolist():
         operation = columns.operation(row)
         if operation.node == isolation.node and operation.f in _WRITES:
             yield operation
@@ -265,7 +283,7 @@ def add_application_verdict(folder: RunFolder, cluster: Results, left_out: Seque
     explanations = explain_applications(folder.path, results, cluster.facts.began_ns or 0)
     return replace(
         cluster,
-        valid=min(valid, cluster.valid, key=BY_GRAVITY.index),
+        valid=min(valid, cluster.valid, key=BY_GRAVITY.index),  # the worse one
         verdicts={"application": valid.value, "cluster": cluster.valid.value},
         sentences=[result.sentence for result in results] + cluster.sentences,
         checkers=cluster.checkers | {result.checker: result.as_json() for result in results},
@@ -274,7 +292,7 @@ def add_application_verdict(folder: RunFolder, cluster: Results, left_out: Seque
 
 
 def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
-    """Return the results of ``judge_run`` without those of applications."""
+    """Run all checks on the cluster, and return the verdict with its sentences, statistics and explanations."""
     plan = folder.read(CONFIG)
     config = folder.config
     history = read_history(folder.path)
@@ -285,6 +303,7 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
     timed_rules = with_terms(rule_windows(monitor, facts.began_ns, facts.ended_ns), record, facts.ended_ns)
     faults = [*facts.faults, *timed_rules]
 
+    # Safety: the workload's checkers, the last reads, the nodes' recovery, and writes without a majority.
     results = judged(folder, history, workload, list(plan.get("nodes", {})), trusted=True)
     missing_reads = last_reads_result(history, facts, faults, monitor)
     results += missing_reads
@@ -293,22 +312,20 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
     raft = _replicates_by_raft(record)
     results += majority_result(history, timed_plan, monitor, json_lines(folder.events), raft=raft)
 
-    disturbed = []  # the times that were measured are partly those of the monitor
-    with contextlib.suppress(OSError, ValueError):
-        disturbances = disturbances_of(history, folder.path) or ()
-        disturbed = [disturbance.sentence for disturbance in disturbances if disturbance.spoils is Spoils.TIMES]
+    disturbed = _describe_disturbed_times(folder, history)
     began_ns = facts.began_ns or 0
     outages = client_outages(history, config, facts)
     results += check_experiment(history, facts.faults, monitor)
+    # Availability is reported, but is no part of the verdict.
     availability = check_safely(_make_availability(results, facts, monitor or {}, outages, disturbed), history)
 
     reasons = _reasons(history, facts)
-    kept = (
-        result
+    # Assumptions that hold are not worth a sentence.
+    sentences = [
+        result.sentence
         for result in [*results, availability]
-        if result.checker != Assumptions().name or result.valid is not Valid.YES
-    )
-    sentences = [result.sentence for result in kept]
+        if not (result.checker == Assumptions().name and result.valid is Valid.YES)
+    ]
     sentences += unread_words(monitor, config)
     if not missing_reads and (partly := describe_partial_reads(facts.final_reads)):
         sentences.append(partly)
@@ -341,6 +358,15 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
     )
 
 
+def _describe_disturbed_times(folder: RunFolder, history: History) -> list[str]:
+    """Return why the measured times are partly those of the monitor. Empty if they are not, or if that is unknown."""
+    try:
+        disturbances = disturbances_of(history, folder.path) or ()
+        return [disturbance.sentence for disturbance in disturbances if disturbance.spoils is Spoils.TIMES]
+    except (OSError, ValueError):
+        return []
+
+
 def stores_result(folder: RunFolder, nodes: Sequence[str]) -> list[Result]:
     """Return the result for the hashes of the nodes' stores. Empty if they were not requested."""
     path = folder.path / STORES
@@ -350,9 +376,13 @@ def stores_result(folder: RunFolder, nodes: Sequence[str]) -> list[Result]:
 def store_words(folder: RunFolder) -> dict[str, str]:
     """Return each node's hash and revision as text. Empty if they were not requested."""
     path = folder.path / STORES
-    responses = ((response.node, response.value) for response in (read_history(path) if path.exists() else ()))
-    known = ((node, value) for node, value in responses if node is not None and isinstance(value, dict))
-    return {node: f"hash {value.get('hash')} at revision {value.get('revision')}" for node, value in known}
+    if not path.exists():
+        return {}
+    return {
+        response.node: f"hash {response.value.get('hash')} at revision {response.value.get('revision')}"
+        for response in read_history(path)
+        if response.node is not None and isinstance(response.value, dict)
+    }
 
 
 def judged(

@@ -10,7 +10,9 @@ from typing import Any
 
 from raftmon.driver.histories.operation import Operation
 
-WIDTH, LEFT, RIGHT = 1000, 130, 12
+WIDTH = 1000
+LEFT = 130
+RIGHT = 12
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,10 +32,10 @@ class Axis:
     def ticks(self, height: float) -> str:
         """Return lines and labels at round seconds."""
         seconds = max((self.end_ns - self.begin_ns) / 1e9, 1e-9)
-        step = next(
-            (base * 10.0**power for power in range(-6, 7) for base in (1, 2, 5) if base * 10.0**power >= seconds / 10),
-            seconds,
-        )
+        # The smallest of …, 0.5, 1, 2, 5, 10, … seconds that makes at most ten intervals.
+        round_steps = (base * 10.0**power for power in range(-6, 7) for base in (1, 2, 5))
+        step = next((step for step in round_steps if step >= seconds / 10), seconds)
+
         parts = []
         zero_ns = self.begin_ns if self.zero_ns is None else self.zero_ns
         first = math.ceil((self.begin_ns - zero_ns) / (step * 1e9))
@@ -49,8 +51,10 @@ class Axis:
         return "".join(parts)
 
 
-ROW, _TALL = 24, 8
+ROW = 24
+_PLOT_ROWS = 8
 _MARGIN = 0.04
+_CHARACTER_WIDTH = 6.5
 
 
 @dataclass(slots=True)
@@ -70,41 +74,44 @@ class Frame:
 
     def bar(self, y: float, from_ns: float, to_ns: float, kind: str, title: str, text: str = "") -> None:
         """Add a bar to a row. ``text`` is written in it if there is room."""
-        left, right = self.axis.x(from_ns), self.axis.x(to_ns)
-        wide = max(right - left, 2)
+        left = self.axis.x(from_ns)
+        right = self.axis.x(to_ns)
+        width = max(right - left, 2)
         self.parts.append(
-            f'<rect x="{left:.1f}" width="{wide:.1f}" y="{y - 8:.1f}" height="16" class="{kind}">'
+            f'<rect x="{left:.1f}" width="{width:.1f}" y="{y - 8:.1f}" height="16" class="{kind}">'
             f"<title>{label(title, 300)}</title></rect>"
         )
-        if text and wide > 6.5 * len(text):
+        if text and width > _CHARACTER_WIDTH * len(text):
             self.parts.append(f'<text x="{left + 4:.1f}" y="{y + 4:.1f}" class="in">{label(text)}</text>')
 
     def mark(self, y: float, time_ns: float, shape: str, title: str) -> None:
         """Add a sign at a time: ``yes`` (filled), ``no`` (hollow), ``bad`` (a cross), ``at`` (a line)."""
         x = self.axis.x(time_ns)
-        tag, drawn = {
+        tag, geometry = {
             "yes": ("circle", f'cx="{x:.1f}" cy="{y:.1f}" r="4"'),
             "no": ("circle", f'cx="{x:.1f}" cy="{y:.1f}" r="4"'),
             "bad": ("path", f'd="M{x - 5:.1f} {y - 5:.1f}l10 10m0 -10l-10 10"'),
             "at": ("path", f'd="M{x:.1f} {y - 10:.1f}v20"'),
         }[shape]
-        self.parts.append(f'<{tag} {drawn} class="{shape}"><title>{label(title, 300)}</title></{tag}>')
+        self.parts.append(f'<{tag} {geometry} class="{shape}"><title>{label(title, 300)}</title></{tag}>')
 
     def band(self, from_ns: float, to_ns: float, title: str) -> None:
         """Mark a period in all rows so far."""
-        left, right = self.axis.x(from_ns), self.axis.x(to_ns)
+        left = self.axis.x(from_ns)
+        right = self.axis.x(to_ns)
         self.parts.append(
             f'<rect x="{left:.1f}" width="{max(right - left, 2):.1f}" y="0" height="{self.rows * ROW}" class="fault">'
             f"<title>{label(title, 300)}</title></rect>"
         )
 
     def plot(self, name: str, least: int, most: int) -> Callable[[float], float]:
-        """Add a high row for values from ``least`` to ``most``. Return the vertical position of a value."""
-        middle = self.row(name, _TALL)
-        low, high = middle + _TALL * ROW / 2 - 8, middle - _TALL * ROW / 2 + 10
-        for value, y in ((least, low), (most, high)):
+        """Add a tall row for values from ``least`` to ``most``. Return a function that maps a value to its y."""
+        middle = self.row(name, _PLOT_ROWS)
+        bottom = middle + _PLOT_ROWS * ROW / 2 - 8
+        top = middle - _PLOT_ROWS * ROW / 2 + 10
+        for value, y in ((least, bottom), (most, top)):
             self.parts.append(f'<text x="106" y="{y:.0f}" text-anchor="end" class="tick">{value:,}</text>')
-        return lambda value: low - (low - high) * (value - least) / max(most - least, 1)
+        return lambda value: bottom - (bottom - top) * (value - least) / max(most - least, 1)
 
     def line(self, points: Iterable[tuple[float, float]], kind: str, title: str) -> None:
         """Add a line through (time, vertical position)."""
@@ -114,9 +121,8 @@ class Frame:
     def svg(self, title: str, legend: str = "") -> str:
         """Return the picture with its axis and title. Screen readers read the title."""
         height = self.rows * ROW
-        caption = (
-            f"<figcaption>{label(title, 300)}{f' <span>{label(legend, 300)}</span>' if legend else ''}</figcaption>"
-        )
+        legend_html = f" <span>{label(legend, 300)}</span>" if legend else ""
+        caption = f"<figcaption>{label(title, 300)}{legend_html}</figcaption>"
         return (
             f'<figure>{caption}<svg viewBox="0 0 {WIDTH} {height + 18}" role="img" aria-label="{label(title, 300)}">'
             f"{self.axis.ticks(height)}{''.join(self.parts)}</svg></figure>"
@@ -136,5 +142,8 @@ def frame_of(operations: Iterable[Operation], zero_ns: int | None) -> Frame | No
         times += [operation.call_ns] if operation.return_ns is None else [operation.call_ns, operation.return_ns]
     if not times:
         return None
-    margin = max(int((max(times) - min(times)) * _MARGIN), 1000)
-    return Frame(Axis(min(times) - margin, max(times) + margin, min(times) if zero_ns is None else zero_ns))
+
+    first_ns = min(times)
+    last_ns = max(times)
+    margin_ns = max(int((last_ns - first_ns) * _MARGIN), 1000)
+    return Frame(Axis(first_ns - margin_ns, last_ns + margin_ns, zero_ns=first_ns if zero_ns is None else zero_ns))

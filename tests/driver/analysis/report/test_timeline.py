@@ -114,7 +114,7 @@ def test_a_node_that_ended_leads_no_more_until_it_speaks_again():
     states = [[1.0, "n1", 2, "leader", 5, 5, "n1"], [1.0, "n2", 2, "follower", 5, 5, "n1"], [6.0, "n1", 3, "follower"]]
     states[2:2] = [[3.5, "n1", 2, "leader", 6, 6, "n1"], [5.0, "n1", 2, "leader", 7, 7, "n1"]]  # of its earlier life
     events = [{"t": 3.0, "event": "node killed", "node": "n1"}, {"t": 4.0, "event": "node started", "node": "n1"}]
-    lane = [(one[0], one[3]) for one in timeline._with_ends(states, events) if one[1] == "n1"]
+    lane = [(one[0], one[3]) for one in timeline._add_downtimes(states, events) if one[1] == "n1"]
     assert lane == [(1.0, "leader"), (3.0, "down"), (4.0, "follower"), (6.0, "follower")]
 
 
