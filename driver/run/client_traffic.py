@@ -36,7 +36,7 @@ def capture_clients(folder: RunFolder, topology: Topology) -> Iterator[None]:
         yield
     finally:
         sniffer.send_signal(signal.SIGTERM)
-        if sniffer.wait(_SNIFFER_S):
+        if sniffer.wait(_SNIFFER_S) != 0:
             folder.save(CONFIG, {**folder.read(CONFIG), CAPTURE_GAP: "packets of the clients were not captured"})
 
 
@@ -53,6 +53,7 @@ def write_traffic_history(folder: RunFolder, topology: Topology, say: Callable[[
     logs = observed.log_history(path)
     if gap := describe_gap(traffic, history):
         folder.save(CONFIG, {CAPTURE_GAP: gap, **folder.read(CONFIG)})
+    # Clients that only produced and consumed records are checked as the workload "log".
     if not len(history) and len(logs):
         history = logs
         config = folder.load(CONFIG)

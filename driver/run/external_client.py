@@ -46,6 +46,10 @@ class OwnProgram:
             raise InputError("--client is checked by its traffic, which TLS would hide: give --system-option tls=peers")
 
     def __call__(self, cluster: Cluster, plan: RunPlan) -> Callable[[RunFolder, RunFacts], None]:
+        """Run the programs and the faults while the clients' traffic is captured.
+
+        Return the function that makes the history from the capture, to be called once the cluster is down.
+        """
         facts = self._facts
         workers = FaultWorkers(cluster, plan.faults, plan.config.seed, self._say)
         timeout_s = plan.config.client_timeout_s
@@ -57,7 +61,7 @@ class OwnProgram:
                 workers.begin(facts.began_ns)
                 self._watch(cluster, timeout_s or plan.config.duration_s)
                 workers.end(_HEAL_S)
-                if timeout_s is None:
+                if timeout_s is None:  # the programs are services, which still run
                     _await_reactions(workers)
             except (KeyboardInterrupt, SystemExit):  # SIGTERM raises SystemExit here
                 facts.interrupted = True
@@ -74,6 +78,7 @@ class OwnProgram:
         return partial(self._finish, plan)
 
     def _spawn(self, cluster: Cluster) -> None:
+        """Start each program on its own client host. A single one gets stdin, and its output has no prefix."""
         self._say(f"RAFTMON_ENDPOINTS={','.join(cluster.endpoints)}")
         is_alone = len(self._commands) == 1
         for host, argv in zip(cluster.topology.clients, self._commands, strict=False):
@@ -94,6 +99,7 @@ class OwnProgram:
 
             for instance in list(running):
                 end = instance.end
+                # A fault that has killed an instance will start it again.
                 if end is not None and end.kind is not EventKind.KILLED:
                     self._say(f"{instance.name} {end.text}")
                     running.remove(instance)

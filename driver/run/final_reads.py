@@ -70,7 +70,6 @@ def read_back(
     """
     topology = cluster.topology
     history = (folder or cluster.folder).history
-    adapter = cluster.adapter
     nodes = topology.nodes
     if not nodes or not (last_calls := hooks(workload).last_calls()):
         return FinalReads()
@@ -84,14 +83,7 @@ def read_back(
     lagging = await_settled(cluster, most_s)
     deadline = time.monotonic() + most_s
     events = EventWriter(history, FIRST_PROCESS)
-    readers = []
-    for number, node in enumerate(nodes):
-        connect = functools.partial(compatible_call, adapter.connect, node, op_timeout_s, topology=topology)
-        where = {"node": node.name, "host": "driver"}
-        if node.name in lagging:
-            connect = functools.partial(_refuse_stale_node, node.name)
-        session = Session(connect, workload, events, FIRST_PROCESS + number, len(nodes), where)
-        readers.append(_NodeReader(node.name, session))
+    readers = _make_readers(cluster, workload, events, op_timeout_s, lagging)
 
     def ask_all(orders: Sequence[Sequence[tuple[int, Call]]], *, patient: bool) -> None:
         """Ask every node its calls. A node that does not answer is asked the next one only if ``patient``."""
@@ -100,6 +92,7 @@ def read_back(
             for reader, order in zip(readers, orders, strict=True)
         ]
         began_s = time.monotonic()
+        # Progress is the share of the calls made or of the time used, whichever is larger.
         while wait(futures, _PROGRESS_S).not_done:
             elapsed_s = time.monotonic() - began_s
             calls_share = sum(reader.calls_made for reader in readers) / sum(map(len, orders))
@@ -110,11 +103,12 @@ def read_back(
 
     try:
         with ThreadPoolExecutor(max_workers=len(nodes)) as pool:
-            are_independent = is_shuffled or all(
-                call.f == "read" for _, call in calls
-            )  # a log's calls build on each other
+            # A log's calls build on each other. Independent ones are rotated, so that each node begins elsewhere.
+            are_independent = is_shuffled or all(call.f == "read" for _, call in calls)
             starts = [len(calls) * number // len(nodes) if are_independent else 0 for number in range(len(nodes))]
             ask_all([calls[start:] + calls[:start] for start in starts], patient=True)
+
+            # Repeat the calls that no node has answered, while there is time.
             while (unanswered := _list_unanswered(calls, readers)) and time.monotonic() + _RETRY_S <= deadline:
                 time.sleep(_RETRY_S)
                 ask_all([unanswered] * len(nodes), patient=False)
@@ -125,7 +119,24 @@ def read_back(
 
     by_node = {reader.node: len(reader.answered) for reader in readers}
     error = next((reader.error for reader in readers if reader.error), "")[:_LONGEST_ERROR]
-    return FinalReads(len(calls), min(by_node.values()), len(_list_unanswered(calls, readers)), by_node, error)
+    unread = len(_list_unanswered(calls, readers))
+    return FinalReads(wanted=len(calls), made=min(by_node.values()), unread=unread, by_node=by_node, error=error)
+
+
+def _make_readers(
+    cluster: Cluster, workload: Workload, events: EventWriter, op_timeout_s: float, lagging: Sequence[str]
+) -> list[_NodeReader]:
+    """Return a reader for each node. All reads of the ``lagging`` nodes fail, because their data may be stale."""
+    topology = cluster.topology
+    readers = []
+    for number, node in enumerate(topology.nodes):
+        connect = functools.partial(compatible_call, cluster.adapter.connect, node, op_timeout_s, topology=topology)
+        if node.name in lagging:
+            connect = functools.partial(_refuse_stale_node, node.name)
+        where = {"node": node.name, "host": "driver"}
+        session = Session(connect, workload, events, FIRST_PROCESS + number, step=len(topology.nodes), where=where)
+        readers.append(_NodeReader(node.name, session))
+    return readers
 
 
 def _refuse_stale_node(node: str) -> Client:
@@ -139,10 +150,12 @@ def _skip_unused_keys(calls: Sequence[Call], history: Path) -> Sequence[Call]:
     All are returned if some events have no key, as those of transactions.
     """
     with history.open("rb") as lines:
+        # Cut out the JSON between the labels "key" and "value", which is faster than parsing each line.
         keys = {line.partition(_KEY)[2].partition(_VALUE)[0] for line in lines}
     if not keys or b"null" in keys:
         return calls
-    return [call for call in calls if call.f != "read" or orjson.dumps(call.key) in keys] or calls
+    useful_calls = [call for call in calls if call.f != "read" or orjson.dumps(call.key) in keys]
+    return useful_calls or calls
 
 
 def _list_unanswered(calls: Sequence[tuple[int, Call]], readers: Sequence[_NodeReader]) -> list[tuple[int, Call]]:
@@ -202,29 +215,31 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
     if hashes is None or not nodes:
         return
 
-    applied = {} if inspect is None else _await_equal_indices(inspect, nodes, timeout_s)
-    newest = {node.name: _query_revision(hashes, node, timeout_s) for node in nodes}
-    common_revision = max(newest.values(), default=0)
+    applied_indexes = {} if inspect is None else _await_equal_indices(inspect, nodes, timeout_s)
+    revisions = {node.name: _query_revision(hashes, node, timeout_s) for node in nodes}
+    common_revision = max(revisions.values(), default=0)
     if not common_revision:
         return
 
-    in_step = len(applied) == len(nodes) and len(set(applied.values())) == 1
+    have_same_index = len(applied_indexes) == len(nodes) and len(set(applied_indexes.values())) == 1
     states: dict[str, dict[str, Any]] = {}
     call_ns: dict[str, int] = {}
     for node in nodes:
         call_ns[node.name] = time.monotonic_ns()
-        revision = (newest[node.name] or common_revision) if in_step else common_revision
+        revision = common_revision
+        if have_same_index and revisions[node.name]:
+            revision = revisions[node.name]
         digest = _await_hash(hashes, node, revision, timeout_s)
-        if digest is None and newest[node.name]:  # the node has not caught up, so record how far it got
+        if digest is None and revisions[node.name]:  # the node has not caught up, so record how far it got
             revision = _query_revision(hashes, node, timeout_s)
-            if revision and node.name in applied:
+            if revision and node.name in applied_indexes:
                 digest = _await_hash(hashes, node, revision, timeout_s)
         if digest is None:
             continue
 
         states[node.name] = {"revision": revision, "hash": digest}
         if inspect is not None:
-            index = applied[node.name] if in_step else inspect.applied_index(node, timeout_s)
+            index = applied_indexes[node.name] if have_same_index else inspect.applied_index(node, timeout_s)
             if index is not None:
                 states[node.name]["applied"] = index
 
@@ -266,7 +281,8 @@ def _await_equal_indices(inspect: Inspect, nodes: Sequence[Host], timeout_s: flo
     while True:
         indices = {node.name: inspect.applied_index(node, timeout_s) for node in nodes}
         known = {name: index for name, index in indices.items() if index is not None}
-        if (len(known) == len(nodes) and len(set(known.values())) == 1) or time.monotonic() > deadline:
+        are_equal = len(known) == len(nodes) and len(set(known.values())) == 1
+        if are_equal or time.monotonic() > deadline:
             return known
         time.sleep(0.1)
 
@@ -292,7 +308,10 @@ class Digest:
         self._inspect = inspect
 
     def hash_at(self, node: Host, revision: int, timeout_s: float) -> tuple[int, int]:
-        """Return (digest, applied index). Raises RaftmonError if the node is not at that index all the time."""
+        """Return (digest, applied index). ``revision`` is the index that the node must be at, or 0 for any.
+
+        Raises RaftmonError if the node is at another index, or applies entries while its data are read.
+        """
         index = self._inspect.applied_index(node, timeout_s)
         digest = hashlib.blake2b(digest_size=8)
         for entry in stored(self._inspect, node, timeout_s):
@@ -304,8 +323,11 @@ class Digest:
 
 def _await_hash(hashes: Hash, node: Host, revision: int, timeout_s: float) -> int | None:
     """Return the hash at a revision, as soon as the node has reached it. None if it does not."""
-    # It raises while the node is behind ("required revision is a future revision"), or does not respond.
-    hash_and_revision = until(
-        lambda: attempt(lambda: hashes.hash_at(node, revision, timeout_s), ())[0], _CATCH_UP_S, 0.1
-    )
+
+    def query() -> tuple[int, int] | None:
+        # It raises while the node is behind ("required revision is a future revision"), or does not respond.
+        response, _error = attempt(lambda: hashes.hash_at(node, revision, timeout_s), ())
+        return response
+
+    hash_and_revision = until(query, _CATCH_UP_S, 0.1)
     return hash_and_revision[0] if hash_and_revision else None

@@ -59,7 +59,10 @@ def note_session(folder: RunFolder, facts: RunFacts) -> None:
 
 
 def _read_manual_faults(folder: RunFolder, starts: Sequence[tuple[int, int]]) -> list[FaultRecord]:
-    """Return what the user did. ``starts`` are the times (from, until) in which faults, not users, affected nodes."""
+    """Return the kills and pauses of nodes that the user did by hand, from the run's events.
+
+    ``starts`` are the periods in which planned faults were starting. Events in them are not the user's.
+    """
     records: list[FaultRecord] = []
     unhealed: dict[tuple[str, str], FaultRecord] = {}
     with folder.events.open("rb") as lines:
@@ -68,15 +71,19 @@ def _read_manual_faults(folder: RunFolder, starts: Sequence[tuple[int, int]]) ->
             node = str(event.get("node"))
             time_ns = int(event.get("time_ns", 0))
 
-            if (action := _ACTION_BEGUN_BY.get(name)) is not None and (action, node) not in unhealed:
+            begun = _ACTION_BEGUN_BY.get(name)
+            ended = _ACTION_ENDED_BY.get(name)
+            if begun is not None and (begun, node) not in unhealed:
                 if any(begin <= time_ns <= end for begin, end in starts):
                     continue
-                record = FaultRecord(PlannedFault(f"{action}-{node}", 0.0, 0.0), time_ns, time_ns)
-                record.effect = Effect(f"{_PAST_TENSE[action]} {node}", (node,))
+                planned = PlannedFault(f"{begun}-{node}", start_s=0.0, stop_s=0.0)
+                effect = Effect(f"{_PAST_TENSE[begun]} {node}", (node,))
+                record = FaultRecord(planned, start_ns=time_ns, in_force_ns=time_ns, effect=effect)
                 records.append(record)
-                unhealed[action, node] = record
-            elif (action := _ACTION_ENDED_BY.get(name)) is not None and (action, node) in unhealed:
-                unhealed.pop((action, node)).stop_ns = time_ns
+                unhealed[begun, node] = record
+            elif ended is not None and (ended, node) in unhealed:
+                record = unhealed.pop((ended, node))
+                record.stop_ns = time_ns
     return records
 
 
@@ -140,6 +147,7 @@ def _find_zero_regions(descriptor: int, size: int) -> Iterator[tuple[int, int]]:
         if data_start > offset:
             yield offset, data_start
 
+        # Search the data up to the next hole for chunks of zeros.
         offset = data_start
         data_end = os.lseek(descriptor, offset, os.SEEK_HOLE) if offset < size else size
         while offset < data_end:

@@ -22,7 +22,7 @@ _MEMORY_DEVICES = 1  # /dev/null and its like
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
-_AGAIN_S = 0.02
+_RESEND_S = 0.02
 _fork = threading.local()
 """``running``: whether this thread is forking. Python ignores what the hooks around a fork raise, and a hook that does
 not get to its end leaves a lock closed for which other threads then wait."""
@@ -64,6 +64,7 @@ class Interruption:
         return self._timer is not None
 
     def __enter__(self) -> Interruption:
+        """Take over the signals that raise KeyboardInterrupt. Only the main thread can set handlers."""
         if threading.current_thread() is threading.main_thread():
             for number in SIGNALS:
                 handler: Any = signal.getsignal(number)
@@ -93,18 +94,18 @@ class Interruption:
     def _on_signal(self, number: int, _frame: FrameType | None) -> None:
         # An exception would be lost during a fork, so the signal is sent again later.
         if getattr(_fork, "running", False):
-            resend = threading.Timer(_AGAIN_S, os.kill, (os.getpid(), number))
+            resend = threading.Timer(_RESEND_S, os.kill, (os.getpid(), number))
             resend.daemon = True
             resend.start()
-        elif self._is_first(number):
+        elif self._note_signal(number):
             raise KeyboardInterrupt
 
     def _leave_prompt(self, number: int, _frame: FrameType | None) -> None:
-        if self._is_first(number):
+        if self._note_signal(number):
             raise SystemExit(EXIT_INTERRUPTED)
 
-    def _is_first(self, number: int) -> bool:
-        """Whether this is the first signal, which starts the timer. Another one ends the process."""
+    def _note_signal(self, number: int) -> bool:
+        """On the first signal, start the timer for a forced end, and return True. On a second one, end the process."""
         if number == signal.SIGHUP:
             _leave_closed_terminal()
         if self._timer is not None:
@@ -124,7 +125,7 @@ class Interruption:
 
 def _leave_closed_terminal() -> None:
     """Redirect output to a closed terminal to /dev/null, because each write would fail."""
-    for descriptor in range(3):
+    for descriptor in range(3):  # stdin, stdout and stderr
         with contextlib.suppress(OSError):
             status = os.fstat(descriptor)
             # A terminal that was closed is still a character device, but no longer a tty.

@@ -44,7 +44,8 @@ def calls_digest(workload: Workload, seed: str, slots: int) -> str:
     digest = hashlib.sha256()
     for slot in range(slots):
         plan = workload.slot(slot, slots, slot_random(seed, slot))
-        digest.update(orjson.dumps([tuple(plan.next())[:3] for _ in range(DIGESTED_CALLS)], default=str))
+        calls = [tuple(plan.next())[:3] for _ in range(DIGESTED_CALLS)]  # the function, key and value of each
+        digest.update(orjson.dumps(calls, default=str))
     return digest.hexdigest()
 
 
@@ -79,7 +80,7 @@ class RunPlan:
 
     @property
     def cluster_options(self) -> ClusterOptions:
-        """The options of the cluster."""
+        """The options of the cluster. Fields that the configuration has under the same name are copied."""
         config = self.config
         shared_fields = {field.name for field in fields(ClusterOptions)} & {field.name for field in fields(RunConfig)}
         values: dict[str, Any] = {name: getattr(config, name) for name in shared_fields}
@@ -120,7 +121,10 @@ def make_plan(config: RunConfig, adapter: Adapter | None = None) -> RunPlan:
     application_hosts = tuple(host.name for host in placement.topology.clients[: len(config.instance_commands)])
     cluster = PlannedCluster(placement.topology, adapter, codec if config.record else None, application_hosts)
     faults, kinds = _choose_faults(config, cluster)
-    if has_nodes and (spares := sum(kinds[fault.name].spares for fault in faults)):
+
+    # Faults that add members need spare hosts, so the hosts are placed again.
+    spares = sum(kinds[fault.name].spares for fault in faults)
+    if has_nodes and spares:
         placement = _place(config, spares)
         cluster = replace(cluster, topology=placement.topology)
     faults = _keep_possible(faults, kinds, config, cluster)
@@ -129,6 +133,7 @@ def make_plan(config: RunConfig, adapter: Adapter | None = None) -> RunPlan:
     _check_node_names(config, placement.topology.node_names())
     if placement.rules and not config.monitored:
         raise InputError("the links of a topology are the monitor's work: leave --no-monitor out, or the link options")
+    _check_first_leader(config, cluster)
     _check_rules(config, cluster)
 
     client_traffic = placement.client_traffic or any(kinds[fault.name].client_traffic for fault in faults)
@@ -178,6 +183,7 @@ def provide(plan: RunPlan) -> None:
     for fault in plan.faults:
         for option, declaration in fault_kind(fault.name, plan.topology.node_names()).options.items():
             if declaration.selects == "server":
+                # Resolving the server downloads it. The returned options are not needed.
                 with_server(plan.config.system, fault.options.get(option, declaration.default) or None, {})
 
 
@@ -193,21 +199,23 @@ def _choose_faults(config: RunConfig, cluster: PlannedCluster) -> tuple[list[Pla
     """
     nodes = cluster.topology.node_names()
     kind_of = functools.partial(fault_kind, nodes=nodes)
-    random_candidates = [
-        name for name in random_faults() if not (cluster.leaderless and fault_kind(name).asks_for_leader({}))
-    ]
     survives_crash = CRASH in hooks(cluster.adapter).survives
-    random_candidates = [name for name in random_candidates if survives_crash or fault_kind(name).hard != CRASH]
+    random_candidates = list(random_faults())
+    if cluster.leaderless:
+        random_candidates = [name for name in random_candidates if not fault_kind(name).asks_for_leader({})]
+    if not survives_crash:
+        random_candidates = [name for name in random_candidates if fault_kind(name).hard != CRASH]
     planned = plan_faults(
         config.faults, kind_of, config.duration_s, seed=config.seed, mtbf_s=config.mtbf_s, random_from=random_candidates
     )
 
-    if config.faults == DEFAULT_FAULTS and not survives_crash:
-        planned = [fault for fault in planned if kind_of(fault.name).hard != CRASH]
-    if config.faults == DEFAULT_FAULTS and not nodes:
-        planned = []
-    elif config.faults == DEFAULT_FAULTS and cluster.leaderless:
-        planned = [replace(fault, name=_ON_ANY_NODE.get(fault.name, fault.name)) for fault in planned]
+    if config.faults == DEFAULT_FAULTS:
+        if not survives_crash:
+            planned = [fault for fault in planned if kind_of(fault.name).hard != CRASH]
+        if not nodes:
+            planned = []
+        elif cluster.leaderless:
+            planned = [replace(fault, name=_ON_ANY_NODE.get(fault.name, fault.name)) for fault in planned]
 
     if planned and not nodes:
         raise InputError(f"--fault: {config.system} has no nodes of its own to do anything to; use --fault none")
@@ -238,17 +246,21 @@ def _keep_possible(
     return possible
 
 
-def _check_rules(config: RunConfig, cluster: PlannedCluster) -> None:
-    """Raise InputError for a leader that raftmon cannot make one, an impossible rule, or a file without rules."""
+def _check_first_leader(config: RunConfig, cluster: PlannedCluster) -> None:
+    """Raise InputError if ``--leader`` needs rules that drop votes, and the monitor cannot drop single messages."""
     needs_rules = config.leader is not None and first_rules(config.leader, config.nodes, cluster.adapter)
-    can_edit = config.monitored and cluster.followed and not (cluster.codec and "drop" in cluster.codec.refuses)
-    if needs_rules and not can_edit:
+    refuses_drop = cluster.codec is not None and "drop" in cluster.codec.refuses
+    can_drop_messages = config.monitored and cluster.followed and not refuses_drop
+    if needs_rules and not can_drop_messages:
         raise InputError(
             f"--leader: {cluster.adapter.name}'s leaders cannot hand over, so nobody else's requests for votes may "
             "arrive: this needs the monitor, and a system whose messages raftmon edits (docs/raft.md), without "
             "--no-record"
         )
 
+
+def _check_rules(config: RunConfig, cluster: PlannedCluster) -> None:
+    """Raise InputError for a rule that is impossible on this cluster, or a missing or invalid file of rules."""
     if (config.rules or config.scripts) and not config.monitored:
         why = "leave --no-monitor out" if cluster.topology.nodes else f"{config.system} has no nodes that send packets"
         raise InputError(f"--rule and --rules are the monitor's work: {why}")
@@ -265,6 +277,7 @@ def _check_rules(config: RunConfig, cluster: PlannedCluster) -> None:
 
 
 def _place(config: RunConfig, spares: int = 0) -> Placement:
+    """Return the run's hosts and links. Raises InputError if the client hosts do not fit the clients."""
     placement = place(
         config.topology,
         config.nodes,

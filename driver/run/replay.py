@@ -81,6 +81,7 @@ def _without_callers_environment(config: RunConfig) -> RunConfig:
         return config
 
     prefix = hooks(SYSTEMS[config.system].load()).environment_prefix
+    # Without the option, the nodes would inherit such variables from this process. An empty list prevents that.
     if not environment.choose_variables(prefix, {}):
         return config
     return replace(config, options={**config.options, environment.OPTION: []})
@@ -112,14 +113,17 @@ def code_of(config: RunConfig) -> list[str]:
 
     is_command = config.system in SYSTEMS and SYSTEMS[config.system].server_is_command
     for server in (config.adapter_options().get("server"), *config.servers.values()):
-        if server is not None and (is_command or not Path(server).resolve().is_relative_to(cache_folder().resolve())):
+        if server is None:
+            continue
+        was_downloaded = not is_command and Path(server).resolve().is_relative_to(cache_folder().resolve())
+        if not was_downloaded:
             code.append(str(server))
 
-    options = [value for name, value in config.options.items() if name != "server"]
-    option_words = [word for value in options for word in (value if isinstance(value, list) else [value])]
-    return code + [
-        word for word in (*config.server_flags, *option_words) if isinstance(word, str) and _MAY_RUN_CODE.search(word)
-    ]
+    settings: list[Any] = list(config.server_flags)
+    for name, value in config.options.items():
+        if name != "server":
+            settings += value if isinstance(value, list) else [value]
+    return code + [setting for setting in settings if isinstance(setting, str) and _MAY_RUN_CODE.search(setting)]
 
 
 def _has_type(value: Any, hint: Any) -> bool:
@@ -154,28 +158,35 @@ _UNITS = {"_s": "s", "_ms": "ms", "_percent": "%"}
 """How a field's name ends -> the unit of the option's value."""
 
 
+def _format_option(field_name: str, value: Any) -> list[str]:
+    """Return the words for a field that differs from its default: ``op_timeout_s`` 3 is ``--op-timeout 3s``."""
+    unit_suffix = next((suffix for suffix in _UNITS if field_name.endswith(suffix)), "")
+    regular_name = field_name.removesuffix(unit_suffix).replace("_", "-")
+    option = f"--{_OPTIONS.get(field_name, regular_name)}"
+    if isinstance(value, bool):
+        return [option]
+    if isinstance(value, tuple):
+        return [f"{option}={item}" for item in value]  # an item may begin with a dash
+    if unit_suffix:
+        return [option, f"{plain_number(value)}{_UNITS[unit_suffix]}"]
+    return [option, f"{value}"]
+
+
 def options_of(config: RunConfig) -> list[str]:
     """Return the options of ``raftmon run`` that create this configuration, including the seed, without defaults."""
     defaults = RunConfig()
     servers = [f"{node}={spec}" for node, spec in config.servers.items()]
-    servers += [config.server] if config.server is not None else []
+    if config.server is not None:
+        servers.append(config.server)
     words = ["--server", ",".join(servers)] if servers else []
 
     for field in fields(RunConfig):
         name = field.name
         value = getattr(config, field.name)
-        if name in ("server", "servers", "options", "seed") or value == getattr(defaults, name):
-            continue
+        if name not in ("server", "servers", "options", "seed") and value != getattr(defaults, name):
+            words += _format_option(name, value)
 
-        unit_suffix = next((unit_suffix for unit_suffix in _UNITS if name.endswith(unit_suffix)), "")
-        option = f"--{_OPTIONS.get(name, name.removesuffix(unit_suffix).replace('_', '-'))}"
-        if isinstance(value, bool):
-            words.append(option)
-        elif isinstance(value, tuple):
-            words += [f"{option}={item}" for item in value]  # it may begin with a dash
-        else:
-            words += [option, f"{plain_number(value)}{_UNITS[unit_suffix]}" if unit_suffix else f"{value}"]
-
+    # Of the adapter's options, "lie" has its own flag.
     for name, value in config.options.items():
         if name == "lie" and isinstance(value, list):
             words.append(f"--lie={','.join(value)}")

@@ -130,42 +130,54 @@ class Run:
         with Interruption(self._leave_at_once) as interruption:
             try:
                 self._prepare()
-                finish = None
-                with self._cluster_up() as cluster:
-                    if self._interact is not None:
-                        self._progress.phase("the cluster is ready")
-                        with interruption.at_prompt():
-                            finish = self._interact(cluster, self._plan)
-                        self._facts.interrupted = interruption.came
-                    else:
-                        with self._clients_connected(cluster) as fleet:
-                            self._work_and_heal(cluster, fleet)
-                        self._final_reads(cluster)
-                self._log.info("cluster down")
-
-                if finish is not None:
-                    finish(self._folder, self._facts)
-                if self._interact is not None:
-                    from raftmon.driver.run.finish import note_session
-
-                    note_session(self._folder, self._facts)
+                if self._interact is None:
+                    self._run_workload()
+                else:
+                    self._run_interactively(self._interact, interruption)
             except BaseException as error:
                 self._give_up(error)
                 raise
             return self._folder, self._verdict()
 
+    def _run_workload(self) -> None:
+        """Start the cluster, run the clients and the faults, read the final data, and stop the cluster."""
+        with self._cluster_up() as cluster:
+            with self._clients_connected(cluster) as fleet:
+                self._work_and_heal(cluster, fleet)
+            self._final_reads(cluster)
+        self._log.info("cluster down")
+
+    def _run_interactively(self, interact: Interact, interruption: Interruption) -> None:
+        """Hand the live cluster to ``interact``. If that returns a function, call it once the cluster is down."""
+        with self._cluster_up() as cluster:
+            self._progress.phase("the cluster is ready")
+            with interruption.at_prompt():
+                finish = interact(cluster, self._plan)
+            self._facts.interrupted = interruption.came
+        self._log.info("cluster down")
+
+        if finish is not None:
+            finish(self._folder, self._facts)
+
+        from raftmon.driver.run.finish import note_session
+
+        note_session(self._folder, self._facts)
+
     def _prepare(self) -> None:
         """Save the plan before anything happens."""
         self._folder.reserve()
         metadata: dict[str, object] = {"monotonic_ns": time.monotonic_ns(), "wall_ns": time.time_ns(), "format": 1}
-        if not hooks(self._adapter).peers_talk:
+
+        # The verdict is made from the folder alone, so it gets what the adapter declares beyond the defaults.
+        declared = hooks(self._adapter)
+        if not declared.peers_talk:
             metadata["peers_talk"] = False
-        if promises := hooks(self._adapter).promises:
-            metadata["promises"] = dict(promises)
-        if tuple(survives := hooks(self._adapter).survives) != SURVIVES:
-            metadata["survives"] = list(survives)
-        if (needs_majority := hooks(self._adapter).needs_majority) is not None:
-            metadata["needs_majority"] = needs_majority
+        if declared.promises:
+            metadata["promises"] = dict(declared.promises)
+        if tuple(declared.survives) != SURVIVES:
+            metadata["survives"] = list(declared.survives)
+        if declared.needs_majority is not None:
+            metadata["needs_majority"] = declared.needs_majority
 
         self._folder.save(CONFIG, {**self._plan.to_json(), **metadata})
         (self._folder.path / "plan.json").write_bytes(self._plan.to_bytes())
@@ -178,6 +190,7 @@ class Run:
 
     @contextlib.contextmanager
     def _cluster_up(self) -> Iterator[Cluster]:
+        """Yield the ready cluster. Afterwards, stop it and the client hosts."""
         self._progress.phase("starting the cluster")
         plan = self._plan
         config = self._config
@@ -278,7 +291,8 @@ class Run:
         if plan.topology.nodes:
             self._progress.phase("last reads")
             leader = self._facts.leader_after = await_leader(cluster, HURRY_S / 2 if hurry else LEADER_S)
-            if leader is not None and leader != self._facts.leader_before:  # log_statuses has ended
+            # The thread that logs the nodes' roles has ended, so a new leader is logged here.
+            if leader is not None and leader != self._facts.leader_before:
                 self._log.info("status", node=leader.leader, term=leader.term, role="leader")
 
             patience_s = 0.0 if hurry else config.start_timeout_s
@@ -302,6 +316,7 @@ class Run:
             ask_stores(cluster, op_timeout_s)
 
     def _verdict(self) -> Results:
+        """Mark the run as no longer live, check it, and return its saved results."""
         self._folder.withdraw()
         self._progress.phase("judging")
         from raftmon.driver.run.finish import conclude
@@ -322,9 +337,10 @@ class Run:
         """
         self._folder.withdraw()
         self._facts.interrupted |= isinstance(error, KeyboardInterrupt)
-        if isinstance(error, InputError) and self._interact is None and self._facts.began_ns is None:
+        was_refused = isinstance(error, InputError) and self._interact is None and self._facts.began_ns is None
+        if was_refused:
             self._folder.remove()
-            self._folder.hand_over()  # the store: latest may be new
+            self._folder.hand_over()  # under sudo, the store's link "latest" may be new, and belong to root
             return
 
         self._log.error("run failed", error=f"{type(error).__name__}: {error}", trace=traceback.format_exc())

@@ -44,6 +44,7 @@ def _why_not_executable(program: str, search_path: str | None) -> str:
 
 
 def _why_no_interpreter(path: str) -> str:
+    """Return why the kernel cannot run this file by its ``#!`` line. Empty if it can, or if the file is a binary."""
     try:
         with open(path, "rb") as file:
             first_line = file.readline(_FIRST_LINE_BYTES)
@@ -56,18 +57,22 @@ def _why_no_interpreter(path: str) -> str:
     if first_line.endswith(b"\r\n"):
         return f"{path} has Windows line ends: save it with Unix line ends"
 
-    interpreter = os.fsdecode(next(iter(first_line[2:].split()), b""))
+    words = first_line.removeprefix(b"#!").split()
+    interpreter = os.fsdecode(words[0]) if words else ""
     if not shutil.which(interpreter):
         return f"the interpreter {interpreter} of {path} does not exist: install it, or correct the first line"
     return ""
 
 
 def _why_no_script(argv: Sequence[str]) -> str:
-    suffix = _SCRIPT_SUFFIXES.get(Path(argv[0]).name.rstrip("0123456789."))
+    """Return a message if a command such as ``python3 app.py`` names a missing script, else an empty text."""
+    interpreter = Path(argv[0]).name.rstrip("0123456789.")  # without its version
+    suffix = _SCRIPT_SUFFIXES.get(interpreter)
     if suffix is None or len(argv) == 1:
         return ""
 
     script = argv[1]
-    if script.endswith(suffix) and not script.startswith("-") and not (os.path.exists(script) or shutil.which(script)):
+    is_script = script.endswith(suffix) and not script.startswith("-")
+    if is_script and not os.path.exists(script) and not shutil.which(script):
         return f"there is no file {script}: give its path from the current folder"
     return ""

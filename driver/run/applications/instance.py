@@ -118,6 +118,7 @@ class Application:
         self._finish(EventKind.TIMED_OUT if timed_out else EventKind.STOPPED, lambda: self._processes.stop(GRACE_S))
 
     def _finish(self, ending: EventKind, send_signals: Callable[[], None]) -> None:
+        """End the current process for the reason ``ending``, and wait until its output and its end are recorded."""
         life = self._life
         if life.process.poll() is None:
             life.ending = ending
@@ -125,6 +126,7 @@ class Application:
         eventually(lambda: life.end or self.end, f"the last output of {self.name}", _RECORD_S)
 
     def _launch(self, argv: Sequence[str], **options: Any) -> subprocess.Popen[bytes]:
+        """Start a process without inherited proxy settings, and a thread that records its output."""
         options["stdout"] = subprocess.PIPE
         inherited = {name: value for name, value in options["env"].items() if name.lower() not in _PROXY_VARIABLES}
         options["env"] = {**inherited, **self._spec.env}
@@ -134,7 +136,8 @@ class Application:
         started_ns = time.monotonic_ns()
         life = _Life(self._popen(argv, **options))
         self._life = life
-        command = " ".join(shlex.join(argv).split()).encode(errors="replace").decode()[:SHOWN_CHARACTERS]
+        on_one_line = " ".join(shlex.join(argv).split())
+        command = on_one_line.encode(errors="replace").decode()[:SHOWN_CHARACTERS]  # JSON needs valid UTF-8
         self._journal.record(ApplicationEvent(EventKind.STARTED, self.name, started_ns, f"started: {command}"))
         threading.Thread(target=self._follow, args=(life, started_ns), name=f"output-{self.name}", daemon=True).start()
         return life.process
@@ -150,6 +153,7 @@ class Application:
 
                 status = life.process.wait()
                 ended_ns = time.monotonic_ns()
+                # Its output is complete once the pipe was seen empty after its end.
                 deadline_ns = ended_ns + _DRAIN_NS
                 while not reader.is_closed and reader.empty_ns < ended_ns and time.monotonic_ns() < deadline_ns:
                     self._copy_lines(reader)
@@ -166,6 +170,7 @@ class Application:
             self._failure = error
 
     def _copy_lines(self, reader: TimedLineReader) -> None:
+        """Append the new lines to the log. Record those that report on a lock, and echo the others."""
         lines = reader.read()
         for line, times in lines:
             text = line.decode(errors="replace")
@@ -182,6 +187,7 @@ class Application:
                 log.writelines(line + b"\n" for line, _ in lines)
 
     def _classify(self, ending: EventKind | None, status: int) -> tuple[EventKind, str]:
+        """Return the kind and the description of an exit. ``ending`` is why raftmon ended the process, if it did."""
         if ending is EventKind.TIMED_OUT:
             return ending, "was stopped at its time limit"
         if ending is EventKind.KILLED and status == -signal.SIGKILL:

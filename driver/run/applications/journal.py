@@ -42,6 +42,7 @@ class ApplicationJournal:
             self._track(event)
 
     def _track(self, event: ApplicationEvent) -> None:
+        """Update the current holder of each lock. An action with an older token does not change it."""
         last = self._last_actions.get(event.lock)
         if event.kind is EventKind.HOLDER:
             self._action_counts[event.instance] += 1
@@ -50,7 +51,7 @@ class ApplicationJournal:
         elif event.kind is EventKind.RELEASED:
             if last is not None and last.instance == event.instance:
                 del self._last_actions[event.lock]
-        elif event.status is not None:
+        elif event.status is not None:  # the instance has exited
             actions = self._last_actions.items()
             self._last_actions = {lock: action for lock, action in actions if action.instance != event.instance}
 

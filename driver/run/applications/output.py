@@ -44,6 +44,7 @@ class TimedLineReader:
         wall_offset_ns = time.time_ns() - read_ns
         self.is_closed = not data
 
+        # A line was printed after the pipe was last seen empty. That time is remembered for an incomplete line.
         earliest_ns = self._partial_ns if self._partial else self.empty_ns
         *lines, self._partial = (self._partial + data).split(b"\n")
         if self._partial and (self.is_closed or len(self._partial) > _LONGEST_LINE):
@@ -51,7 +52,7 @@ class TimedLineReader:
             self._partial = b""
 
         self._partial_ns = self.empty_ns if lines else earliest_ns
-        if len(data) < _READ_BYTES:
+        if len(data) < _READ_BYTES:  # this read has emptied the pipe
             self.empty_ns = before_ns
         times = LineTimes(self._started_ns, earliest_ns, read_ns, wall_offset_ns)
         return [(line, times) for line in lines]

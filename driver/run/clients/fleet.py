@@ -48,6 +48,7 @@ class HostProcess:
         return self._latest_messages.get(event, {})
 
     def _read(self) -> None:
+        """Process the host's JSON lines until it closes its output. This runs in a thread."""
         output: IO[bytes] | None = self.process.stdout
         assert output is not None
         for line in output:
@@ -81,7 +82,7 @@ class HostProcess:
     def check(self) -> None:
         """Raise RaftmonError if the host failed or ended too early, and UserCodeFailed if the adapter caused it."""
         if failed := self.latest("error"):
-            if failed.get("users"):  # the message is complete without the log
+            if failed.get("users"):  # the user's code or input failed; the message is complete without the log
                 raise UserCodeFailed(failed["error"])
             raise RaftmonError(f"client host {self.config.host} failed: {failed['error']}{self._quote_log()}")
         if self.ended.is_set() and not self.done.is_set():
@@ -100,6 +101,7 @@ class HostProcess:
 
 Launch = Callable[..., "subprocess.Popen[bytes]"]  # launch(host_name, argv, **popen_kwargs)
 _JOIN_SLACK_S = 5.0
+_CHECK_INTERVAL_S = 0.25
 _BUSY_S = 30.0
 """How much longer the last operations may take on an overloaded machine."""
 
@@ -197,10 +199,10 @@ class ClientFleet:
         self._broadcast({"op": "connect"})
 
         for host in self._hosts:
-            while (
-                not host.connected.wait(min(0.25, max(0.0, deadline - time.monotonic())))
-                and time.monotonic() < deadline
-            ):
+            while True:
+                left_s = max(0.0, deadline - time.monotonic())
+                if host.connected.wait(min(_CHECK_INTERVAL_S, left_s)) or time.monotonic() >= deadline:
+                    break
                 check()
             if not host.connected.is_set():
                 raise RaftmonError(f"client host {host.config.host} was not connected within {limit_s:g} s")
@@ -227,6 +229,7 @@ class ClientFleet:
         return self._sum_stats()
 
     def _sum_stats(self) -> FleetStats:
+        """Add up the latest reports of all client hosts. Latencies are histograms of the successful operations."""
         total = FleetStats()
         recent_latencies = Counter[int]()
         all_latencies = Counter[int]()
@@ -292,6 +295,7 @@ class ClientFleet:
                     host.process.kill()
                 wait_until_ended(host.process, 5)
             for stream in (host.process.stdin, host.process.stdout):
+                # Closing a pipe would block while the reading thread still uses it.
                 if stream is not None and host.ended.wait(1):
                     with contextlib.suppress(OSError):
                         stream.close()

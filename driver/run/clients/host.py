@@ -40,13 +40,16 @@ _SOON_S = 0.004  # how long it waits for an order while clients connect, which d
 STATS_NS = 500_000_000
 GRACE_S = 0.5  # added to the timeout of the operations
 _MAX_LINE = 1 << 16
+_STDIN = 0
+_STDOUT = 1
+_STDERR = 2
 _FIND_THE_LEADER = " (a client that must look for the leader is told of all nodes: connect(node, timeout_s, topology))"
 
 
 def run_host(config: HostConfig) -> int:
     """Run the client host that ``config`` describes, and return the exit status. End the process if a thread hangs."""
-    output = os.dup(1)
-    os.dup2(2, 1)  # an adapter's output goes to the log, not between the JSON lines
+    output = os.dup(_STDOUT)
+    os.dup2(_STDERR, _STDOUT)  # an adapter's output goes to the log, not between the JSON lines
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C reaches the whole group; the driver decides when to stop
 
     host = _Host(config, output)
@@ -54,6 +57,7 @@ def run_host(config: HostConfig) -> int:
         host.prepare()
         status = host.run()
     except RaftmonError as error:
+        # "users" tells the driver that the user's code or input is at fault.
         host.say({"event": "error", "error": str(error), "users": error.exit_status == EXIT_USAGE})
         status = error.exit_status
     except Exception as error:
@@ -83,8 +87,8 @@ class _Host:
         self._start_signal = StartSignal()
         self.workers: list[Worker] = []
         self._selector = selectors.DefaultSelector()
-        self._selector.register(0, selectors.EVENT_READ)
-        os.set_blocking(0, False)
+        self._selector.register(_STDIN, selectors.EVENT_READ)
+        os.set_blocking(_STDIN, False)
         self._partial_line = b""
         self._reported_ns = time.monotonic_ns()
         self._reported_buckets: Counter[int] = Counter()
@@ -120,6 +124,7 @@ class _Host:
             self._start_signal.stop()
 
     def run(self) -> int:
+        """Connect the clients when the driver orders it, let them work, and report the end. Return the exit status."""
         while not self._should_connect and not self._start_signal.stopped:
             self._poll()  # the nodes may still be starting
         for worker in self.workers:
@@ -154,6 +159,7 @@ class _Host:
                 return
 
     def _wait_connected(self) -> bool:
+        """Wait until all clients are connected. Return False if the host is stopped first. Raises RaftmonError."""
         give_up_ns = time.monotonic_ns() + int(self._config.plan.connect_timeout_s * 1e9)
         while not self._start_signal.stopped:
             self._poll(_SOON_S)
@@ -162,15 +168,17 @@ class _Host:
                 return True
             if time.monotonic_ns() >= give_up_ns:
                 first = waiting[0]
+                was_refused = first.connect_error.startswith(Definite.__name__)
+                advice = _FIND_THE_LEADER if was_refused else ""
                 raise RaftmonError(
                     f"client host {self._config.host}: {len(waiting)} of {len(self.workers)} clients got no answer in "
                     f"{self._config.plan.connect_timeout_s:g} s; the first from {first.node}: {first.connect_error}"
-                    f"{_FIND_THE_LEADER if first.connect_error.startswith(Definite.__name__) else ''}"
+                    f"{advice}"
                 )
         return False
 
     def _poll(self, patience_s: float = FLUSH_S) -> None:
-        """Wait for an order, at most until the next flush is due."""
+        """Wait briefly for the driver's orders. Then flush the history, check the workers, and send due statistics."""
         if not self._selector.get_map():  # stdin has ended
             time.sleep(patience_s)
         elif self._selector.select(patience_s):
@@ -182,9 +190,10 @@ class _Host:
             self._send_stats()
 
     def _read_orders(self) -> None:
-        data = os.read(0, _MAX_LINE)
+        """Execute the driver's orders, which are JSON lines on stdin. The end of stdin means stop."""
+        data = os.read(_STDIN, _MAX_LINE)
         if not data:
-            self._selector.unregister(0)
+            self._selector.unregister(_STDIN)
             self._start_signal.stop()
             return
 
@@ -205,6 +214,7 @@ class _Host:
                 raise worker.failure
 
     def _send_stats(self) -> None:
+        """Report the counts since the start, and the histogram of latencies since the last report."""
         nodes: dict[str, NodeCounts] = {}
         buckets: Counter[int] = Counter()
         for worker in self.workers:

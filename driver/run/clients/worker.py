@@ -114,9 +114,9 @@ class Session:
         self.raised = ""
         self._connect = connect
         self._workload = workload
-        self._put = writer.put
-        self._step = step
-        self._where = dict(where)
+        self._record_event = writer.put
+        self._process_step = step
+        self._invocation_fields = dict(where)
         self._client: Any = None
 
     def connect(self) -> Any:
@@ -127,13 +127,18 @@ class Session:
         return self._client
 
     def perform(self, call: Call, call_ns: int, more: Mapping[str, Any] = MappingProxyType({})) -> CallResult:
-        """Execute a call that began at ``call_ns``. ``more`` are further fields of its beginning."""
+        """Execute a call that began at ``call_ns``, and record its invocation and its completion.
+
+        ``more`` are further fields of the invocation. The outcome is OK, FAIL (it certainly had no effect) or INFO (its
+        effect is unknown).
+        """
         f = call.f
         key = call.key
         process = self.process
         original_call = call
-        self._put(call_ns, process, "invoke", f, key, call.value, {**self._where, **more})
+        self._record_event(call_ns, process, "invoke", f, key, call.value, {**self._invocation_fields, **more})
 
+        # ``result`` goes into the history. ``seen`` is the value that the workload's plan learns.
         result: Any = call.value
         seen: Any = None
         outcome = Outcome.OK
@@ -149,7 +154,7 @@ class Session:
                 result = seen = result.value
         except Definite as error:
             outcome = Outcome.FAIL
-            served = error.has_seen
+            served = error.has_seen  # a compare-and-set that found another value was served correctly
             extra = {"error": said(error)}
             if served:
                 seen = extra["seen"] = error.seen
@@ -172,13 +177,14 @@ class Session:
             self.raised = self.raised or f"{f}: {extra['error']}"
 
         served_by = getattr(self._client, "served_by", None)  # of a client that follows refusals
-        if isinstance(served_by, str) and served_by != self._where.get("node"):
+        if isinstance(served_by, str) and served_by != self._invocation_fields.get("node"):
             extra = {**extra, "served_by": served_by}
-        self._put(return_ns, process, outcome.value, f, key, result, extra)
+        self._record_event(return_ns, process, outcome.value, f, key, result, extra)
 
         if outcome is Outcome.INFO:
             self.close()  # a late response must not reach the next operation
-            self.process += self._step
+            # The operation may still take effect, and a process has only one operation at a time.
+            self.process += self._process_step
         return CallResult(call, outcome, seen, served, return_ns, "" if outcome is Outcome.OK else extra["error"])
 
     def _ensure_connected(self) -> Any:
@@ -227,7 +233,7 @@ class Worker(threading.Thread):
         self.left_out: list[str] = []
 
         where = {"node": self.node, "host": config.host}
-        self.session = Session(connect[self.node], workload, writer, slot, plan.slots, where)
+        self.session = Session(connect[self.node], workload, writer, process=slot, step=plan.slots, where=where)
         self._connect_to_others = [connect_to_node for node, connect_to_node in connect.items() if node != self.node]
         self._workload = workload
         self._hooks = hooks(workload)
@@ -267,9 +273,8 @@ class Worker(threading.Thread):
             except InputError:
                 raise
             except Exception as error:
-                is_expected = isinstance(
-                    error, Definite | Indefinite
-                )  # an adapter's usual errors need no source location
+                # An adapter's usual errors need no source location.
+                is_expected = isinstance(error, Definite | Indefinite)
                 self.connect_error = f"{type(error).__name__}: {error}" if is_expected else with_place(error)
                 self.session.close()
 
@@ -277,7 +282,7 @@ class Worker(threading.Thread):
                     refusing_since_s = None
                 elif refusing_since_s is None:
                     refusing_since_s = attempt_s
-                elif attempt_s - refusing_since_s > REFUSING_S and self._served_elsewhere():
+                elif attempt_s - refusing_since_s > REFUSING_S and self._is_served_by_another_node():
                     self.refused = said(error)
                     self.connected.set()
                     return True
@@ -292,7 +297,7 @@ class Worker(threading.Thread):
         if self.slot == 0:
             self._hooks.prepare(client)
 
-    def _served_elsewhere(self) -> bool:
+    def _is_served_by_another_node(self) -> bool:
         for connect in self._connect_to_others:
             with contextlib.suppress(Exception), contextlib.closing(connect()) as client:
                 self._probe_client(client)
@@ -301,7 +306,7 @@ class Worker(threading.Thread):
 
     def _closed_loop(self) -> None:
         """Start each operation as soon as the previous one has ended, or after the workload's pause."""
-        pause_s = 0.0
+        backoff_s = 0.0
         while not self._start_signal.stopped:
             now_ns = time.monotonic_ns()
             if now_ns >= self._start_signal.deadline_ns:
@@ -315,11 +320,12 @@ class Worker(threading.Thread):
                     break
                 now_ns = time.monotonic_ns()
 
-            if self._execute(call, now_ns, None):
-                pause_s = 0.0
+            # Back off exponentially while the node does not serve.
+            if self._execute(call, now_ns, due_ns=None):
+                backoff_s = 0.0
             else:
-                pause_s = min(max(FIRST_PAUSE_S, 2 * pause_s), LAST_PAUSE_S)
-                time.sleep(pause_s)
+                backoff_s = min(max(FIRST_PAUSE_S, 2 * backoff_s), LAST_PAUSE_S)
+                time.sleep(backoff_s)
 
     def _open_loop(self, arrivals: Iterator[int]) -> None:
         """Start operations at the given times, in ns after the beginning."""
@@ -339,6 +345,7 @@ class Worker(threading.Thread):
         if result.outcome is Outcome.OK:
             counts.ok += 1
             counts.last_ok_ns = result.return_ns
+            # At a fixed rate, latency counts from the planned start, so that it includes the client's backlog.
             latency_bucket = bucket(result.return_ns - (call_ns if due_ns is None else due_ns))
             self.buckets[latency_bucket] = self.buckets.get(latency_bucket, 0) + 1
         elif result.outcome is Outcome.FAIL:

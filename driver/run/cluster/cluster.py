@@ -50,8 +50,9 @@ def _shorten(name: str) -> str:
     """Return a distinct name that fits a rule. A user's fault is named after its file, whose path may be long."""
     if len(name) <= _LONGEST_STEM:
         return name
-    prefix = f"{zlib.crc32(name.encode()):08x}-"
-    return prefix + name[len(prefix) - _LONGEST_STEM :]
+    checksum = f"{zlib.crc32(name.encode()):08x}-"
+    tail_length = _LONGEST_STEM - len(checksum)
+    return checksum + name[-tail_length:]
 
 
 class Cluster(StartedCluster):
@@ -99,8 +100,10 @@ class Cluster(StartedCluster):
             return
 
         monitor = self._require_monitor()
-        rules = zip(RULES, first_rules(node, len(self.topology.nodes), self.adapter), strict=True)
-        monitor.add_all([{"name": name, "rule": rule.partition(": ")[2]} for name, rule in rules])
+        lines = first_rules(node, len(self.topology.nodes), self.adapter)  # each is "NAME: RULE"
+        monitor.add_all(
+            [{"name": name, "rule": line.removeprefix(f"{name}: ")} for name, line in zip(RULES, lines, strict=True)]
+        )
         try:
             self._make_leader(node, timeout_s)
         except BaseException:
@@ -109,10 +112,10 @@ class Cluster(StartedCluster):
             raise
 
     def _make_leader(self, node: str, timeout_s: float = LEADS_S) -> None:
-        """Wait until a node is the leader, by a handover or by ``first_rules``, which are then removed.
+        """Wait until a node is the leader. Raises RaftmonError if that fails.
 
-        Some systems start with one node, which the others join. It is the first leader, and is paused until the other
-        node is the leader. Raises RaftmonError if that fails.
+        If leaders cannot hand over, the rules ``RULES`` must be in force, which let only this node win an election.
+        Another leader is then paused until this node has won, and the rules are removed.
         """
         if self.capability(MoveLeader) is not None:
             eventually(lambda: self._try_hand_over(node), f"that the others hand over to {node}", timeout_s)
@@ -164,7 +167,8 @@ class Cluster(StartedCluster):
                     self._require_monitor().remove(rule_name)
                 except InputError:
                     already_removed.append(rule_name)
-        self.log.info("rules removed", name=name, **({"before": already_removed} if already_removed else {}))
+        details = {"before": already_removed} if already_removed else {}
+        self.log.info("rules removed", name=name, **details)
 
     def begin_clock(self, at_ns: int) -> None:
         """Set second 0 of the plan to ``at_ns`` (CLOCK_MONOTONIC), for rules such as ``drop @8s..13s``."""
@@ -206,7 +210,7 @@ class Cluster(StartedCluster):
 
     def revive(self) -> None:
         """Start the nodes that rules killed, and resume those that they paused."""
-        self.acts()
+        self.acts()  # fetches the latest kills and pauses from the monitor
         for name, process in list(self._nodes.items()):
             if name in self._killed_by_rules and not process.alive:
                 self.start(name)
@@ -239,9 +243,10 @@ class Cluster(StartedCluster):
         return [sentence for _, sentence in self.take_deaths()]
 
     def take_deaths(self) -> list[tuple[str, str]]:
-        """Return the node and the description of each of the ``deaths``."""
+        """Return (node, description) for each node or helper program that has ended by itself since the last call."""
         deaths = []
         for name, process in self._nodes.items():
+            # These are the programs that run next to the node's server.
             for program, status in process.fallen().items():
                 if status:
                     last_output = _quote_last_output(process, program)
@@ -252,8 +257,8 @@ class Cluster(StartedCluster):
 
             if name in self._down or process.alive:
                 continue
-            self.acts()
-            if name in self._down:  # by a rule, just now
+            self.acts()  # marks the node as down if a rule has just killed it
+            if name in self._down:
                 continue
 
             self._down.add(name)
@@ -296,6 +301,7 @@ class Cluster(StartedCluster):
         self._started_ns[node] = time.monotonic_ns()
         self._launch(node)
         self._down.discard(node)
+        # Its earlier crashes no longer count as having stayed down.
         for program in [name for name, death in self._ended.items() if death["node"] == node]:
             del self._ended[program]
         self.log.info("node started", node=node)

@@ -58,19 +58,18 @@ def await_quorum(cluster: Cluster, patience_s: float, timeout_s: float, say: Cal
     has_permanent_rules = any("@" not in rule for rule in cluster.options.rules) or bool(cluster.options.scripts)
 
     announced = False
-    while (
-        not (has_quorum := quorum_answers(cluster, timeout_s))
-        and not has_permanent_rules
-        and time.monotonic() < deadline
-    ):
+    while not quorum_answers(cluster, timeout_s):
+        if has_permanent_rules or time.monotonic() >= deadline:
+            return False
         cluster.check_alive()
-        if 2 * len(set(cluster.alive()).intersection(nodes)) <= len(nodes):
+        running = set(cluster.alive()).intersection(nodes)
+        if 2 * len(running) <= len(nodes):
             return False
         if not announced:
             say(f"no quorum answers; waiting for it, for at most {patience_s:g} s")
             announced = True
         time.sleep(_RETRY_S)
-    return has_quorum
+    return True
 
 
 def await_restarted(cluster: Cluster, patience_s: float, timeout_s: float, say: Callable[[str], None]) -> None:
@@ -79,7 +78,10 @@ def await_restarted(cluster: Cluster, patience_s: float, timeout_s: float, say: 
     while True:
         since_ns = time.monotonic_ns() - patience_s * 1e9
         recently_started = {node for node, started_ns in cluster.restarted().items() if started_ns > since_ns}
-        if not recently_started or not (late := recently_started.difference(nodes_answering(cluster, timeout_s))):
+        if not recently_started:
+            return
+        late = recently_started.difference(nodes_answering(cluster, timeout_s))
+        if not late:
             return
         if not announced:
             say(f"waiting for {', '.join(sorted(late))}, which a fault restarted")

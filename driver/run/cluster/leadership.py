@@ -70,6 +70,7 @@ class WireRecord:
         return self._leader_from_database(heads, since_ns)
 
     def _leader_from_heads(self, heads: Heads, since_ns: Mapping[str, int]) -> LeaderSeen | None:
+        """Return the leader by the scanned message headers, if it has sent one recently and since its own start."""
         leader = heads.leader
         if leader is None or leader not in since_ns:
             return None
@@ -79,6 +80,10 @@ class WireRecord:
         return LeaderSeen(leader, heads.term, WIRE) if is_active else None
 
     def _leader_from_database(self, heads: Heads | None, since_ns: Mapping[str, int]) -> LeaderSeen | None:
+        """Return the leader by the message database, if it has sent a message recently and since its own start.
+
+        ``since_ns`` has the start of each running node. The result is None if there are several Raft groups.
+        """
         try:
             connection = self._connection()
             if connection is None:
@@ -104,6 +109,7 @@ class WireRecord:
         return seen if is_active else None
 
     def _connection(self) -> sqlite3.Connection | None:
+        """Return this thread's connection to the message database, or None if that does not exist yet."""
         connection: sqlite3.Connection | None = getattr(self._thread_local, "connection", None)
         if connection is None and self._path.exists():
             try:
@@ -137,10 +143,13 @@ def _normalize_leadership(answer: object) -> Leadership | None:
     """Return the result of an adapter. A user's adapter may return a bool, or no term. Raises TypeError."""
     if answer is None:
         return None
-    leads, term = answer if isinstance(answer, tuple) and len(answer) == 2 else (answer, 0)
-    if not isinstance(answer, bool | tuple) or isinstance(leads, tuple) or not isinstance(term, int | None):
-        raise TypeError(f"{answer!r} was returned: return Leadership(leads, term), or None without an answer")
-    return Leadership(bool(leads), term or 0)
+    if isinstance(answer, bool):
+        return Leadership(answer, 0)
+    if isinstance(answer, tuple) and len(answer) == 2:
+        leads, term = answer
+        if not isinstance(leads, tuple) and isinstance(term, int | None):
+            return Leadership(bool(leads), term or 0)
+    raise TypeError(f"{answer!r} was returned: return Leadership(leads, term), or None without an answer")
 
 
 class LeaderFinder:
@@ -181,9 +190,10 @@ class LeaderFinder:
         alive = self.alive()
         statuses = self.statuses(timeout_s)
         if hooks(self.adapter).leader_is_asked:
-            return newest_leader(None, statuses)
+            return newest_leader(wire=None, statuses=statuses)
         # Read after the nodes' reports, because the recording lags. What a node sent before its restart does not count.
-        return newest_leader(self._wire.leader({node: self._started_ns.get(node, 0) for node in alive}), statuses)
+        started_ns = {node: self._started_ns.get(node, 0) for node in alive}
+        return newest_leader(self._wire.leader(started_ns), statuses)
 
     def statuses(self, timeout_s: float) -> dict[str, Leadership | None]:
         """Return each running node's report, or None if it did not respond. Empty without the capability Leader."""
@@ -197,6 +207,7 @@ class LeaderFinder:
             return {node.name: view for node, view in zip(nodes, views, strict=True)}
 
     def _query_node(self, adapter: Leader, node: Host, timeout_s: float) -> Leadership | None:
+        """Return a node's role and term, or None if it does not respond. Report only the first unexpected error."""
         try:
             return _normalize_leadership(adapter.leadership(node, timeout_s))
         except Exception as error:  # many clients raise if the node is down

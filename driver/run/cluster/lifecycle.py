@@ -59,6 +59,7 @@ def describe_split(cluster: StartedCluster) -> str:
     if cluster.monitor is None or len(nodes) < 2 or not hooks(cluster.adapter).peers_talk:
         return ""
 
+    # Nodes that have exchanged data form a group, so a working cluster is one group.
     groups = apart(nodes, cluster.monitor.stats()["links"], cluster.folder.path / "packets.pcapng")
     return apart_sentence(groups) if len(groups) > 1 else ""
 
@@ -96,18 +97,19 @@ class StartedCluster(LeaderFinder):
         self._nodes: dict[str, NodeProcess] = {}
         self._servers = dict(options.servers)
         self._flags: dict[str, tuple[str, ...]] = {}
-        self._adapters: dict[tuple[str | None, tuple[str, ...]], Adapter] = {}
-        self._data: dict[str, Path] = {}
-        self._launched: dict[str, list[subprocess.Popen[bytes]]] = {}
+        self._adapters: dict[tuple[str | None, tuple[str, ...]], Adapter] = {}  # by server and flags
+        self._data: dict[str, Path] = {}  # each node's data folder
+        self._launched: dict[str, list[subprocess.Popen[bytes]]] = {}  # other processes, by host
         self._monitor_process = MonitorProcess(folder, options, self.log, self._kill_nodes)
-        self._rules: dict[str, list[str]] = {}
+        self._rules: dict[str, list[str]] = {}  # the monitor's names for each group of rules
         self._disks: dict[str, NodeDisk] = {}
         self._mounts = ExitStack()
+
         self._down: set[str] = set()
         self._ended: dict[str, dict[str, Any]] = {}  # programs that ended by themselves, until their node starts again
         self._killed_by_rules: set[str] = set()
         self._paused_by_rules: set[str] = set()
-        self._acts_seen = 0
+        self._acts_seen = 0  # the acts of rules on nodes that were reported
         self._lock = threading.RLock()
 
     def __enter__(self) -> Self:
@@ -127,6 +129,7 @@ class StartedCluster(LeaderFinder):
             raise RaftmonError(monitor_failure) from error
 
     def _up(self) -> None:
+        """Start the network, the monitor and the nodes. The callback ``meanwhile`` runs before the nodes are ready."""
         if not self.topology.nodes:
             self.meanwhile()
             return
@@ -168,6 +171,7 @@ class StartedCluster(LeaderFinder):
             self.monitor = self._monitor_process.wait_until_ready()
 
     def _start_nodes(self) -> None:
+        """Start the nodes' processes, and register their cleanup, which runs in reverse order."""
         self._stack.push(self._mounts)  # unmounted once the nodes have ended; their files stay, at the same paths
         for node in self.topology.nodes:
             self._make_node(node)
@@ -231,6 +235,7 @@ class StartedCluster(LeaderFinder):
         return replace(command, data=folder / command.data)
 
     def _make_node(self, node: Host, topology: Topology | None = None) -> None:
+        """Prepare a node's process without starting it. Mount its simulated disk first, if the run needs one."""
         command = self._command(node, topology)
         self._data[node.name] = command.data
         network = self.network
@@ -261,7 +266,8 @@ class StartedCluster(LeaderFinder):
             node.kill()
 
     def _stop_nodes(self) -> None:
-        for process in self._nodes.values():  # the descendants of 64 busy nodes take long to find on two processors
+        """Freeze all nodes, then kill them. The descendants of 64 busy nodes would take long to find on two CPUs."""
+        for process in self._nodes.values():
             process.freeze()
         with ThreadPoolExecutor(max_workers=len(self._nodes)) as pool:
             # SIGKILL: a graceful end (etcd hands its leadership over, and waits) would delay the verdict by seconds.
@@ -277,18 +283,19 @@ class StartedCluster(LeaderFinder):
         deadline = time.monotonic() + timeout_s
         readiness = Readiness(self.adapter, self.topology)
 
+        def time_left_s() -> float:
+            return max(1.0, deadline - time.monotonic())
+
         def serves(node: Host) -> bool:
             if nodes is None:  # otherwise the other nodes may be down on purpose
                 self._check_nodes()
-            return readiness.ask(node, 1.0, max(1.0, deadline - time.monotonic()) + _LATE_S)
+            return readiness.ask(node, 1.0, time_left_s() + _LATE_S)
 
         def advice(node: Host) -> str:
             return readiness.advice(node, self._describe_disconnected_nodes()) + self._describe_active_rules()
 
         for node in self.topology.nodes if nodes is None else nodes:
-            self._nodes[node.name].wait_ready(
-                partial(serves, node), max(1.0, deadline - time.monotonic()), advice=partial(advice, node)
-            )
+            self._nodes[node.name].wait_ready(partial(serves, node), time_left_s(), advice=partial(advice, node))
 
     def _describe_active_rules(self) -> str:
         """Return a clause about rules that may keep a node from being ready, or an empty text."""

@@ -30,7 +30,7 @@ STOP_TIMEOUT_S = 10.0
 STILL_S = 10.0
 """A monitor without a heartbeat for this long is killed. A control request may take as long."""
 
-_MOMENT_NS = 1_000_000_000
+_GRACE_NS = 1_000_000_000
 _TAIL_CHARACTERS = 2000
 _END_S = 10.0  # between the monitor's last response and its end
 
@@ -122,6 +122,7 @@ class MonitorProcess:
             queue=QUEUE_NUM,
             control=str(self._folder.control_socket),
             seed=options.seed,
+            # Rules that wait for a trigger are added once the monitor is ready.
             rules=tuple(line for line in options.rules if split_waiting(line) is None),
             scripts=options.scripts,
             rule_options=options.rule_options,
@@ -202,11 +203,14 @@ class MonitorProcess:
         assert process is not None
 
         pulse = Pulse(beats, DRIVER, (MONITOR, RECORDER))
-        last_check_ns = patient_until_ns = 0
-        while not self._ended.wait(PERIOD_NS / 2e9):
+        interval_s = PERIOD_NS / 1e9 / 2
+        last_check_ns = 0
+        patient_until_ns = 0
+        while not self._ended.wait(interval_s):
             now_ns = time.monotonic_ns()
-            if now_ns - last_check_ns > _MOMENT_NS:
-                patient_until_ns = now_ns + _MOMENT_NS
+            was_delayed = now_ns - last_check_ns > _GRACE_NS
+            if was_delayed:
+                patient_until_ns = now_ns + _GRACE_NS
             last_check_ns = now_ns
 
             pulse(now_ns)

@@ -61,10 +61,10 @@ def first_rules(node: str, nodes: int, adapter: object) -> tuple[str, ...]:
     if isinstance(adapter, MoveLeader):
         return ()
     rivals = ",".join(name for name in names if name != node)
-    requests, answers = RULES
+    requests_rule, responses_rule = RULES
     return (
-        f"{requests}: {rivals}->{rivals} (MsgVote or MsgPreVote) drop",
-        f"{answers}: {node}->{rivals} (MsgVoteResp or MsgPreVoteResp) drop",
+        f"{requests_rule}: {rivals}->{rivals} (MsgVote or MsgPreVote) drop",
+        f"{responses_rule}: {node}->{rivals} (MsgVoteResp or MsgPreVoteResp) drop",
     )
 
 

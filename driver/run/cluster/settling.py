@@ -47,7 +47,10 @@ def await_settled(cluster: Cluster, patience_s: float) -> list[str]:
         # The write is repeated until a node has it, because a faulty system may lose it.
         if len(lagging) == len(topology.nodes):
             attempt(write_marker)
-        lagging[:] = [node for node in lagging if not attempt(partial(has_marker, node))[0]]
+        for node in list(lagging):
+            has_settled, _error = attempt(partial(has_marker, node))
+            if has_settled:
+                lagging.remove(node)
         return set(lagging).isdisjoint(cluster.alive())
 
     until(have_settled, patience_s, _POLL_S)

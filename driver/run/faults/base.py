@@ -243,7 +243,7 @@ _LACKING: dict[type, str] = {
 class OnNodes:
     """Base class of faults on the nodes that a selector chooses. ``needs`` are capabilities of the system.
 
-    The thread ``_work`` ends with the fault.
+    The thread ``_background`` ends with the fault.
     """
 
     needs: tuple[type, ...] = ()
@@ -251,7 +251,7 @@ class OnNodes:
     def __init__(self, name: str, node: str) -> None:
         self.name = name
         self._selector = node
-        self._work = Background(name)
+        self._background = Background(name)
 
     def available(self, target: Target) -> str | None:
         """See ``Fault``. The cluster must have nodes, and the system what the fault needs."""
@@ -262,7 +262,7 @@ class OnNodes:
 
     def stop(self, target: Target) -> None:
         """End the thread, if there is one. Raises its exception, if there was one."""
-        self._work.end()
+        self._background.end()
 
     def _select_alive(self, target: Target, random: Random) -> tuple[str, ...]:
         """Return the selected nodes that are alive. Raises Unavailable if there are none."""
@@ -271,7 +271,7 @@ class OnNodes:
             raise Unavailable(f"no node that {self._selector} means is alive")
         return nodes
 
-    def _effect(self, nodes: Sequence[str], verb: str, words: str = "") -> Effect:
+    def _describe_effect(self, nodes: Sequence[str], verb: str, words: str = "") -> Effect:
         """Return the effect ``VERB NODES (SELECTOR)WORDS``."""
         return Effect(f"{verb}{', '.join(nodes)} ({self._selector}){words}", tuple(nodes))
 
@@ -332,14 +332,16 @@ class FaultOption:
                 raise InputError(f"--fault {fault}: say to which server: {fault}({option}=etcd@3.5.30)")
             return
 
-        if not self.selects or value in nodes or value in _ONE_NODE:
+        is_one_node = value in nodes or value in _ONE_NODE
+        if not self.selects or is_one_node:
             return
         if self.selects == "node" and value in SELECTORS:
             raise InputError(
                 f"--fault {fault}: {option}={value} is more than one node: use one, leader, follower or a name"
             )
         if value not in SELECTORS:
-            known = ", ".join((*(_ONE_NODE if self.selects == "node" else SELECTORS), *nodes))
+            selectors = _ONE_NODE if self.selects == "node" else SELECTORS
+            known = ", ".join((*selectors, *nodes))
             raise InputError(f"--fault {fault}: {option}={value} selects no node (available: {known})")
 
 
@@ -397,6 +399,7 @@ class FaultKind:
         nodes = cluster.topology.node_names()
         fault = self.made(name, options, nodes)
         try:
+            # A planned cluster has the part of a running one's interface that most faults check.
             reason = self.unavailable(name, fault, cast(Target, cluster))
         except AttributeError:  # the fault needs something that only a running cluster has
             reason = None
@@ -409,18 +412,19 @@ class FaultKind:
 
     def _check_messages(self, cluster: PlannedCluster, trigger: str | None) -> str | None:
         """Return why the fault cannot act on the cluster's messages, or wait for one as its trigger, or None."""
-        if cluster.codec is not None and cluster.followed:
-            refusal = cluster.codec.refuses.get(self.messages)
-            return None if refusal is None else f"{self.messages} is impossible with {cluster.codec.name}: {refusal}"
-        if not trigger and not self.messages:
+        action = self.messages  # such as "hold"; empty if the fault does not act on messages
+        if cluster.codec is not None and cluster.followed:  # messages are decoded as they pass
+            refusal = cluster.codec.refuses.get(action)
+            return None if refusal is None else f"{action} is impossible with {cluster.codec.name}: {refusal}"
+        if not trigger and not action:
             return None
 
-        need = "it acts on single messages" if self.messages else "@when waits for a message as it passes"
+        need = "it acts on single messages" if action else "@when waits for a message as it passes"
         if hooks(cluster.adapter).peers_use_tls:
             return f"{need}, and {ENCRYPTED}: run it without TLS"
 
         advice = "use a system whose messages raftmon edits (docs/raft.md), without --no-record"
-        if not self.messages:
+        if not action:
             advice += ", or give the fault a time such as @5s..8s"
         return f"{need}: {advice}"
 

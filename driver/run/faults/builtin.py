@@ -101,7 +101,7 @@ def on_node(fault: Callable[[str, str], Fault], selector: str) -> Callable[..., 
 
 
 def node_kinds(names: tuple[str, ...]) -> dict[str, FaultKind]:
-    """Return the rows of kill, pause, restart and defragment for every selector and every node."""
+    """Return the faults such as ``kill-leader`` and ``pause-n2``: each verb with each selector and node name."""
     kinds = {}
     for selector in (*SELECTORS, *names):
         needs_leader = selector in ROLES
@@ -136,7 +136,10 @@ def _api_fault_factory(operation: str, selector: str = "leader") -> Callable[...
 
 
 def api_kind(operation: str, summary: str, node: str | None, selects: str = "node", least_nodes: int = 1) -> FaultKind:
-    """Return the row of an operation of the system's own API. If ``node`` is None, the fault needs the leader."""
+    """Declare a fault that calls an operation of the system's own API.
+
+    ``node`` is the default of its option ``node``. If that is None, there is no such option, and the leader is asked.
+    """
     node_option = {} if node is None else {"node": FaultOption(node, "the node it is asked of", selects)}
     return FaultKind(
         _api_fault_factory(operation), summary, {**node_option, **_EVERY}, leader=node is None, least_nodes=least_nodes
@@ -149,7 +152,7 @@ def partition(summary: str, *, least_nodes: int = 2, **properties: Any) -> Fault
 
 
 def intermittent(summary: str) -> FaultKind:
-    """Return the row of an intermittent partition."""
+    """Declare a partition that comes and goes. ``mtbf`` is the mean time between failures."""
     help = "how long the cut lasts, and the pause before the next (default: --mtbf)"
     options = {"mtbf": FaultOption("1s", help, parse=seconds), **HOW}
     return FaultKind(
@@ -158,9 +161,10 @@ def intermittent(summary: str) -> FaultKind:
 
 
 def links(summary: str, action: str, *, where: FaultOption = WHERE, random: bool = False, **options: str) -> FaultKind:
-    """Return the row of a fault that adds a rule to links.
+    """Declare a fault that adds a rule to links.
 
-    ``action`` is the rule's action, with the names of options in braces. Each option is given as ``default: help``.
+    ``action`` is the rule's action, with the names of options in braces: ``"loss {loss}"``. Each option is given with
+    its default and its help: ``loss="10%: the share"``.
     """
     known = {}
     for option, text in options.items():
@@ -177,7 +181,7 @@ def links(summary: str, action: str, *, where: FaultOption = WHERE, random: bool
 
 
 def messages(action: str, summary: str) -> FaultKind:
-    """Return the row of a fault on one kind of message."""
+    """Declare a fault that applies ``action`` (hold or drop) to one kind of Raft message."""
     return FaultKind(
         lambda name, kind, where: MessageFault(name, action, kind, where),
         summary,
@@ -226,9 +230,12 @@ def clock_jump(name: str, node: str, by: str, clock: str) -> Fault:
 
 def clock_drift(name: str, node: str, rate: str, clock: str) -> Fault:
     """Return a fault that makes clocks run faster or slower."""
-    share = (-1 if rate.startswith("-") else 1) * chance(name, "rate", rate.lstrip("+-"))
+    sign = -1 if rate.startswith("-") else 1
+    share = sign * chance(name, "rate", rate.lstrip("+-"))
     words = f"{share:+.3%} of the time that goes by"
-    return ClockFault(name, node, lambda s: s * share, words, _check_clock(name, clock, share >= 0))
+    return ClockFault(
+        name, node, lambda elapsed_s: elapsed_s * share, words, _check_clock(name, clock, forward=share >= 0)
+    )
 
 
 def clock_strobe(name: str, node: str, by: str, every: str) -> Fault:
@@ -236,11 +243,16 @@ def clock_strobe(name: str, node: str, by: str, every: str) -> Fault:
     offset_s = _parse_offset_s(name, by)
     every_s = _parse_interval(name, "every", every)
     words = f"to and fro by {offset_s:+g} s every {every}"
-    return ClockFault(name, node, lambda s: offset_s * (int(s / every_s) % 2 == 0), words)
+
+    def offset_at(elapsed_s: float) -> float:
+        is_even_period = int(elapsed_s / every_s) % 2 == 0
+        return offset_s if is_even_period else 0.0
+
+    return ClockFault(name, node, offset_at, words)
 
 
 def stutter(name: str, node: str, least: str, most: str, pause: str) -> Fault:
-    """Return a fault that pauses nodes at random."""
+    """Return a fault that stops nodes for between ``least`` and ``most``, with a mean gap of ``pause``."""
     least_s = seconds(name, "least", least)
     most_s = seconds(name, "most", most)
     pause_s = seconds(name, "pause", pause)
@@ -249,9 +261,9 @@ def stutter(name: str, node: str, least: str, most: str, pause: str) -> Fault:
     return DutyCycle(
         name,
         node,
-        lambda random: random.uniform(least_s, most_s),
-        lambda random: random.expovariate(1 / pause_s),
-        f"paused for {least} to {most}, about every {pause}",
+        off_s=lambda random: random.uniform(least_s, most_s),
+        on_s=lambda random: random.expovariate(1 / pause_s),
+        words=f"paused for {least} to {most}, about every {pause}",
     )
 
 

@@ -37,6 +37,7 @@ def _why_no_host(fault: str, selector: str, target: Target, *, needs_application
 
 
 def _select_hosts(selector: str, target: Target, random: Random) -> list[str]:
+    """Return the client hosts for ``holder`` (of a lock), ``one``, ``all`` or a name. Prefer those with a program."""
     if selector == "holder":
         holder = until(target.applications.find_holder, HOLDER_S)
         if holder is None:

@@ -25,7 +25,7 @@ CLOCKS = ("wall", "monotonic", "both")
 _TICK_S = 0.02
 _ASK_S = 2.0
 _REMEMBERED = 100
-_CLOSE_S = 1.6  # an HTTP date has a resolution of one second
+_TOLERANCE_S = 1.6  # an HTTP date has a resolution of one second
 
 
 class ClockFault(OnNodes):
@@ -41,7 +41,8 @@ class ClockFault(OnNodes):
         self._nodes: tuple[str, ...] = ()
         self._clocks: dict[int, ShiftedClocks] = {}
         self._started_s = 0.0
-        self._applied: deque[float] = deque(maxlen=_REMEMBERED)  # a strobe may change between request and response
+        # Several are kept, because a strobe may change between a request for the time and its response.
+        self._recent_offsets_s: deque[float] = deque(maxlen=_REMEMBERED)
         self._lock = threading.Lock()
         self._failure: ClockError | None = None
 
@@ -57,14 +58,14 @@ class ClockFault(OnNodes):
             self._apply(target)
         except ClockError as error:
             raise Unavailable(str(error)) from error
-        self._work.repeat(_TICK_S, partial(self._maintain_shift, target))
-        return self._effect(self._nodes, f"{self._clock} clock of ", f": {self._description}")
+        self._background.repeat(_TICK_S, partial(self._maintain_shift, target))
+        return self._describe_effect(self._nodes, f"{self._clock} clock of ", f": {self._description}")
 
     def _apply(self, target: Target) -> None:
         """Write the current offset into every process of the nodes, including new ones."""
         with self._lock:
             offset_s = self._offset_s(time.monotonic() - self._started_s)
-            self._applied.append(offset_s)
+            self._recent_offsets_s.append(offset_s)
             offset_ns = int(offset_s * 1e9)
             wall_ns = 0 if self._clock == "monotonic" else offset_ns
             monotonic_ns = 0 if self._clock == "wall" else offset_ns
@@ -103,7 +104,7 @@ class ClockFault(OnNodes):
             return self._check_memory(target, node)
 
         ahead_s = reported_s - time.time()
-        is_shifted = any(abs(ahead_s - applied_s) <= _CLOSE_S for applied_s in list(self._applied))
+        is_shifted = any(abs(ahead_s - applied_s) <= _TOLERANCE_S for applied_s in list(self._recent_offsets_s))
         node_time = time.strftime("%H:%M:%S", time.gmtime(reported_s))
         real_time = time.strftime("%H:%M:%S", time.gmtime())
         sentence = f"{node} said it was {node_time} when it was {real_time} (UTC)"
@@ -133,7 +134,7 @@ class ClockFault(OnNodes):
     def stop(self, target: Target) -> None:
         """Correct the wall clocks. Monotonic clocks stay ahead."""
         try:
-            self._work.end()
+            self._background.end()
         finally:
             self._restore(target)
 

@@ -164,6 +164,7 @@ def revive(target: Target, nodes: Sequence[str]) -> None:
     started = set[str]()
 
     def all_serve() -> bool:
+        """Start each dead node once, and return whether all nodes have served by now."""
         for node in list(waiting):
             if node not in target.alive() and node not in started:
                 started.add(node)
@@ -193,15 +194,17 @@ class DamagedFile(OnNodes):
     def __init__(self, name: str, node: str, harm: Harm, file: str | None = None) -> None:
         super().__init__(name, node)
         self._harm = harm
-        self._file = file
+        self._file_pattern = file  # None for the write-ahead log
         self._noun = "log" if file is None else "file"
         self.needs = (WriteAheadLog,) if file is None else ()
+
+        # What the fault did, and how the node took it.
         self._node: str | None = None
         self._backup: FileBackup | None = None
         self._damage: str | Bit = ""
-        self._changed = False
+        self._file_changed = False
         self._died_at_start = False
-        self._serves: bool | None = None
+        self._serves: bool | None = None  # None until it is checked
 
     def start(self, target: Target, random: Random) -> Effect:
         """Kill the node, damage its file, and restart it. Raises Unavailable if the node is already dead."""
@@ -211,22 +214,32 @@ class DamagedFile(OnNodes):
         self._node = node
         target.kill(node)
 
-        folder = target.log_folder(node)
-        files = files_of(folder, self._file) if self._file else target.capability(WriteAheadLog).log_files(folder)
-        if not files or not (end := written_bytes(files[-1])):
-            missing = f"no file that matches {self._file!r} under {folder.name}" if self._file else "nothing to its log"
-            raise Unavailable(f"{node} has written {missing}")
-
-        path = files[-1]
-        self._backup = FileBackup.of(path, end) if self._file is None or end <= _MOST_KEPT_BYTES else None
+        path, end = self._choose_file(target, node)
+        is_log = self._file_pattern is None
+        self._backup = FileBackup.of(path, end) if is_log or end <= _MOST_KEPT_BYTES else None
         size = path.stat().st_size
         self._damage = self._harm(path, end, random)
-        self._changed = isinstance(self._damage, Bit) or path.stat().st_size < size
+        self._file_changed = isinstance(self._damage, Bit) or path.stat().st_size < size
 
-        target.has_other_data(node)
+        target.has_other_data(node)  # tells the checks of Raft that the node may have lost entries
         self._died_at_start = not comes_up(target, node)
         outcome = "it died on that" if self._died_at_start else "it came up on that"
-        return self._effect((node,), "killed ", f", {self._damage}; {outcome}")
+        return self._describe_effect((node,), "killed ", f", {self._damage}; {outcome}")
+
+    def _choose_file(self, target: Target, node: str) -> tuple[Path, int]:
+        """Return the largest matching file or the last log file, and its written size. Raises Unavailable."""
+        folder = target.log_folder(node)
+        if self._file_pattern:
+            files = files_of(folder, self._file_pattern)
+            missing = f"no file that matches {self._file_pattern!r} under {folder.name}"
+        else:
+            files = target.capability(WriteAheadLog).log_files(folder)
+            missing = "nothing to its log"
+
+        end = written_bytes(files[-1]) if files else 0
+        if not end:
+            raise Unavailable(f"{node} has written {missing}")
+        return files[-1], end
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if the file had changed when the node started, with the consequence."""
@@ -234,7 +247,7 @@ class DamagedFile(OnNodes):
         node = self._node
         if node is None or not damage:
             return Receipt("inconclusive", f"no {self._noun} was damaged")
-        if not self._changed:
+        if not self._file_changed:
             return Receipt("mismatch", str(damage))
 
         self._serves = serves(target, node)
@@ -264,6 +277,7 @@ class DamagedFile(OnNodes):
         if node is None:
             return
         if node in target.alive():
+            # A running node needs a repair only if an inverted bit keeps it from serving.
             self._serves = self._serves or bit is None or serves(target, node)
             if self._serves:
                 return
@@ -297,10 +311,10 @@ def bit_flip(name: str, node: str, file: str, byte: int | None) -> DamagedFile:
 
     def harm(path: Path, end: int, random: Random) -> Bit:
         if byte is None:
-            return flip(path, end, random, end)
+            return flip(path, end, random, count=end)
         if byte >= end:
             raise Unavailable(f"{path.name} has {end} written bytes: there is no byte {byte}")
-        return flip(path, byte + 1, random, 1)
+        return flip(path, end=byte + 1, random=random, count=1)
 
     return DamagedFile(name, node, harm, file)
 
@@ -316,7 +330,7 @@ class PowerCut(_OnDisks, Kill):
 
     def __init__(self, name: str, node: str, keep: float, torn: float) -> None:
         super().__init__(name, node)
-        self._how = CutShare(keep, torn)
+        self._surviving_share = CutShare(keep, torn)
 
     def start(self, target: Target, random: Random) -> Effect:
         """Cut the power of the selected nodes that are alive. All are killed before the first disk is changed."""
@@ -325,9 +339,9 @@ class PowerCut(_OnDisks, Kill):
             self._affected.append(node)
             target.kill(node)
 
-        losses = {node: _describe_loss(target.disk(node).cut(self._how)) for node in nodes}
+        losses = {node: _describe_loss(target.disk(node).cut(self._surviving_share)) for node in nodes}
         clauses = [f"{node} lost {loss or 'nothing: all it had written was synced'}" for node, loss in losses.items()]
-        effect = self._effect(nodes, "power cut of ", f": {'; '.join(clauses)}")
+        effect = self._describe_effect(nodes, "power cut of ", f": {'; '.join(clauses)}")
         return replace(effect, lost_data=tuple((node, loss) for node, loss in losses.items() if loss))
 
 
@@ -374,7 +388,7 @@ class DiskFault(_OnDisks):
             self._calls_at_start[node] = self._count_affected_calls(target, node)
             self._affected.append(node)
             disk.behave(behaviour)
-        return self._effect(nodes, "disk of ", f": {self._description}")
+        return self._describe_effect(nodes, "disk of ", f": {self._description}")
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of calls that were slowed, failed, or found no space."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from itertools import product
+from itertools import combinations, product
 
 from raftmon.setup.topology import Link
 
@@ -52,19 +52,19 @@ def majority_ring(nodes: Sequence[str]) -> frozenset[Link]:
     empty.
     """
     count = len(nodes)
-    reach = (count // 2 + 1) // 2
-    pairs = [
-        (nodes[i], nodes[j])
-        for i in range(count)
-        for j in range(i + 1, count)
-        if min((i - j) % count, (j - i) % count) > reach
-    ]
+    neighbours_per_side = (count // 2 + 1) // 2
+    pairs = []
+    for first, second in combinations(range(count), 2):
+        gap = second - first
+        distance_on_ring = min(gap, count - gap)
+        if distance_on_ring > neighbours_per_side:
+            pairs.append((nodes[first], nodes[second]))
     return _both_ways(pairs)
 
 
 def star(nodes: Sequence[str]) -> frozenset[Link]:
     """Return the links to cut so that all nodes reach only the first."""
-    return _both_ways((a, b) for number, a in enumerate(nodes) for b in nodes[number + 1 :] if number)
+    return _both_ways(combinations(nodes[1:], 2))
 
 
 def chain(nodes: Sequence[str]) -> frozenset[Link]:
@@ -86,12 +86,13 @@ def conditions(links: Iterable[Link]) -> list[str]:
         return [text]
 
     # The links do not fit into one rule, so write them in groups: n1,n2->n3,n4.
-    texts = [""]
+    texts: list[str] = []
     for sources, targets in _group_links(links):
         part = f"{','.join(sources)}->{','.join(targets)}"
-        if texts[-1] and len(f"{texts[-1]} or {part}") > _MOST_CHARACTERS:
-            texts.append("")
-        texts[-1] += f" or {part}" if texts[-1] else part
+        if texts and len(f"{texts[-1]} or {part}") <= _MOST_CHARACTERS:
+            texts[-1] += f" or {part}"
+        else:
+            texts.append(part)
     return texts
 
 
@@ -101,7 +102,7 @@ def in_words(links: frozenset[Link]) -> str:
     for link in sorted(links, key=str):
         if link.reverse not in links:
             pairs.append(str(link))
-        elif link.source < link.target:
+        elif link.source < link.target:  # name both directions only once
             pairs.append(f"{link.source}<->{link.target}")
     if len(pairs) <= _MOST_PAIRS:
         return ", ".join(pairs)

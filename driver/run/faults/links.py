@@ -96,13 +96,13 @@ _INTERMITTENT: Mapping[str, Grudge] = {
 
 
 class _RulesOnLinks:
-    """Base class of faults that add rules to links. ``_rules`` is the name of the rules in force, or None."""
+    """Base class of faults that add rules to links. ``_rules_name`` is the name of the rules in force, or None."""
 
     instant_receipt = True
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self._rules: str | None = None
+        self._rules_name: str | None = None
 
     def available(self, _target: Target) -> str | None:
         return None
@@ -111,21 +111,21 @@ class _RulesOnLinks:
         return f"fault-{self.name}-{random.getrandbits(32):08x}"
 
     def _add_rules(self, target: Target, random: Random, links: frozenset[Link], action: str) -> None:
-        self._rules = self._name_rules(random)
-        target.add_rules(self._rules, [self._rule_text(text, action) for text in grudges.conditions(links)])
+        self._rules_name = self._name_rules(random)
+        target.add_rules(self._rules_name, [self._rule_text(text, action) for text in grudges.conditions(links)])
 
     def _rule_text(self, links: str, action: str) -> str:
         return f"{links} {action}"
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of packets that the rules stopped."""
-        return of_rules(target, self._rules or "")
+        return of_rules(target, self._rules_name or "")
 
     def stop(self, target: Target) -> None:
         """Remove the rules."""
-        if self._rules:
-            target.remove_rules(self._rules)
-            self._rules = None
+        if self._rules_name:
+            target.remove_rules(self._rules_name)
+            self._rules_name = None
 
 
 class Partition(_RulesOnLinks):
@@ -167,33 +167,33 @@ class Intermittent(Partition):
         super().__init__(name, how)
         self.cuts = 0
         self._mtbf_s = mtbf_s
-        self._work = Background(name)
+        self._background = Background(name)
         self._stopped_packets = 0
 
     def start(self, target: Target, random: Random) -> Effect:
         """Cut the links for the first time, and start the thread that restores and cuts them in turn."""
         effect = super().start(target, random)
         self.cuts = 1
-        self._work.repeat(self._mtbf_s, partial(self._toggle, target, self._rules or "", effect.links))
+        self._background.repeat(self._mtbf_s, partial(self._toggle, target, self._rules_name or "", effect.links))
         return replace(effect, sentence=f"cut and joined {grudges.in_words(effect.links)} every {self._mtbf_s:g} s")
 
     def _toggle(self, target: Target, name: str, links: frozenset[Link]) -> None:
         """Restore the links if they are cut, and cut them otherwise. ``name`` is the name of the rules."""
-        if self._rules is not None:
-            _stopped_packets, stopped = target.rule_counts(name)
+        if self._rules_name is not None:
+            _matched, stopped = target.rule_counts(name)
             self._stopped_packets += stopped
-            self._rules = None
+            self._rules_name = None
             target.remove_rules(name)
         else:
             target.add_rules(name, [self._rule_text(text, self._how) for text in grudges.conditions(links)])
-            self._rules = name
+            self._rules_name = name
             self.cuts += 1
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the total number of packets that the cuts stopped."""
         stopped = self._stopped_packets
-        if self._rules is not None:
-            _stopped_packets, stopped_by_current_cut = target.rule_counts(self._rules)
+        if self._rules_name is not None:
+            _matched, stopped_by_current_cut = target.rule_counts(self._rules_name)
             stopped += stopped_by_current_cut
 
         if not stopped:
@@ -203,7 +203,7 @@ class Intermittent(Partition):
     def stop(self, target: Target) -> None:
         """Restore the links permanently. Raises the thread's exception, if there was one."""
         try:
-            self._work.end(None)
+            self._background.end(within_s=None)
         finally:
             super().stop(target)
 
@@ -277,6 +277,7 @@ class BadLinks(_RulesOnLinks):
         self._action = action
         self._description = action
         self._where = where
+        # The probability that the rule acts on a packet. A loss has one of its own.
         self._chance = rule.probability * (rule.action.probability if isinstance(rule.action, Loss) else 1)
 
     def start(self, target: Target, random: Random) -> Effect:
@@ -292,9 +293,10 @@ class BadLinks(_RulesOnLinks):
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of packets on which the rule acted."""
-        receipt = of_rules(target, self._rules or "", _PACKET_OUTCOMES[self._action.split()[0]])
-        if receipt.verdict == "mismatch":
-            matched, _ = target.rule_counts(self._rules or "")
+        verb, *_ = self._action.split()
+        receipt = of_rules(target, self._rules_name or "", _PACKET_OUTCOMES[verb])
+        if receipt.verdict == "mismatch":  # packets matched, and the rule acted on none
+            matched, _ = target.rule_counts(self._rules_name or "")
             chance_to_spare_all = (1 - self._chance) ** matched
             if chance_to_spare_all > _IMPLAUSIBLE:
                 return Receipt("inconclusive", f"{receipt.sentence}, which can be chance with so few")
@@ -312,11 +314,11 @@ class Jam(BadLinks):
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of queued packets."""
-        return of_rules(target, self._rules or "", "queued")
+        return of_rules(target, self._rules_name or "", "queued")
 
     def stop(self, target: Target) -> None:
         """Remove the rules, and deliver all queued packets."""
-        if self._rules:
+        if self._rules_name:
             super().stop(target)
             target.flush_held()
 
@@ -351,11 +353,11 @@ class MessageFault(BadLinks):
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of affected messages, and of those that could not be read."""
         reach = target.message_reach(self._links).since(self._reach_at_start)
-        receipt = of_rules(target, self._rules or "", _MESSAGE_OUTCOMES[self._action], "messages of that kind")
+        receipt = of_rules(target, self._rules_name or "", _MESSAGE_OUTCOMES[self._action], "messages of that kind")
 
-        if reach.blind:
+        if reach.blind:  # traffic passed, and no message could be read
             return Receipt("mismatch", f"{unread_words(reach)} while it was on, so it could act on none")
-        if reach.short:
+        if reach.short:  # too many messages passed unread
             counts = f"{reach.read:,} of at least {reach.read + reach.unread:,} messages"
             return Receipt("mismatch", f"it could act on {counts}, and the others passed: {receipt.sentence}")
         if reach.unread:

@@ -48,7 +48,7 @@ class MemberFault(OnNodes):
         return super().available(target)
 
     def start(self, target: Target, random: Random) -> Effect:
-        """Change the member."""
+        """Remove the selected member, add a spare host, or replace a member by removing and adding it."""
         members = MemberChanges(target)
         running = target.alive()
         spares = (host.name for host in target.topology.spares if host.name not in running)
@@ -71,23 +71,28 @@ class MemberFault(OnNodes):
         if not self._leaves:
             return Effect(f"added {node} to the members", (node,))
         if self._joins:
-            return self._effect((node,), "replaced ", " by a new member with an empty disk")
-        return self._effect((node,), "removed ", " from the members")
+            return self._describe_effect((node,), "replaced ", " by a new member with an empty disk")
+        return self._describe_effect((node,), "removed ", " from the members")
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if a running node reports the changed members."""
         if self._node is None:
             return Receipt("inconclusive", "no change was made")
-        names = MemberChanges(target).names("" if self._is_member else self._node)
+        # A removed node cannot be asked.
+        names = MemberChanges(target).names(but="" if self._is_member else self._node)
         as_expected = (self._node in names) == self._is_member
         return Receipt("confirmed" if as_expected else "mismatch", f"the members are {', '.join(sorted(names))}")
 
     def stop(self, target: Target) -> None:
-        """Add or remove the node, if it was a member before and is none, or the other way round."""
-        if self._node is not None and self._is_member != self._leaves:
-            change = MemberChanges(target).add if self._leaves else MemberChanges(target).remove
-            change(self._node)
-            self._is_member = self._leaves
+        """Restore the original members: add a node that was removed, or remove one that was added."""
+        was_member = self._leaves
+        if self._node is None or self._is_member == was_member:
+            return
+        if was_member:
+            MemberChanges(target).add(self._node)
+        else:
+            MemberChanges(target).remove(self._node)
+        self._is_member = was_member
 
 
 class JoinAsLearners(OnNodes):
@@ -108,7 +113,7 @@ class JoinAsLearners(OnNodes):
         leader = need_leader(target)
         self._remaining = [node for node in target.topology.node_names() if node != leader]
         followers = tuple(self._remaining)
-        self._work.begin(partial(self._replace_all, MemberChanges(target)))
+        self._background.begin(partial(self._replace_all, MemberChanges(target)))
         return Effect(f"lets {', then '.join(followers)} join anew as learners", followers)
 
     def _replace_all(self, members: MemberChanges) -> None:
@@ -121,11 +126,11 @@ class JoinAsLearners(OnNodes):
 
     def stop(self, target: Target) -> None:
         """Wait until every follower has a vote. Raises the error that stopped the thread."""
-        self._work.end(len(self._remaining) * _REJOIN_S)
+        self._background.end(len(self._remaining) * _REJOIN_S)
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if every follower was promoted."""
-        self._work.wait(len(self._remaining) * _REJOIN_S)
+        self._background.wait(len(self._remaining) * _REJOIN_S)
         if self._remaining:
             return Receipt("mismatch", f"{', '.join(self._remaining)} did not join as learners and get promoted")
         return Receipt("confirmed", f"{', '.join(self._promoted)} joined as learners and were promoted")
@@ -153,26 +158,30 @@ class MemberChanges:
 
     def roles(self) -> dict[str, str]:
         """Return ``voter`` or ``learner`` for each member, by node. A system without learners has only voters."""
-        nodes = list(map(_node, self.names()))
+        nodes = list(map(_node_of_member, self.names()))
         learners: set[str] = set()
-        if isinstance(self._target.capability(Members), Learners):  # one may have reported its name since then
-            learners = self._query(lambda system, through: set(map(_node, system.learners(through, ASK_S))))
+        if isinstance(self._target.capability(Members), Learners):
+            # Nodes are compared, because a new member may be listed by address at first, and by name a moment later.
+            learners = self._query(lambda system, through: set(map(_node_of_member, system.learners(through, ASK_S))))
         return {node: LEARNER if node in learners else VOTER for node in nodes}
 
     def remove(self, node: str) -> None:
         """Remove a node from the members, and kill it."""
         host = self._target.topology.host(node)
         system = self._target.capability(Members)
-        self._change(node, lambda through: system.remove_member(through, host, ASK_S), lambda names: node not in names)
+        self._change(
+            node, ask=lambda through: system.remove_member(through, host, ASK_S), done=lambda names: node not in names
+        )
         self._target.kill(node)
 
     def add(self, node: str, *, learner: bool = False, start: bool = True) -> None:
         """Add a node, as a ``learner`` without a vote. Unless ``start`` is false, start it with an empty disk."""
         host = self._target.topology.host(node)
         system = self._target.capability(Members)
-        old_members = self.names(node)
+        old_members = self.names(but=node)
         hosts = {host.name for host in self._target.topology.hosts()}
-        new_members = sorted({*(name for name in map(_node, old_members) if name in hosts), node})
+        old_nodes = hosts.intersection(map(_node_of_member, old_members))
+        new_members = sorted(old_nodes | {node})
 
         starts_before_joining = hooks(system).joins_running
         if starts_before_joining and start:
@@ -181,9 +190,9 @@ class MemberChanges:
         request = system.add_learner if learner else system.add_member
         self._change(
             node,
-            lambda through: request(through, host, ASK_S),
-            lambda names: len(names) > len(old_members),
-            JOIN_S if starts_before_joining and start else None,
+            ask=lambda through: request(through, host, ASK_S),
+            done=lambda names: len(names) > len(old_members),
+            timeout_s=JOIN_S if starts_before_joining and start else None,
         )
 
         if not starts_before_joining and start:
@@ -195,9 +204,9 @@ class MemberChanges:
         system = self._target.capability(Members)
         self._change(
             node,
-            lambda through: system.promote(through, host, ASK_S),
-            lambda _names: self.roles().get(node) == VOTER,
-            timeout_s,
+            ask=lambda through: system.promote(through, host, ASK_S),
+            done=lambda _names: self.roles().get(node) == VOTER,
+            timeout_s=timeout_s,
         )
 
     def _choose_receiver(self, but: str) -> Host:
@@ -231,14 +240,15 @@ def _retry(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[
         try:
             return ask()
         except (Definite, Indefinite, RaftmonError) as error:
-            if not isinstance(error, Definite) and happened():
+            may_have_happened = not isinstance(error, Definite)
+            if may_have_happened and happened():
                 return None
             if time.monotonic() > deadline:
                 raise Unavailable(f"{why}: {error}") from error
             time.sleep(PAUSE_S)
 
 
-def _node(member: str) -> str:
+def _node_of_member(member: str) -> str:
     """Return the node's name for a member that is listed by its address, as in etcd before the member's first start."""
     address = member.rpartition("//")[2].rpartition(":")[0] if "//" in member else ""
     return node_at(address) if address else member

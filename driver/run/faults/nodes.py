@@ -69,13 +69,12 @@ class Kill(NodeFault):
             if node in target.alive():
                 self._affected.append(node)
                 target.kill(node)
-        return self._effect(nodes, f"{self.verb} ")
+        return self._describe_effect(nodes, f"{self.verb} ")
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if the nodes have no processes."""
-        return _receipt_of_nodes(
-            self._affected, "killed", [node for node in self._affected if node in target.alive()], "had no process"
-        )
+        running = [node for node in self._affected if node in target.alive()]
+        return _receipt_of_nodes(self._affected, verb="killed", running=running, effect="had no process")
 
     def stop(self, target: Target) -> None:
         """Restart every node that was killed."""
@@ -138,7 +137,7 @@ class Pause(NodeFault):
         """Stop the processes of the selected nodes."""
         nodes = select(self._selector, target, random)
         self._pause(target, nodes)
-        return self._effect(nodes, "paused ")
+        return self._describe_effect(nodes, "paused ")
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if all threads are stopped (state T in /proc)."""
@@ -197,7 +196,10 @@ def _is_writable_group(folder: Path) -> bool:
 
 
 def _cpu_parents(own_groups: str, mounts: str) -> Iterator[CpuParent]:
-    """Yield this process's control groups, and their ancestors, whose children can have a CPU quota."""
+    """Yield this process's control groups, and their ancestors, whose children can have a CPU quota.
+
+    The arguments are the contents of ``/proc/self/cgroup`` and ``/proc/self/mounts``.
+    """
     for line in own_groups.splitlines():
         _, controllers, path = line.split(":", 2)  # version 2 lists no controllers
         for mount in mounts.splitlines():
@@ -297,8 +299,8 @@ class DutyCycle(OnNodes):
         self, name: str, node: str, off_s: Callable[[Random], float], on_s: Callable[[Random], float], words: str
     ) -> None:
         super().__init__(name, node)
-        self._off_s = off_s
-        self._on_s = on_s
+        self._draw_pause_s = off_s
+        self._draw_run_s = on_s
         self._description = words
         self._nodes: tuple[str, ...] = ()
         self._pauses = 0
@@ -306,20 +308,21 @@ class DutyCycle(OnNodes):
     def start(self, target: Target, random: Random) -> Effect:
         """Start the thread that stops and continues the nodes."""
         self._nodes = select(self._selector, target, random)
-        self._work.begin(partial(self._stop_and_go, target, random))
-        return self._effect(self._nodes, "", f": {self._description}")
+        self._background.begin(partial(self._stop_and_go, target, random))
+        return self._describe_effect(self._nodes, "", f": {self._description}")
 
     def _stop_and_go(self, target: Target, random: Random) -> None:
-        while not self._work.over.is_set():
+        """Pause and resume the nodes in turn until the fault is over."""
+        while not self._background.over.is_set():
             try:
                 for node in self._nodes:
                     target.pause(node)
                 self._pauses += 1
-                self._work.over.wait(self._off_s(random))
+                self._background.over.wait(self._draw_pause_s(random))
             finally:
                 for node in self._nodes:
                     target.resume(node)
-            self._work.over.wait(self._on_s(random))
+            self._background.over.wait(self._draw_run_s(random))
 
     def receipt(self, _target: Target) -> Receipt:
         """Return a receipt that is confirmed if there was at least one pause."""
@@ -338,13 +341,13 @@ class Throttle(OnNodes):
             raise InputError(f"--fault {name}: by={by} is unknown (available: {', '.join(WAYS)})")
         super().__init__(name, node)
         self._share = share
-        self._way = by
+        self._method = by
         self._duty_cycle: DutyCycle | None = None
         self._groups: dict[str, CpuGroup] = {}
 
     def available(self, target: Target) -> str | None:
         """See ``Fault``. With ``by=cgroup``, it must be possible to create a control group."""
-        if target.topology.nodes and self._way == "cgroup" and cpu_parent() is None:
+        if target.topology.nodes and self._method == "cgroup" and cpu_parent() is None:
             return (
                 "no control group with a processor quota can be made here (it takes root, or Delegate=cpu of systemd)"
             )
@@ -352,7 +355,7 @@ class Throttle(OnNodes):
 
     def start(self, target: Target, random: Random) -> Effect:
         """Limit the nodes by a control group, or by signals if that is requested or no control group can be created."""
-        parent = cpu_parent() if self._way != "signals" else None
+        parent = cpu_parent() if self._method != "signals" else None
         if parent is None:
             return self._start_with_signals(target, random)
 
@@ -365,14 +368,15 @@ class Throttle(OnNodes):
             self._add_processes(target)
         except OSError:
             self._remove_groups()
-            if self._way == "cgroup":
+            if self._method == "cgroup":
                 raise
             return self._start_with_signals(target, random)
 
-        self._work.repeat(_KEEP_S, partial(self._add_processes, target))  # a restarted node keeps its share
-        return self._effect(nodes, "", f": {self._share:.0%} of the processor (control group)")
+        self._background.repeat(_KEEP_S, partial(self._add_processes, target))  # a restarted node keeps its share
+        return self._describe_effect(nodes, "", f": {self._share:.0%} of the processor (control group)")
 
     def _start_with_signals(self, target: Target, random: Random) -> Effect:
+        """Throttle the nodes by stopping them for a fixed part of every period."""
         off_s = PERIOD_S * (1 - self._share)
         on_s = PERIOD_S * self._share
         description = f"{self._share:.0%} of the processor (SIGSTOP and SIGCONT)"

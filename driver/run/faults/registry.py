@@ -43,7 +43,7 @@ def _kind_of_class(name: str, fault_class: Any) -> FaultKind:
     return FaultKind(fault_class, first_line(fault_class), options, hard=UNCLEAR)
 
 
-_OTHER_WORDS: Mapping[str, str] = {
+_SUGGESTIONS: Mapping[str, str] = {
     **dict.fromkeys(("partition", "netsplit", "split"), "halves, full-partition or partial-partition"),
     **dict.fromkeys(("partition-halves", "partition-random-halves"), "halves"),
     **dict.fromkeys(("partition-node", "partition-random-node"), "full-partition-one"),
@@ -81,11 +81,13 @@ def fault_kinds(nodes: tuple[str, ...] = ()) -> dict[str, FaultKind]:
 def fault_kind(name: str, nodes: tuple[str, ...] = ()) -> FaultKind:
     """Return the row of a fault, by name or ``.py`` path. Raises InputError with the available names."""
     if (short := _ON_CLIENT_HOST.fullmatch(name)) and name not in _KINDS.names(catalogue(nodes)):
-        kind = FAULTS[f"{short[1]}-client"]
+        # "kill-c2" is short for "kill-client(host=c2)".
+        verb, host = short.groups()
+        kind = FAULTS[f"{verb}-client"]
         options = {option: declaration for option, declaration in kind.options.items() if option != "host"}
-        return replace(kind, make=partial(kind.make, host=short[2]), options=options)
+        return replace(kind, make=partial(kind.make, host=host), options=options)
 
-    suggestion = _OTHER_WORDS.get(name.lower().replace("_", "-"))
+    suggestion = _SUGGESTIONS.get(name.lower().replace("_", "-"))
     if suggestion is not None and name not in _KINDS.names(catalogue(nodes)):
         raise InputError(f"unknown fault {name!r}: here it is {suggestion} (`raftmon list faults` has all of them)")
     return _KINDS.find(name, catalogue(nodes), ", none, random, or FILE.py")

@@ -83,24 +83,26 @@ def with_whole_paths(text: str, folder: Path | None = None) -> str:
     return ",".join(entries)
 
 
-def _share_intervals(words: Sequence[str], kind_of: Callable[[str], FaultKind]) -> list[str]:
+def _share_intervals(entries: Sequence[str], kind_of: Callable[[str], FaultKind]) -> list[str]:
     """Apply ``@every`` to the faults before it: ``a,b,c@every 500ms`` repeats all three.
 
     It applies to those directly before it that have no time and can be repeated.
     """
     shared: list[str] = []
     every: str | None = None
-    for word in reversed(words):
-        match = _ENTRY.fullmatch(word)
-        has_no_time = match is not None and match["start"] is None and match["when"] is None
-        if match and match["every"] is not None:
+    for entry in reversed(entries):
+        match = _ENTRY.fullmatch(entry)
+        if match is None or match["start"] is not None or match["when"] is not None:
+            every = None  # an entry with its own time ends the series
+        elif match["every"] is not None:
             every = match["every"].strip()
-        elif every and match and has_no_time and "every" in kind_of(match["name"]).options:
-            if "every" not in _parse_options(match["options"], word, kind_of(match["name"])):
-                word = f"{word}@every {every}"
-        else:
-            every = None
-        shared.append(word)
+        elif every:
+            kind = kind_of(match["name"])
+            if "every" not in kind.options:
+                every = None  # so does a fault that cannot be repeated
+            elif "every" not in _parse_options(match["options"], entry, kind):
+                entry = f"{entry}@every {every}"
+        shared.append(entry)
     return shared[::-1]
 
 
@@ -126,6 +128,7 @@ def _parse_options(text: str | None, what: str, kind: FaultKind) -> dict[str, st
             if options or not kind.options:
                 why = "write (name=value)" if kind.options else "this fault has no options"
                 raise InputError(f"--fault {what}: {part.strip()!r} is no option with a value: {why}")
+            # A first value without a name belongs to the fault's first option.
             name = next(iter(kind.options))
             value = part
         options[name.strip()] = value.strip()
@@ -148,7 +151,8 @@ def _default_times(index: int, count: int, run_s: float, kind: FaultKind) -> tup
     A single fault gets the middle third of the run. Several get equal shares of the time from 25% to 90%.
     """
     if kind.window is not None:
-        return kind.window[0] * run_s, kind.window[1] * run_s
+        start_fraction, stop_fraction = kind.window
+        return start_fraction * run_s, stop_fraction * run_s
     if count == 1:
         return run_s / 3, 2 * run_s / 3
     share = 0.65 * run_s / count
@@ -159,10 +163,15 @@ def _default_times(index: int, count: int, run_s: float, kind: FaultKind) -> tup
 def _plan_fault(
     name: str, options: dict[str, str], times: Mapping[str, Any], usual: tuple[float, float], run_s: float, what: str
 ) -> PlannedFault:
-    """Return a fault with its ``start`` and ``stop``, or ``when`` and ``for``. ``usual`` are start and stop in s."""
+    """Return a fault with its times in seconds, cut at the end of the run. Raises InputError.
+
+    ``times`` has the texts ``start`` and ``stop``, whose defaults are ``usual``, or a trigger ``when`` and a duration
+    ``for``. ``what`` names the fault in errors.
+    """
     if times.get("when"):
         when = str(times["when"]).strip().removeprefix("when ").strip()
-        return PlannedFault(name, 0.0, min(_parse_time_s(str(times["for"]), run_s, what), run_s), options, when)
+        lasts_s = _parse_time_s(str(times["for"]), run_s, what)
+        return PlannedFault(name, start_s=0.0, stop_s=min(lasts_s, run_s), options=options, when=when)
 
     default_start_s, default_stop_s = usual
     start_s = _parse_time_s(str(times["start"]), run_s, what) if times.get("start") else default_start_s
@@ -175,6 +184,7 @@ def _plan_fault(
 
 
 def _from_toml(path: Path, kind_of: Callable[[str], FaultKind], run_s: float) -> list[PlannedFault]:
+    """Read the ``[[fault]]`` entries of a schedule. Keys other than the name and the times are options."""
     tables = toml_table(path, "--fault", "schedule")
     entries = tables.pop("fault", None)
     if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
@@ -206,6 +216,8 @@ def _random_plan(known: Sequence[str], run_s: float, mtbf_s: float, random: Rand
     """Return random faults, one after another.
 
     The gaps are exponential with mean ``mtbf_s`` (Poisson arrivals). Each fault lasts between 1 s and ``mtbf_s``.
+
+    None starts after 90% of the run, and all end by 95%.
     """
     planned = []
     start_s = min(random.expovariate(1 / mtbf_s), run_s / 3)  # so that a short run has a fault, too
@@ -243,35 +255,37 @@ def plan_faults(
         return []
     if text.endswith(".toml"):
         planned = _from_toml(Path(text), kind_of, run_s)
-        check_triggers(planned, ())
+        check_triggers(planned, hosts=())
         return sorted(planned, key=lambda fault: fault.start_s)
     if text == "random":
         return _random_plan(random_from, run_s, mtbf_s, Random(f"{seed}/faults"))
 
     entries = _share_intervals([entry for entry in parts_of(text) if entry], kind_of)
-    planned = []
-    for index, entry in enumerate(entries):
-        match = _ENTRY.fullmatch(entry)
-        if not match:
-            raise InputError(
-                f"--fault: {entry!r} is not understood: write NAME, NAME@10s..20s, NAME@when(TRIGGER)..3s or "
-                "NAME(option=value)"
-            )
-
-        kind = kind_of(match["name"])
-        options = _parse_options(match["options"], entry, kind)
-        default_times = _default_times(index, len(entries), run_s, kind)
-        if match["every"] is not None:
-            if "every" not in kind.options:
-                raise InputError(f"--fault {entry}: {match['name']} is not done again and again: give it @START..STOP")
-            options["every"] = match["every"].strip()
-            default_times = (0.0, run_s)
-        elif match["start"] is not None:
-            default_times = 0.0, run_s
-        planned.append(_plan_fault(match["name"], options, match.groupdict(), default_times, run_s, entry))
-
-    check_triggers(planned, ())
+    planned = [_plan_entry(entry, index, len(entries), kind_of, run_s) for index, entry in enumerate(entries)]
+    check_triggers(planned, hosts=())
     return sorted(planned, key=lambda fault: fault.start_s)
+
+
+def _plan_entry(entry: str, index: int, count: int, kind_of: Callable[[str], FaultKind], run_s: float) -> PlannedFault:
+    """Parse one entry of ``--fault``. Its ``index`` among ``count`` entries decides its times if it has none."""
+    match = _ENTRY.fullmatch(entry)
+    if not match:
+        raise InputError(
+            f"--fault: {entry!r} is not understood: write NAME, NAME@10s..20s, NAME@when(TRIGGER)..3s or "
+            "NAME(option=value)"
+        )
+
+    kind = kind_of(match["name"])
+    options = _parse_options(match["options"], entry, kind)
+    if match["every"] is not None:
+        if "every" not in kind.options:
+            raise InputError(f"--fault {entry}: {match['name']} is not done again and again: give it @START..STOP")
+        options["every"] = match["every"].strip()
+
+    # "@every 1s" and "@10s.." last until the run ends.
+    is_open_ended = match["every"] is not None or match["start"] is not None
+    default_times = (0.0, run_s) if is_open_ended else _default_times(index, count, run_s, kind)
+    return _plan_fault(match["name"], options, match.groupdict(), default_times, run_s, entry)
 
 
 def fault_text(fault: PlannedFault) -> str:

@@ -73,7 +73,7 @@ class ApiFault(OnNodes):
         """Run the operation once. If it is to be repeated, a thread does that."""
         self._run_once(target, random)
         if self._every_s is not None:
-            self._work.repeat(self._every_s, partial(self._run_once, target, random))
+            self._background.repeat(self._every_s, partial(self._run_once, target, random))
             return Effect(f"{self.name} every {self._every_s:g} s; first: {self._last_outcome()}")
         return Effect(f"{self.name}: {self._last_outcome()}")
 
@@ -116,7 +116,7 @@ class Upgrade(OnNodes):
         """Upgrade the node."""
         (node,) = select(self._selector, target, random)
         self._upgrade(target, node)
-        return self._effect((node,), "upgraded ", f" to {self._to}")
+        return self._describe_effect((node,), "upgraded ", f" to {self._to}")
 
     def _upgrade(self, target: Target, node: str) -> None:
         before = target.program(node)
@@ -149,15 +149,16 @@ class RollingUpgrade(Upgrade):
     def start(self, target: Target, random: Random) -> Effect:
         """Start the thread that upgrades the nodes."""
         leader = target.leader()
-        self._remaining = sorted(target.topology.node_names(), key=lambda node: node == leader)
+        self._remaining = sorted(target.topology.node_names(), key=lambda node: node == leader)  # the leader last
         order = tuple(self._remaining)
-        self._work.begin(partial(self._upgrade_remaining, target))
+        self._background.begin(partial(self._upgrade_remaining, target))
         return Effect(f"upgrades {', then '.join(order)} to {self._to}", order)
 
     def prepare(self, target: Target) -> None:
         """Prepare the cluster before the first upgrade, on the fault's own thread. Raises RaftmonError."""
 
     def _upgrade_remaining(self, target: Target) -> None:
+        """Upgrade the nodes in turn. After each one, wait a limited time until it serves again."""
         self.prepare(target)
         while self._remaining:
             node = self._remaining[0]
@@ -167,7 +168,7 @@ class RollingUpgrade(Upgrade):
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt that is confirmed if every node runs the other program, and serves."""
-        self._work.wait(self._longest_s())
+        self._background.wait(self._longest_s())
         if self._remaining:
             return Receipt("mismatch", f"{', '.join(self._remaining)} not upgraded")
         return super().receipt(target)
@@ -177,7 +178,7 @@ class RollingUpgrade(Upgrade):
 
     def stop(self, target: Target) -> None:
         """Wait until every node is upgraded. Raises the thread's exception, if there was one."""
-        self._work.end(self._longest_s())
+        self._background.end(self._longest_s())
 
 
 def _any_node(target: Target) -> str | None:
@@ -203,9 +204,10 @@ def _read_data_versions(target: Target) -> dict[str, str | None]:
     return {node: system.data_version(target.topology.host(node), 1.0) for node in target.alive()}
 
 
-def _line_of(spec: str) -> str:
-    """Return the line, such as ``3.6``, of ``etcd@3.6.17`` or of the version that a binary reports."""
-    match = re.search(r"(\d+\.\d+)", spec.partition("@")[2]) or re.search(r"(\d+\.\d+)", resolve(spec).version)
+def _minor_version_of(spec: str) -> str:
+    """Return ``3.6`` for ``etcd@3.6.17``. If the specification has no version, use the one that the binary reports."""
+    _, _, version = spec.partition("@")
+    match = re.search(r"(\d+\.\d+)", version) or re.search(r"(\d+\.\d+)", resolve(spec).version)
     if match is None:
         raise InputError(f"{spec} does not say which version it is: name it as etcd@3.6.17")
     return match[1]
@@ -260,7 +262,7 @@ class RollingDowngrade(RollingUpgrade):
 
     def start(self, target: Target, random: Random) -> Effect:
         """Enable the downgrade. A thread replaces the servers."""
-        self._version = _line_of(self._to)
+        self._version = _minor_version_of(self._to)
         response = _enable_downgrade(target, self._version)
         effect = super().start(target, random)
         return Effect(f"{response}, then {effect.sentence.replace('upgrades', 'downgrades', 1)}", effect.nodes)

@@ -133,7 +133,7 @@ class _LeaderTrackingTarget:
         self._target = target
         self._find = find
         self._over = over
-        self._waited = False
+        self._was_leaderless = False
         self.witness: str | None = None
 
     def leader(self) -> str | None:
@@ -141,10 +141,11 @@ class _LeaderTrackingTarget:
         return seen.node if seen else None
 
     def find_leader(self) -> LeaderSeen | None:
+        """Return the leader, and remember its source. Raises Unavailable if the run ended during a wait for one."""
         seen = self._find()
         self.witness = seen.witness if seen else None
-        self._waited |= seen is None
-        if self._waited and self._over.is_set():
+        self._was_leaderless |= seen is None
+        if self._was_leaderless and self._over.is_set():
             raise Unavailable("the run ended before anybody led the cluster")
         return seen
 

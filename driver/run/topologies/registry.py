@@ -37,13 +37,13 @@ class Quality:
     rate_kbit_s: float | None = None
 
     def __post_init__(self) -> None:
-        for name, value, most in (
-            ("latency", self.latency_ms, MAX_LATENCY_MS),
-            ("jitter", self.jitter_ms, MAX_LATENCY_MS),
-            ("loss", self.loss_percent, 100.0),
+        for name, value, most, unit in (
+            ("latency", self.latency_ms, MAX_LATENCY_MS, "ms"),
+            ("jitter", self.jitter_ms, MAX_LATENCY_MS, "ms"),
+            ("loss", self.loss_percent, 100.0, "%"),
         ):
             if not 0 <= value <= most:
-                raise InputError(f"a link's {name} is {value:g}: give 0 to {most:g} ({'%' if most == 100 else 'ms'})")
+                raise InputError(f"a link's {name} is {value:g}: give 0 to {most:g} ({unit})")
         if self.jitter_ms > self.latency_ms:
             raise InputError(
                 f"a link's jitter is {self.jitter_ms:g} ms and its latency {self.latency_ms:g} ms: "
@@ -99,10 +99,13 @@ def link_rules(topology: Topology, qualities: Mapping[Link, Quality]) -> tuple[t
             links_by_action.setdefault(action, []).append(link)
 
     rules = []
-    for number, ((name, action_text), links) in enumerate(sorted(links_by_action.items()), 1):
+    affects_clients = False
+    for number, (action, links) in enumerate(sorted(links_by_action.items()), 1):
+        name, action_text = action
         rules.append(f"{name}-{number}: {_format_links(links)} {action_text}")
-    affected_hosts = {end for links in links_by_action.values() for link in links for end in (link.source, link.target)}
-    return tuple(rules), bool(affected_hosts & clients)
+        if any(link.source in clients or link.target in clients for link in links):
+            affects_clients = True
+    return tuple(rules), affects_clients
 
 
 def _format_links(links: Iterable[Link]) -> str:
@@ -183,8 +186,10 @@ def place_wan(topology: Topology, quality: Quality, argument: str = "") -> Place
     at_same_distance = quality.latency_ms > 0
     count = len(topology.nodes)
     site_names = tuple(f"site{n}" for n in range(1, count + 1)) if at_same_distance else regions(count, names)
-    groups = (topology.nodes, topology.spares, topology.clients)
-    sites = {host.name: site_names[index % count] for group in groups for index, host in enumerate(group)}
+    sites = {}
+    for hosts in (topology.nodes, topology.spares, topology.clients):
+        for index, host in enumerate(hosts):
+            sites[host.name] = site_names[index % count]
 
     qualities = {}
     for link in all_links(topology):
@@ -262,7 +267,10 @@ def place(
             raise InputError("--link-… options go with simple and wan: a topology file says what its links are like")
         return place_file(Path(name), transparent=transparent, spares=spares)
 
-    kind_name, _, argument = (name, "", "") if is_file(name) else name.partition(":")
+    kind_name = name
+    argument = ""
+    if not is_file(name):
+        kind_name, _, argument = name.partition(":")
     kind = topology_kind(kind_name)
     if argument and not kind.argument:
         raise InputError(f"--topology {name}: {kind_name} takes nothing behind a colon")
@@ -276,18 +284,17 @@ _QUALITY: dict[str, tuple[str, Callable[[object], float]]] = {
     "loss": ("loss_percent", loss_percent),
     "rate": ("rate_kbit_s", rate_kbit_s),
 }
-_TABLES = {
-    "": ("links", "site", "link"),
-    "site": ("name", "nodes", "clients", "inside"),
-    "link": ("from", "to", "one_way", *_QUALITY),
-}
+_TOP_LEVEL_KEYS = ("links", "site", "link")
+_SITE_KEYS = ("name", "nodes", "clients", "inside")
+_LINK_KEYS = ("from", "to", "one_way", *_QUALITY)
 
 
 def place_file(path: Path, *, transparent: bool, spares: int = 0) -> Placement:
     """Return the topology in a file, which also sets the numbers of hosts. Raises InputError if it is invalid."""
     table = toml_table(path, "--topology")
-    _check_keys(table, _TABLES[""], f"{path}")
+    _check_keys(table, _TOP_LEVEL_KEYS, f"{path}")
     sites, inner_quality = _read_sites(_read_entries(table, "site", path), path)
+    # Nodes are named n1, n2, … and client hosts c1, c2, …
     host_names = [name for hosts in sites.values() for name in hosts]
     nodes = sum(name.startswith("n") for name in host_names)
     clients = sum(name.startswith("c") for name in host_names)
@@ -295,8 +302,8 @@ def place_file(path: Path, *, transparent: bool, spares: int = 0) -> Placement:
         raise InputError(f"--topology {path}: its sites have no nodes or no clients: give [[site]] nodes and clients")
 
     topology = Topology.star(nodes, clients, transparent=transparent).with_spares(spares)
-    node_sites = [hosts for hosts in sites.values() if hosts and hosts[0][0] == "n"]
-    for index, spare in enumerate(topology.spares):  # at the site of the node with the same position in the order
+    node_sites = [hosts for hosts in sites.values() if any(name.startswith("n") for name in hosts)]
+    for index, spare in enumerate(topology.spares):  # the sites with nodes get the spares in turn
         node_sites[index % len(node_sites)].append(spare.name)
 
     default = _read_quality(table.get("links", {}), PERFECT, f"{path}, [links]")
@@ -307,13 +314,14 @@ def place_file(path: Path, *, transparent: bool, spares: int = 0) -> Placement:
         target_site = site_of_host[link.target]
         qualities[link] = inner_quality[source_site] if source_site == target_site else default
 
+    # Entries [[link]] override the quality between single hosts or sites.
     hosts_by_name = {name: [name] for name in site_of_host} | sites
     for number, entry in enumerate(_read_entries(table, "link", path), 1):
         location = f"{path}, [[link]] {number}"
-        _check_keys(entry, _TABLES["link"], location)
+        _check_keys(entry, _LINK_KEYS, location)
         for link in _read_links(entry, hosts_by_name, location):
             if link in qualities:
-                qualities[link] = _read_quality(entry, qualities[link], location, _TABLES["link"])
+                qualities[link] = _read_quality(entry, qualities[link], location, _LINK_KEYS)
 
     rules, client_traffic = link_rules(topology, qualities)
     return Placement(topology, rules, client_traffic, site_of_host)
@@ -336,19 +344,22 @@ def _read_sites(entries: list[dict[str, Any]], path: Path) -> tuple[dict[str, li
     """Return the hosts of each site, nodes first, and the quality of its inner links."""
     sites: dict[str, list[str]] = {}
     inside: dict[str, Quality] = {}
-    numbers = {"nodes": itertools.count(1), "clients": itertools.count(1)}
+    node_numbers = itertools.count(1)
+    client_numbers = itertools.count(1)
     for number, entry in enumerate(entries, 1):
         location = f"{path}, [[site]] {number}"
-        _check_keys(entry, _TABLES["site"], location)
-        counts = {kind: entry.get(kind, 0) for kind in numbers}
-        if any(type(count) is not int or count < 0 for count in counts.values()):
+        _check_keys(entry, _SITE_KEYS, location)
+        node_count = entry.get("nodes", 0)
+        client_count = entry.get("clients", 0)
+        if any(type(count) is not int or count < 0 for count in (node_count, client_count)):
             raise InputError(f"--topology {location}: nodes and clients are whole numbers of 0 or more")
         name = str(entry.get("name", f"site{number}"))
         if name in sites:
             raise InputError(f"--topology {location}: there is another site {name!r}")
 
         # Hosts are numbered across all sites: n1, n2, ... and c1, c2, ...
-        sites[name] = [f"{kind[0]}{next(numbers[kind])}" for kind, count in counts.items() for _ in range(count)]
+        sites[name] = [f"n{next(node_numbers)}" for _ in range(node_count)]
+        sites[name] += [f"c{next(client_numbers)}" for _ in range(client_count)]
         inside[name] = _read_quality(entry.get("inside", {}), PERFECT, f"{location}, inside")
     return sites, inside
 
@@ -363,7 +374,8 @@ def _read_links(entry: Mapping[str, Any], hosts: Mapping[str, list[str]], locati
                 f"--topology {location}: {side} = {name!r} is neither a site nor a host (available: {available})"
             )
         ends.append(hosts[name])
-    links = [Link(source, target) for source in ends[0] for target in ends[1] if source != target]
+    sources, targets = ends
+    links = [Link(source, target) for source in sources for target in targets if source != target]
     return links if entry.get("one_way") else [*links, *(link.reverse for link in links)]
 
 

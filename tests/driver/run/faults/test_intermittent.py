@@ -63,7 +63,7 @@ def test_a_failure_on_the_way_is_told_when_it_is_healed():
     fault = Intermittent("intermittent-partial", 0.001)
     fault.start(target, Random(1))
     assert target.twice.wait(10)
-    fault._work.wait(10)
+    fault._background.wait(10)
     with pytest.raises(RaftmonError, match="the monitor is gone"):
         fault.stop(target)
 
