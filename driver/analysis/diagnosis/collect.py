@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import pickletools
 import re
 import sqlite3
@@ -368,7 +369,7 @@ class RecordedGroup(NamedTuple):
         # Each follower's first acknowledgement of an index that reached the leader, perhaps late.
         acknowledged = """
             SELECT min(time_ns) FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2
-                AND log_index >= ?3 AND time_ns >= ?4
+                AND log_index >= ?3 AND time_ns >= ?4 AND term < ?5
                 AND (delivered IS NOT 0 OR verdict LIKE 'delay Msg%' OR verdict LIKE 'hold Msg%')
             GROUP BY source ORDER BY 1
         """
@@ -382,7 +383,12 @@ class RecordedGroup(NamedTuple):
             index = row["log_index"]
             leader = row["source"]
             sent_ns = row["time_ns"]
-            quorum_ns = self.quorum_ns(time for (time,) in self.rows(acknowledged, leader, index, sent_ns))
+
+            # From the term of a replacement on, acknowledgements of this index are those of another entry.
+            replaced = self.replaced(row)
+            _, replaced_in_term, _ = replaced or (None, math.inf, None)
+            acks = self.rows(acknowledged, leader, index, sent_ns, replaced_in_term)
+            quorum_ns = self.quorum_ns(time for (time,) in acks)
             quorum_known = quorum_ns is not None or self.value(any_indexed_response, leader) is not None
             if is_doubted:
                 quorum_ns = None
@@ -395,7 +401,7 @@ class RecordedGroup(NamedTuple):
                 quorum_ns=quorum_ns,
                 packet=row["first_packet"],
                 quorum_known=quorum_known,
-                replaced=self.replaced(row),
+                replaced=replaced,
                 number=self.number(row),
             )
 

@@ -159,6 +159,15 @@ def test_of_several_groups_that_one_is_asked_whose_log_has_the_write(wire):
     assert [(one.index, one.leader) for one in found.entries] == [(4, "n2")]
 
 
+@pytest.mark.parametrize(("later_index", "quorum_ns"), [(4, None), (5, 40)])
+def test_acknowledgements_of_a_replacing_entry_are_no_quorum(wire, later_index, quorum_ns):
+    entry(wire, message(wire, 20, "MsgApp", "n1", "n2", entries=1, index=3), 4, b"12", key="k")
+    entry(wire, message(wire, 30, "MsgApp", "n2", "n1", term=2, entries=1), later_index, b"7", key="j", term=2)
+    message(wire, 40, "MsgAppResp", "n3", "n1", term=3, index=5)
+    write = Operation(0, "write", "k", 12, 10, 50, Outcome.OK, node="n1")
+    assert collect(wrong(write), History([write]), wire, [], {}, 0).operations[0].entries[0].quorum_ns == quorum_ns
+
+
 def test_an_answer_that_was_not_delivered_is_none(wire):
     entry(wire, message(wire, 20, "MsgApp", "n1", "n2", entries=1, index=3), 4, b"12", key="k")
     message(wire, 21, "MsgApp", "n1", "n3")
