@@ -15,6 +15,7 @@ from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
     LEADS,
+    delivered,
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
@@ -130,11 +131,14 @@ def _read_with_late_responses(raft: TestRaft, *, earlier_read_waits: bool) -> No
     raft.wait_held(late)
 
     with raft.paused(old):
-        append = _overwrite(raft, key, new, third)
+        # If reads are entries, a leader that waits for the held response has sent this one to the third node alone.
+        is_third_ahead = raft.sent(f"{old}->{third} MsgApp entries > 0", delivered)
+        successor, voter = (third, new) if is_third_ahead else (new, third)
+        append = _overwrite(raft, key, successor, voter)
         read = reader.begin()
     read.succeeded(raft.traits.election_timeout_s[0] / 5)  # the read must arrive before the responses
     raft.release(late)
-    reader.check(read, f"when responses arrived that {new} had sent before it became the leader", append)
+    reader.check(read, f"when responses arrived that {new} had sent before {successor} became the leader", append)
 
 
 def test_new_leader_reads_after_commit(raft: TestRaft) -> None:
