@@ -175,9 +175,9 @@ def other_interpretations(
     operations = history.operations
     names = sorted({name for operation in operations for name in operation.extra or ()})
     for matters, change, possibility, advice in _FIELDS:
-        for name in [name for name in names if matters(parse_field_name(name).words[1])][:_MAX_FIELDS]:
+        for name in [name for name in names if matters(parse_field_name(name).unitless)][:_MAX_FIELDS]:
             replaced = [
-                change(operation, (operation.extra or {}).get(name), parse_field_name(name).words[1])
+                change(operation, (operation.extra or {}).get(name), parse_field_name(name).unitless)
                 for operation in operations
             ]
             if any(

@@ -20,9 +20,10 @@ def text(value: bytes | None) -> str | None:
     """Return a value as text, or None. Long values become their first bytes and a digest, so they can be compared."""
     if value is None:
         return None
+    if len(value) > RECORDED_BYTES:
+        # The message database keeps only the beginning, so the rest gets a separate digest that can be cut off.
+        return f"{recorded_text(value[:RECORDED_BYTES], len(value))}:{_digest(value[RECORDED_BYTES:])}"
     if len(value) > _LONGEST_VALUE:
-        if len(value) > RECORDED_BYTES:
-            return f"{recorded_text(value[:RECORDED_BYTES], len(value))}:{_digest(value[RECORDED_BYTES:])}"
         return f"{value[:_SHOWN_BYTES].decode('latin-1')}…{_digest(value)}"
     try:
         return value.decode()

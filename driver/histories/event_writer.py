@@ -48,6 +48,7 @@ def why_not_recordable(value: Any) -> str | None:
     if kind is int:
         return None if -(1 << 63) <= value < 1 << 64 else "an integer beyond 64 bits"
     if kind is str and len(value) <= MOST_BYTES // 4 and value.isascii():
+        # The usual case, which needs no trial encoding.
         return None
 
     try:
@@ -78,7 +79,10 @@ def _describe_non_finite(value: Any) -> str | None:
     if isinstance(value, dict):
         value = [*value, *value.values()]
     if isinstance(value, list | tuple):
-        return next((problem for item in value if (problem := _describe_non_finite(item)) is not None), None)
+        for item in value:
+            problem = _describe_non_finite(item)
+            if problem is not None:
+                return problem
     return None
 
 

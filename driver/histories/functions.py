@@ -113,28 +113,41 @@ _NAMESPACE = re.compile(r".*[/.:]")
 
 
 def function_named(name: str, *, loosely: bool = True) -> str:
-    """Return the usual name of a function: ``cas`` for ``CompareAndSwap``. Others are unchanged."""
+    """Return the usual name of a function: ``cas`` for ``CompareAndSwap``. Others are unchanged.
+
+    ``loosely`` also accepts ambiguous synonyms, such as ``store`` for ``write``.
+    """
     name = name.strip().removeprefix(":")  # a keyword of Clojure's
     lower = name.lower()
     plain = re.sub(r"[\s_-]+", "", name).lower()
     if lower in VOCABULARY:
         return lower
-    return _OTHER_NAMES.get(plain) or (_LOOSE_NAMES.get(plain, name) if loosely else name)
+    if plain in _OTHER_NAMES:
+        return _OTHER_NAMES[plain]
+    return _LOOSE_NAMES.get(plain, name) if loosely else name
 
 
 def normalize_functions(names: Sequence[str]) -> list[str]:
     """Return the usual names of a history's functions, without a common prefix (``:register/read``)."""
-    prefixes = {_NAMESPACE.match(name) for name in names}
-    if len({prefix and prefix[0] for prefix in prefixes}) == 1 and None not in prefixes:
+    matches = [_NAMESPACE.match(name) for name in names]
+    prefixes = {match[0] for match in matches if match}
+    if all(matches) and len(prefixes) == 1:
         unprefixed = [function_named(_NAMESPACE.sub("", name), loosely=False) for name in names]
-        names = unprefixed if {*unprefixed} <= VOCABULARY.keys() else names
+        if all(name in VOCABULARY for name in unprefixed):
+            names = unprefixed
 
-    names = [function_named(name, loosely=False) for name in names]
+    return _rename_queue_functions([function_named(name, loosely=False) for name in names])
 
-    # A history with put and take, say, and without reads is that of a queue.
+
+def _rename_queue_functions(names: list[str]) -> list[str]:
+    """Rename a pair such as ``put`` and ``take`` to ``enqueue`` and ``dequeue``, unless the history has reads."""
     present = {name.lower() for name in names}
-    queue_functions = next(
-        (pair.split() for pair in _QUEUE_FUNCTION_PAIRS if {*pair.split()} <= present and not READS & present), []
-    )
-    queue_names = dict(zip(queue_functions, ("enqueue", "dequeue"), strict=False))
-    return [queue_names.get(name.lower(), name) for name in names]
+    if READS & present:
+        return names
+
+    for pair in _QUEUE_FUNCTION_PAIRS:
+        producing, consuming = pair.split()
+        if producing in present and consuming in present:
+            queue_names = {producing: "enqueue", consuming: "dequeue"}
+            return [queue_names.get(name.lower(), name) for name in names]
+    return names

@@ -74,7 +74,7 @@ class Values:
     _codes: dict[Any, int] = field(default_factory=dict)
 
     def code(self, value: Any) -> int:
-        """Return the code of ``value``."""
+        """Return the index of ``value`` in ``objects``. A new value is appended first."""
         frozen = freeze(value)
         code = self._codes.get(frozen)
         if code is None:
@@ -83,13 +83,17 @@ class Values:
         return code
 
     def codes(self, values: Sequence[Any]) -> Iterable[int]:
-        """Return the code of each value. Plain values are looked up without Python code per item."""
-        if set(map(type, values)) - {int, str, type(None)}:
+        """Return ``code(value)`` for each value. Integers, texts and None take a faster path, in bulk."""
+        are_plain = set(map(type, values)) <= {int, str, type(None)}
+        if not are_plain:
             return map(self.code, values)
 
-        new_values = [*dict.fromkeys(values)]  # they are their own frozen form
-        new_values = [value for value in new_values if value not in self._codes] if self._codes else new_values
-        self._codes.update(zip(new_values, range(len(self.objects), len(self.objects) + len(new_values)), strict=True))
+        new_values = list(dict.fromkeys(values))  # without duplicates
+        if self._codes:
+            new_values = [value for value in new_values if value not in self._codes]
+        first_code = len(self.objects)
+        new_codes = range(first_code, first_code + len(new_values))
+        self._codes.update(zip(new_values, new_codes, strict=True))
         self.objects += new_values
         return map(self._codes.__getitem__, values)
 
@@ -113,17 +117,15 @@ MAX_DEPTH = 100
 
 def too_deep(value: Any) -> bool:
     """Whether the nesting of lists and dicts in ``value`` exceeds MAX_DEPTH."""
-    level = [value]
+    containers = [value] if isinstance(value, list | dict) else []
     for _ in range(MAX_DEPTH):
-        level = [
-            inner
-            for item in level
-            if isinstance(item, list | dict)
-            for inner in (item.values() if isinstance(item, dict) else item)
-            if isinstance(inner, list | dict)
-        ]
-        if not level:
+        next_level = []
+        for container in containers:
+            items = container.values() if isinstance(container, dict) else container
+            next_level += [item for item in items if isinstance(item, list | dict)]
+        if not next_level:
             return False
+        containers = next_level
     return True
 
 
@@ -179,7 +181,7 @@ class Columns:
         return mask
 
     def operation(self, row: int) -> Operation:
-        """Return row ``row`` as an Operation."""
+        """Build the Operation in one row, by looking up the codes of its function, key, outcome, node and host."""
         return_ns = int(self.return_ns[row])
         process = int(self.process[row])
         node, host = self.places[int(self.place[row])]
@@ -196,6 +198,7 @@ class Columns:
             host,
         )
 
+        # Fields that few operations have, such as an error, are not stored as columns.
         for name, value in self.rare.get(row, {}).items():
             setattr(operation, name, value)
         return operation
@@ -230,7 +233,11 @@ class Columns:
 
     @classmethod
     def of(cls, operations: Iterable[Operation]) -> Columns:
-        """Return the columns of ``operations``, in their order."""
+        """Return the columns of ``operations``, in their order.
+
+        Functions, keys and (node, host) pairs are stored as indexes into tables of their distinct values. Fields that
+        few operations have go into ``rare``, by row.
+        """
         rows = list(operations)
         f_names = Values()
         keys = Values()

@@ -124,5 +124,7 @@ def was_there(extra: dict[str, Any] | None) -> bool | None:
     """Return whether an operation found its key or element, or None. ``deleted`` is the number that etcd removed."""
     if not extra:
         return None
-    presence = next((extra[name] for name in (FOUND, "deleted", MAY_HAVE_FOUND) if name in extra), None)
-    return bool(presence) if isinstance(presence, int) else None
+    for name in (FOUND, "deleted", MAY_HAVE_FOUND):
+        if name in extra:
+            return bool(extra[name]) if isinstance(extra[name], int) else None
+    return None

@@ -57,6 +57,7 @@ def simulate(
         heapq.heappush(pending, (call_ns + rng.randint(0, latency_ns), process, process, call_ns))
 
     for number in range(operations):
+        # Operations are applied in the order in which they take effect, so the history is linearizable.
         effect_ns, _, process, call_ns = heapq.heappop(pending)
         deed = behaviour(state, rng, process)
         response_lost = rng.random() < indefinite
@@ -78,6 +79,7 @@ def simulate(
             next_process = next_process + 1
         history.append(operation)
 
+        # After a short pause, the process calls its next operation.
         call_ns = return_ns + rng.randint(1, max(1, latency_ns // 5))
         heapq.heappush(pending, (call_ns + rng.randint(0, latency_ns), processes + number, process, call_ns))
 
@@ -98,6 +100,7 @@ def register_deeds(
     values = iter(range(1, 1 << 62))
 
     def behave(state: dict[str, Any], rng: random.Random, process: int) -> Deed:
+        """Draw a random operation on a random key, and return it with the state after it."""
         key = f"k{rng.randrange(keys)}"
         choice = rng.random()
         current = state.get(key)
@@ -111,9 +114,8 @@ def register_deeds(
             stale = rng.randint(0, new)
             if stale != current:
                 reports_value = rng.random() < tell
-                return Deed(
-                    "cas", [stale, new], state, key, Outcome.FAIL, current if reports_value else None, reports_value
-                )
+                seen = current if reports_value else None
+                return Deed("cas", [stale, new], state, key, Outcome.FAIL, seen=seen, has_seen=reports_value)
         elif choice < write + cas + delete:
             return Deed("delete", None, {**state, key: None}, key)
         return Deed("read", current, state, key)

@@ -16,11 +16,12 @@ from raftmon.driver.histories.operation import Operation, Outcome
 
 MAX_LINES = 40
 MAX_TEXT = 100
+_MAX_COLUMNS_PER_TIME = 6
 BAR_WIDTH = 60
 
 
 def name_operation(operation: Operation) -> str:
-    """Return a short description of an operation."""
+    """Return a short description of an operation: ``write x 1``, ``read x -> 1``, or ``r x 1 ; w y 2`` for a txn."""
     if operation.f == "txn" and isinstance(operation.value, (list, tuple)):
         text = " ; ".join(
             " ".join(map(_format_value, item)) for item in operation.value if isinstance(item, (list, tuple))
@@ -44,10 +45,13 @@ def _format_value(value: Any) -> str:
 
 
 def bars(operations: Sequence[Operation]) -> list[str]:
-    """Return one bar per operation, with the order of all calls and returns, but not their distances."""
+    """Return one bar per operation, with the order of all calls and returns, but not their distances.
+
+    A bar is ``|====|``, or ``|....>`` if the operation never returned.
+    """
     times = {operation.call_ns for operation in operations}
     times.update(operation.return_ns for operation in operations if operation.return_ns is not None)
-    step = max(1, min(6, BAR_WIDTH // (len(times) + 1)))
+    step = max(1, min(_MAX_COLUMNS_PER_TIME, BAR_WIDTH // (len(times) + 1)))
     column_at = {time_ns: rank * step for rank, time_ns in enumerate(sorted(times))}
     end = len(times) * step
 
@@ -57,8 +61,9 @@ def bars(operations: Sequence[Operation]) -> list[str]:
         if operation.return_ns is None:
             bar = "|" + "." * max(end - left - 1, 1) + ">"
         else:
-            bar = "|" + "=" * max(column_at[max(operation.return_ns, operation.call_ns)] - left - 1, 0) + "|"
-        lines.append(f"{' ' * left + bar:<{end + 2}}")
+            right = column_at[max(operation.return_ns, operation.call_ns)]
+            bar = "|" + "=" * max(right - left - 1, 0) + "|"
+        lines.append((" " * left + bar).ljust(end + 2))
     return lines
 
 

@@ -50,6 +50,7 @@ def events_of(history: History) -> Iterator[Event]:
         if operation.return_ns is not None:
             timed_events.append((operation.return_ns, 1, number, _completion(operation, common, operation.return_ns)))
         elif operation.error is not None or operation.extra:
+            # The operation never returned, but only a completion can carry these fields.
             timed_events.append((operation.call_ns, 1, number, _completion(operation, common, operation.call_ns)))
 
     timed_events.sort(key=lambda entry: entry[:3])
@@ -67,8 +68,11 @@ def _assign_processes(columns: Columns) -> list[int]:
     """Return the process of each operation for writing. None is negative, and each has one operation at a time."""
     ended = (columns.outcome != OUTCOMES.index(Outcome.INFO)) & (columns.return_ns != NEVER)
     end = np.where(ended, columns.return_ns, columns.call_ns) + 1  # at equal times, invocations are written first
-    process, _ = assign_processes(columns.process, columns.call_ns, end, ~ended)
-    written: list[int] = np.where(process < 0, process.max(initial=-1) - process, process).tolist()
+    process, _ = assign_processes(columns.process, columns.call_ns, end, open_ended=~ended)
+
+    # Named clients have the numbers -1, -2, …, which become highest + 1, highest + 2, …
+    highest = process.max(initial=-1)
+    written: list[int] = np.where(process < 0, highest - process, process).tolist()
     return written
 
 
@@ -77,11 +81,9 @@ def _argument_of(operation: Operation) -> Any:
     if operation.f in _WITHOUT_ARGUMENT:
         return None
     value = operation.value
-    return (
-        [_without_result(part) for part in value]
-        if operation.f in _WITH_MICRO_OPERATIONS and isinstance(value, list | tuple)
-        else value
-    )
+    if operation.f in _WITH_MICRO_OPERATIONS and isinstance(value, list | tuple):
+        return [_without_result(part) for part in value]
+    return value
 
 
 def _without_result(part: Any) -> Any:
@@ -97,6 +99,7 @@ def _without_result(part: Any) -> Any:
 
 
 def _completion(operation: Operation, common: Event, time_ns: int) -> Event:
+    """Return the event that ends an operation. ``common`` has the fields that it shares with the invocation."""
     value = operation.value if operation.ok else _argument_of(operation)
     event: Event = {**common, "type": operation.outcome.value, "value": value, "time_ns": time_ns}
     if operation.has_seen:
@@ -145,30 +148,33 @@ def _format_function(name: str) -> str:
 def write_edn(history: History, file: BinaryIO) -> None:
     """Write all events to ``file`` as EDN, one per line."""
     keyed = keys_in_values(history)
-    is_set = "add" in history.functions() <= {"add", "remove", "read"}
+    functions = history.functions()
+    is_set = "add" in functions and functions <= {"add", "remove", "read"}
     for event in events_of(history):
         event["time"] = event.pop("time_ns")
         value = event["value"]
         key = event.pop("key")
         text = value_text(event["f"], value)
-        if (
-            is_set
-            and event["f"] == "read"
-            and isinstance(value, list)
-            and len({repr(element) for element in value}) == len(value)
-        ):
+        reads_set = is_set and event["f"] == "read" and isinstance(value, list)
+        if reads_set and len(set(map(repr, value))) == len(value):  # a set of EDN must not have duplicates
             text = "#{" + " ".join(map(edn, value)) + "}"
         if keyed and key is not None:
             text = f"[{edn(key)} {text}]"
         elif key is not None:
             event["key"] = key
+        file.write(_format_edn_line(event, text).encode())
 
-        fields = {"type": f":{event['type']}", "f": _format_function(event["f"]), "value": text}
-        if event["process"] == "nemesis":
-            fields["process"] = ":nemesis"
-        rest = {_NOT_IN_KEYWORDS.sub("-", name): edn(content) for name, content in event.items() if name not in fields}
-        ordered = {name: (fields | rest)[name] for name in _LEADING_FIELDS} | rest
-        file.write(("{" + ", ".join(f":{name} {formatted}" for name, formatted in ordered.items()) + "}\n").encode())
+
+def _format_edn_line(event: Event, formatted_value: str) -> str:
+    """Return an event as a line with an EDN map, the usual fields first: ``{:index 0, :time 5, …}``."""
+    special = {"type": f":{event['type']}", "f": _format_function(event["f"]), "value": formatted_value}
+    if event["process"] == "nemesis":
+        special["process"] = ":nemesis"
+    others = {_NOT_IN_KEYWORDS.sub("-", name): edn(content) for name, content in event.items() if name not in special}
+
+    fields = special | others
+    ordered = {name: fields[name] for name in _LEADING_FIELDS} | others
+    return "{" + ", ".join(f":{name} {text}" for name, text in ordered.items()) + "}\n"
 
 
 def keys_in_values(history: History) -> bool:
@@ -183,20 +189,26 @@ def value_text(f: str, parts: Any) -> str:
     """Return the value of an operation as EDN. Functions in transactions and logs are keywords."""
     if f not in ("txn", *_LOG_FUNCTIONS) or not isinstance(parts, list | tuple):
         return edn(parts)
-    named = [part for part in parts if isinstance(part, list | tuple) and part and isinstance(part[0], str)]
-    if len(named) != len(parts) or (f != "txn" and not {part[0] for part in named} <= _LOG_FUNCTIONS):
+    all_begin_with_function = all(
+        isinstance(part, list | tuple) and part and isinstance(part[0], str) for part in parts
+    )
+    if not all_begin_with_function:
         return edn(parts)
-    return "[" + " ".join(map(_format_micro_operation, named)) + "]"
+    if f != "txn" and any(part[0] not in _LOG_FUNCTIONS for part in parts):
+        return edn(parts)
+    return "[" + " ".join(map(_format_micro_operation, parts)) + "]"
 
 
 def _format_micro_operation(part: Sequence[Any]) -> str:
     """Return a part of a transaction as EDN: ``[:r "x" 1]``."""
     f, *rest = part
-    if f == "poll" and len(rest) == 1 and isinstance(rest[0], dict):  # by the names that sends give the logs
-        return (
-            "[:poll {" + ", ".join(f"{_format_log_name(log)} {edn(records)}" for log, records in rest[0].items()) + "}]"
-        )
-    words = [_format_log_name(rest[0]), *map(edn, rest[1:])] if f == "send" and rest else map(edn, rest)
+    if f == "poll" and len(rest) == 1 and isinstance(rest[0], dict):
+        entries = [f"{_format_log_name(log)} {edn(records)}" for log, records in rest[0].items()]
+        return "[:poll {" + ", ".join(entries) + "}]"
+
+    words = list(map(edn, rest))
+    if f == "send" and rest:
+        words[0] = _format_log_name(rest[0])  # sends and polls must spell a log's name alike
     return "[" + " ".join((f":{_SHORT_NAMES.get(f, f)}", *words)) + "]"
 
 
@@ -209,11 +221,9 @@ def write_append_kv(history: History, file: BinaryIO) -> None:
     """Write the lines of Porcupine's key-value files, or EDN if these cannot hold the history. They have no times."""
     columns = history.columns
     value_types = {type(value) for value in columns.value} - {type(None)}
-    if (
-        not history.functions() <= _PORCUPINE_FUNCTIONS
-        or not (value_types <= {str} or value_types <= {int})
-        or history.problems
-    ):
+    has_supported_functions = history.functions() <= _PORCUPINE_FUNCTIONS
+    has_uniform_values = value_types <= {str} or value_types <= {int}
+    if not has_supported_functions or not has_uniform_values or history.problems:
         write_edn(history, file)
         return
 
@@ -228,9 +238,11 @@ def _integer_as_text(value: Any) -> Any:
 
 
 def _write_text_log(history: History, file: BinaryIO) -> None:
+    """Write the events as lines of Jepsen's log: process, type, function, and the value or the error."""
     keyed = any(operation.key is not None for operation in history.operations)
     for event in events_of(history):
         if event["process"] == "nemesis":
+            # This last event carries the problems of the original file.
             for sentence, breaks in event[INHERITED]:
                 file.write(f"INFO  jepsen.util - :nemesis\t:info\t:convert\t{edn([sentence, breaks])}\n".encode())
             continue

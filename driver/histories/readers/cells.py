@@ -21,10 +21,10 @@ from raftmon.driver.histories.readers.porcupine_labels import means_absent
 from raftmon.driver.histories.readers.timestamps import plain_digits
 
 _CURLY = str.maketrans(dict.fromkeys("\u201c\u201d\u201e\u201f\u2033\uff02", '"'))
-_AS_JAVASCRIPT = re.compile(
-    r"""(?P<kept>"[^"\\]*(?:\\.[^"\\]*)*") | '(?P<text>[^'\\]*(?:\\.[^'\\]*)*)'
+_JSON5_TOKEN = re.compile(
+    r"""(?P<double_quoted>"[^"\\]*(?:\\.[^"\\]*)*") | '(?P<single_quoted>[^'\\]*(?:\\.[^'\\]*)*)'
     | (?P<left_out>//[^\n]* | /\*.*?\*/ | ,(?=\s*[}\]]))
-    | (?P<name>[A-Za-z_$][\w$]*)(?=\s*:) | (?P<nothing>\bundefined\b)""",
+    | (?P<bare_key>[A-Za-z_$][\w$]*)(?=\s*:) | (?P<undefined>\bundefined\b)""",
     re.VERBOSE | re.DOTALL,
 )
 _ESCAPE = re.compile(
@@ -57,21 +57,21 @@ def json5_to_json(text: str) -> str:
     """Convert JSON5, and objects as JavaScript prints them, to JSON."""
 
     def convert_token(match: re.Match[str]) -> str:
-        if match["text"] is not None:
+        if match["single_quoted"] is not None:
             # As ASCII, so that the parser joins the halves of a surrogate pair.
-            return json.dumps(_ESCAPE.sub(_decode_escape, match["text"]))
-        if match["name"]:
-            return f'"{match["name"]}"'
-        if match["nothing"]:
+            return json.dumps(_ESCAPE.sub(_decode_escape, match["single_quoted"]))
+        if match["bare_key"]:
+            return f'"{match["bare_key"]}"'
+        if match["undefined"]:
             return "null"
-        return match["kept"] or ""  # comments and trailing commas are removed
+        return match["double_quoted"] or ""  # comments and trailing commas are removed
 
-    return _AS_JAVASCRIPT.sub(convert_token, text)
+    return _JSON5_TOKEN.sub(convert_token, text)
 
 
-_NAME = re.compile(r"([{,]\s*)([A-Za-z_$][\w$]*)\s*:")
-_WORDS = {"None": "null", "undefined": "null", "True": "true", "False": "false"}
-_WORD = re.compile(rf'("[\w$]*"\s*:\s*)({"|".join(_WORDS)})(?=\s*[,}}])')
+_BARE_KEY = re.compile(r"([{,]\s*)([A-Za-z_$][\w$]*)\s*:")
+_JSON_LITERALS = {"None": "null", "undefined": "null", "True": "true", "False": "false"}
+_KEY_AND_LITERAL = re.compile(rf'("[\w$]*"\s*:\s*)({"|".join(_JSON_LITERALS)})(?=\s*[,}}])')
 
 _LONG_NUMBER = re.compile(r"\d{19}")  # what may not fit 64 bits, which orjson makes a fraction of
 
@@ -84,8 +84,10 @@ def quickly_json(text: str) -> Any:
     """
     if "\\" in text or ("'" in text and '"' in text) or _LONG_NUMBER.search(text):
         return None
-    plain = _NAME.sub(r'\1"\2":', text.replace("'", '"'))
-    plain = _WORD.sub(lambda match: match[1] + _WORDS[match[2]], plain)
+
+    # {a: 'x', b: None} becomes {"a": "x", "b": null}.
+    plain = _BARE_KEY.sub(r'\1"\2":', text.replace("'", '"'))
+    plain = _KEY_AND_LITERAL.sub(lambda match: match[1] + _JSON_LITERALS[match[2]], plain)
     try:
         return orjson.loads(plain)
     except orjson.JSONDecodeError:
@@ -95,10 +97,12 @@ def quickly_json(text: str) -> Any:
 def mended_json(text: str) -> Any:
     """Return the value in a line that is almost JSON, as Python or JavaScript print it. Raises ValueError if none."""
     text = text.strip("\ufeff \t\r\n").removesuffix(",")
-    if isinstance(quick := quickly_json(text), dict):
-        return quick
+    simple_object = quickly_json(text)
+    if isinstance(simple_object, dict):
+        return simple_object
 
     first_error: str | None = None  # not the error, whose traceback would keep this frame in memory
+    # Try JSON, JSON with curly quotes, a Python literal, and JSON5. The repair ``str`` changes nothing.
     for repair, parse in (
         (str, _DECODER.decode),
         (plain_quotes, _DECODER.decode),
@@ -137,11 +141,13 @@ def _normalize(value: Any) -> Any:
     return [_normalize(item) for item in value] if isinstance(value, list | tuple) else value
 
 
-_NOTHING = frozenset(("", "null", "none", "nil", "<nil>", "nan", "n/a", "#n/a"))
-BLANK = _NOTHING | {"-"}
+_NULL_WORDS = frozenset(("", "null", "none", "nil", "<nil>", "nan", "n/a", "#n/a"))
+BLANK = _NULL_WORDS | {"-"}
 """Texts, in lower case, that mean no time and no outcome. As a value, a dash may be a text."""
-_TRUTHS = {"TRUE": "true", "True": "true", "FALSE": "false", "False": "false"}  # spreadsheets and Python
+_JSON_BOOLEANS = {"TRUE": "true", "True": "true", "FALSE": "false", "False": "false"}  # spreadsheets and Python
 _INTEGRAL_FLOAT = re.compile(r"(-?\d{1,18})\.0+")
+_EXACT_FLOAT_LIMIT = 1 << 53
+_MAX_INTEGER_DIGITS = 18
 _MAX_CACHED_TEXTS = 1 << 16
 
 
@@ -153,7 +159,7 @@ class Memo(dict[str, Any]):
         self._make = make
 
     def __missing__(self, text: str) -> Any:
-        """Return the value, and cache it if the cache is not full."""
+        """Compute, cache and return the value. A full cache is emptied first."""
         if len(self) > _MAX_CACHED_TEXTS:
             self.clear()
         value = self[text] = self._make(text)
@@ -176,7 +182,7 @@ def value_of(text: str) -> Any:
     Empty cells and texts that mean nothing give None.
     """
     stripped = text.strip()
-    if stripped.lower() in _NOTHING:
+    if stripped.lower() in _NULL_WORDS:
         return None
 
     integral = _INTEGRAL_FLOAT.fullmatch(stripped)
@@ -184,22 +190,26 @@ def value_of(text: str) -> Any:
         return int(integral[1])
 
     try:
-        value = orjson.loads(_TRUTHS.get(stripped, stripped))
+        value = orjson.loads(_JSON_BOOLEANS.get(stripped, stripped))
     except orjson.JSONDecodeError:
         value = _parse_container(stripped, text) if stripped[0] in "[({#" else text
-    if isinstance(value, float) and value.is_integer() and abs(value) < 1 << 53:  # 1E+03 is a spreadsheet's 1000
-        return int(value)
-    if value is not text:
+    if isinstance(value, float) and value.is_integer() and abs(value) < _EXACT_FLOAT_LIMIT:
+        return int(value)  # 1E+03 is a spreadsheet's 1000
+    was_parsed = value is not text
+    if was_parsed:
         return text if isinstance(value, list | dict) and too_deep(value) else value
 
+    # The cell may be a number in other digits than ASCII's, such as full-width ones.
     digits = plain_digits(stripped)
-    return int(digits) if digits != stripped and digits.isdecimal() and len(digits) < 19 else text
+    if digits != stripped and digits.isdecimal() and len(digits) <= _MAX_INTEGER_DIGITS:
+        return int(digits)
+    return text
 
 
 def _parse_container(stripped: str, text: str) -> Any:
     """Return the list or map that Python or Clojure printed, or ``text`` if it is neither."""
     if stripped[0] == "(" and means_absent(stripped):
-        return text  # (empty)
+        return text  # a remark such as "(empty)" is not a list
 
     try:
         return _normalize(python_value(stripped))

@@ -52,12 +52,13 @@ def find_header(text: str) -> Header | None:
     for line in range(1, _MAX_ROWS_ABOVE_HEADER + 1):
         end = text.find("\n", begin)
         row = (text[begin:] if end < 0 else text[begin:end]).strip("\r")
-        for delimiter in sorted(filter(row.__contains__, _DELIMITERS), key=row.count, reverse=True):
+        delimiters = [delimiter for delimiter in _DELIMITERS if delimiter in row]
+        for delimiter in sorted(delimiters, key=row.count, reverse=True):  # the most frequent first
             cells: list[str] = next(_csv_reader(row, delimiter), [])
             if are_fields(cells):
-                return _with_units(
-                    Header(_make_unique(cells), delimiter, line, len(text) if end < 0 else end + 1), text
-                )
+                next_row_offset = len(text) if end < 0 else end + 1
+                header = Header(_make_unique(cells), delimiter, line, next_row_offset)
+                return _with_units(header, text)
         if end < 0:
             return None
         begin = end + 1
@@ -65,26 +66,37 @@ def find_header(text: str) -> Header | None:
 
 
 def _make_unique(cells: list[str]) -> tuple[str, ...]:
-    """Return unique names, by adding spaces to repeated ones."""
-    return tuple(
-        cell.strip() + " " * cells[:position].count(cell) if cell.strip() else " " * (position + 1)
-        for position, cell in enumerate(cells)
-    )
+    """Return unique names for the columns, by adding spaces: ``a,a`` gives "a" and "a "."""
+    names = []
+    for position, cell in enumerate(cells):
+        name = cell.strip()
+        if name:
+            earlier_copies = cells[:position].count(cell)
+            names.append(name + " " * earlier_copies)
+        else:
+            names.append(" " * (position + 1))  # unnamed columns differ by their number of spaces
+    return tuple(names)
 
 
 def _with_units(header: Header, text: str) -> Header:
-    """Return the header with the units in the row below it, if there is such a row. A dash means no unit."""
+    """Return the header with the units in the row below it, if there is such a row. A dash means no unit.
+
+    A column ``start`` with ``[ms]`` below it is renamed to ``start (ms)``.
+    """
     end = text.find("\n", header.begin)
     row = text[header.begin :] if end < 0 else text[header.begin : end]
-    cells = [cell.strip(" []():").lower() for cell in next(iter(_csv_reader(row, header.delimiter)), [])]
-    if len(cells) < len(header.names) or not any(cells) or not all(map(_UNIT.fullmatch, cells)):
+    raw_cells: list[str] = next(_csv_reader(row, header.delimiter), [])
+    units = [cell.strip(" []():").lower() for cell in raw_cells]
+    is_row_of_units = len(units) >= len(header.names) and any(units) and all(map(_UNIT.fullmatch, units))
+    if not is_row_of_units:
         return header
 
-    names = tuple(
-        f"{name} ({cell})" if cell in UNITS and role_of(name) in TIMES else name
-        for cell, name in zip(cells, header.names, strict=False)
-    )
-    return Header(names, header.delimiter, header.line + 1, len(text) if end < 0 else end + 1)
+    names = []
+    for unit, name in zip(units, header.names, strict=False):
+        is_time_with_unit = unit in UNITS and role_of(name) in TIMES
+        names.append(f"{name} ({unit})" if is_time_with_unit else name)
+    next_row_offset = len(text) if end < 0 else end + 1
+    return Header(tuple(names), header.delimiter, header.line + 1, next_row_offset)
 
 
 def is_table(text: str) -> bool:
@@ -115,49 +127,70 @@ def read_csv(text: str) -> Events:
         if not len(rows) % MEMORY_CHECK_INTERVAL:
             check_memory()
 
+    # Transpose the rows to one list per column.
     columns = dict(zip(header.names, map(list, zip(*rows, strict=True)), strict=True)) if rows else {}
     _check_cells(events, lines, columns)
     read_records(Records(lines, columns, texts=True), events)
 
-    if not events.calls and text[-1:] not in "\r\n":
+    rows_are_events = not events.calls  # and not complete operations
+    may_be_truncated = text[-1:] not in "\r\n"
+    if rows_are_events and may_be_truncated:
         check_last_line(events)
     extract_keys(events)
     return events
 
 
 def _explain_missing_header(text: str) -> str:
+    """Return a message that tells the user why no row of ``text`` was accepted as the header of a table."""
     if is_spaced(text):
         return "its columns stand apart by spaces alone: save the table with commas or tabs between them"
 
-    rows = [re.split(r"\s*[,;\t|]\s*", line) for line in text[:_HEADER_CHARACTERS].splitlines() if line.strip("|-: ")]
-    names, first = [*rows, [], []][:2]
-    return explain_missing_fields(dict(zip_longest(names, first[: len(names)], fillvalue=""))) or (
+    lines = [line for line in text[:_HEADER_CHARACTERS].splitlines() if line.strip("|-: ")]  # no Markdown rulers
+    rows = [re.split(r"\s*[,;\t|]\s*", line) for line in lines]
+    names = rows[0] if rows else []
+    first_values = rows[1][: len(names)] if len(rows) > 1 else []
+    first_record = dict(zip_longest(names, first_values, fillvalue=""))
+    return explain_missing_fields(first_record) or (
         "no row names the columns of a table: process, type, f, value for events, or process, f, value, start, end for "
         "operations"
     )
 
 
 def _guard_outer_spaces(text: str, delimiter: str) -> str:
-    """Return ``text`` with guards in the quoted cells that begin or end with a space."""
-    edge = rf"[{re.escape(delimiter)}\r\n]"
-    if '"' not in text or not re.search(rf'(?:^|{edge}) *"\s|\s" *(?:{edge}|$)', text):
+    """Protect the outer spaces of quoted cells, such as ``" a"``, from being stripped later.
+
+    The content of such a cell is put between two GUARD characters, which ``parse_cell`` removes.
+    """
+    boundary = rf"[{re.escape(delimiter)}\r\n]"
+    space_inside_quotes = rf'(?:^|{boundary}) *"\s|\s" *(?:{boundary}|$)'
+    if '"' not in text or not re.search(space_inside_quotes, text):
         return text
 
     def guard(cell: re.Match[str]) -> str:
-        inner = cell[2]
-        return cell[0] if inner == inner.strip() else f'{cell[1]}"{GUARD}{inner}{GUARD}"'
+        before, content = cell.groups()
+        return cell[0] if content == content.strip() else f'{before}"{GUARD}{content}{GUARD}"'
 
-    return re.sub(rf'((?:^|{edge}) *)"((?:[^"]|"")*)"', guard, text)
+    quoted_cell = rf'((?:^|{boundary}) *)"((?:[^"]|"")*)"'
+    return re.sub(quoted_cell, guard, text)
+
+
+def _last_required_column(header: Header) -> int:
+    """Return the index of the last column that a truncated row must reach to be usable.
+
+    An operation can do without its end. An event needs every cell, so the index is then behind the last column.
+    """
+    width = len(header.names)
+    roles = by_role(header.names)
+    rows_are_events = "type" in roles and "return" not in roles
+    if rows_are_events:
+        return width
+    required_names = [roles[role][0] for role in ("f", "key", "value", "call") if role in roles]
+    return max(map(header.names.index, required_names), default=width)
 
 
 def _read_rows(text: str, header: Header, events: Events) -> Iterator[tuple[int, list[str]]]:
     """Yield each row that is not empty, with the number of its first line and one cell per column."""
     width = len(header.names)
-    roles = by_role(header.names)
-    required_columns = [header.names.index(roles[role][0]) for role in ("f", "key", "value", "call") if role in roles]
-    min_cells = (
-        width if "type" in roles and "return" not in roles else max(required_columns, default=width)
-    )  # of one without an end
     unterminated_line = 0 if text[-1:] in "\r\n" else text.count("\n") + 1  # the line that may be cut off
 
     rows = _csv_reader(text, header.delimiter, header.begin)
@@ -169,7 +202,7 @@ def _read_rows(text: str, header: Header, events: Events) -> Iterator[tuple[int,
         next_line = first_line + rows.line_num
         cells = list(map(str.strip, cells))
         if not any(cells) or cells == names or cells[0].startswith("```"):
-            continue
+            continue  # an empty row, a repeated header, or the fence around pasted text
 
         if len(cells) > width and not any(cells[width:]):
             cells = cells[:width]
@@ -177,14 +210,17 @@ def _read_rows(text: str, header: Header, events: Events) -> Iterator[tuple[int,
             yield row_line, cells
         elif len(cells) < width and row_line == unterminated_line:
             events.complain(row_line, "the last line is cut off")
-            if len(cells) > min_cells:
-                yield row_line, cells[:-1] + [""] * (width - len(cells) + 1)
+            if len(cells) > _last_required_column(header):
+                intact_cells = cells[:-1]
+                yield row_line, intact_cells + [""] * (width - len(intact_cells))
         elif not cells[0].startswith("#"):  # a comment
             events.complain(row_line, f"{len(cells)} cells under {width} columns", READABLE)
 
     events.lines = next_line - first_line
-    if cells and "\n" in cells[-1] and _has_open_quote(text.split("\n", row_line - 1)[-1], header.delimiter):
-        events.complain(row_line, "a quote that never ends: what follows is part of its cell", READABLE)
+    if cells and "\n" in cells[-1]:
+        text_of_last_row = text.split("\n", row_line - 1)[-1]
+        if _has_open_quote(text_of_last_row, header.delimiter):
+            events.complain(row_line, "a quote that never ends: what follows is part of its cell", READABLE)
 
 
 def _has_open_quote(row: str, delimiter: str) -> bool:
@@ -202,10 +238,14 @@ def _check_cells(events: Events, lines: list[int], columns: dict[str, list[str]]
             continue
 
         for text in set(column):
-            damage = parse_time(text) if "E+" in text else None
             if text[:1] == "#" and _SPREADSHEET_ERROR.fullmatch(text):
                 damage = (
                     "is what a spreadsheet shows where it has none: widen the column or mend the formula, and save it"
                 )
-            if isinstance(damage, str) and (damage == ROUNDED or text[:1] == "#"):
-                events.complain(lines[column.index(text)], f"the value {text} {damage}", READABLE)
+            elif "E+" in text:
+                damage = str(parse_time(text))  # the parser of times knows how spreadsheets round
+                if damage != ROUNDED and text[:1] != "#":
+                    continue
+            else:
+                continue
+            events.complain(lines[column.index(text)], f"the value {text} {damage}", READABLE)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import sys
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.driver.histories.history import MAX_DEPTH
 
@@ -26,9 +26,12 @@ def value_end(data: bytes, position: int, tokens: re.Pattern[bytes], most: int =
         elif token[0] in (b"]", b"}", b")"):
             depth -= 1
         elif token.lastgroup:
-            continue
-        if depth <= 0:
-            return token.end() if depth == 0 else token.start()
+            continue  # only comments, tags and discards have a named group
+
+        if depth == 0:
+            return token.end()
+        if depth < 0:  # the bracket closes the surrounding collection
+            return token.start()
     return None
 
 
@@ -58,7 +61,20 @@ class EdnError(ValueError):
         self.cut = cut
 
 
+class _OpenCollection(NamedTuple):
+    """A collection whose closing bracket has not been read yet."""
+
+    opener: str
+    offset: int
+    items: list[Any]
+
+
+_FLATTENED = "top"
+"""Replaces the opener of the outer vector whose items are yielded one by one."""
+
+
 def _parse_atom(text: str) -> Any:
+    """Parse a keyword, literal, number or symbol of EDN. The suffixes N and M mark numbers of arbitrary precision."""
     if text[0] == ":":
         return text[1:]
     if text in _LITERALS:
@@ -71,12 +87,14 @@ def _parse_atom(text: str) -> Any:
 
 
 def _unescape_string(text: str) -> str:
+    """Replace the backslash escapes in the content of an EDN string by their characters."""
     if "\\" not in text:
         return text
 
     def unescape(match: re.Match[str]) -> str:
         code = match.group(1)
-        return chr(int(code[1:], 16)) if len(code) > 1 else _ESCAPES.get(code, code)
+        is_code_point = len(code) > 1  # such as u0041
+        return chr(int(code[1:], 16)) if is_code_point else _ESCAPES.get(code, code)
 
     return repair_surrogates(re.sub(r"\\(u[0-9a-fA-F]{4}|.)", unescape, text, flags=re.DOTALL))
 
@@ -89,22 +107,24 @@ def repair_surrogates(text: str) -> str:
 
 
 def _parse_scalar(match: re.Match[str]) -> Any:
+    """Return the value of an EDN token that is a string, an atom or a character."""
     if match["string"] is not None:
         return _unescape_string(match["string"])
     if match["atom"]:
         return _parse_atom(match["atom"])
     # A character is written as \a, \newline or \u0041.
     name = match["character"]
-    return (
-        repair_surrogates(chr(int(name[1:], 16))) if len(name) == 5 and name[0] == "u" else _CHARACTERS.get(name, name)
-    )
+    if len(name) == len("u0041") and name[0] == "u":
+        return repair_surrogates(chr(int(name[1:], 16)))
+    return _CHARACTERS.get(name, name)
 
 
 def _build_collection(opener: str, items: list[Any]) -> Any:
+    """Return a dict for a map, whose ``items`` are keys and values in turn, and the list for other collections."""
     if opener != "{":
         return items
-    pairs = iter(items)
-    return {name if isinstance(name, str) else repr(name): value for name, value in zip(pairs, pairs, strict=False)}
+    pairs = zip(items[::2], items[1::2], strict=False)
+    return {name if isinstance(name, str) else repr(name): value for name, value in pairs}
 
 
 def first_form(text: str) -> tuple[Any, str]:
@@ -123,7 +143,7 @@ def forms(  # noqa: C901  (one branch a kind of token)
     With ``flatten``, yield the items of top-level vectors and lists instead. ``ends`` receives the offset behind each
     value. Raises EdnError after the values before the error.
     """
-    stack: list[tuple[str, int, list[Any]]] = []
+    stack: list[_OpenCollection] = []
     position = 0
     end = len(text)
     pending_discards: list[int] = []  # depths at which the next value is to be thrown away
@@ -143,31 +163,32 @@ def forms(  # noqa: C901  (one branch a kind of token)
         if kind == "open":
             opener = match["open"]
             if flatten and not stack and opener in "[(":
-                opener = "top"
+                opener = _FLATTENED
                 flatten = False
-            stack.append((opener, start, []))
+            stack.append(_OpenCollection(opener, start, []))
             if len(stack) > MAX_DEPTH:
                 raise EdnError(f"a value nested more than {MAX_DEPTH} deep", start)
             continue
 
         if kind == "close":
-            if not stack or (stack[-1][0] != "top" and _CLOSES[stack[-1][0]] != match["close"]):
+            if not stack or (stack[-1].opener != _FLATTENED and _CLOSES[stack[-1].opener] != match["close"]):
                 raise EdnError(f"a {match['close']} that closes nothing", start)
             opener, start, items = stack.pop()
-            if opener == "top":
+            if opener == _FLATTENED:
                 continue
             value = _build_collection(opener, items)
         else:
             value = _parse_scalar(match)
 
+        # A value is complete: discard it, yield it, or add it to its collection.
         if pending_discards and pending_discards[-1] == len(stack):
             pending_discards.pop()
-        elif not stack or stack[-1][0] == "top":
+        elif not stack or stack[-1].opener == _FLATTENED:
             if ends is not None:
                 ends.append(position)
             yield start, value
         else:
-            stack[-1][2].append(value)
+            stack[-1].items.append(value)
 
-    if stack and stack[-1][0] != "top":
-        raise EdnError("the text ends inside a value", stack[-1][1], cut=True)
+    if stack and stack[-1].opener != _FLATTENED:
+        raise EdnError("the text ends inside a value", stack[-1].offset, cut=True)

@@ -12,6 +12,7 @@ _MARKS = (  # the longer ones first: UTF-32's little-endian mark begins with UTF
     (codecs.BOM_UTF16_LE, "utf-16"),
     (codecs.BOM_UTF16_BE, "utf-16"),
 )
+_MIN_SAMPLE_BYTES = 8
 _SAMPLE_BYTES = 4096
 
 
@@ -22,15 +23,19 @@ def _detect_wide_encoding(head: bytes) -> str | None:
             return name
 
     # In ASCII text, half of the bytes of UTF-16 are zero, and three quarters of those of UTF-32.
-    sample = head[: min(len(head), _SAMPLE_BYTES) & ~3]
-    if len(sample) < 8 or sample.count(0) * 3 < len(sample):
+    size = min(len(head), _SAMPLE_BYTES) // 4 * 4  # complete characters only
+    if size < _MIN_SAMPLE_BYTES:
+        return None
+    sample = head[:size]
+    share_of_zeros = sample.count(0) / size
+    if share_of_zeros < 1 / 3:
         return None
 
-    leading_zeros = sample[::4].count(0)
-    trailing_zeros = sample[3::4].count(0)
-    if sample.count(0) * 8 > len(sample) * 5:
-        return "utf-32-be" if leading_zeros > trailing_zeros else "utf-32-le"
-    return "utf-16-be" if sample[::2].count(0) > sample[1::2].count(0) else "utf-16-le"
+    width = 4 if share_of_zeros > 5 / 8 else 2
+    zeros_in_first_bytes = sample[::width].count(0)
+    zeros_in_last_bytes = sample[width - 1 :: width].count(0)
+    byte_order = "be" if zeros_in_first_bytes > zeros_in_last_bytes else "le"
+    return f"utf-{8 * width}-{byte_order}"
 
 
 def as_utf8(blocks: Iterator[bytes]) -> Iterator[bytes]:
@@ -39,9 +44,8 @@ def as_utf8(blocks: Iterator[bytes]) -> Iterator[bytes]:
     encoding = _detect_wide_encoding(block)
     decoder = None if encoding is None else codecs.getincrementaldecoder(encoding)(errors="replace")
     block = block.removeprefix(_BOM) if decoder is None else decoder.decode(block).encode()
-    has_mac_line_ends = (
-        b"\r" in block and b"\n" not in block
-    )  # lines as Macs ended them once, and spreadsheets on Macs do
+    has_mac_line_ends = b"\r" in block and b"\n" not in block  # spreadsheets on Macs still write them
+
     while block:
         yield block.replace(b"\r", b"\n") if has_mac_line_ends else block
         block = next(blocks, b"")

@@ -36,12 +36,12 @@ _OWN = re.compile(
     r"(?:list|range|if|guaranteed\w+|lease(?:Grant|Revoke)|defragment|compact)\b[^)]*\(?.* -> ", re.DOTALL
 )
 _VALUE = r'"[^"\\]*(?:\\.[^"\\]*)*"|<hash:\d+>|nil'
-_ARROW = re.compile(rf"(?:{_VALUE}|(?! -> ).)*", re.DOTALL)
+_BEFORE_ARROW = re.compile(rf"(?:{_VALUE}|(?! -> ).)*", re.DOTALL)
 _CONDITION = re.compile(r"(mod_rev|ver)\((.*?)\)==(\d+)")
-_LISTED = re.compile(r"\[(.*?)\], count: (\d+)(?=, |\)|$)", re.DOTALL)
+_LISTING = re.compile(r"\[(.*?)\], count: (\d+)(?=, |\)|$)", re.DOTALL)
 _ITEM = re.compile(rf"(.*?):({_VALUE})(?:,|$)", re.DOTALL)
 _BRANCHES = re.compile(r"if\((.*?)\)\.then\((.*)\)", re.DOTALL)
-_RANGES = {"get", "list", "range"}
+_READ_FUNCTIONS = {"get", "list", "range"}
 
 
 def is_described_by_etcd(text: str) -> bool:
@@ -50,14 +50,32 @@ def is_described_by_etcd(text: str) -> bool:
 
 
 def parse_etcd_description(text: str) -> dict[str, Any]:
-    """Return ``Input`` and ``Output`` of a description. Raises ValueError if it is not one of etcd's."""
-    arrow = _ARROW.match(text)
-    assert arrow is not None
-    response = text[arrow.end() + len(" -> ") :]
-    if (parsed := _parse_described_request(text[: arrow.end()])) is None:
+    """Convert a text such as ``put("k", "1") -> ok, rev: 2`` to the ``Input`` and ``Output`` of etcd's JSON reports.
+
+    Raises ValueError if the description is not one of etcd's.
+    """
+    before_arrow = _BEFORE_ARROW.match(text)
+    assert before_arrow is not None
+    parsed = _parse_described_request(before_arrow[0])
+    if parsed is None:
         raise ValueError(f"the description {text!r:.60} is none of etcd's")
     kind, conditions, then, otherwise = parsed
 
+    request: dict[str, Any] = {"Type": kind}
+    if kind == "range":
+        request["Range"] = then[0]["Range"]
+    elif kind == "txn":
+        request["Txn"] = {"Conditions": conditions, "OperationsOnSuccess": then, "OperationsOnFailure": otherwise}
+
+    response = text[before_arrow.end() + len(" -> ") :]
+    return {"Input": request, "Output": _parse_described_response(response, kind, then, otherwise)}
+
+
+def _parse_described_response(response: str, kind: str, then: list[Any], otherwise: list[Any]) -> dict[str, Any]:
+    """Convert a text such as ``success(ok), rev: 4`` to the ``Output`` of etcd's JSON reports.
+
+    ``then`` and ``otherwise`` are the steps in the two branches of the request.
+    """
     revision = re.search(r"(?:^|, )rev: (\d+)$", response)
     output: dict[str, Any] = {"Revision": int(revision[1]) if revision else 0}
     result = response[: revision.start()] if revision else response
@@ -68,27 +86,26 @@ def parse_etcd_description(text: str) -> dict[str, Any]:
     elif kind == "range":
         output["Range"] = _parse_results(result, then)[0]
     elif kind == "txn":
-        branch = re.fullmatch(r"(success|failure)\((.*)\)", result, re.DOTALL)
-        failed = branch is not None and branch[1] == "failure"
-        results = _parse_results(branch[2] if branch else result, otherwise if failed else then)
+        branch = re.fullmatch(r"(?P<name>success|failure)\((?P<results>.*)\)", result, re.DOTALL)
+        failed = branch is not None and branch["name"] == "failure"
+        steps = otherwise if failed else then
+        results = _parse_results(branch["results"] if branch else result, steps)
         output["Txn"] = {"Failure": failed, "Results": results}
-
-    request: dict[str, Any] = {"Type": kind}
-    if kind == "range":
-        request["Range"] = then[0]["Range"]
-    elif kind == "txn":
-        request["Txn"] = {"Conditions": conditions, "OperationsOnSuccess": then, "OperationsOnFailure": otherwise}
-    return {"Input": request, "Output": output}
+    return output
 
 
 def _parse_described_request(text: str) -> tuple[str, list[Any], list[Any], list[Any]] | None:
-    """Return the type, the conditions, and the operations for the case that these hold or do not hold."""
+    """Parse a request such as ``put("k", "1")`` or ``if(mod_rev(k)==2).then(…).else(…)``.
+
+    Return (type, conditions, steps if they hold, steps if they do not), or None if the text is unknown.
+    """
     call = parse_call(text, 0)
     if call is None:
         return None
     name, arguments, named, _ = call
 
     if name.startswith("guaranteed"):
+        # Kubernetes' transaction: change the key if it has the expected revision, otherwise read it.
         key = arguments[0]
         step = _put(key, arguments[1]) if name != "guaranteedDelete" else _delete(key)
         read = {"Type": "range-operation", "Range": {"Start": key, "End": ""}}
@@ -98,21 +115,26 @@ def _parse_described_request(text: str) -> tuple[str, list[Any], list[Any], list
         branches = _BRANCHES.match(text)
         if branches is None:
             return None
-        then, _, otherwise = branches[2].partition(").else(")
-        expected = [
-            {"Key": key, "ExpectedRevision" if kind == "mod_rev" else "ExpectedVersion": int(number)}
-            for kind, key, number in _CONDITION.findall(
-                branches[1] + ")" if not branches[1].endswith(")") else branches[1]
-            )
-        ]
-        return "txn", expected, _parse_steps(then), _parse_steps(otherwise)
+        conditions, both_branches = branches.groups()
+        then, _, otherwise = both_branches.partition(").else(")
+        return "txn", _parse_conditions(conditions), _parse_steps(then), _parse_steps(otherwise)
 
     if name in ("leaseGrant", "leaseRevoke", "defragment", "compact"):
         return name, [], [], []
     steps = _parse_steps(text)
     if not steps:
         return None
-    return "range" if len(steps) == 1 and "Range" in steps[0] else "txn", [], steps, []
+    is_single_read = len(steps) == 1 and "Range" in steps[0]
+    return ("range" if is_single_read else "txn"), [], steps, []
+
+
+def _parse_conditions(text: str) -> list[dict[str, Any]]:
+    """Return the conditions in a description such as ``mod_rev(a)==2 && ver(b)==1``."""
+    conditions = []
+    for kind, key, number in _CONDITION.findall(text):
+        field = "ExpectedRevision" if kind == "mod_rev" else "ExpectedVersion"
+        conditions.append({"Key": key, field: int(number)})
+    return conditions
 
 
 def _parse_steps(text: str) -> list[dict[str, Any]]:
@@ -121,7 +143,7 @@ def _parse_steps(text: str) -> list[dict[str, Any]]:
     offset = 0
     while (call := parse_call(text, offset)) is not None:
         name, arguments, named, offset = call
-        if name.split("[")[0] in _RANGES and arguments:
+        if name.split("[")[0] in _READ_FUNCTIONS and arguments:
             steps.append({"Type": "range-operation", "Range": _range_request(name, arguments, named)})
         elif name == "put" and len(arguments) >= 2:
             steps.append(_put(arguments[0], arguments[1]))
@@ -129,12 +151,16 @@ def _parse_steps(text: str) -> list[dict[str, Any]]:
             steps.append(_delete(arguments[0]))
         else:
             return []
-        offset += len(text[offset:]) - len(text[offset:].lstrip(", "))
+        rest = text[offset:].lstrip(", ")
+        offset = len(text) - len(rest)
     return steps
 
 
 def _range_request(name: str, arguments: list[Any], named: dict[str, Any]) -> dict[str, Any]:
-    """Return the ``Range`` of a report for a described get, range or list."""
+    """Convert the arguments of a get, range or list to the ``Range`` of etcd's JSON reports.
+
+    As in etcd's API, an empty ``End`` selects one key, and a zero byte selects all keys from ``Start`` on.
+    """
     first = str(arguments[0])
     if name == "get":
         end = ""
@@ -146,14 +172,14 @@ def _range_request(name: str, arguments: list[Any], named: dict[str, Any]) -> di
 
 
 def _put(key: Any, value: Any) -> dict[str, Any]:
-    return {"Type": "put-operation", "Put": {"Key": key, "Value": _value(value)}}
+    return {"Type": "put-operation", "Put": {"Key": key, "Value": _value_or_hash(value)}}
 
 
 def _delete(key: Any) -> dict[str, Any]:
     return {"Type": "delete-operation", "Delete": {"Key": key}}
 
 
-def _value(value: Any) -> dict[str, Any]:
+def _value_or_hash(value: Any) -> dict[str, Any]:
     hashed = re.fullmatch(r"<hash:(\d+)>", str(value))
     return {"Hash": int(hashed[1])} if hashed else {"Value": "" if value is None else str(value)}
 
@@ -163,27 +189,38 @@ def _parse_results(text: str, steps: list[dict[str, Any]]) -> list[dict[str, Any
     results: list[dict[str, Any]] = []
     for step in steps:
         text = text.lstrip(", ")
-        items: list[dict[str, Any]] = []
-        if step.get("Range", {}).get("End") and (listing := _LISTED.match(text)) is not None:
-            keys_only = step["Range"]["KeysOnly"]
-            pairs = [(key, "nil") for key in listing[1].split(",") if key] if keys_only else _ITEM.findall(listing[1])
-            items = [{"Key": key, "Value": _parse_literal(value)} for key, value in pairs]
-            results.append({"KVs": items, "Count": int(listing[2])})
+        reads_several_keys = step.get("Range", {}).get("End")
+        listing = _LISTING.match(text) if reads_several_keys else None
+        if listing is not None:
+            items_text, count = listing.groups()
+            items = _parse_listed_items(items_text, keys_only=step["Range"]["KeysOnly"])
+            results.append({"KVs": items, "Count": int(count)})
             text = text[listing.end() :]
             continue
 
-        match = re.match(rf"{_VALUE}|ok|deleted: (\d+)", text)
+        match = re.match(rf"{_VALUE}|ok|deleted: (?P<deleted>\d+)", text)
         token = match[0] if match else ""
-        if "Range" in step and token != "nil" and token:
+        deleted = int(match["deleted"] or 0) if match else 0
+        items = []
+        if "Range" in step and token not in ("nil", ""):
             items = [{"Key": step["Range"]["Start"], "Value": _parse_literal(token)}]
-        results.append({"KVs": items, "Count": len(items), "Deleted": int(match[1]) if match and match[1] else 0})
+        results.append({"KVs": items, "Count": len(items), "Deleted": deleted})
         text = text[len(token) :]
     return results
 
 
+def _parse_listed_items(text: str, *, keys_only: bool) -> list[dict[str, Any]]:
+    """Return the keys and values in ``a:"1",b:"2"``, or with ``keys_only`` in ``a,b``."""
+    pairs = [(key, "nil") for key in text.split(",") if key] if keys_only else _ITEM.findall(text)
+    return [{"Key": key, "Value": _parse_literal(value)} for key, value in pairs]
+
+
 def _parse_literal(text: str) -> dict[str, Any]:
+    """Parse a value such as ``"1"`` or ``nil``, by treating it as the argument of a call."""
     call = parse_call(f"value({text})", 0)
-    return _value(call[1][0] if call and call[1] else None)
+    if call is None or not call.arguments:
+        return _value_or_hash(None)
+    return _value_or_hash(call.arguments[0])
 
 
 _MAX_VALUE_BYTES = 19  # bytes of a value that reports keep; of longer ones they keep a hash
@@ -227,29 +264,34 @@ class EtcdRequest:
 
 
 def _parse_request(reported_input: Mapping[str, Any], output: Mapping[str, Any]) -> EtcdRequest:
-    """Parse a request. ``reported_input`` has its ``Type`` and the part of that name."""
+    """Convert the ``Input`` and ``Output`` of an operation in etcd's JSON reports to a request."""
     kind = str(reported_input.get("Type") or "unknown")
     if kind == "range":
-        body = reported_input.get("Range") or {}
-        result = output.get("Range") or {}
-        key_values = result.get("KVs")
-        revision = body.get("Revision") or 0
-        f = "range-read" if body.get("End") or revision else "read"
-        return EtcdRequest(
-            f,
-            body.get("Start") or body.get("Key"),
-            reported_value(key_values[0].get("Value")) if key_values and f == "read" else None,
-            reads=True,
-            steps=[{"Type": "range-operation", "Range": body}],
-            results=[result],
-            at=revision,
-        )
+        return _parse_range(reported_input.get("Range") or {}, output.get("Range") or {})
+    if kind == "txn":
+        return _parse_transaction(reported_input.get("Txn") or {}, output.get("Txn") or {})
+    revocation = reported_input.get("LeaseRevoke") or {}
+    return EtcdRequest(kind, value=revocation.get("LeaseID"))
 
-    if kind != "txn":
-        return EtcdRequest(kind, value=(reported_input.get("LeaseRevoke") or {}).get("LeaseID"))
 
-    body = reported_input.get("Txn") or {}
-    result = output.get("Txn") or {}
+def _parse_range(body: Mapping[str, Any], result: Mapping[str, Any]) -> EtcdRequest:
+    """Return a ``read`` for the current value of one key, and a ``range-read`` for several keys or an old revision."""
+    key_values = result.get("KVs")
+    revision = body.get("Revision") or 0
+    f = "range-read" if body.get("End") or revision else "read"
+    return EtcdRequest(
+        f,
+        key=body.get("Start") or body.get("Key"),
+        value=reported_value(key_values[0].get("Value")) if key_values and f == "read" else None,
+        reads=True,
+        steps=[{"Type": "range-operation", "Range": body}],
+        results=[result],
+        at=revision,
+    )
+
+
+def _parse_transaction(body: Mapping[str, Any], result: Mapping[str, Any]) -> EtcdRequest:
+    """Return a reported transaction with the steps of the branch that ran. ``result`` is empty without a response."""
     on_success = body.get("OperationsOnSuccess") or []
     on_failure = body.get("OperationsOnFailure") or []
     request = EtcdRequest(
@@ -278,28 +320,21 @@ def _parse_request(reported_input: Mapping[str, Any], output: Mapping[str, Any])
 
 
 def _log_fields(request: EtcdRequest, revision: Any) -> dict[str, Any]:
-    """Return the fields for the checker of the log. The request must have a response."""
+    """Return what an answered request changed, read and expected, for the checker of etcd's log of revisions."""
     fields: dict[str, Any] = {"revision": revision} if type(revision) is int and revision > 0 else {}
     changes = []
     reads = []
     for step, result in zip(request.steps, request.results, strict=False):
         if step.get("Type") == "range-operation":
-            key_range = step.get("Range") or {}
-            key_values = result.get("KVs") or ()
-            keys_only = {"keys": True} if key_range.get("KeysOnly") else {}
-            values = [None if keys_only else reported_value(item.get("Value")) for item in key_values]
-            items = [
-                [item.get("Key"), value, item.get("ModRevision")]
-                for item, value in zip(key_values, values, strict=True)
-            ]
-            is_truncated = (result.get("Count") or 0) > len(items)
-            span = {"from": key_range.get("Start"), "to": key_range.get("End") or "", "at": request.at}
-            reads.append({**span, "items": items, "cut": is_truncated, **keys_only})
+            reads.append(_describe_read(step.get("Range") or {}, result, request.at))
         elif step.get("Type") == "put-operation" or result.get("Deleted"):
             changes += _changes_of([step])
 
-    fields |= {} if request.reads else {"changes": changes}
-    fields |= {"reads": reads} if reads else {}
+    is_read_only = request.reads
+    if not is_read_only:
+        fields["changes"] = changes
+    if reads:
+        fields["reads"] = reads
     if request.conditions:
         expected = [
             [condition.get("Key"), condition.get("ExpectedRevision")]
@@ -308,6 +343,22 @@ def _log_fields(request: EtcdRequest, revision: Any) -> dict[str, Any]:
         ]
         fields |= {"expected": expected, "succeeded": bool(request.succeeded)}
     return fields
+
+
+def _describe_read(key_range: Mapping[str, Any], result: Mapping[str, Any], revision: int) -> dict[str, Any]:
+    """Return the keys that a range request asked for, and the [key, value, revision] of each item in its result."""
+    keys_only = key_range.get("KeysOnly")
+    items = []
+    for item in result.get("KVs") or ():
+        value = None if keys_only else reported_value(item.get("Value"))
+        items.append([item.get("Key"), value, item.get("ModRevision")])
+
+    is_truncated = (result.get("Count") or 0) > len(items)
+    span = {"from": key_range.get("Start"), "to": key_range.get("End") or "", "at": revision}
+    read = {**span, "items": items, "cut": is_truncated}
+    if keys_only:
+        read["keys"] = True
+    return read
 
 
 def _changes_of(steps: Sequence[Mapping[str, Any]]) -> list[list[Any]]:
@@ -332,6 +383,7 @@ _CLIENT_REPORT = re.compile(
     r'|\s*\[?\s*\{\s*"Re(?:quest|sponses)"\s*:.{0,200}?"(?:Key|Events)"\s*:',
     re.DOTALL,
 )  # whatever the order of the keys
+_UNKNOWN_NODE = 0  # the code of (None, None) in Events.places
 _TYPES = {"put-operation": "put", "delete-operation": "delete"}
 
 
@@ -343,14 +395,22 @@ def is_robustness_report(folder: Path) -> bool:
 def read_robustness(folder: Path) -> Events:
     """Return the operations and watches of all clients in ``folder``."""
     events = Events()
+    return add_reported(events, _read_client_files(folder, events))
+
+
+def _read_client_files(folder: Path, events: Events) -> Iterator[tuple[int, dict[str, Any], str, str]]:
+    """Yield (number, object, client, location) for the operations of all clients, and then for their watches."""
+    # Shorter names first, so that client-2 precedes client-10.
     clients = sorted(folder.glob("client-*"), key=lambda path: (len(path.name), path.name))
-    files = [path for name in (_OPERATIONS, _WATCH) for client in clients if (path := client / name).exists()]
-    objects = (
-        (item, path.parent.name, f"{path}: object {position}")
-        for path in files
-        for position, item in _read_objects(text_of(path.read_bytes()), str(path), events)
-    )
-    return add_reported(events, ((number, *entry) for number, entry in enumerate(objects, 1)))
+    number = 0
+    for file_name in (_OPERATIONS, _WATCH):
+        for client in clients:
+            path = client / file_name
+            if not path.exists():
+                continue
+            for position, item in _read_objects(text_of(path.read_bytes()), str(path), events):
+                number += 1
+                yield number, item, client.name, f"{path}: object {position}"
 
 
 def read_report(text: str) -> Events:
@@ -382,8 +442,9 @@ def add_reported(events: Events, items: Iterable[tuple[int, Mapping[str, Any], A
     ``items`` are (number, object, client, location for messages).
     """
     rows: list[tuple[Any, ...]] = []
-    rare: dict[int, dict[str, Any]] = {}
-    for events.lines, item, client, where in items:
+    extra_fields: dict[int, dict[str, Any]] = {}
+    for number, item, client, where in items:
+        events.lines = number
         is_watch = "Call" not in item and ("Responses" in item or "Request" in item)
         parsed = _watch_row(events, item, client) if is_watch else _operation_row(events, item, client)
         if parsed is None:
@@ -392,9 +453,9 @@ def add_reported(events: Events, items: Iterable[tuple[int, Mapping[str, Any], A
 
         row, fields = parsed
         if fields:
-            rare[len(rows)] = fields
-        rows.append((events.lines, *row, 0))
-    events.add_operations(rows, rare)
+            extra_fields[len(rows)] = fields
+        rows.append((number, *row, _UNKNOWN_NODE))
+    events.add_operations(rows, extra_fields)
     return events
 
 
@@ -420,6 +481,7 @@ def _operation_row(events: Events, item: Mapping[str, Any], client: Any) -> _Row
     elif output.get("ClientError"):
         outcome = FAIL
     elif error or is_partial or type(return_ns) is not int or not output:
+        # Without a complete response, a write may or may not have happened. A read changed nothing.
         outcome = FAIL if request.reads else INFO
     else:
         outcome = OK
@@ -429,18 +491,16 @@ def _operation_row(events: Events, item: Mapping[str, Any], client: Any) -> _Row
         extra = _log_fields(request, output.get("Revision"))
     else:
         extra = {"requested": request.changes} if request.changes else {}
+    if error:
+        extra["error"] = error
 
-    row = (
-        events.process_code(item.get("ClientId", item.get("ClientID", client))),
-        events.f_names.code(request.f),
-        events.keys.code(request.key),
-        None if request.f == "read" else request.value,
-        request.value if request.f != "read" or outcome == OK else None,
-        call_ns,
-        return_ns if type(return_ns) is int and return_ns < INTEGER_LIMIT else None,
-        outcome,
-    )
-    return row, {**extra, **({"error": error} if error else {})}
+    process = events.process_code(item.get("ClientId", item.get("ClientID", client)))
+    argument = None if request.f == "read" else request.value
+    result = request.value if request.f != "read" or outcome == OK else None
+    end_ns = return_ns if type(return_ns) is int and return_ns < INTEGER_LIMIT else None
+    f = events.f_names.code(request.f)
+    key = events.keys.code(request.key)
+    return (process, f, key, argument, result, call_ns, end_ns, outcome), extra
 
 
 def _watch_row(events: Events, item: Mapping[str, Any], client: Any) -> _Row:
@@ -448,33 +508,30 @@ def _watch_row(events: Events, item: Mapping[str, Any], client: Any) -> _Row:
     request = item.get("Request") or {}
     reported_responses = item.get("Responses") or []
     key = request.get("Key") if request.get("Key") and not request.get("WithPrefix") else None
-    responses = [
-        {
-            "revision": response.get("Revision"),
-            "time_ns": response.get("Time"),
-            "events": [
-                _convert_watch_event(event, bool(request.get("WithPrevKV"))) for event in response.get("Events") or ()
-            ],
-        }
-        for response in reported_responses
-        if isinstance(response, dict) and not response.get("Error")
-    ]
+    with_previous = bool(request.get("WithPrevKV"))
+
+    responses: list[dict[str, Any]] = []
+    for response in reported_responses:
+        if isinstance(response, dict) and not response.get("Error"):
+            changes = [_convert_watch_event(event, with_previous) for event in response.get("Events") or ()]
+            responses.append({"revision": response.get("Revision"), "time_ns": response.get("Time"), "events": changes})
 
     times = [response["time_ns"] for response in responses if isinstance(response["time_ns"], int)] or [0]
     row = (
         events.process_code(f"{client} watch {events.lines}"),
         events.f_names.code("watch"),
         events.keys.code(key),
-        None,
-        responses,
-        min(times),
-        max(times),
+        None,  # argument
+        responses,  # result
+        min(times),  # call
+        max(times),  # return
         OK,
     )
-    return row, {"start_revision": request.get("Revision") or 0, "prev_kv": bool(request.get("WithPrevKV"))}
+    return row, {"start_revision": request.get("Revision") or 0, "prev_kv": with_previous}
 
 
 def _convert_watch_event(event: Mapping[str, Any], with_previous: bool) -> dict[str, Any]:
+    """Convert a watch event of etcd's reports to raftmon's fields. ``prev`` is the key's state before the event."""
     kind = _TYPES.get(str(event.get("Type")), str(event.get("Type")))
     converted = {"type": kind, "key": event.get("Key"), "revision": event.get("Revision")}
     converted["value"] = None if kind == "delete" else reported_value(event.get("Value"))

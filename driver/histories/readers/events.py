@@ -48,6 +48,8 @@ NOTHING, PLAIN, NESTED, OF_LISTS = range(4)
 
 NO_KEY = 0  # Events.key of an event without one: the code of None
 
+_SAMPLE_BYTES = 20  # shown on each side of a byte that is not UTF-8
+_MAX_PROCESS_DIGITS = 18
 _MAX_LOOKBACK = 10_000  # events
 MAX_PROBLEMS = 1000  # a file of another kind would otherwise fill the memory with complaints
 
@@ -103,7 +105,7 @@ class Events:
     others: int = 0
     suppressed: int = 0
     clients: dict[int, NamedProcess] = field(default_factory=dict)
-    _names: dict[str, int] = field(default_factory=dict)
+    _code_by_name: dict[str, int] = field(default_factory=dict)
     _noted_code_page: bool = False
 
     def __post_init__(self) -> None:
@@ -117,6 +119,7 @@ class Events:
         """Reverse the order of the events."""
         for name in ("line", "time", "process", "type", "f", "key", "value", "shape", "index", "place"):
             getattr(self, name).reverse()
+        # Two fields are dicts by row, so their rows are renumbered.
         last = len(self) - 1
         self.rare = {last - row: fields for row, fields in self.rare.items()}
         self.fractions = {last - row: time for row, time in self.fractions.items()}
@@ -142,7 +145,9 @@ class Events:
         if offset is not None and not self._noted_code_page:
             self._noted_code_page = True
             line_start = data.rfind(b"\n", 0, offset) + 1
-            sample = decode_leniently(data[max(line_start, offset - 20) : offset + 20].partition(b"\n")[0])[0].strip()
+            surroundings = data[max(line_start, offset - _SAMPLE_BYTES) : offset + _SAMPLE_BYTES]
+            within_line = surroundings.partition(b"\n")[0]
+            sample = decode_leniently(within_line)[0].strip()
             note = (
                 f"{sample!r} is not written in UTF-8, and read as windows-1252. If letters look wrong, save the file "
                 "as UTF-8; the verdict is the same"
@@ -151,7 +156,7 @@ class Events:
         return text
 
     def _inherit_problems(self, problems: Any) -> None:
-        """Add the problems of the file from which this one was converted."""
+        """Add the problems of the file from which this one was converted: pairs of message and violated assumption."""
         for problem in problems if isinstance(problems, list) else ():
             if isinstance(problem, list) and len(problem) == 2 and all(isinstance(part, str) for part in problem):
                 sentence, breaks = problem
@@ -165,9 +170,9 @@ class Events:
             return int(process)
 
         name = str(process)
-        if name.isdecimal() and len(name) < 19:
+        if name.isdecimal() and len(name) <= _MAX_PROCESS_DIGITS:
             return int(name)
-        code = self._names.setdefault(name, -1 - len(self._names))
+        code = self._code_by_name.setdefault(name, -1 - len(self._code_by_name))
         self.clients.setdefault(code, NamedProcess(code, name))
         return code
 
@@ -191,6 +196,7 @@ class Events:
             self.complain(line, "an event without a process", READABLE)
             return
         if process == "nemesis":
+            # Jepsen's name for the process that injects faults. It is not a client.
             self.others += 1
             self._inherit_problems(event.get(INHERITED))
             return
@@ -212,37 +218,43 @@ class Events:
             self.complain(line, f"a value nested more than {MAX_DEPTH} deep", READABLE)
             return
 
-        time = event.get("time_ns", event.get("time"))
-        if time is not None and not (type(time) is int and abs(time) < INTEGER_LIMIT):
-            parsed_time = parse_time(time)
-            if isinstance(parsed_time, str):
-                self.complain(line, f"the time {time!r:.60} {parsed_time}", MONOTONIC)
-            time = None if isinstance(parsed_time, str) else parsed_time
-
         index = event.get("index")
         row = self.append(
-            line,
-            MISSING if time is None else time,
-            self.process_code(process),
-            code,
-            self.f_names.code(f),
-            self.keys.code(event.get("key")),
-            event.get("value"),
-            index if type(index) is int and abs(index) < INTEGER_LIMIT else MISSING,
-            self.places.code((_text(event.get("node")), _text(event.get("host")))),
+            line=line,
+            time=self._time_of(event, line),
+            process=self.process_code(process),
+            type=code,
+            f=self.f_names.code(f),
+            key=self.keys.code(event.get("key")),
+            value=event.get("value"),
+            index=index if type(index) is int and abs(index) < INTEGER_LIMIT else MISSING,
+            place=self.places.code((_text(event.get("node")), _text(event.get("host")))),
         )
         rare = {name: value for name, value in event.items() if name not in _COMMON}
         if rare:
             self.rare[row] = rare
 
+    def _time_of(self, event: dict[str, Any], line: int) -> int:
+        """Return the time of an event, or MISSING if it has none. An invalid time is also reported."""
+        time = event.get("time_ns", event.get("time"))
+        if time is None:
+            return MISSING
+
+        time_or_error = parse_time(time)
+        if isinstance(time_or_error, str):
+            self.complain(line, f"the time {time!r:.60} {time_or_error}", MONOTONIC)
+            return MISSING
+        return time_or_error
+
     def _pending_function(self, process: int) -> str | None:
         """Return the function of the last invocation of a process, since its completion may omit it."""
         size = len(self.type)
-        rows_backwards = (
-            row for row in range(size - 1, max(-1, size - _MAX_LOOKBACK), -1) if self.process[row] == process
-        )
-        row = next(rows_backwards, None)
-        return None if row is None or self.type[row] != INVOKE else str(self.f_names.objects[self.f[row]])
+        oldest_row = max(0, size - _MAX_LOOKBACK + 1)
+        for row in reversed(range(oldest_row, size)):
+            if self.process[row] == process:
+                is_pending = self.type[row] == INVOKE
+                return str(self.f_names.objects[self.f[row]]) if is_pending else None
+        return None
 
     def append(
         self, line: int, time: int, process: int, type: int, f: int, key: int, value: Any, index: int, place: int
@@ -278,7 +290,11 @@ class Events:
         return mask
 
     def add_operations(self, rows: Sequence[tuple[Any, ...]], rare: dict[int, dict[str, Any]]) -> None:
-        """Append (line, process, f, key, sent, answer, call, back or None, kind, place) and ``rare`` fields."""
+        """Append complete operations, each as two events.
+
+        A row is (line, process, function, key, argument, result, time of the call, time of the return or None, outcome,
+        code of node and host). ``rare`` has further fields, by index into ``rows``.
+        """
         if not rows:
             return
         check_memory()
@@ -288,6 +304,7 @@ class Events:
         first_row = len(self.type)
         self.calls.extend(range(first_row, first_row + 2 * len(rows), 2))
         self.returns.extend(-1 if end is None else first_row + 2 * row + 1 for row, end in enumerate(returned))
+        # An operation that never returned gets a placeholder: an unknown outcome at the time of its call.
         ends = [begin if end is None else end for begin, end in zip(call, returned, strict=True)]
         kinds = [INFO if end is None else outcome for outcome, end in zip(kind, returned, strict=True)]
 
@@ -307,11 +324,9 @@ class Events:
             interleaved[1::2] = of_returns
             column.frombytes(interleaved.tobytes())
 
-        self.fractions |= {
-            first_row + offset: time
-            for offset, time in enumerate(chain.from_iterable(zip(call, ends, strict=True)))
-            if type(time) is Fraction
-        }
+        for row, time in enumerate(chain.from_iterable(zip(call, ends, strict=True)), first_row):
+            if type(time) is Fraction:  # the array of times loses this type
+                self.fractions[row] = time
         values = list(chain.from_iterable(zip(sent, answer, strict=True)))
         self.value += values
         self.shape.extend(map(shape_of, values))
@@ -327,12 +342,14 @@ def type_code(kind: Any) -> int | None:
     """Return the code of an event's type in any spelling (``:OK``, ``Info.``), or None."""
     if not isinstance(kind, str):
         return None
-    code = TYPES.get(kind)
-    return _TYPE_NAMED.get(_NO_LETTER.sub("", plain_digits(kind).lower())) if code is None else code
+    if kind in TYPES:
+        return TYPES[kind]
+    word = _NO_LETTER.sub("", plain_digits(kind).lower())
+    return _TYPE_NAMED.get(word)
 
 
 def shape_of(value: Any) -> int:
-    """Return NOTHING, PLAIN, NESTED or OF_LISTS."""
+    """Classify a value: NOTHING (None), PLAIN (a scalar), OF_LISTS (begins with a list), NESTED (other containers)."""
     if value is None:
         return NOTHING
     if isinstance(value, list):

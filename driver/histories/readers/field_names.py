@@ -78,7 +78,8 @@ class FieldName(NamedTuple):
     """A field's name: the original, one word in lower case with and without its unit, and the unit in ns or None."""
 
     name: str
-    words: tuple[str, str]
+    word: str
+    unitless: str
     unit: int | None
 
 
@@ -86,8 +87,8 @@ class FieldName(NamedTuple):
 def parse_field_name(name: str) -> FieldName:
     """Parse the name of a field: ``Call (ms)`` is ``call``, in milliseconds."""
     plain = unicodedata.normalize("NFKC", name).strip().strip("\"'“”").strip()
-    # Split at punctuation, at underscores, and between the parts of camelCase.
-    words = [word for word in re.split(r"[^\w%]+|_", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", plain).lower()) if word]
+    spaced = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", plain)  # splits camelCase
+    words = [word for word in re.split(r"[^\w%]+|_", spaced.lower()) if word]
     unit = UNITS.get(words[-1]) if len(words) > 1 else None
     bare = words[:-1] if unit else words
 
@@ -98,7 +99,7 @@ def parse_field_name(name: str) -> FieldName:
         elif bare[-1] in _TIME_SUFFIXES:
             bare = [*bare[:-1], "at"]
         words = [*bare, words[-1]] if unit else bare
-    return FieldName(plain, ("".join(words), "".join(words[:-1] if unit else words)), unit)
+    return FieldName(plain, word="".join(words), unitless="".join(bare), unit=unit)
 
 
 def _index_by_name(names: dict[str, str]) -> dict[str, dict[str, int]]:
@@ -115,45 +116,66 @@ _WEAK = _index_by_name(_WEAK_NAMES)
 
 
 @functools.lru_cache(4096)
-def _ranks(name: str, weak: bool) -> dict[str, int]:
+def _ranks(name: str, *, weak: bool) -> dict[str, int]:
+    """Return the roles that a field's name suggests, with its rank for each (0 is the most usual name).
+
+    ``weak`` selects the table of ambiguous names, such as ``v``.
+    """
     table = _WEAK if weak else _USUAL
-    return next((table[word] for word in parse_field_name(name).words if word in table), {})
+    parsed = parse_field_name(name)
+    return table.get(parsed.word) or table.get(parsed.unitless, {})
+
+
+def _best_ranks(name: str) -> dict[str, int]:
+    return _ranks(name, weak=False) or _ranks(name, weak=True)
 
 
 def role_of(name: str) -> str:
     """Return the most likely role of a field with this name, or "" if it has none."""
-    return next(iter(_ranks(name, False) or _ranks(name, True)), "")
+    return next(iter(_best_ranks(name)), "")
 
 
 def by_role(names: Iterable[str]) -> dict[str, list[str]]:
-    """Return the fields that may have each role, the most likely first."""
+    """Return the fields that may have each role, the most likely first.
+
+    For example, ``["client", "op"]`` gives ``{"process": ["client"], "f": ["op"]}``.
+    """
     fields = list(names)
     if "amount" in fields:  # from and to are accounts then
         fields = [name for name in fields if name not in ("from", "to")]
 
     roles: dict[str, list[str]] = {}
-    # Weak names get only the roles that no usual name has taken.
-    for weak in (False, True):
-        new_roles: dict[str, list[str]] = {}
-        for name in fields:
-            for role in _ranks(name, weak):
-                if role not in roles and not (weak and _ranks(name, False)):
-                    new_roles.setdefault(role, []).append(name)
-        roles |= new_roles
+    other_fields = []
+    for name in fields:
+        usual_roles = _ranks(name, weak=False)
+        for role in usual_roles:
+            roles.setdefault(role, []).append(name)
+        if not usual_roles:
+            other_fields.append(name)
+
+    # Ambiguous ("weak") names, such as v, get only the roles that no usual name has taken.
+    taken_roles = set(roles)
+    for name in other_fields:
+        for role in _ranks(name, weak=True):
+            if role not in taken_roles:
+                roles.setdefault(role, []).append(name)
 
     for role in _RANKED & roles.keys():
-        roles[role].sort(key=lambda name: (_ranks(name, False) or _ranks(name, True))[role])
+        roles[role].sort(key=lambda name: _best_ranks(name)[role])
     return roles
 
 
 def are_operation_fields(names: Sequence[str]) -> bool:
     """Whether records with these fields are events or operations."""
     roles = by_role(names)
-    has_function = (
-        "f" in roles or "parts" in roles or len(roles.get("type", ())) > 1 or {"type", "call"} <= roles.keys()
-    )
-    has_times = "call" in roles or {"return", "latency"} <= roles.keys()
-    return has_function and (has_times or {"type", "process"} <= roles.keys())
+    # A field such as "type" holds the function if it is not needed to distinguish invocations from completions.
+    type_is_function = len(roles.get("type", ())) > 1 or {"type", "call"} <= roles.keys()
+    is_transaction = "parts" in roles
+    has_function = "f" in roles or is_transaction or type_is_function
+
+    is_operation = "call" in roles or {"return", "latency"} <= roles.keys()
+    is_event = {"type", "process"} <= roles.keys()
+    return has_function and (is_operation or is_event)
 
 
 def explain_missing_fields(row: Mapping[str, Any]) -> str:
@@ -164,34 +186,49 @@ def explain_missing_fields(row: Mapping[str, Any]) -> str:
         return f"{time} may be the time of the call or of the response: add --read 'begin={time}', or 'end={time}'"
 
     guessed = _guess_roles(row, roles.keys())
-    looks_like_history = len({likely[0] for likely in roles.values()}) > 1 or "function" in guessed
+    recognized_fields = {candidates[0] for candidates in roles.values()}
+    looks_like_history = len(recognized_fields) > 1 or "function" in guessed
     if not looks_like_history or are_operation_fields(list(row)):
         return ""
 
-    needed = {"f": "function", "call": "begin"} | ({} if "return" in roles else {"latency": "end"})
+    needed = {"f": "function", "call": "begin"}  # each role with the word that users know it by
+    if "return" not in roles:
+        needed["latency"] = "end"
     missing = [word for role, word in needed.items() if role not in roles]
     if not missing:
         return ""
 
-    problem = f"none of its fields ({', '.join(filter(None, map(str.strip, row)))}) is known as {', '.join(missing)}"
+    names = ", ".join(name.strip() for name in row if name.strip())
+    time_field = roles["time"][0].strip() if "time" in roles else None
+    advice = _advise_on_missing_roles(missing, guessed, time_field)
+    return f"none of its fields ({names}) is known as {', '.join(missing)}: {advice}"
+
+
+def _advise_on_missing_roles(missing: list[str], guessed: dict[str, str], time_field: str | None) -> str:
+    """Return advice: name the ``guessed`` fields (by role) with ``--read``, and add fields for the other roles."""
     unguessed = [word for word in missing if word not in guessed]
     advice = []
     condition = ""
-    if "time" in roles and unguessed == ["begin", "end"]:
-        guessed = guessed | dict.fromkeys(unguessed, roles["time"][0].strip())
+    if time_field is not None and unguessed == ["begin", "end"]:
+        guessed = guessed | {"begin": time_field, "end": time_field}
         unguessed = []
         condition = " (only if each operation had ended before the next one began; otherwise add the second time)"
     if guessed:
-        advice.append(f"say which is which, as in --read '{', '.join(map('='.join, guessed.items()))}'{condition}")
+        assignments = ", ".join(f"{role}={field}" for role, field in guessed.items())
+        advice.append(f"say which is which, as in --read '{assignments}'{condition}")
     if {"begin", "end"}.intersection(unguessed):
         advice.append(f"add {' and '.join(unguessed)} (without a clock, count the steps: 1, 2, 3)")
     elif unguessed:
         advice.append("add function (read, write)")
-    return f"{problem}: {'; '.join(advice)}"
+    return "; ".join(advice)
 
 
 def _guess_roles(row: Mapping[str, Any], known: Collection[str]) -> dict[str, str]:
-    """Return the fields without a role that may be the client, the function, the begin and the end, by their values."""
+    """Guess from one record's values what its unrecognized fields are, such as ``{"client": "who", "begin": "a"}``.
+
+    A text that begins with a function's name is the function, and another text is the client. Numbers are the times,
+    and a surplus number is the client. The ``known`` roles are not guessed.
+    """
     unknown = [name for name in row if name.strip() and not role_of(name)]
     numbers = [name for name in unknown if str(row[name])[:1].isdigit()]
     texts = [name for name in unknown if name not in numbers]
@@ -204,4 +241,6 @@ def _guess_roles(row: Mapping[str, Any], known: Collection[str]) -> dict[str, st
         guesses["client"] = clients[0] if clients else numbers.pop(0)
     if "f" not in known and functions:
         guesses["function"] = functions[0]
-    return guesses | (dict(zip(missing_times, numbers, strict=True)) if len(missing_times) == len(numbers) else {})
+    if len(missing_times) == len(numbers):
+        guesses.update(zip(missing_times, numbers, strict=True))
+    return guesses

@@ -27,8 +27,8 @@ _ROLES = (
     "client, function, type, key, value, expected, answer, begin, end, latency, time, outcome, changed, found, error, "
     f"node, {_IGNORE}"
 )
-_PART = re.compile(r"\s*([\w ]+?)\s*=\s*(.+?)\s*(?:[,\n]\s*(?=[\w ]+=|$)|$)", re.DOTALL)
-_JOINED = re.compile(r"\s*\+\s*")
+_ASSIGNMENT = re.compile(r"\s*([\w ]+?)\s*=\s*(.+?)\s*(?:[,\n]\s*(?=[\w ]+=|$)|$)", re.DOTALL)
+_PLUS = re.compile(r"\s*\+\s*")
 _UNIT = re.compile(r"\s*\(\w+\)$")
 
 
@@ -36,6 +36,7 @@ class FieldOverrides:
     """The roles that the user gave to fields, such as ``payload.val`` or ``ts (ms)``. Raises InputError if invalid."""
 
     def __init__(self, text: str, source: str = "--read") -> None:
+        """Parse assignments such as ``value=payload.val, key=bucket+key``. Errors name ``source`` as their origin."""
         self.source = source
         self._roles: dict[str, list[str]] = {}
         self._present_fields: set[str] = set()
@@ -43,17 +44,19 @@ class FieldOverrides:
 
         rest = "\n".join(line for line in text.splitlines() if not line.lstrip().startswith("#")).strip()
         while rest:
-            part = _PART.match(rest)
+            part = _ASSIGNMENT.match(rest)
             if part is None:
                 raise InputError(f"{source}: {rest!r:.60} does not say ROLE=FIELD, as 'value=payload.val' does")
-            self._add(part[1], _JOINED.split(part[2]))
+            role, fields = part.groups()
+            self._assign_role(role, _PLUS.split(fields))
             rest = rest[part.end() :]
 
         if not self._roles:
             raise InputError(f"{source} names no field: write ROLE=FIELD, as in 'value=payload.val'")
         self._assigned_fields = [name for names in self._roles.values() for name in names]
 
-    def _add(self, word: str, names: list[str]) -> None:
+    def _assign_role(self, word: str, names: list[str]) -> None:
+        """Give the fields ``names`` the role that the user called ``word``. Raises InputError if that is invalid."""
         role = _IGNORE if word.lower() == _IGNORE else role_of(word)
         if role in ("", "parts", "space"):
             raise InputError(f"{self.source}: {word!r} is not a role of a field (available: {_ROLES})")
@@ -75,48 +78,70 @@ class FieldOverrides:
     ) -> tuple[dict[str, list[Any]], dict[str, list[str]]]:
         """Return the columns without the ignored ones, and the fields of each assigned role."""
         expanded = {name.strip() or name: column for name, column in columns.items()}
-        opened: dict[str, list[str]] = {}
-        # Open nested objects until each field that the user named is a column.
-        for name in self._assigned_fields:
-            unitless = name if name in expanded else _UNIT.sub("", name)
-            while unitless not in expanded:
-                outer = next(
-                    (
-                        candidate
-                        for candidate in expanded
-                        if candidate not in opened and _is_inside(unitless, candidate)
-                    ),
-                    None,
-                )
-                if outer is None:
-                    break
-                parts = _split_column(outer, expanded[outer], texts=texts)
-                opened[outer] = list(parts)
-                expanded |= {name: column for name, column in parts.items() if name not in expanded}
-            if unitless in expanded:
-                self._present_fields.add(name)
-                expanded[name] = expanded[unitless]
-                if unitless != name:
-                    opened.setdefault(unitless, [])
-
+        replaced = self._expand_columns(expanded, texts=texts)
         self.available |= dict.fromkeys(expanded)
-        roles = {role: list(names) for role, names in self._roles.items() if role != _IGNORE}
-        others = by_role(name for name in expanded if name not in self._assigned_fields)
-        for position, name in enumerate(roles.get("key", ())):
-            if (
-                name not in expanded and role_of(name) == "key" in others
-            ):  # key=tenant+key, where the file says register
-                roles["key"][position] = others["key"][0]
-                self._present_fields.add(name)
+        roles = self._resolve_roles(expanded)
 
-        removed = opened.keys() - set(self._assigned_fields) | set(self._roles.get(_IGNORE, ()))
+        ignored = set(self._roles.get(_IGNORE, ()))
+        removed = (replaced.keys() - set(self._assigned_fields)) | ignored
         kept = {name: column for name, column in expanded.items() if name not in removed}
-        for outer, inner in opened.items():
-            for part in inner:  # the remaining fields of an object keep their inner names
-                bare = part[len(outer) :].lstrip(".")
-                if part in kept and part not in self._assigned_fields and bare not in kept and bare[0] != "[":
-                    kept[bare] = kept.pop(part)
-        return kept, {role: [name for name in names if name in kept] for role, names in roles.items()}
+        for outer, inner_names in replaced.items():
+            self._shorten_inner_names(kept, outer, inner_names)
+
+        for role, names in roles.items():
+            roles[role] = [name for name in names if name in kept]
+        return kept, roles
+
+    def _expand_columns(self, columns: dict[str, list[Any]], *, texts: bool) -> dict[str, list[str]]:
+        """Add a column for each field that the user named, such as ``payload.val`` or ``ts (ms)``.
+
+        Return the columns that these replace (``payload``, ``ts``), each with the names of its inner fields.
+        """
+        replaced: dict[str, list[str]] = {}
+        for name in self._assigned_fields:
+            unitless = name if name in columns else _UNIT.sub("", name)
+
+            # Split nested objects, one level at a time, until the field is a column.
+            while unitless not in columns:
+                containers = [outer for outer in columns if outer not in replaced and _is_inside(unitless, outer)]
+                if not containers:
+                    break
+                outer = containers[0]
+                inner_columns = _split_column(outer, columns[outer], texts=texts)
+                replaced[outer] = list(inner_columns)
+                for inner_name, column in inner_columns.items():
+                    columns.setdefault(inner_name, column)
+
+            if unitless in columns:
+                self._present_fields.add(name)
+                columns[name] = columns[unitless]
+                if unitless != name:
+                    replaced.setdefault(unitless, [])
+        return replaced
+
+    def _resolve_roles(self, columns: dict[str, list[Any]]) -> dict[str, list[str]]:
+        """Return the fields of each role that the user assigned.
+
+        In ``key=tenant+key``, the second ``key`` refers to the file's field of keys, even if that is named otherwise.
+        """
+        roles = {role: list(names) for role, names in self._roles.items() if role != _IGNORE}
+        unassigned = [name for name in columns if name not in self._assigned_fields]
+        key_fields = by_role(unassigned).get("key")
+        for position, name in enumerate(roles.get("key", ())):
+            if key_fields and name not in columns and role_of(name) == "key":
+                roles["key"][position] = key_fields[0]
+                self._present_fields.add(name)
+        return roles
+
+    def _shorten_inner_names(self, columns: dict[str, list[Any]], outer: str, inner_names: list[str]) -> None:
+        """Rename the unassigned fields of an object, ``payload.key`` to ``key``, so that they get their usual roles."""
+        for name in inner_names:
+            short_name = name[len(outer) :].lstrip(".")
+            if name not in columns or name in self._assigned_fields or short_name in columns:
+                continue
+            is_list_item = short_name[0] == "["
+            if not is_list_item:
+                columns[short_name] = columns.pop(name)
 
     def finish(self, path: Path) -> None:
         """Raise InputError if the history lacks a field that the user named."""
@@ -142,8 +167,13 @@ def are_fields(names: Sequence[str]) -> bool:
 
 @contextmanager
 def apply_overrides(text: str | None, path: Path) -> Iterator[None]:
-    """Apply ``text``, or the file next to ``path``, to what is read inside. Raises InputError if a field is missing."""
-    companion_file, overrides = path.parent / (path.name + BESIDE), None  # the path "." has no name
+    """Make the user's ``--read`` option (``text``) apply to the history that is read inside the ``with`` block.
+
+    Without the option, the file ``PATH.read`` is used if it exists. Raises InputError at the end if the history lacks a
+    field that the user named.
+    """
+    companion_file = path.parent / (path.name + BESIDE)  # with_name() fails for "."
+    overrides = None
     if text is not None:
         overrides = FieldOverrides(text)
     elif path.is_file() and companion_file.is_file():
@@ -168,7 +198,10 @@ def _is_inside(name: str, outer: str) -> bool:
 
 
 def _split_column(outer: str, column: list[Any], *, texts: bool) -> dict[str, list[Any]]:
-    """Return the fields of the objects, or the items of the lists, in a column."""
+    """Split a column of objects or lists into columns such as ``outer.name`` and ``outer[0]``.
+
+    If ``texts`` is true, the cells are unparsed texts, both in the argument and in the result.
+    """
     values = [parse_cell(cell) if texts and isinstance(cell, str) else cell for cell in column]
     rows = [_inner_fields(outer, value) for value in values]
     names = dict.fromkeys(name for row in rows for name in row)

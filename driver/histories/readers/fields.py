@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any
 
 from raftmon.driver.histories.functions import (
@@ -24,7 +25,7 @@ from raftmon.driver.histories.readers.cells import Memo, parse_cell
 from raftmon.driver.histories.readers.events import INVOKE, Events, type_code
 from raftmon.driver.histories.readers.field_names import LISTED, RESPONSES, TIMES, by_role, parse_field_name, role_of
 
-_MICRO = {"read": "r", "get": "r", "write": "w", "put": "w", "set": "w"}
+_ELLE_FUNCTIONS = {"read": "r", "get": "r", "write": "w", "put": "w", "set": "w"}
 
 _REMOVING = functions_with_effect("delete", "remove", "withdraw")
 
@@ -40,12 +41,17 @@ class Records:
 
     @classmethod
     def of(cls, rows: Iterable[tuple[int, dict[str, Any]]]) -> Records:
-        """Return the records for pairs of a line number and an object."""
-        numbered_rows = list(rows)
-        names = dict.fromkeys(name for _, row in numbered_rows for name in row)
-        return cls(
-            [line for line, _ in numbered_rows], {name: [row.get(name) for _, row in numbered_rows] for name in names}
-        )
+        """Transpose pairs of a line number and an object to one list per field. A missing field becomes None."""
+        lines = []
+        objects = []
+        for line, row in rows:
+            lines.append(line)
+            objects.append(row)
+
+        columns: dict[str, list[Any]] = {}
+        for name in dict.fromkeys(chain.from_iterable(objects)):  # each name once
+            columns[name] = [row.get(name) for row in objects]
+        return cls(lines, columns)
 
 
 class Fields:
@@ -57,15 +63,16 @@ class Fields:
     """
 
     def __init__(self, records: Records, events: Events) -> None:
+        """Parse the cells, give each field its role, and read the main columns. Problems are reported to ``events``."""
         self.events = events
         self.lines = records.lines
         self.raw = records.columns
         self.texts = records.texts
-        values = Memo(parse_cell)
-        self.columns = {
-            name: [values[cell] for cell in column] if records.texts and role_of(name) not in TIMES else column
-            for name, column in self.raw.items()
-        }
+        parsed_cells = Memo(parse_cell)
+        self.columns = dict(self.raw)
+        for name, column in self.raw.items():
+            if records.texts and role_of(name) not in TIMES:  # times have their own parser
+                self.columns[name] = [parsed_cells[cell] for cell in column]
 
         self._used: set[str] = set()
         self._given = records.given
@@ -74,7 +81,9 @@ class Fields:
             role: names if role in self._given else self._drop_constant_fields(names) for role, names in roles.items()
         }
         self.kinds = self._read_event_types()
-        if self.roles.keys() & {"call", "return", "latency"} == {"call"} and self.kinds is None:
+        are_operations = self.kinds is None
+        has_end = "return" in self.roles or "latency" in self.roles
+        if are_operations and "call" in self.roles and not has_end:
             self._use_response_as_end()
 
         self.process = self._read_processes()
@@ -124,7 +133,9 @@ class Fields:
 
     def _drop_constant_fields(self, names: list[str]) -> list[str]:
         """Return these fields without those that have the same value in every record, unless all have."""
-        kept = names if len(names) < 2 else [name for name in names if self._varies(name)] or names
+        if len(names) < 2:
+            return names
+        kept = [name for name in names if self._varies(name)] or names
         self.use(set(names).difference(kept))
         return kept
 
@@ -133,7 +144,10 @@ class Fields:
         return any(cell != column[0] for cell in column)
 
     def _split_commands(self, roles: dict[str, list[str]]) -> dict[str, list[str]]:
-        """Split ``SET x 1`` and ``["SET", "x", "1"]`` into function, key and value, if every function has this form."""
+        """Split ``SET x 1`` and ``["SET", "x", "1"]`` into function, key and value, if every function has this form.
+
+        The three parts become new columns. ``roles``, the names of the columns by role, is updated and returned.
+        """
         if "f" not in roles or roles.keys() & {"key", "value", "type"}:
             return roles
         commands = [_parse_command(value) for value in self.columns[roles["f"][0]]]
@@ -141,13 +155,18 @@ class Fields:
             return roles
 
         self.use(roles["f"])
-        for role, column in zip(("f", "key", "value"), zip(*filter(None, commands), strict=True), strict=True):
-            roles[role] = [f"{role} of the command"]
-            self.columns[roles[role][0]] = list(column)
+        for position, role in enumerate(("f", "key", "value")):
+            name = f"{role} of the command"
+            roles[role] = [name]
+            self.columns[name] = [command[position] for command in commands if command]
         return roles
 
     def _read_event_types(self) -> list[int | None] | None:
-        """Return the types of events, or None for operations. The values determine which field contains them."""
+        """Return the type of each event (invoke, ok, …), or None if the records are complete operations.
+
+        A field with a name such as ``type`` holds these types if most of its cells are recognized as one. It then gets
+        the role ``event``.
+        """
         for name in self.roles.get("type", ()):
             kinds = [type_code(cell) for cell in self.columns[name]]
             recognized = sum(kind is not None for kind in kinds)
@@ -170,78 +189,81 @@ class Fields:
         """Use the time of the response as the end, because textbooks call the two times invocation and response."""
         call = self.roles["call"][0]
         answers = self.roles.get("answer", [])
-        if not parse_field_name(call).words[1].startswith(("inv", "call", "req")) or not (
-            "value" in self.roles or answers[1:]
-        ):
+        has_textbook_name = parse_field_name(call).unitless.startswith(("inv", "call", "req"))
+        has_other_field_for_results = "value" in self.roles or len(answers) > 1
+        if not has_textbook_name or not has_other_field_for_results:
             return
 
-        for name in self.columns:
-            call_times = [parse_cell(cell) if isinstance(cell, str) else cell for cell in self.columns[call]]
-            pairs = [pair for pair in zip(call_times, self.columns[name], strict=True) if pair[1] is not None]
-            follows_calls = all(
-                type(end) in (int, float) and type(begin) in (int, float) and end >= begin for begin, end in pairs
-            )
-            if parse_field_name(name).words[1] in RESPONSES and pairs and follows_calls:
+        call_times = [parse_cell(cell) if isinstance(cell, str) else cell for cell in self.columns[call]]
+        for name, column in self.columns.items():
+            if parse_field_name(name).unitless in RESPONSES and _could_be_end_times(column, call_times):
                 self.roles["return"] = [name]
                 self.roles["answer"] = [other for other in answers if other != name]
                 return
 
     def _read_processes(self) -> list[Any]:
-        """Return the clients. A missing client is 0 if the others are 1, 2, …, because Go omits zeros."""
+        """Return the client of each record, or None if the record names no usable one."""
         clients = [None if isinstance(client, dict | list | bool) else client for client in self.column("process")]
         if self.texts:
-            return [
-                None if isinstance(client, str) and client[:1] == "#" else client for client in clients
-            ]  # a spreadsheet's #REF!
+            # A cell such as #REF! is the error of a spreadsheet.
+            return [None if isinstance(client, str) and client[:1] == "#" else client for client in clients]
 
-        distinct = {client for client in clients if client is not None}
-        if (
-            self.kinds is None
-            or None not in clients
-            or not distinct
-            or not all(type(client) is int and client for client in distinct)
-        ):
-            return clients
+        are_events = self.kinds is not None
+        if are_events and None in clients:
+            self._fill_in_client_zero(clients)
+        return clients
 
+    def _fill_in_client_zero(self, clients: list[Any]) -> None:
+        """Replace missing clients by 0 if the others are 1, 2, …, because Go omits fields that are zero."""
+        distinct = set(clients) - {None}
+        are_nonzero_numbers = all(type(client) is int and client != 0 for client in distinct)
+        if not distinct or not are_nonzero_numbers:
+            return
+
+        # A record with neither a function nor a value belongs to no client.
         names = [*self.roles.get("f", ()), *self.roles.get("value", ())]
-        rows_without_client = [
-            row
-            for row, client in enumerate(clients)
-            if client is None and any(self.columns[name][row] is not None for name in names)
-        ]
+        rows_without_client = []
+        for row, client in enumerate(clients):
+            if client is None and any(self.columns[name][row] is not None for name in names):
+                rows_without_client.append(row)
+
         for row in rows_without_client:
             clients[row] = 0
         if rows_without_client:
             note = "the process is missing, and the others are 1 or more: taken for 0, which some programs omit"
             self.events.note(self.lines[rows_without_client[0]], note)
-        return clients
 
     def _read_functions(self) -> list[str | None]:
         """Return the function of each record, under its usual name."""
-        name = next(iter([*self.roles.get("f", ()), *self.roles.get("type", ())]), None)
-        if name is None:
-            return ["txn" if "parts" in self.roles else None] * len(self.lines)
+        candidates = self.roles.get("f") or self.roles.get("type")
+        if not candidates:
+            are_transactions = "parts" in self.roles
+            return ["txn" if are_transactions else None] * len(self.lines)
+        name = candidates[0]
         self.use([name])
+
+        # Translate each name by itself (CompareAndSwap is cas), then all together (put and take form a queue).
         names = Memo(function_named)
         words = [None if cell in (None, "") else names[str(cell)] for cell in self.columns[name]]
         distinct = list(dict.fromkeys(filter(None, words)))
         usual: dict[str | None, str] = dict(zip(distinct, normalize_functions(distinct), strict=True))
         functions = [usual.get(word) for word in words]
 
-        kinds = self.kinds
-        if not kinds or None not in functions:
-            return functions
+        if self.kinds and None in functions:
+            self._fill_in_functions(functions, self.kinds)
+        return functions
 
+    def _fill_in_functions(self, functions: list[str | None], kinds: list[int | None]) -> None:
+        """Give each completion without a function that of the last invocation of its process."""
         last_invoked: dict[str, str | None] = {}
         for row, f in enumerate(functions):
             if kinds[row] == INVOKE:
                 last_invoked[str(self.process[row])] = f
             elif f is None:
-                functions[row] = last_invoked.get(str(self.process[row]))  # a completion need not repeat it
-        return functions
+                functions[row] = last_invoked.get(str(self.process[row]))
 
     def _read_arguments(self) -> list[Any]:
-        """Return the value of each record: the first that its fields of values have, joined with an expected one."""
+        """Return the argument of each record: the parts of a transaction, or its first field of values that is set."""
         if "parts" in self.roles and "f" not in self.roles:
             return list(map(_micro_operations, self.column("parts")))
         columns = [self.columns[name] for name in self.use(self.roles.get("value", ()))]
@@ -249,64 +271,92 @@ class Fields:
             arguments = list(columns[0]) if columns else [None] * len(self.lines)
         else:
             arguments = [next((cell for cell in row if cell is not None), None) for row in zip(*columns, strict=True)]
-        if "expected" not in self.roles:
-            return arguments
+        if "expected" in self.roles:
+            self._add_expected_values(arguments)
+        return arguments
 
+    def _add_expected_values(self, arguments: list[Any]) -> None:
+        """Merge the field ``expected`` into the arguments: a cas gets ``[old, new]``, and a removal gets ``old``."""
         for row, old in enumerate(self.column("expected")):
             if self.f[row] in SWAPPING and not is_pair(arguments[row]) and arguments[row] is not None:
                 arguments[row] = [old, arguments[row]]
             elif self.f[row] in _REMOVING and arguments[row] is None and old != "":
                 arguments[row] = old
-        return arguments
+
+    def _choose_key_fields(self) -> list[str]:
+        """Return the fields that form the key: the user's choice, or namespaces such as a bucket and then the key."""
+        namespaces = self.roles.get("space", [])
+        if "key" in self._given:
+            self.use(namespaces)
+            return self._given["key"]
+
+        names = self.roles.get("key", [])[:1]
+        if names and parse_field_name(names[0]).unitless == "id" and not self._has_repeated_values(names[0]):
+            names = []  # this id identifies the operation, not a key
+        return [name for name in namespaces if self._varies(name) and self._has_repeated_values(name)] + names
 
     def _read_keys(self) -> list[Any]:
-        """Return the keys, from one field, several fields, or the first argument of each function."""
-        names = self.roles.get("key", [])[:1]
-        namespaces = self.roles.get("space", [])
-        if names and parse_field_name(names[0]).words[1] == "id" and not self._are_shared(names[0]):
-            names = []  # it is the operation's
-        names = [*(name for name in namespaces if self._varies(name) and self._are_shared(name)), *names]
-        if "key" in self._given:
-            names = self._given["key"]
-            self.use(namespaces)
+        """Return the keys, from one field, several fields (as a list), or the first argument of each function."""
+        names = self._choose_key_fields()
         self.key_names = self.use(names)
 
+        if not names:
+            has_argument_lists = any(parse_field_name(name).word in LISTED for name in self.roles.get("value", ()))
+            return self._take_keys_from_arguments() if has_argument_lists else [None] * len(self.lines)
+
         columns = [self.columns[name] for name in names]
-        if not names and any(parse_field_name(name).words[0] in LISTED for name in self.roles.get("value", ())):
-            return self._take_keys_from_arguments()
-        if len(columns) < 2:
-            return columns[0] if columns else [None] * len(self.lines)
+        if len(columns) == 1:
+            return columns[0]
         return [None if all(cell is None for cell in row) else list(row) for row in zip(*columns, strict=True)]
 
-    def _are_shared(self, name: str) -> bool:
+    def _has_repeated_values(self, name: str) -> bool:
         """Whether several operations have the same value in this field. Otherwise it identifies the operation."""
         cells = [cell for row, cell in enumerate(self.columns[name]) if self.kinds is None or self.kinds[row] == INVOKE]
         return len(set(map(repr, cells))) <= max(1, len(cells) // 2)
 
     def _take_keys_from_arguments(self) -> list[Any]:
-        """Return the first arguments as keys if every function has one argument more than it needs."""
-        arities = [VOCABULARY[f].takes if f in VOCABULARY else None for f in self.f]
-        pairs = list(zip(self.sent, arities, strict=True))
-        keyed = {
-            len(arguments) - arity for arguments, arity in pairs if isinstance(arguments, list) and arity is not None
-        } == {1}
-        for row, (arguments, arity) in enumerate(pairs):
-            if (
-                arity == 0
-                and isinstance(arguments, str)
-                and any(str(other).startswith(f"{arguments}=") for other in self.sent)
-            ):
-                problem = f"{self.f[row]} was given {arguments!r:.40}, which may be a key: give keys a column"
-                self.events.complain(self.lines[row], problem, READABLE)
+        """Return the first arguments as keys if every function has one argument more than it needs.
 
-        keys: list[Any] = []
+        For example, a write with ``["x", 5]`` gets the key "x", and its entry in ``sent`` becomes 5.
+        """
+        self._report_keys_in_texts()
+        surplus_counts = {
+            len(arguments) - VOCABULARY[f].takes
+            for f, arguments in zip(self.f, self.sent, strict=True)
+            if f in VOCABULARY and isinstance(arguments, list)
+        }
+        first_is_key = surplus_counts == {1}
+
+        keys: list[Any] = [None] * len(self.sent)
         for row, arguments in enumerate(self.sent):
-            is_list = isinstance(arguments, list)
-            keys.append(arguments[0] if keyed and is_list and arguments else None)
-            rest = arguments[1:] if keyed and is_list else arguments
-            is_single = is_list and len(rest) < 2 and not isinstance(next(iter(rest), None), list)
-            self.sent[row] = next(iter(rest), None) if is_single else rest
+            if not isinstance(arguments, list):
+                continue
+            rest = arguments
+            if first_is_key and arguments:
+                keys[row], *rest = arguments
+            is_single_value = len(rest) == 1 and not isinstance(rest[0], list)
+            self.sent[row] = rest[0] if is_single_value else (rest or None)
         return keys
+
+    def _report_keys_in_texts(self) -> None:
+        """Report arguments that seem to contain keys, as in a read of ``x`` next to a write of ``x=5``."""
+        for line, f, argument in zip(self.lines, self.f, self.sent, strict=True):
+            takes_no_argument = f in VOCABULARY and VOCABULARY[f].takes == 0
+            if not takes_no_argument or not isinstance(argument, str):
+                continue
+            if any(str(other).startswith(f"{argument}=") for other in self.sent):
+                problem = f"{f} was given {argument!r:.40}, which may be a key: give keys a column"
+                self.events.complain(line, problem, READABLE)
+
+
+def _could_be_end_times(column: list[Any], call_times: list[Any]) -> bool:
+    """Whether a column has values, and each is a number that is not below the time of its call."""
+    spans = [(begin, end) for begin, end in zip(call_times, column, strict=True) if end is not None]
+    for begin, end in spans:
+        are_numbers = type(begin) in (int, float) and type(end) in (int, float)
+        if not (are_numbers and begin <= end):
+            return False
+    return bool(spans)
 
 
 def _parse_command(value: Any) -> tuple[str, Any, Any] | None:
@@ -320,7 +370,11 @@ def _parse_command(value: Any) -> tuple[str, Any, Any] | None:
     omits_amount = f in COUNTING and not arguments
     if len(arguments) != VOCABULARY[f].takes and not omits_amount:
         return None
-    return f, words[1], arguments if len(arguments) > 1 else next(iter(arguments), None)
+
+    key = words[1]
+    if len(arguments) == 1:
+        return f, key, arguments[0]
+    return f, key, arguments or None
 
 
 def _micro_operations(value: Any) -> Any:
@@ -329,16 +383,13 @@ def _micro_operations(value: Any) -> Any:
         return value
     converted = []
     for part in value:
-        roles = by_role(part)
-        fields = {
-            role: next((part[name] for name in names if part[name] is not None), None) for role, names in roles.items()
-        }
-        f = function_named(str(fields.get("f") or fields.get("type")))
-        converted.append(
-            [
-                _MICRO.get(f, f),
-                fields.get("key"),
-                fields["value"] if fields.get("value") is not None else fields.get("answer"),
-            ]
-        )
+        value_by_role = {}
+        for role, names in by_role(part).items():
+            values = [part[name] for name in names if part[name] is not None]
+            if values:
+                value_by_role[role] = values[0]
+
+        f = function_named(str(value_by_role.get("f") or value_by_role.get("type")))
+        argument_or_result = value_by_role.get("value", value_by_role.get("answer"))
+        converted.append([_ELLE_FUNCTIONS.get(f, f), value_by_role.get("key"), argument_or_result])
     return converted

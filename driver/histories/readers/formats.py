@@ -73,7 +73,15 @@ _FOREIGN = {
     b"%PDF": "a PDF file: give the file that it was made from",
     b"SQLite format 3\x00": "a SQLite database: give the history's own file",
 }
-_DAMAGE = (EOFError, OSError, zlib.error, lzma.LZMAError, zstandard.ZstdError, zipfile.BadZipFile, RuntimeError)
+_DECOMPRESSION_ERRORS = (
+    EOFError,
+    OSError,
+    zlib.error,
+    lzma.LZMAError,
+    zstandard.ZstdError,
+    zipfile.BadZipFile,
+    RuntimeError,
+)
 
 
 @dataclass(slots=True)
@@ -91,17 +99,18 @@ class Reading:
 class HistorySource:
     """The content of a history's file as UTF-8, to be read once. It is a context manager.
 
-    ``wrong`` describes damaged compression, after everything was read. Opening raises OSError, and InputError for kinds
-    of files that contain no history. Reading raises InputError if the content exceeds MOST_UNPACKED_BYTES or the free
-    memory.
+    ``damage`` describes damaged compression, after everything was read. Opening raises OSError, and InputError for
+    kinds of files that contain no history. Reading raises InputError if the content exceeds MOST_UNPACKED_BYTES or the
+    free memory.
     """
 
     def __init__(self, path: Path, reading: Reading | None = None) -> None:
-        self.wrong: str | None = None
+        """Open the file, detect its compression, and read the first block into ``head``."""
+        self.damage: str | None = None
         self._path = path
-        self._reading = reading or Reading()
+        self._progress = reading or Reading()
         self._file = path.open("rb")
-        self._reading.size = path.stat().st_size
+        self._progress.size = path.stat().st_size
         try:
             magic = self._file.peek(16)[:16]
             self._refuse_foreign_format(magic)
@@ -124,17 +133,17 @@ class HistorySource:
     @property
     def least_size(self) -> int:
         """A lower bound of the complete text's size, from its beginning. It is far too low for compressed files."""
-        return int(self._reading.size * min(1.0, len(self.head) / min(self._reading.size or 1, _BLOCK)))
+        return int(self._progress.size * min(1.0, len(self.head) / min(self._progress.size or 1, _BLOCK)))
 
     def read(self, size: int = -1) -> bytes:
         """Return the next block for any positive ``size``, everything for -1, and b"" at the end."""
         if size > 0:
-            return self._next()
-        parts = list(iter(self._next, b""))
+            return self._next_block()
+        parts = list(iter(self._next_block, b""))
         check_memory(sum(map(len, parts)))
         return b"".join(parts)
 
-    def _next(self) -> bytes:
+    def _next_block(self) -> bytes:
         if self._unread_head:
             first = self._unread_head
             self._unread_head = None
@@ -148,12 +157,13 @@ class HistorySource:
                 raise InputError(f"{self._path} is {what}")
 
     def _read_plain(self) -> Iterator[bytes]:
-        while block := self._file.read(min(_BLOCK, self._reading.size + 1)):  # a buffer of this size is allocated
-            self._reading.done += len(block)
+        while block := self._file.read(min(_BLOCK, self._progress.size + 1)):  # a buffer of this size is allocated
+            self._progress.done += len(block)
             check_memory()
             yield block
 
     def _read_compressed(self, kind: str) -> Iterator[bytes]:
+        """Yield the decompressed blocks. If the file is damaged, stop there and describe that in ``damage``."""
         total = 0
         try:
             with self._open_compressed(kind) as packed:
@@ -165,11 +175,11 @@ class HistorySource:
                         raise InputError(
                             f"{self._path} unpacks to more than {gigabytes} GiB: unpack and split it by hand"
                         )
-                    self._reading.done = self._file.tell()
+                    self._progress.done = self._file.tell()
                     check_memory()
                     yield block
-        except _DAMAGE as error:
-            self.wrong = f"the {kind} file is damaged ({error}); what came before is read"
+        except _DECOMPRESSION_ERRORS as error:
+            self.damage = f"the {kind} file is damaged ({error}); what came before is read"
 
     def _open_compressed(self, kind: str) -> BinaryIO:
         file = self._file
@@ -193,7 +203,8 @@ class HistorySource:
 
         names = [name for name in names if not name.startswith("__MACOSX/") and not name.endswith(".DS_Store")]
         histories = [name for wanted in IN_A_FOLDER for name in names if name.rpartition("/")[2] == wanted]
-        if histories and len({name.rpartition("/")[0] for name in histories}) == 1:  # a test's folder
+        folders = {name.rpartition("/")[0] for name in histories}
+        if len(folders) == 1:  # the files of one test; the first is its most complete history
             names = histories[:1]
         if len(names) != 1:
             raise InputError(f"{self._path} holds {len(names)} files: unpack it, and name the history or its folder")
@@ -219,12 +230,16 @@ def refuse_too_large(beginning: bytes, size: int) -> None:
     if first is None:
         return
 
-    record_start = rf"\{{\s*[\"']?{re.escape(next(iter(first)))}\b" if "{" in head else r"\n"
+    # Count the records in the head by the name of their first field, or by lines, and extrapolate to the file.
+    first_field = re.escape(next(iter(first)))
+    record_start = rf"\{{\s*[\"']?{first_field}\b" if "{" in head else r"\n"
     operations = len(re.findall(record_start, head)) * size / len(head)
-    check_memory(int(_COPIES_IN_MEMORY * size + operations * len(first) * _FIELD_BYTES))
+    fields = operations * len(first)
+    check_memory(int(_COPIES_IN_MEMORY * size + fields * _FIELD_BYTES))
 
 
 def _first_operation(head: str) -> dict[str, object] | None:
+    """Return the fields of the first object in ``head``, or else of its first line, if they are a history's record."""
     flat_object = _FLAT_OBJECT.search(head)
     line = _LINE.search(head)
     if line is None:
@@ -241,11 +256,13 @@ __all__ = ["FORMATS", "Format", "Reading", "detect", "histories_below", "is_hist
 
 _HEAD_BYTES = 65536
 _JSON_OBJECT = re.compile(r"\{\s*[\"'\u201c-\u201f]")  # with whatever quotes
-_AS_JAVASCRIPT = re.compile(
+_JAVASCRIPT_OBJECT = re.compile(
     r"\{\s*[A-Za-z_$][\w$]*\s*:\s*('[^'\n]*'|\"[^\"\n]*\"|[\w.+-]+)\s*,"
 )  # names without quotes
-_OVER_LINES = re.compile(r'\{\s*"[^"\n]*"\s*:\s*[^{}\n]*,\s*\n\s+"|\{\s*\n\s*"')  # an object a line would end there
-_LIST_INSIDE = re.compile(r'\{\s*"[^\n]*\[\s*\n')  # an object with a list: {"seed": 3, "history": [
+_MULTILINE_OBJECT = re.compile(
+    r'\{\s*"[^"\n]*"\s*:\s*[^{}\n]*,\s*\n\s+"|\{\s*\n\s*"'
+)  # an object a line would end there
+_OBJECT_WITH_LIST = re.compile(r'\{\s*"[^\n]*\[\s*\n')  # an object with a list: {"seed": 3, "history": [
 _JSON_ARRAY = re.compile(r"\[\s*\{\s*\"")
 _REMARKS = re.compile(r"(?<!\s)(?:\s*(?://|```)[^\n]*\n)+")  # from the first blank on, else it takes hours
 _GO_SOURCE = re.compile(r"(?:\s|//[^\n]*\n|/\*.*?\*/)*package\s+\w+\s*\n", re.DOTALL)
@@ -277,11 +294,11 @@ _EXAMPLES = (
     '"start": 10, "end": 12}, or a row of a table, like a,read,x,5,10,12 below client,op,key,value,start,end '
     "(docs/histories.md)"
 )
-_OBJECTS = frozenset(("jsonl", "json", "edn"))
-_FORMATS_WITH_FIELDS = _OBJECTS | {"csv"}
+_OBJECT_FORMATS = frozenset(("jsonl", "json", "edn"))
+_FORMATS_WITH_FIELDS = _OBJECT_FORMATS | {"csv"}
 _RAFTMON_LINE = re.compile(rb'\{"index":\d+,"(?:time_ns":-?\d+,"process"|process":-?\d+,"f":"[^"]*","key")')
 """A line written by raftmon, whose fields have their documented meaning."""
-_QUICKLY_READ = 1 << 20  # bytes
+_SMALL_FILE_BYTES = 1 << 20  # bytes
 _RUN_FILES = ("config.json", *(f"history.jsonl{suffix}" for suffix in _PACKED_SUFFIXES))
 _JEPSEN_FILES = {"results.edn", "test.jepsen", "test.fressian"}
 _MAX_FOLDER_DEPTH = 4  # folders below the one that was named: store/NAME/TIME, and one that a zip put around them
@@ -329,7 +346,7 @@ FORMATS: dict[str, Format] = {
     ),
     "append-kv": Format(_from_bytes(read_edn), "Porcupine's key-value files: EDN maps with get, put and append"),
 }
-_CELLS = re.compile(r"[^{}\[\]():,;|\t]*([,;|\t][^{}\[\]():,;|\t]*){2,}$|\w+[,;\t]\w+$")
+_TABLE_ROW = re.compile(r"[^{}\[\]():,;|\t]*([,;|\t][^{}\[\]():,;|\t]*){2,}$|\w+[,;\t]\w+$")
 """A row of any table."""
 
 
@@ -343,9 +360,9 @@ def detect(head: bytes) -> str:
 
     first = next((line for line in text.splitlines() if line.strip() and not line.lstrip().startswith(";")), "")
     start = first.lstrip()
-    if _OVER_LINES.match(text) or _LIST_INSIDE.match(text):
+    if _MULTILINE_OBJECT.match(text) or _OBJECT_WITH_LIST.match(text):
         return "json"
-    if _JSON_OBJECT.match(start) or _AS_JAVASCRIPT.match(start) or start in ("{", "{}"):
+    if _JSON_OBJECT.match(start) or _JAVASCRIPT_OBJECT.match(start) or start in ("{", "{}"):
         return "jsonl"
     if _JSON_ARRAY.match(text):
         return "json"
@@ -355,7 +372,7 @@ def detect(head: bytes) -> str:
         return "append-kv" if ":f :append" in text else "edn"
     if any(word in text for word in (":invoke", ":ok", ":fail", ":info", "jepsen.util")):
         return "jepsen-log"
-    return "csv" if _CELLS.match(start) or is_spaced(text) else "jsonl"  # its reader says which columns are missing
+    return "csv" if _TABLE_ROW.match(start) or is_spaced(text) else "jsonl"  # its reader says which columns are missing
 
 
 def is_history_folder(path: Path) -> bool:
@@ -414,6 +431,7 @@ def read_history(
 
 
 def _read(path: Path, format: str, reading: Reading | None) -> History:
+    """Find the history's file if ``path`` is a folder, determine its format, and read it."""
     folder = path if path.is_dir() else path.parent
     if path.is_dir():
         if is_robustness_report(path):
@@ -424,33 +442,57 @@ def _read(path: Path, format: str, reading: Reading | None) -> History:
 
     with HistorySource(path, reading) as source:
         if format == "auto":
-            head = text_of(source.head)
-            for pattern, why in _UNSUPPORTED:
-                if pattern.match(head):
-                    raise InputError(f"{path} {why.format(path=path)}")
+            _refuse_unsupported(text_of(source.head), path)
             format = detect(source.head[:_HEAD_BYTES])
 
-        read = FORMATS[format].read
-        if (overrides := current_overrides()) is not None and format not in _FORMATS_WITH_FIELDS:
+        overrides = current_overrides()
+        if overrides is not None and format not in _FORMATS_WITH_FIELDS:
             raise InputError(f"{overrides.source} names fields, and {path}, read as {format}, has none")
-        if format in ("jsonl", "json") and (overrides or are_records(text_of(source.head[:_HEAD_BYTES]))):
-            read = _from_text(read_objects)
-        if format in _FORMATS_WITH_FIELDS and source.least_size > _QUICKLY_READ:
-            refuse_too_large(source.head, source.least_size)
-        events = read(cast(BinaryIO, source))
 
-        is_javascript = _AS_JAVASCRIPT.match(text_of(source.head[:_HEAD_BYTES]).lstrip())  # by a program, in its log
-        if (not len(events) or (is_javascript and events.problems)) and format in _FORMATS_WITH_FIELDS:
-            with HistorySource(path) as reopened:
-                embedded = _from_text(_read_embedded)(cast(BinaryIO, reopened))
-            events = embedded if embedded.lines else events
+        is_raftmons = overrides is None and _RAFTMON_LINE.match(source.head) is not None
+        if format in _FORMATS_WITH_FIELDS:
+            events = _read_with_fields(source, path, format, is_raftmons=is_raftmons)
+        else:
+            events = FORMATS[format].read(cast(BinaryIO, source))
+            events.own = is_raftmons
+        return _build_history(events, path, folder, format, source.damage)
 
-        events.own = overrides is None and _RAFTMON_LINE.match(source.head) is not None
-        if not events.calls and not events.by_roles and format in _FORMATS_WITH_FIELDS and not events.own:
-            events = read_events_again(events)
-        if not len(events) and format in _OBJECTS and (why := explain_no_history(text_of(source.head[:_HEAD_BYTES]))):
-            events.problems.insert(0, Problem(1, why, READABLE))
-        return _build_history(events, path, folder, format, source.wrong)
+
+def _refuse_unsupported(head: str, path: Path) -> None:
+    """Raise InputError with advice if a file begins like one that is often mistaken for a history."""
+    for pattern, why in _UNSUPPORTED:
+        if pattern.match(head):
+            raise InputError(f"{path} {why.format(path=path)}")
+
+
+def _read_with_fields(source: HistorySource, path: Path, format: str, *, is_raftmons: bool) -> Events:
+    """Return the events of a JSON, EDN or CSV file, whose fields may have other names than raftmon's."""
+    head = text_of(source.head[:_HEAD_BYTES])
+    read = FORMATS[format].read
+    if format in ("jsonl", "json") and (current_overrides() or are_records(head)):
+        read = _from_text(read_objects)  # slower, but accepts any names
+    if source.least_size > _SMALL_FILE_BYTES:
+        refuse_too_large(source.head, source.least_size)
+    events = read(cast(BinaryIO, source))
+
+    # If that failed, the events may be inside one large value, or between the other lines of a log.
+    is_javascript = _JAVASCRIPT_OBJECT.match(head.lstrip())
+    if not len(events) or (is_javascript and events.problems):
+        with HistorySource(path) as reopened:
+            embedded = _from_text(_read_embedded)(cast(BinaryIO, reopened))
+        if embedded.lines:
+            events = embedded
+
+    events.own = is_raftmons
+    all_fields_understood = is_raftmons or events.calls or events.by_roles
+    if not all_fields_understood:
+        events = read_events_again(events)
+
+    if not len(events) and format in _OBJECT_FORMATS:
+        explanation = explain_no_history(head)
+        if explanation:
+            events.problems.insert(0, Problem(1, explanation, READABLE))
+    return events
 
 
 def _read_embedded(text: str) -> Events:
@@ -470,12 +512,7 @@ def _build_history(events: Events, path: Path, folder: Path, format: str, damage
         events.complain(events.marks[0], "an event without a process", READABLE)
 
     if not len(events):
-        if events.lines and not events.others and any(problem.line is not None for problem in events.problems):
-            first = events.problems[0]
-            message = f"{path}: nothing in it is an event of a history (read as {format}); {first}"
-            read_as = f" Its fields were read as {events.read_as}: --read corrects that." if events.read_as else ""
-            raise InputError(f"{message}.{read_as} {_EXAMPLES}")
-        events.complain(None, "the file is empty" if not events.lines else "there is no event of a client in it")
+        _report_no_events(events, path, format)
 
     meta = Meta(source=path, format=format, read_as=events.read_as)
     config = folder / "config.json"
@@ -483,6 +520,16 @@ def _build_history(events: Events, path: Path, folder: Path, format: str, damage
         meta.folder = folder
         meta.config = _read_config(config)
     return pair(events, meta)
+
+
+def _report_no_events(events: Events, path: Path, format: str) -> None:
+    """Report a file without events of clients. Raises InputError if none of its lines was understood at all."""
+    has_invalid_lines = any(problem.line is not None for problem in events.problems)
+    if events.lines and has_invalid_lines and not events.others:
+        message = f"{path}: nothing in it is an event of a history (read as {format}); {events.problems[0]}"
+        read_as = f" Its fields were read as {events.read_as}: --read corrects that." if events.read_as else ""
+        raise InputError(f"{message}.{read_as} {_EXAMPLES}")
+    events.complain(None, "the file is empty" if not events.lines else "there is no event of a client in it")
 
 
 def _read_config(path: Path) -> dict[str, object]:

@@ -14,9 +14,12 @@ NO_ROW = -1
 _TYPE_WORDS = ("invoke", "ok", "fail", "info")
 
 
-def pair_irregular(events: Events, strange: Integers, rows: Integers) -> tuple[Integers, Integers]:
-    """Return the rows of calls, and of completions or NO_ROW, in the processes ``strange``. Report irregular events."""
-    open_rows: dict[int, list[int]] = {int(process): [] for process in strange}
+def pair_irregular(events: Events, processes: Integers, rows: Integers) -> tuple[Integers, Integers]:
+    """Pair the events (``rows``) of processes whose calls and completions do not alternate, and report each oddity.
+
+    Return two arrays with one item per operation: the row of its call, and that of its completion or NO_ROW.
+    """
+    open_rows: dict[int, list[int]] = {int(process): [] for process in processes}
     last_completion: dict[int, int] = {}
     calls: list[int] = []
     returns: list[int] = []
@@ -58,9 +61,12 @@ def pair_irregular(events: Events, strange: Integers, rows: Integers) -> tuple[I
 
 def _adopt_orphan(events: Events, row: int, calls: list[int], returns: list[int]) -> str:
     """Keep a completion without an invocation if it contains information. Return what was done, for the message."""
-    reads = events.f_names.objects[events.f[row]] in READING
-    if events.type[row] == FAIL or (events.type[row] == INFO and (reads or events.value[row] is None)):
+    is_read = events.f_names.objects[events.f[row]] in READING
+    may_have_written_value = not is_read and events.value[row] is not None
+    if events.type[row] == FAIL or (events.type[row] == INFO and not may_have_written_value):
         return "it is left out"
+
+    # The same row as call and as completion marks an operation whose beginning is unknown.
     calls.append(row)
     returns.append(row)
     return "it may have begun at any time"
@@ -78,7 +84,7 @@ def _find_invocation(events: Events, open_calls: list[int], row: int) -> int | N
 
     is_write = events.f_names.objects[events.f[row]] in MUTATING
     if len(candidates) > 1 and is_write and events.type[row] == OK and events.value[row] is not None:
-        return None
+        return None  # it wrote a value that none of the open writes sent
     return candidates[0] if candidates else None
 
 
@@ -106,8 +112,9 @@ def assign_processes(
     """
     order = np.lexsort((end, begin, clients))
     same_client = clients[order][1:] == clients[order][:-1]
-    if not (same_client & (open_ended[order][:-1] | (begin[order][1:] < end[order][:-1]))).any():
-        return clients, None
+    previous_is_unfinished = open_ended[order][:-1] | (begin[order][1:] < end[order][:-1])
+    if not (same_client & previous_is_unfinished).any():
+        return clients, None  # the usual case: each client is one process
 
     process = clients.copy()
     next_process = max(int(clients.max()), -1) + 1
@@ -120,6 +127,7 @@ def assign_processes(
             client = int(clients[row])
             free = [(call_time, client)]
 
+        # Reuse a process of this client that is idle by now, or else start a new one.
         slot = next(((free_from, number) for free_from, number in free if free_from <= call_time), None)
         if slot is None:
             if first_overlap is None and free:
@@ -139,20 +147,24 @@ def assign_processes(
 def assign_event_processes(
     events: Events, times: Integers, process: Integers, kind: NDArray[np.int8], calls: Integers, returns: Integers
 ) -> Integers:
-    """Return the process of each row, as ``assign_processes`` does.
+    """Return a process for each event, such that no process has two operations in flight.
 
-    In formats of complete operations, a client may have several operations in flight.
+    A client's overlapping operations get new process numbers. ``calls`` and ``returns`` are the rows of each
+    operation's two events.
     """
     clients = process[calls]
     ended = returns != NO_ROW
     end = times[np.where(ended, returns, calls)]
-    assigned, first_overlap = assign_processes(clients, times[calls], end, ~ended | (kind[returns] == INFO))
+    open_ended = ~ended | (kind[returns] == INFO)
+    assigned, first_overlap = assign_processes(clients, times[calls], end, open_ended)
     if assigned is clients:
         return process
 
     process = process.copy()
     process[calls] = assigned
     process[returns[ended]] = assigned[ended]
+
+    # A new process is printed with the name of its client.
     for client, number in {*zip(clients.tolist(), assigned.tolist(), strict=True)}:
         if client in events.clients:
             events.clients.setdefault(number, NamedProcess(number, str(events.clients[client])))

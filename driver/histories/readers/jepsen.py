@@ -20,30 +20,27 @@ from raftmon.driver.histories.history import READABLE, is_pair
 from raftmon.driver.histories.readers.cells import plain_quotes
 from raftmon.driver.histories.readers.edn import IN_EDN, EdnError, first_form, forms, value_end
 from raftmon.driver.histories.readers.encodings import decode_leniently
-from raftmon.driver.histories.readers.events import INFO, INHERITED, INVOKE, NESTED, OK, Events, items_of, shape_of
+from raftmon.driver.histories.readers.events import INFO, INHERITED, INVOKE, NESTED, OK, Events, items_of
 from raftmon.driver.histories.readers.scanning import EDN, Scanner
 
 
 def check_last_line(events: Events) -> None:
-    """Report the last event if its value may be truncated. Call this if the file does not end with a newline."""
+    """Report the last event if its value may be truncated. Call this if the file does not end with a newline.
+
+    A read of ``1`` in the last line may have been ``12`` if a client wrote 12. If no client wrote 1, the outcome of the
+    read becomes unknown.
+    """
     row = len(events) - 1
     if row < 0 or events.type[row] != OK or events.f_names.objects[events.f[row]] not in READING:
         return
     value = events.value[row]
-    names = events.f_names.objects
-    if isinstance(value, list | dict):
+    if value is None or isinstance(value, list | dict):
         return
 
-    text = "" if value is None else str(value)
-    written = {
-        str(part)
-        for other_row, argument in enumerate(events.value)
-        if names[events.f[other_row]] in MUTATING
-        for part in items_of(argument)
-        if part is not None
-    } | {"nil"}
+    text = str(value)
+    written = _written_texts(events) | {"nil"}
     longer = next((candidate for candidate in written if candidate.startswith(text) and candidate != text), None)
-    if longer is None or value is None:
+    if longer is None:
         return
 
     if text in written:
@@ -55,8 +52,17 @@ def check_last_line(events: Events) -> None:
     events.complain(events.line[row], problem)
 
 
+def _written_texts(events: Events) -> set[str]:
+    """Return the text of each value in the arguments of operations that change data."""
+    texts: set[str] = set()
+    for function_code, argument in zip(events.f, events.value, strict=True):
+        if events.f_names.objects[function_code] in MUTATING:
+            texts.update(str(part) for part in items_of(argument) if part is not None)
+    return texts
+
+
 _OPENING = re.compile(rb"(?:[\s,]|;[^\n]*\n)*[\[(]")
-_VALUE = re.compile(rb"[^\s,]")
+_NEXT_VALUE = re.compile(rb"[^\s,]")
 _LOG_LINE = re.compile(r"(?:^|\s)(:?[\w.-]+)\s+:(invoke|ok|fail|info)\s+:(\S+)(?:\s+(.*?))?\s*$")
 _MAX_EVENT_BYTES = 1 << 16  # bytes of an event that is printed over several lines
 
@@ -68,11 +74,12 @@ def read_edn(data: bytes) -> Events:
     scanner = Scanner(events, EDN)
     opening = _OPENING.match(data)
     position, line = (0, 1) if opening is None else (opening.end(), 1 + opening[0].count(b"\n"))
+    in_vector = opening is not None
     while True:
         # The compiled scanner reads regular events. The rest of the loop parses the one at which it stopped.
-        scan = scanner.scan if opening is None else scanner.scan_values
+        scan = scanner.scan_values if in_vector else scanner.scan
         position, line = scan(data, position, line)
-        value = _VALUE.search(data, position)
+        value = _NEXT_VALUE.search(data, position)
         if value is None:
             break
 
@@ -81,30 +88,43 @@ def read_edn(data: bytes) -> Events:
         line_end = data.find(b"\n", position)
         line_end = len(data) if line_end < 0 else line_end
 
-        end = value_end(data, position, IN_EDN, line_end if opening is None else len(data))
-        if end is None and opening is None and (error := _error_in(data[position:line_end])) and error.cut:
-            # The event may continue on the following lines.
-            end = value_end(data, position, IN_EDN, position + _MAX_EVENT_BYTES)
-            end = None if end is None or _error_in(data[position:end]) else end
-        end = end or position
-        if end == position and opening is not None and data[position : position + 1] in (b"]", b")"):
-            opening, position = None, position + 1  # the rest is read like lines
-            continue
-        if end == position:  # it never ends, or a bracket closes nothing
-            end = line_end if opening is None else len(data)
+        end = value_end(data, position, IN_EDN) if in_vector else _find_event_end(data, position, line_end)
+        if end is None or end == position:  # the value never ends, or a closing bracket comes first
+            if in_vector and data[position : position + 1] in (b"]", b")"):
+                in_vector = False
+                position += 1
+                continue
+            end = len(data) if in_vector else line_end
 
         text = events.text(data[position:end], line)
-        is_read = text.startswith("```") or _read_forms(
-            events, _straighten_quotes(text), line, last=end + 1 >= len(data)
-        )
-        end = end if is_read or opening is not None else max(end, line_end)
+        if not text.startswith("```"):  # the fence around pasted text
+            is_valid = _read_forms(events, _straighten_quotes(text), line, last=end + 1 >= len(data))
+            if not is_valid and not in_vector:
+                end = max(end, line_end)  # skip the rest of the line
         line += data.count(b"\n", position, end)
         position = end
     extract_keys(events)
     return events
 
 
-def _error_in(data: bytes) -> EdnError | None:
+def _find_event_end(data: bytes, position: int, line_end: int) -> int | None:
+    """Return the offset behind the EDN value at ``position``, or None. Only a valid value may span several lines."""
+    end = value_end(data, position, IN_EDN, line_end)
+    if end is not None:
+        return end
+
+    error = _syntax_error_in(data[position:line_end])
+    is_only_incomplete = error is not None and error.cut
+    if not is_only_incomplete:
+        return None
+
+    end = value_end(data, position, IN_EDN, position + _MAX_EVENT_BYTES)
+    if end is None or _syntax_error_in(data[position:end]):
+        return None
+    return end
+
+
+def _syntax_error_in(data: bytes) -> EdnError | None:
     try:
         first_form(decode_leniently(data)[0])
     except EdnError as error:
@@ -118,7 +138,10 @@ def _straighten_quotes(text: str) -> str:
 
 
 def _read_forms(events: Events, text: str, first: int, *, last: bool) -> bool:
-    """Add the events in ``text``, which begins in line ``first``. Return whether all of it is EDN."""
+    """Add the events in ``text``, which begins in line ``first``. Return whether all of it is EDN.
+
+    ``last`` is whether the text is the end of the file, which may be truncated.
+    """
     line = first
     counted_to = 0
     try:
@@ -140,11 +163,11 @@ def _read_forms(events: Events, text: str, first: int, *, last: bool) -> bool:
 
 
 def read_text_log(text: str) -> Events:
-    """Return the events in a text log. Other lines are skipped."""
+    """Return the events in Jepsen's text log, such as ``3 :invoke :write 4``. Other lines are skipped."""
     events = Events()
     lines = text.replace("\r\n", "\n").replace("\r", "\n").split("\n")
-    events.lines = len(lines) - (not lines[-1])
-    sent: dict[str, tuple[str, Any]] = {}
+    events.lines = len(lines) if lines[-1] else len(lines) - 1
+    sent: dict[str, tuple[str, Any]] = {}  # the function and the argument of each process's open call
     for number, line in enumerate(lines, 1):
         match = _LOG_LINE.search(line)
         is_last = number == len(lines)
@@ -156,7 +179,8 @@ def read_text_log(text: str) -> Events:
             continue
 
         process, kind, f, rest = match.groups()
-        if is_last and kind != "invoke" and (rest is None or f != sent.get(process, (f, None))[0]):
+        invoked_function, _ = sent.get(process, (f, None))
+        if is_last and kind != "invoke" and (rest is None or f != invoked_function):
             events.complain(number, "the last line is cut off")
             continue
         try:
@@ -186,7 +210,9 @@ def _add_logged(
     if text:
         event["value"], error = first_form(text)
         if kind in ("fail", "info"):
-            if text.startswith(":") and not error and event["value"] != sent.get(process, (f, None))[1]:
+            _, argument = sent.get(process, (f, None))
+            value_is_error = text.startswith(":") and not error and event["value"] != argument
+            if value_is_error:
                 event["value"] = None
                 error = text[1:]
             if error:
@@ -197,51 +223,50 @@ def _add_logged(
     else:
         sent.pop(process, None)
     if process == ":nemesis" and f == "convert":
+        # `raftmon convert` writes the problems of the original file in such lines.
         event[INHERITED] = [event["value"]]
     events.add(number, event)
 
 
 def extract_keys(events: Events) -> None:
-    """Split the values ``[key value]`` of ``jepsen.independent`` into keys and values, for any function.
-
-    This is decided for the complete history. Every invocation must have a pair with a plain key, and successful
-    completions must have the same key. The value of a ``cas`` is a pair itself, so it must be a pair in a pair if there
-    are only cas.
-    """
-    if any(events.key):
+    """Split the values ``[key value]`` of ``jepsen.independent`` into keys and values, if all values have this form."""
+    if any(events.key) or not _all_calls_have_keys(events) or not _completions_repeat_keys(events):
         return
 
-    values = events.value
-    names = events.f_names.objects
+    for row, pair in enumerate(events.value):
+        if _is_keyed(pair):
+            key, value = pair
+            events.key[row] = events.keys.code(key)
+            events.put(row, value)
+
+
+def _all_calls_have_keys(events: Events) -> bool:
+    """Whether there are invocations, and the value of each is ``[key value]``."""
     calls = np.flatnonzero(np.frombuffer(events.type, np.int8) == INVOKE)
     shapes = np.frombuffer(events.shape, np.int8)
-    if not len(calls) or (shapes[calls] != NESTED).any() or not all(_is_keyed(values[row]) for row in calls.tolist()):
-        return
-    del shapes  # an array that is looked at cannot grow
+    if not len(calls) or (shapes[calls] != NESTED).any():
+        return False  # the quick test for the usual history
 
-    swaps = [row for row in calls.tolist() if names[events.f[row]] in SWAPPING]
-    if len(swaps) == len(calls) and not all(is_pair(values[row][1]) for row in swaps):
-        return
+    arguments = [events.value[row] for row in calls.tolist()]
+    if not all(map(_is_keyed, arguments)):
+        return False
 
+    # A cas without a key has a pair, too. With a key it has [key [old new]].
+    has_only_cas = events.are_of(SWAPPING)[calls].all()
+    return not has_only_cas or all(is_pair(value) for _, value in arguments)
+
+
+def _completions_repeat_keys(events: Events) -> bool:
+    """Whether each successful completion with a value has ``[key value]``, with the key of its invocation."""
     invoked_keys: dict[int, Any] = {}
-    for row, value in enumerate(values):
-        process = events.process[row]
-        if events.type[row] == INVOKE:
+    for process, kind, value in zip(events.process, events.type, events.value, strict=True):
+        if kind == INVOKE:
             invoked_keys[process] = value[0]
-        elif events.type[row] != OK:
-            continue  # the value of a failed completion may be an error
-        elif (
-            value is not None
-            and process in invoked_keys
-            and not (_is_keyed(value) and value[0] == invoked_keys[process])
-        ):
-            return
-
-    for row, value in enumerate(values):
-        if _is_keyed(value):
-            events.key[row] = events.keys.code(value[0])
-            values[row] = value[1]
-            events.shape[row] = shape_of(value[1])
+        elif kind == OK and value is not None and process in invoked_keys:
+            repeats_key = _is_keyed(value) and value[0] == invoked_keys[process]
+            if not repeats_key:
+                return False
+    return True
 
 
 def _is_keyed(value: Any) -> bool:

@@ -39,12 +39,17 @@ _METADATA_OR_RESULT = frozenset(("count", "previous", "prev", "current"))
 _PAIR = re.compile(r'(?<![^\s{])([A-Za-z_][\w.-]*)[=:]("[^"\\]*(?:\\.[^"\\]*)*"|\[[^\]]*\]|[^\s}]*)')
 _STRUCTURED = re.compile(r"\s*(?:\{|\((?!\d)|\[(?![\d:., TZ+-]+\]))")
 """The beginning of a list or an object, unless it is a logger's time in brackets."""
-_NO_VALUE = re.compile(r"[\s{}&,]*")
-_TIMELESS = "one list per client, without times: the order of their operations is unknown; add begin and end to each"
+_ONLY_PUNCTUATION = re.compile(r"[\s{}&,]*")
+_NO_TIMES_MESSAGE = (
+    "one list per client, without times: the order of their operations is unknown; add begin and end to each"
+)
 
 
 def flatten_record(row: dict[str, Any]) -> dict[str, Any]:
-    """Return the fields of an event or operation, including those in nested objects."""
+    """Return the fields of an event or operation, including those in nested objects.
+
+    For example, ``{"input": {"op": "get"}, "output": {"value": 1}}`` gives ``{"op": "get", "output": 1}``.
+    """
     nested = [name for name, value in row.items() if isinstance(value, dict) and _holds_fields(name.lower(), value)]
     if not nested:
         return row
@@ -53,12 +58,15 @@ def flatten_record(row: dict[str, Any]) -> dict[str, Any]:
     for name in nested:
         if name.lower() in _LOGGER_NAMES:
             inner = flatten_record(row[name])
+        elif name.lower() in _REQUEST_NAMES:
+            inner = _request_fields(row[name])
         else:
-            inner = _request_fields(row[name]) if name.lower() in _REQUEST_NAMES else _response_fields(name, row[name])
-        flat = inner | flat
+            inner = _response_fields(name, row[name])
+        flat = inner | flat  # outer fields win
 
     functions = {function_named(str(flat[name])) for name in flat if role_of(name) == "f"}
-    if functions & SWAPPING and any(row[name] == {} and name.lower() in _RESPONSE_NAMES for name in nested):
+    has_empty_response = any(row[name] == {} and name.lower() in _RESPONSE_NAMES for name in nested)
+    if functions & SWAPPING and has_empty_response:
         flat.setdefault("swapped", {})  # an empty response may mean false, which Go omits
     if FOUND in flat and FOUND not in row and not functions & functions_with_effect("delete", "remove"):
         flat.pop(FOUND)  # reads show it by their value, and for writes it means nothing
@@ -85,13 +93,17 @@ def _holds_fields(name: str, value: dict[str, Any]) -> bool:
 
 
 def _request_fields(request: dict[str, Any]) -> dict[str, Any]:
-    """Return the fields of a request. The variant of an enum is the function, and its content the arguments."""
+    """Return the fields of a nested request, with its function in ``f``.
+
+    ``{"type": "get"}`` gives ``{"f": "get"}``. Rust's enum ``{"Put": 5}`` gives ``{"f": "Put", "value": 5}``.
+    """
     type_fields = [name for name in request if name.lower() in ("type", "kind")]
     if type_fields and "f" not in map(role_of, request):  # an event's own type is not the function
         return {"f" if name == type_fields[0] else name: value for name, value in request.items()}
 
     (variant, content), *other_fields = request.items()
-    if other_fields or role_of(variant) in ("f", "key", "value") or not variant[:1].isupper():
+    is_enum = not other_fields and variant[:1].isupper() and role_of(variant) not in ("f", "key", "value")
+    if not is_enum:
         return request
     if isinstance(content, dict):
         return {"f": variant, **content}
@@ -99,8 +111,7 @@ def _request_fields(request: dict[str, Any]) -> dict[str, Any]:
 
 
 def _response_fields(name: str, response: dict[str, Any]) -> dict[str, Any]:
-    """Return the value, status and error of a response. An object without such fields is unchanged."""
-    # Unwrap Rust's Ok(…) and Some(…).
+    """Return the fields of the nested response ``name``, after unwrapping Rust's ``Ok``, ``Some`` and ``Err``."""
     while len(response) == 1 and next(iter(response)) in _VARIANTS:
         inner = next(iter(response.values()))
         if not isinstance(inner, dict):
@@ -108,37 +119,45 @@ def _response_fields(name: str, response: dict[str, Any]) -> dict[str, Any]:
         response = inner
     if response.keys() == {"Err"}:
         return {"error": response["Err"]}
+    return _split_response(name, response)
 
-    roles = {inner: _role_in_answer(inner) for inner in response}
-    field_of = {role: inner for inner, role in reversed(roles.items())}
-    if list(roles.values()).count("answer") > 1 or "" in field_of:
+
+def _split_response(name: str, response: dict[str, Any]) -> dict[str, Any]:
+    """Split a response into its result, under ``name``, and fields such as ``status`` and ``error``.
+
+    ``{"value": 5, "ok": true}`` gives ``{"status": true, name: 5}``. An unclear response is the result as a whole.
+    """
+    values_by_role: dict[str, list[Any]] = {}
+    for inner, value in response.items():
+        values_by_role.setdefault(_role_in_answer(inner), []).append(value)
+    results = values_by_role.get("answer", [])
+    if len(results) > 1 or "unknown" in values_by_role:
         return {name: response}
 
-    fields = {role: response[field_of[role]] for role in ("status", FOUND, "swapped") if role in field_of}
-    if "error" in field_of:  # of several the one that says something
-        fields["error"] = next(
-            filter(None, [response[inner] for inner, role in roles.items() if role == "error"]), None
-        )
+    fields = {role: values_by_role[role][0] for role in ("status", FOUND, "swapped") if role in values_by_role}
+    if "error" in values_by_role:
+        fields["error"] = next(filter(None, values_by_role["error"]), None)  # the first that is not empty
     fields |= {inner: value for inner, value in response.items() if inner.lower() == "deleted"}
 
-    if "answer" in field_of:
-        return {**fields, name: None if fields.get(FOUND) is False else response[field_of["answer"]]}
-    if "swapped" not in field_of and ("perhaps" in field_of or fields.get(FOUND)):
+    if results:
+        return {**fields, name: None if fields.get(FOUND) is False else results[0]}
+    may_contain_result = "possible answer" in values_by_role or fields.get(FOUND)
+    if may_contain_result and "swapped" not in fields:
         return {name: response}
     return {**fields, name: None}
 
 
 def _role_in_answer(name: str) -> str:
-    """Return the role of a response's field: "more" for metadata, "perhaps" for a possible result, "" if unknown."""
+    """Classify a field of a response by its name: ``revision`` is metadata, ``val`` is the answer, and so on."""
     plain = name.lower()
     role = role_of(name)
     if plain in _METADATA:
-        return "more"
+        return "metadata"
     if plain in _METADATA_OR_RESULT:
-        return "perhaps"
+        return "possible answer"
     if role in ("value", "answer"):
         return "answer"
-    return {"outcome": "status", "found": FOUND, "changed": "swapped", "error": "error"}.get(role, "")
+    return {"outcome": "status", "found": FOUND, "changed": "swapped", "error": "error"}.get(role, "unknown")
 
 
 def are_records(head: str) -> bool:
@@ -147,12 +166,17 @@ def are_records(head: str) -> bool:
     if not isinstance(first, dict):
         return False
 
-    names = by_role(flat := flatten_record(first))
-    if any(isinstance(flat[name], list | dict) for role in ("call", "process", "type") for name in names.get(role, ())):
-        return False  # a frame by columns
+    flat = flatten_record(first)
+    roles = by_role(flat)
+    for role in ("call", "process", "type"):
+        if any(isinstance(flat[name], list | dict) for name in roles.get(role, ())):
+            return False  # the object is a complete table, with one list per column
 
-    regular = {"process", "type", "f"} <= first.keys() and type_code(first["type"]) is not None and flat is first
-    return are_fields(list(flat)) and not (regular and not {"call", "return"} <= names.keys())
+    has_usual_fields = {"process", "type", "f"} <= first.keys() and type_code(first["type"]) is not None
+    has_nested_fields = flat is not first
+    is_operation = {"call", "return"} <= roles.keys()
+    is_usual_event = has_usual_fields and not has_nested_fields and not is_operation
+    return are_fields(list(flat)) and not is_usual_event
 
 
 def read_objects(text: str) -> Events:
@@ -164,7 +188,8 @@ def read_rows(rows: list[Any]) -> Events:
     """Return the events or operations in ``rows``, which are objects."""
     events = Events()
     records = [(number, _fields_of(row)) for number, row in enumerate(rows, 1) if isinstance(row, dict)]
-    if not any(row.get(FOUND) is True for _, row in records):  # a field that only reads fill
+    if not any(row.get(FOUND) is True for _, row in records):
+        # A field "found" that is never true has only its default value, so it is ignored.
         records = [(number, {**row, FOUND: None} if FOUND in row else row) for number, row in records]
     read_records(Records.of(records), events)
     events.lines = len(rows)
@@ -201,10 +226,13 @@ def _values_in(text: str) -> Iterator[Any]:
 def explain_no_history(head: str) -> str:
     """Return why the records in a text are not a history, by the names of their fields. It is empty if unclear."""
     line = next((line for line in head.splitlines() if line.strip()), "")
+
+    # Read the first record as JSON, else as EDN, else as a line of a log.
     record = next(_values_in(head), None)
     with contextlib.suppress(EdnError):
         record = record or first_form(head.lstrip("[( \n"))[0]
     record = record if isinstance(record, dict) else parse_log_line(line)
+
     if not record or len(record) < 2:
         return "" if not line or _STRUCTURED.match(line) else "its lines are free text, without names for their fields"
     return explain_missing_fields(flatten_record(record))
@@ -221,6 +249,7 @@ def read_frame(text: str) -> Events:
     if rows is not None:
         return read_rows(rows)
 
+    # The value may have one list per client, by name or by position.
     clients: list[tuple[Any, Any]] = []
     if isinstance(value, dict):
         clients = list(value.items())
@@ -229,8 +258,11 @@ def read_frame(text: str) -> Events:
     if len(clients) > 1 and all(_is_record_list(part) for _, part in clients):
         return _read_client_lists(clients)
 
-    if any(_is_list_of(part, list) and _is_list_of(part[0], dict) for part in (value, *(part for _, part in clients))):
-        return _unreadable(_TIMELESS)
+    # The remaining shapes cannot be read, but the message can say what they lack.
+    parts = [value, *(part for _, part in clients)]
+    has_lists_of_objects = any(_is_list_of(part, list) and _is_list_of(part[0], dict) for part in parts)
+    if has_lists_of_objects:
+        return _unreadable(_NO_TIMES_MESSAGE)
     if isinstance(value, list) and len(value) > 1 and all(isinstance(row, list) for row in value):
         return _unreadable("rows without the names of their columns: write them as objects (pandas: orient='records')")
     return Events()
@@ -261,11 +293,16 @@ def _unreadable(what: str) -> Events:
 
 def _read_client_lists(clients: Sequence[tuple[Any, list[dict[str, Any]]]]) -> Events:
     """Return the events or operations of one list per client. The client is added if its rows do not name it."""
-    roles = by_role(clients[0][1][0])
+    _, rows_of_first_client = clients[0]
+    roles = by_role(rows_of_first_client[0])
     if not roles.keys() & {"time", "call", "return"}:
-        return _unreadable(_TIMELESS)
-    names_client = "process" in roles
-    return read_rows([row if names_client else {"process": name, **row} for name, rows in clients for row in rows])
+        return _unreadable(_NO_TIMES_MESSAGE)
+
+    all_rows = []
+    for client, rows in clients:
+        for row in rows:
+            all_rows.append(row if "process" in roles else {"process": client, **row})
+    return read_rows(all_rows)
 
 
 def _find_records(value: Any) -> list[Any] | None:
@@ -276,25 +313,32 @@ def _find_records(value: Any) -> list[Any] | None:
     if not isinstance(value, dict) or not value:
         return None
 
-    # A frame with orient="split".
+    # pandas' orient="split": {"columns": ["f", …], "data": [["read", …], …]}
     columns = value.get("columns") or []
     table = next((value[name] for name in ("data", "index") if _is_list_of(value.get(name), list)), None)
     if _is_list_of(columns, str) and table is not None and are_fields(columns):
         return [dict(zip(columns, row, strict=False)) for row in table]
 
-    parts = list(value.values())
     if are_fields(list(value)):
-        # A frame by columns.
-        if all(isinstance(part, dict) for part in parts):
-            return [{name: value[name].get(row) for name in value} for row in parts[0]]
-        if all(isinstance(part, list) and len(part) == len(parts[0]) for part in parts):
-            return [dict(zip(value, row, strict=True)) for row in zip(*parts, strict=True)]
-        return None
+        return _transpose_frame(value)
 
-    if _is_record_list(parts):
+    parts = list(value.values())
+    if _is_record_list(parts):  # {"0": record, "1": record}
         return parts
-    inside = [part for part in parts if _is_record_list(part)]
-    return inside[0] if len(inside) == 1 else None
+    record_lists = [part for part in parts if _is_record_list(part)]  # {"seed": 3, "history": [record, …]}
+    return record_lists[0] if len(record_lists) == 1 else None
+
+
+def _transpose_frame(frame: dict[str, Any]) -> list[dict[str, Any]] | None:
+    """Return the rows of ``{"f": {"0": "read"}, …}`` or of ``{"f": ["read"], …}``, or None for other shapes."""
+    columns = list(frame.values())
+    if all(isinstance(column, dict) for column in columns):
+        row_labels = columns[0].keys()
+        return [{name: frame[name].get(label) for name in frame} for label in row_labels]
+    if all(isinstance(column, list) and len(column) == len(columns[0]) for column in columns):
+        rows = zip(*columns, strict=True)
+        return [dict(zip(frame, row, strict=True)) for row in rows]
+    return None
 
 
 def _is_record_list(value: Any) -> bool:
@@ -357,10 +401,10 @@ def parse_log_line(line: str) -> dict[str, Any] | None:
         else:
             return value if isinstance(value, dict) else None
 
-    pairs = list(_PAIR.finditer(line))
-    between_pairs = "".join(_PAIR.split(line[pairs[0].start() :])[::3]) if pairs else ""
-    if not pairs or not _NO_VALUE.fullmatch(
-        between_pairs
-    ):  # a value with blanks, of which only the first word would be taken
+    first_pair = _PAIR.search(line)
+    if first_pair is None:
         return None
-    return {pair[1]: value_of(pair[2]) for pair in pairs}
+    between_pairs = _PAIR.sub("", line[first_pair.start() :])
+    if not _ONLY_PUNCTUATION.fullmatch(between_pairs):
+        return None  # a value has spaces, and only its first word would be taken
+    return {name: value_of(text) for name, text in _PAIR.findall(line)}

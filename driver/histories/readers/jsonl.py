@@ -34,8 +34,9 @@ def read_jsonl(file: BinaryIO) -> Events:
         position = 0
         has_keys = has_keys or b'"key"' in block
         while position < len(block):
+            # The compiled scanner reads regular lines, and stops at one that Python must parse.
             position, line = scanner.scan(block, position, line)
-            if position < len(block):  # a line of another kind
+            if position < len(block):
                 end = block.find(b"\n", position)
                 end = len(block) if end < 0 else end
                 _add_line(events, line, block[position:end], cut=is_last and end == len(block))
@@ -63,6 +64,7 @@ def _blocks(file: BinaryIO) -> Iterator[tuple[bytes, bool]]:
 
 
 def _add_line(events: Events, number: int, line: bytes, *, cut: bool) -> None:
+    """Add the event in a line, repairing its JSON if necessary. ``cut`` is whether the line may be truncated."""
     if not line.strip():
         return
 
@@ -108,6 +110,7 @@ def read_json_array(file: BinaryIO) -> Events:
         first_row = len(events)
         position, _ = scanner.scan_values(data, position, 1)
         scanned = len(events) - first_row
+        # The scanner counts lines. Replace them by the numbers of the events.
         events.line[first_row:] = array("q", range(number + 1, number + scanned + 1))
         number += scanned
 

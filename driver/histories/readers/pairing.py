@@ -32,7 +32,7 @@ from raftmon.driver.histories.history import (
     Problem,
     Values,
 )
-from raftmon.driver.histories.readers.events import INVOKE, MISSING, NO_KEY, NOTHING, OF_LISTS, OK, Events
+from raftmon.driver.histories.readers.events import INVOKE, MISSING, NO_KEY, NOTHING, OF_LISTS, OK, Events, shape_of
 from raftmon.driver.histories.readers.irregular_events import (
     NO_ROW,
     assign_event_processes,
@@ -51,22 +51,25 @@ def _first_rows_of_texts(events: Events) -> dict[str, int]:
     return first_rows
 
 
-def note_look_alikes(events: Events, seen: dict[str, int]) -> None:
-    """Add a note about the first two values that look the same, but are different."""
-    if all(map(str.isascii, seen)) and not any(value != value.strip() for value in seen):
+def note_look_alikes(events: Events, row_by_text: dict[str, int]) -> None:
+    """Add a note about the first two values that differ only in whitespace or in their Unicode form."""
+    are_plain = all(map(str.isascii, row_by_text)) and all(value == value.strip() for value in row_by_text)
+    if are_plain:
         return
 
     by_appearance: dict[str, str] = {}
-    for value, row in seen.items():
-        other = by_appearance.setdefault(" ".join(unicodedata.normalize("NFKC", value).split()), value)
+    for value, row in row_by_text.items():
+        appearance = " ".join(unicodedata.normalize("NFKC", value).split())
+        other = by_appearance.setdefault(appearance, value)
         if other != value:
-            line = events.line[seen[other]]
+            line = events.line[row_by_text[other]]
             note = f"{value!r:.60} and {other!r:.60} (line {line}) look the same, and are two values"
             events.note(events.line[row], note)
             return
 
 
 Marks = NDArray[np.bool_]
+_SAMPLED_ARGUMENTS = 1000
 _COUNTER_FIELDS = frozenset(("value", "result", "revision", "version", "term"))
 """Fields that increase, but are not times."""
 
@@ -74,7 +77,11 @@ _COUNTER_FIELDS = frozenset(("value", "result", "revision", "version", "term"))
 def arguments_in_completions(
     events: Events, f: Integers, calls: Integers, last: Integers, outcome: NDArray[np.int8]
 ) -> Marks:
-    """Return which operations have their argument in the completion. Report those that have it nowhere."""
+    """Return which operations have their argument in the completion. Report those that have it nowhere.
+
+    Some programs log the value of a write only when it ends. ``calls`` and ``last`` are the rows of each operation's
+    first and last event, and ``f`` has the function of each row.
+    """
     shape = np.frombuffer(events.shape, np.int8)
     takes_argument = np.array([name in FILLED_IN for name in events.f_names.objects] or [False])
     not_in_call = takes_argument[f[calls]] & (shape[calls] == NOTHING)
@@ -86,8 +93,10 @@ def arguments_in_completions(
 
     # The completion of an indefinite operation holds its argument or an error. The type distinguishes them.
     functions = np.unique(f[calls[succeeded]])
-    argument_types = {type(events.value[row]) for row in last[succeeded][:1000].tolist()}
-    for row in np.flatnonzero(not_in_call & (outcome == OUTCOME_INFO) & np.isin(f[calls], functions)).tolist():
+    sampled_rows = last[succeeded][:_SAMPLED_ARGUMENTS].tolist()
+    argument_types = {type(events.value[row]) for row in sampled_rows}
+    indefinite = not_in_call & (outcome == OUTCOME_INFO) & np.isin(f[calls], functions)
+    for row in np.flatnonzero(indefinite).tolist():
         end = int(last[row])
         if in_completion[row] and type(events.value[end]) in argument_types:
             continue
@@ -106,10 +115,10 @@ def pair(events: Events, meta: Meta) -> History:
     """Return the history of ``events``: invocations with their completions, in order of call."""
     events.f_names.objects = normalize_functions(events.f_names.objects)
     texts = _first_rows_of_texts(events)
-    fields = set(chain.from_iterable(events.rare.values()))
+    extra_fields = set(chain.from_iterable(events.rare.values()))
     interpret_reads(events, texts)
-    report_missing_values(events, fields)
-    if fields and not events.calls:
+    report_missing_values(events, extra_fields)
+    if extra_fields and not events.calls:
         _report_missing_times(events)
 
     times = _read_times(events, meta)
@@ -117,6 +126,7 @@ def pair(events: Events, meta: Meta) -> History:
     kind = np.frombuffer(events.type, np.int8)
     f = np.frombuffer(events.f, np.int32).astype(np.int64)
     if events.calls:
+        # The file has complete operations, so its reader has paired the rows already.
         calls = np.frombuffer(events.calls, np.int64)
         returns = np.frombuffer(events.returns, np.int64)
         process = assign_event_processes(events, times, process, kind, calls, returns)
@@ -137,30 +147,37 @@ def pair(events: Events, meta: Meta) -> History:
 
 
 def _report_missing_times(events: Events) -> None:
-    """Report that events have no times, and name a field that increases within each process, but not in the file."""
+    """If no event has a time, report a field that looks like one and contradicts the order of the lines."""
     if (np.frombuffer(events.time, np.int64) != MISSING).any():
         return
 
-    for name in sorted(set(events.rare.get(0, {})) - _COUNTER_FIELDS):
-        latest: dict[int, float] = {}
-        numbers: list[float] = []
-        for row, process in enumerate(events.process):
-            number = events.rare.get(row, {}).get(name)
-            if not isinstance(number, int | float) or number < latest.get(process, number):
-                break
-            latest[process] = number
-            numbers.append(number)
-
-        rising = len(numbers) == len(events) and len(set(numbers)) > len(numbers) // 2
-        if rising and any(earlier > later for earlier, later in pairwise(numbers)):
+    extra_fields = set(events.rare.get(0, {}))
+    for name in sorted(extra_fields - _COUNTER_FIELDS):
+        if _looks_like_unsorted_times(events, name):
             problem = f"no event has a time, and lines are not in the order of the field {name!r}"
             events.complain(events.line[0], f"{problem}: if that is the time, call it time", MONOTONIC)
             return
 
 
+def _looks_like_unsorted_times(events: Events, name: str) -> bool:
+    """Whether a field has mostly distinct numbers that increase within each process, but not within the file."""
+    latest: dict[int, float] = {}
+    numbers: list[float] = []
+    for row, process in enumerate(events.process):
+        number = events.rare.get(row, {}).get(name)
+        if not isinstance(number, int | float) or number < latest.get(process, number):
+            return False
+        latest[process] = number
+        numbers.append(number)
+
+    are_mostly_distinct = len(set(numbers)) > len(numbers) // 2
+    return are_mostly_distinct and any(earlier > later for earlier, later in pairwise(numbers))
+
+
 def _pair_rows(events: Events, process: Integers, kind: NDArray[np.int8], f: Integers) -> tuple[Integers, Integers]:
     """Return the rows of invocations, and of their completions (NO_ROW if there is none)."""
     size = len(events)
+    # All masks below are in this order, in which the completion of a call is its right neighbour.
     order = _by_process(process)
     has_next = np.zeros(size, np.bool_)
     if size:
@@ -171,18 +188,22 @@ def _pair_rows(events: Events, process: Integers, kind: NDArray[np.int8], f: Int
         return np.arange(size), np.arange(size)
 
     # In a regular process, calls and completions alternate, and each pair has one function and one key.
-    next_is_call = np.roll(is_call, -1)
-    paired = is_call & has_next & ~next_is_call
-    irregular = is_call & has_next & next_is_call
-    is_first = np.roll(~has_next, 1) if size else has_next
-    irregular |= ~is_call & (is_first | ~np.roll(is_call, 1))
     next_rows = np.roll(order, -1)
-    irregular |= paired & (f[order] != f[next_rows])
+    next_is_call = np.roll(is_call, -1)
+    previous_is_call = np.roll(is_call, 1)
+    is_first = np.roll(~has_next, 1) if size else has_next
     keys = np.frombuffer(events.key, np.int32)
-    irregular |= paired & (keys[next_rows] != NO_KEY) & (keys[order] != keys[next_rows])
+    paired = is_call & has_next & ~next_is_call
+
+    two_calls = is_call & has_next & next_is_call
+    lacks_call = ~is_call & (is_first | ~previous_is_call)
+    other_function = paired & (f[order] != f[next_rows])
+    other_key = paired & (keys[next_rows] != NO_KEY) & (keys[order] != keys[next_rows])
+    irregular = two_calls | lacks_call | other_function | other_key
     if not irregular.any():
         return order[is_call], np.where(paired, next_rows, NO_ROW)[is_call]
 
+    # Processes with any irregular event are paired one event at a time.
     irregular_processes = np.unique(process[order[irregular]])
     needs_slow_path = np.isin(process[order], irregular_processes)
     paired &= ~needs_slow_path
@@ -206,11 +227,14 @@ def _check_clocks(events: Events, times: Integers, process: Integers) -> None:
         return
 
     order = _by_process(process)
-    decreases = np.flatnonzero((process[order][1:] == process[order][:-1]) & (times[order][1:] < times[order][:-1]))
+    earlier_rows = order[:-1]
+    later_rows = order[1:]
+    same_process = process[earlier_rows] == process[later_rows]
+    decreases = np.flatnonzero(same_process & (times[later_rows] < times[earlier_rows]))
     if not len(decreases):
         return
 
-    before, row = min((int(order[position]), int(order[position + 1])) for position in decreases.tolist())
+    before, row = min((int(earlier_rows[position]), int(later_rows[position])) for position in decreases.tolist())
     events.complain(
         events.line[row],
         f"the time of process {events.client(row)} goes back by {(times[before] - times[row]) / 1e6:g} ms from line "
@@ -221,9 +245,11 @@ def _check_clocks(events: Events, times: Integers, process: Integers) -> None:
 
 def _put_oldest_first(events: Events, times: Integers) -> Integers:
     """Reverse events whose newest one is first, as in log viewers. Return their times."""
-    if events.calls or len(times) < 2 or times[0] <= times[-1] or (times[1:] > times[:-1]).any():
+    if events.calls or len(times) < 2:  # complete operations need no order
         return times
-    if events.type[0] == INVOKE or events.type[-1] != INVOKE:  # then a clock goes back
+    times_decrease = times[0] > times[-1] and (times[1:] <= times[:-1]).all()
+    types_are_reversed = events.type[0] != INVOKE and events.type[-1] == INVOKE
+    if not (times_decrease and types_are_reversed):
         return times
 
     in_order = times[::-1].copy()
@@ -242,16 +268,20 @@ def _read_times(events: Events, meta: Meta) -> Integers:
         meta.ordered_only = True
         return np.arange(len(times), dtype=np.int64)
 
-    previous = 0
     if missing:
         times = times.copy()
     else:
         times = _put_oldest_first(events, times)
     for row in missing:
         events.complain(events.line[row], "an event without a time; taken to be at the time before it", MONOTONIC)
-        previous = int(times[row - 1]) if row else previous
-        times[row] = previous
+        times[row] = times[row - 1] if row else 0
 
+    _note_unsorted_lines(events, times)
+    return times
+
+
+def _note_unsorted_lines(events: Events, times: Integers) -> None:
+    """Add a note if events are not in order of time. That is normal for complete operations and for several hosts."""
     decreases = np.flatnonzero(times[1:] < times[:-1])
     hosts = {host for _node, host in events.places.objects if host is not None}  # each writes its lines when it can
     if len(decreases) and not events.calls and len(hosts) < 2:
@@ -262,11 +292,13 @@ def _read_times(events: Events, meta: Meta) -> Integers:
             + (f", and on {len(decreases) - 1} later lines" if len(decreases) > 1 else "")
             + "; lines are put in order of their times",
         )
-    return times
 
 
 def _convert_seconds(events: Events, times: Integers) -> Integers:
-    """Return the times in ns if some of them are not integers."""
+    """Return the times in ns if some have decimals, which means that all are seconds.
+
+    Those with decimals (``events.fractions``) were scaled when they were parsed, so only the integers remain.
+    """
     row, first = next(iter(events.fractions.items()))
     note = f"the time {first / 1e9:g} is no whole number: all times are taken for seconds (their order is what counts)"
     events.note(events.line[row], note)
@@ -278,7 +310,10 @@ def _convert_seconds(events: Events, times: Integers) -> Integers:
     if (abs(times[is_integer]) >= INTEGER_LIMIT // 10**9).any():
         events.complain(events.line[row], "times of different units, in seconds and in smaller ones", MONOTONIC)
         return times
-    return np.where(is_integer, times * np.where(is_integer, 10**9, 1), times)
+
+    times_ns = times.copy()
+    times_ns[is_integer] *= 10**9
+    return times_ns
 
 
 def _build_columns(
@@ -301,6 +336,7 @@ def _build_columns(
     if len(times):
         call_ns[has_no_invocation] = times.min()
 
+    # An operation that ends before it begins is reported, and its two times are swapped.
     reversed_rows = np.flatnonzero(return_ns < call_ns)
     for row in reversed_rows.tolist():
         events.complain(
@@ -341,7 +377,10 @@ def _build_columns(
 
 
 def _assign_serving_nodes(events: Events, rare: dict[int, dict[str, Any]], place: Integers) -> None:
-    """Replace the node of each operation that another node served after a refusal (field ``served_by``)."""
+    """Record the node that really served each operation, if another one refused it (field ``served_by``).
+
+    ``place`` has the code of each operation's (node, host), and is changed in place.
+    """
     for row, fields in rare.items():
         node = (fields.get("extra") or {}).get("served_by")
         if isinstance(node, str):
@@ -350,7 +389,7 @@ def _assign_serving_nodes(events: Events, rare: dict[int, dict[str, Any]], place
 
 
 def _recode_keys(events: Events, calls: Integers, completions: Integers) -> tuple[Integers, Values]:
-    """Return the codes of the operations' keys, and the keys in the order of their first occurrence."""
+    """Renumber the keys in the order of their first use. Return each operation's new number, and the table of keys."""
     codes = np.frombuffer(events.key, np.int32)
     # If the invocation has no key, that of the completion counts.
     codes = np.where(codes[calls] != NO_KEY, codes[calls], codes[completions])
@@ -361,6 +400,7 @@ def _recode_keys(events: Events, calls: Integers, completions: Integers) -> tupl
     for code in old_codes[by_occurrence].tolist():
         keys.code(events.keys.objects[code])
 
+    # np.unique sorted the old codes, and ``inverse`` has each operation's index among them.
     new_codes = np.empty(len(old_codes), np.int64)
     new_codes[by_occurrence] = np.arange(len(old_codes))
     return new_codes[inverse.reshape(len(calls))], keys
@@ -369,7 +409,10 @@ def _recode_keys(events: Events, calls: Integers, completions: Integers) -> tupl
 def _choose_values(
     events: Events, f: Integers, calls: Integers, completions: Integers, outcome: NDArray[np.int8]
 ) -> list[Any]:
-    """Return the completion's value for results, and the invocation's for arguments, if it has one."""
+    """Return one value per operation: the result from its completion, or the argument from its invocation.
+
+    ``calls`` and ``completions`` are the rows of these events, and ``f`` has the function of each row.
+    """
     names = events.f_names.objects
     mutating = np.array([name in MUTATING for name in names] or [False])
     succeeded = outcome == OUTCOME_OK
@@ -387,7 +430,7 @@ def _choose_values(
         answered = events.value[int(completions[row])]
         if values[row] is None:
             values[row] = sent
-        elif isinstance(sent, list) and sent and isinstance(sent[0], list) and isinstance(answered, list):
+        elif shape_of(sent) == OF_LISTS and isinstance(answered, list):
             values[row] = answered
 
     _pair_amounts_with_results(events, f, calls, outcome, values)
@@ -403,7 +446,9 @@ def _pair_amounts_with_results(
     amounts = [events.value[int(calls[row])] for row in rows]
     results = [values[row] for row in rows]
 
-    if not {*map(type, results)} <= {int, float} or not {*map(type, amounts)} <= {int, float, type(None)}:
+    results_are_numbers = set(map(type, results)) <= {int, float}
+    amounts_are_numbers = set(map(type, amounts)) <= {int, float, type(None)}
+    if not results_are_numbers or not amounts_are_numbers:
         return
     if len(rows) > 1 and results == amounts:
         return  # the completions only repeat the arguments
@@ -418,6 +463,7 @@ def _merge_rare_fields(events: Events, calls: Integers, completions: Integers) -
         return {}
 
     by_operation: dict[int, dict[str, Any]] = {}
+    # ``events.rare`` has such fields by event. Find the operations to which these events belong.
     operation_of_event = np.full(len(events), NO_ROW, np.int64)
     operation_of_event[completions] = operation_of_event[calls] = np.arange(len(calls))
     rows = operation_of_event[np.fromiter(events.rare, np.int64, len(events.rare))]
@@ -427,20 +473,23 @@ def _merge_rare_fields(events: Events, calls: Integers, completions: Integers) -
         end = int(completions[row])
         fields = dict(events.rare.get(call, ()))
         fields.update(events.rare.get(end, ()))
-        if not fields:
-            continue
-
-        entry: dict[str, Any] = {}
-        if "seen" in fields:
-            entry["seen"] = fields.pop("seen")
-            entry["has_seen"] = True
-        if "error" in fields:
-            error = fields.pop("error")
-            entry["error"] = error if error is None or isinstance(error, str) else repr(error)
         if fields:
-            entry["extra"] = fields
-        by_operation[row] = entry
+            by_operation[row] = _as_operation_attributes(fields)
     return by_operation
+
+
+def _as_operation_attributes(fields: dict[str, Any]) -> dict[str, Any]:
+    """Take ``seen`` and ``error`` out of an event's further fields. The remaining ones become ``extra``."""
+    attributes: dict[str, Any] = {}
+    if "seen" in fields:
+        attributes["seen"] = fields.pop("seen")
+        attributes["has_seen"] = True
+    if "error" in fields:
+        error = fields.pop("error")
+        attributes["error"] = error if error is None or isinstance(error, str) else repr(error)
+    if fields:
+        attributes["extra"] = fields
+    return attributes
 
 
 def _check_indexes(events: Events) -> None:
@@ -454,13 +503,15 @@ def _check_indexes(events: Events) -> None:
         events.note(events.line[row], f"no index, and on {len(indexes) - len(rows) - 1} other lines")
 
     known = indexes[rows]
-    if (known[1:] > known[:-1]).all() or (len(known) > 2 and (known == known[0]).all()):  # an unused field
+    are_increasing = (known[1:] > known[:-1]).all()
+    is_unused_field = len(known) > 2 and (known == known[0]).all()
+    if are_increasing or is_unused_field:
         return
 
-    order = rows[np.argsort(known, kind="stable")]
-    repeats = np.flatnonzero(indexes[order][1:] == indexes[order][:-1]) + 1
+    distinct, counts = np.unique(known, return_counts=True)
+    is_repeated = np.isin(known, distinct[counts > 1])
     first_line: dict[int, int] = {}
-    for row in rows[np.isin(known, indexes[order][repeats])].tolist():
+    for row in rows[is_repeated].tolist():
         index = int(indexes[row])
         if index in first_line:
             events.complain(events.line[row], f"index {index} is that of line {first_line[index]} too")

@@ -54,13 +54,13 @@ _METADATA = frozenset(
     ("revision", "version", "rev", "modrevision", "mod_revision", "found", "exists", "ok", "ts", "term")
 )
 """Fields that a result may have in addition to its value."""
-_NO_VALUES = frozenset(("error", "revision", "version", "term", "latency", "attempt", "retries", "due_ns"))
+_METADATA_OF_READS = frozenset(("error", "revision", "version", "term", "latency", "attempt", "retries", "due_ns"))
 """Fields of reads that do not contain the value read."""
 _FAILING_WITH_FALSE = functions_with_effect("swap", "lock", "enqueue", "push", "insert")
 """Functions that changed nothing if their result is false."""
 _DELETES = functions_with_effect("delete")
 _MEMBERSHIP_TESTS = functions_with_effect("exists", "contains")
-_TAKE_OUT = functions_with_effect("remove", "delete")
+_REMOVALS = functions_with_effect("remove", "delete")
 
 Ends = Sequence[tuple[int, int]]
 """Rows of the invocations and completions of successful operations."""
@@ -70,21 +70,26 @@ Ends = Sequence[tuple[int, int]]
 
 
 def interpret_reads(events: Events, texts: Mapping[str, int]) -> None:
-    """Change the values of reads in place to their results. ``texts`` maps each value that is a text to a row."""
+    """Reduce the results of reads, in place, to the values as they were written.
+
+    For example, ``[5]``, ``{"value": 5}`` and ``"5"`` may become 5, and ``"not found"`` None. ``texts`` has all values
+    that are strings.
+    """
     kind = np.frombuffer(events.type, np.int8)
     shape = np.frombuffer(events.shape, np.int8)
-    rows = np.flatnonzero(events.are_of(TAKING) & (kind == OK) & (shape != NOTHING))
-    _take_out_of_lists(events, kind, shape)
-    if len(rows) and (shape[rows] == NESTED).all():
-        _unwrap(events, rows.tolist(), events.are_of(WRITES | {"enqueue"}) & (kind == INVOKE), shape)
+    result_rows = np.flatnonzero(events.are_of(TAKING) & (kind == OK) & (shape != NOTHING))
+    _unwrap_single_item_lists(events, kind, shape)
+    if len(result_rows) and (shape[result_rows] == NESTED).all():
+        write_calls = events.are_of(WRITES | {"enqueue"}) & (kind == INVOKE)
+        _unwrap_read_results(events, result_rows.tolist(), write_calls, shape)
     if texts and not events.quoted:
-        _interpret_texts(events)
+        _interpret_error_texts(events)
     if texts:
-        _read_as_written(events, texts)
+        _convert_reads_to_written_type(events, texts)
 
 
-def _take_out_of_lists(events: Events, kind: NDArray[np.int8], shape: NDArray[np.int8]) -> None:
-    """Unpack values from lists of one item, if every write and read has such a list as its arguments."""
+def _unwrap_single_item_lists(events: Events, kind: NDArray[np.int8], shape: NDArray[np.int8]) -> None:
+    """Replace ``[5]`` by 5 and ``[]`` by None, if all reads and writes of a register have such lists."""
     if not set(events.f_names.objects) <= WRITES | SWAPPING | READING:
         return
     writing = events.are_of(WRITES)
@@ -93,10 +98,7 @@ def _take_out_of_lists(events: Events, kind: NDArray[np.int8], shape: NDArray[np
         return
 
     rows = np.flatnonzero(has_value).tolist()
-    values = [events.value[row] for row in rows]
-    if not all(
-        isinstance(value, list) and len(value) < 2 and shape_of(next(iter(value), None)) < NESTED for value in values
-    ):
+    if not all(_is_wrapped_scalar(events.value[row]) for row in rows):
         return
 
     # The lists may be the values themselves, unless a cas compares plain values or a read returned [null].
@@ -107,10 +109,21 @@ def _take_out_of_lists(events: Events, kind: NDArray[np.int8], shape: NDArray[np
             events.put(row, next(iter(events.value[row]), None))
 
 
-def _unwrap(events: Events, rows: list[int], writing: NDArray[np.bool_], shape: NDArray[np.int8]) -> None:
-    """Extract the values from ``{"value": 5, "revision": 7}``, ``["ok", 5]`` and Go's ``[5, true]``."""
-    if {"append", "add", "txn"} & set(events.f_names.objects) or not writing.any() or (shape[writing] > PLAIN).any():
+def _is_wrapped_scalar(value: Any) -> bool:
+    """Whether a value is an empty list, or a list of one item that is not a container."""
+    return isinstance(value, list) and len(value) <= 1 and all(shape_of(item) in (NOTHING, PLAIN) for item in value)
+
+
+def _unwrap_read_results(events: Events, rows: list[int], writing: NDArray[np.bool_], shape: NDArray[np.int8]) -> None:
+    """Extract the values from ``{"value": 5, "revision": 7}``, ``["ok", 5]`` and Go's ``[5, true]``.
+
+    ``rows`` are the results of reads, and ``writing`` marks the calls of writes. All results are unwrapped, or none.
+    """
+    reads_return_collections = {"append", "add", "txn"} & set(events.f_names.objects)
+    writes_are_scalars = writing.any() and (shape[writing] <= PLAIN).all()
+    if reads_return_collections or not writes_are_scalars:
         return
+
     unwrapped = [_value_in(events.value[row]) for row in rows]
     if None not in unwrapped:
         for row, inner in zip(rows, unwrapped, strict=True):
@@ -118,12 +131,17 @@ def _unwrap(events: Events, rows: list[int], writing: NDArray[np.bool_], shape: 
 
 
 def _value_in(answer: Any) -> tuple[Any] | None:
-    """Return a tuple with the value in a result, empty if nothing was found. Return None if the result has no value."""
+    """Return ``(5,)`` for ``{"value": 5}``, ``[5, true]`` or ``["ok", 5]``, and None for any other shape.
+
+    The tuple is ``(None,)`` if a flag says that the read found nothing.
+    """
     if isinstance(answer, dict):
         fields = {str(name).lower(): value for name, value in answer.items()}
-        if "value" not in fields or not fields.keys() - {"value"} <= _METADATA:
+        other_fields = fields.keys() - {"value"}
+        if "value" not in fields or not other_fields <= _METADATA:
             return None
-        return (None if False in [fields.get(name) for name in ("found", "exists", "ok")] else fields["value"],)
+        flags = [fields.get(name) for name in ("found", "exists", "ok")]
+        return (None,) if False in flags else (fields["value"],)
 
     if not isinstance(answer, list) or len(answer) != 2:
         return None
@@ -133,17 +151,27 @@ def _value_in(answer: Any) -> tuple[Any] | None:
     return (second,) if isinstance(first, str) and first.lower() == "ok" else None
 
 
-def _interpret_texts(events: Events) -> None:
-    """Treat ``not found`` as null and ``connection refused`` as an unknown outcome, unless a client wrote that."""
-    is_result = events.are_of(TAKING | functions_with_effect("replace", "take-out")) & (
-        np.frombuffer(events.type, np.int8) != INVOKE
-    )
-    plain = np.frombuffer(events.shape, np.int8) == PLAIN
-    read, sent = (set(compress(events.value, (mask & plain).tolist())) for mask in (is_result, ~is_result))
+def _find_error_texts(events: Events) -> set[str]:
+    """Return the results that sound like an error or a missing key, and that no client wrote."""
+    returns_value = events.are_of(TAKING | functions_with_effect("replace", "take-out"))
+    is_result = returns_value & (np.frombuffer(events.type, np.int8) != INVOKE)
+    is_scalar = np.frombuffer(events.shape, np.int8) == PLAIN
+    read = set(compress(events.value, (is_result & is_scalar).tolist()))
+    sent = set(compress(events.value, (~is_result & is_scalar).tolist()))
+
     error_texts = {text for text in read - sent if type(text) is str and (means_absent(text) or means_error(text))}
+    if error_texts:
+        for value in events.value:
+            if type(value) is list:  # such as [old, new] of a cas
+                error_texts -= {part for part in value if type(part) is str}
+    return error_texts
+
+
+def _interpret_error_texts(events: Events) -> None:
+    """Treat ``not found`` as null and ``connection refused`` as an unknown outcome, unless a client wrote that."""
+    error_texts = _find_error_texts(events)
     if not error_texts:
         return
-    error_texts -= {part for value in events.value if type(value) is list for part in value if type(part) is str}
 
     noted: set[str] = set()
     for row, value in enumerate(events.value):
@@ -159,7 +187,7 @@ def _interpret_texts(events: Events) -> None:
         events.put(row, None)
 
 
-def _read_as_written(events: Events, texts: Collection[str]) -> None:
+def _convert_reads_to_written_type(events: Events, texts: Collection[str]) -> None:
     """Convert the values of reads to the type that was written, since clients of Redis and HTTP return ``"5"`` for 5.
 
     This requires that every write has a number and every read a text, or the reverse. Otherwise they may be different
@@ -181,12 +209,17 @@ def _read_as_written(events: Events, texts: Collection[str]) -> None:
         return
 
     wanted: type = int if is_counter or written_types == {int} else str  # a counter has numbers, whatever was written
-    rows += [row for row in calls if type(events.value[row]) is str] if is_counter else []
+    if is_counter:
+        rows += [row for row in calls if type(events.value[row]) is str]
     mistyped = [row for row in rows if type(events.value[row]) is not wanted and events.value[row] not in (None, "")]
-    if not mistyped or (not is_counter and (read_types != {int, str} - {wanted} or len(mistyped) < 2)):
-        return
+    other_type = str if wanted is int else int
+    is_systematic = read_types == {other_type} and len(mistyped) > 1
+    if mistyped and (is_counter or is_systematic):
+        _convert_values(events, rows, wanted, first=mistyped[0])
 
-    first = mistyped[0]
+
+def _convert_values(events: Events, rows: list[int], wanted: type, *, first: int) -> None:
+    """Convert the values in ``rows``, and those that failed cas found. A note shows the row ``first`` as an example."""
     note = (
         f"reads answer {events.value[first]!r} where {_convert_to(wanted, events.value[first])!r} is written: "
         "taken for one"
@@ -201,9 +234,13 @@ def _read_as_written(events: Events, texts: Collection[str]) -> None:
 
 def _convert_to(wanted: type, value: Any) -> Any:
     """Convert a number to a text, or a text to a number. An empty text becomes null if numbers are written."""
-    if value is None or type(value) not in (int, str) or (wanted is int and value == ""):
+    if type(value) not in (int, str):
         return None if value == "" else value
-    return wanted(value) if wanted is str or _INTEGER.fullmatch(str(value)) else value
+    if wanted is str:
+        return str(value)
+    if value == "":
+        return None
+    return int(value) if _INTEGER.fullmatch(str(value)) else value
 
 
 def report_missing_values(events: Events, names: Collection[str]) -> None:
@@ -220,7 +257,7 @@ def report_missing_values(events: Events, names: Collection[str]) -> None:
 
     answers = reads & (kind == OK)
     has_no_value = shape == NOTHING
-    unknown_fields = [name for name in names if not role_of(name) and name not in _NO_VALUES]
+    unknown_fields = [name for name in names if not role_of(name) and name not in _METADATA_OF_READS]
     if unknown_fields and has_no_value.all() and {*events.f_names.objects} & (FILLED_IN | TAKING | {"txn"}):
         problem = (
             f"no event has a value, in none of the fields value, args, result ({', '.join(sorted(names))} are there)"
@@ -231,35 +268,48 @@ def report_missing_values(events: Events, names: Collection[str]) -> None:
     elif has_no_value[writes].all() and not has_no_value[answers].all():
         row = int(np.flatnonzero(writes)[0])
         fields = ", ".join(sorted(events.rare.get(row, {})))
-        problem = f"no write says what it wrote in a field called value{fields and f' (its fields are {fields})'}"
+        hint = f" (its fields are {fields})" if fields else ""
+        problem = f"no write says what it wrote in a field called value{hint}"
         events.complain(events.line[row], problem, READABLE)
     elif events.rare and has_no_value[answers].all():
-        written = {text for row in np.flatnonzero(writes & (kind == INVOKE)) for text in _texts(events.value[row])}
-        call_offset = 1 if events.calls else 0  # a whole operation has its fields at its call
-        for row in np.flatnonzero(answers).tolist():
-            for name, value in events.rare.get(row - call_offset, {}).items():
-                if name.lower() not in _NO_VALUES and not written.isdisjoint(_texts(value)):
-                    problem = (
-                        f"no read says what it read, and the field {name!r} may hold it: if it does, call it result"
-                    )
-                    events.complain(events.line[row], problem, READABLE)
-                    return
+        _suggest_result_field(events, write_calls=writes & (kind == INVOKE), read_completions=answers)
+
+
+def _suggest_result_field(events: Events, write_calls: NDArray[np.bool_], read_completions: NDArray[np.bool_]) -> None:
+    """Report the first unknown field of a read that contains a written value, since it may be the read's result."""
+    written: set[str] = set()
+    for row in np.flatnonzero(write_calls).tolist():
+        written |= _texts(events.value[row])
+
+    call_offset = 1 if events.calls else 0  # a complete operation has its fields at its call, one row earlier
+    for row in np.flatnonzero(read_completions).tolist():
+        for name, value in events.rare.get(row - call_offset, {}).items():
+            if name.lower() not in _METADATA_OF_READS and written & _texts(value):
+                problem = f"no read says what it read, and the field {name!r} may hold it: if it does, call it result"
+                events.complain(events.line[row], problem, READABLE)
+                return
 
 
 def _apply_errors(events: Events, is_read: NDArray[np.bool_], error_fields: set[str]) -> None:
     """Set the outcome to unknown for operations that are marked ok, but have an error and no result."""
-    completion_offset = 1 if events.calls else 0
+    if not error_fields:
+        return
+
+    completion_offset = 1 if events.calls else 0  # a complete operation has its fields at its call, one row earlier
     noted = False
-    for row in (
-        [row for row, fields in events.rare.items() if not error_fields.isdisjoint(fields)] if error_fields else ()
-    ):
-        error = next(value for name, value in events.rare[row].items() if name in error_fields)
+    for row, fields in events.rare.items():
+        if error_fields.isdisjoint(fields):
+            continue
+        error = next(value for name, value in fields.items() if name in error_fields)
         end = row + completion_offset
-        if not error or end >= len(events) or events.type[end] != OK or (is_read[end] and events.shape[end] != NOTHING):
+        is_marked_ok = end < len(events) and events.type[end] == OK
+        if not error or not is_marked_ok:
             continue
+
+        has_result = is_read[end] and events.shape[end] != NOTHING
         parts = error.values() if isinstance(error, dict) else (error,)
-        if any(means_absent(str(part)) for part in parts):
-            continue
+        if has_result or any(means_absent(str(part)) for part in parts):
+            continue  # "not found" is a result, too
 
         events.type[end] = INFO
         if not noted:
@@ -278,7 +328,11 @@ def _texts(value: Any) -> set[str]:
 
 
 def interpret_changes(events: Events, f: Integers, calls: Integers, returns: Integers) -> Integers:
-    """Interpret all results, which changes values in place. Return the function of each operation."""
+    """Rewrite operations that change data according to their results, one function at a time.
+
+    For example, a cas that returned false becomes a failed one. Values change in place. ``f`` has the function code of
+    each event, and an updated copy is returned. ``calls`` and ``returns`` are the rows of each operation's events.
+    """
     _parse_cas_texts(events)
     names = events.f_names.objects
     f = f.copy()
@@ -288,48 +342,61 @@ def interpret_changes(events: Events, f: Integers, calls: Integers, returns: Int
     for code in np.unique(f[calls]).tolist():
         name = names[code]
         if name not in VOCABULARY or VOCABULARY[name].answers == "value":
-            continue
+            continue  # unknown, or a read
 
         operations = np.flatnonzero((f[calls] == code) & ended)
         operations = operations[np.frombuffer(events.type, np.int8)[returns[operations]] == OK]
         invocations = calls[operations].tolist()
         completions = returns[operations].tolist()
-        effect = VOCABULARY[name].does
-        if events.own and effect in ("write", "append"):
+        if VOCABULARY[name].does in ("write", "append") and _repeat_arguments(events, invocations, completions):
             continue
-        if effect in ("write", "append"):  # nearly all repeat what was sent
-            sent, received = (list(map(events.value.__getitem__, rows)) for rows in (invocations, completions))
-            if sent == received:
-                continue
 
         ends: Ends = list(zip(invocations, completions, strict=True))
         if name in _FAILING_WITH_FALSE:
             _fail_false_results(events, ends)
         effect, ends = _interpret_removals(events, f, name, calls[f[calls] == code], ends)
-        if effect in _CHANGES:
+        if effect in _CONVERTED_EFFECTS:
             rows = np.flatnonzero(f[calls] == code).tolist()
             _as_compare_and_sets(events, f, effect, [(int(calls[row]), int(returns[row])) for row in rows], ends)
-        elif effect == "write" and _return_previous(events, ends):
-            _as_compare_and_sets(events, f, "replace", ends, ends)
-        elif effect == "swap" and (np.frombuffer(events.shape, np.int8)[returns[operations]] == PLAIN).any():
+        elif effect != "swap":
+            _interpret_returned_values(events, f, name, ends)
+        elif (np.frombuffer(events.shape, np.int8)[returns[operations]] == PLAIN).any():
             _compare_old_values(events, ends)
-        elif effect == "delete" and _return_deleted(events, ends):
-            _as_compare_and_sets(events, f, "take-out", ends, ends)
-        elif name in COUNTING and ends and (events.answered or _return_numbers(events, ends)):
-            _convert_counter_results(events, f, name, ends)
-        elif effect == "append":
-            _record_texts(events, ends)
 
-        if (
-            effect in ("add", "remove", "delete", "exists", "contains")
-            and names[f[ends[0][0]] if ends else code] == name
-        ):
-            _record_presence(events, name, ends)
+        if ends and effect in ("add", "remove", "delete", "exists", "contains"):
+            first_call, _ = ends[0]
+            was_converted = names[f[first_call]] != name
+            if not was_converted:
+                _record_presence(events, name, ends)
     return f
 
 
+def _repeat_arguments(events: Events, invocations: list[int], completions: list[int]) -> bool:
+    """Whether the completions of writes only repeat the arguments, as those in raftmon's own files always do."""
+    return events.own or [events.value[row] for row in invocations] == [events.value[row] for row in completions]
+
+
+def _interpret_returned_values(events: Events, f: Integers, name: str, ends: Ends) -> None:
+    """Use the results of the function ``name`` if they reveal the stored value, as a write's previous value does.
+
+    ``ends`` has the rows (call, completion) of its successful operations.
+    """
+    effect = VOCABULARY[name].does
+    if effect == "write" and _writes_return_previous(events, ends):
+        _as_compare_and_sets(events, f, "replace", rows=ends, ends=ends)
+    elif effect == "delete" and _deletes_return_value(events, ends):
+        _as_compare_and_sets(events, f, "take-out", rows=ends, ends=ends)
+    elif name in COUNTING and ends and (events.answered or _counters_return_value(events, ends)):
+        _convert_counter_results(events, f, name, ends)
+    elif effect == "append":
+        _record_texts(events, ends)
+
+
 def _rename_set_deletes(events: Events, f: Integers, calls: Integers) -> None:
-    """Rename deletes to ``remove`` if elements are added, because they then delete from a set."""
+    """Rename deletes to ``remove`` if elements are added, because they then delete from a set.
+
+    Every delete must name an element. ``f`` has the function code of each event, and is changed in place.
+    """
     names = events.f_names.objects
     if "add" not in names:
         return
@@ -343,7 +410,9 @@ def _rename_set_deletes(events: Events, f: Integers, calls: Integers) -> None:
 def _are_conditional_removals(events: Events, ends: Ends) -> bool:
     """Whether removals of registers name a value, and return whether they removed anything."""
     names = set(events.f_names.objects)
-    if not names & (WRITES | SWAPPING | functions_with_effect("create", "replace")) or names & {"add", "append"}:
+    has_registers = names & (WRITES | SWAPPING | functions_with_effect("create", "replace"))
+    has_collections = names & {"add", "append"}
+    if not has_registers or has_collections:
         return False
 
     arguments = [events.value[call] for call, _ in ends]
@@ -360,11 +429,12 @@ def _interpret_removals(events: Events, f: Integers, name: str, calls: Integers,
     so its result false states only that the key did not have that value.
     """
     effect = VOCABULARY[name].does
-    if name not in _TAKE_OUT or not _are_conditional_removals(events, ends):
+    if name not in _REMOVALS or not _are_conditional_removals(events, ends):
         return effect, ends
     if effect == "remove" and all(events.value[call] is not None for call in calls):
-        return "withdraw", ends
+        return "withdraw", ends  # the effect of compare-and-delete
 
+    # A delete of 5 that returned false becomes a failed cas from 5 to None.
     refused = [
         (call, completion)
         for call, completion in ends
@@ -381,7 +451,7 @@ def _parse_cas_texts(events: Events) -> None:
     """Parse the expected and the new value of a compare-and-set from a text: ``1 -> 2``, ``[1, 2]``."""
     swaps = events.are_of(SWAPPING)
     plain = np.frombuffer(events.shape, np.int8) == PLAIN  # lists, as nearly all are, need no look
-    for row in np.flatnonzero(swaps & plain).tolist() if swaps.any() else ():
+    for row in np.flatnonzero(swaps & plain).tolist():
         text = events.value[row]
         if isinstance(text, str):
             parts = _ARROW.split(text)
@@ -405,25 +475,34 @@ def _fail_false_results(events: Events, ends: Ends) -> None:
             _mark_failed(events, completion, None, known=False)
 
 
-_CHANGES = frozenset(("replace", "take-out", "create", "withdraw", "fetch-add"))
+_CONVERTED_EFFECTS = frozenset(("replace", "take-out", "create", "withdraw", "fetch-add"))
 """Effects of functions that are converted to a compare-and-set, or to another function."""
 
 
 def _as_compare_and_sets(events: Events, f: Integers, effect: str, rows: Ends, ends: Ends) -> None:
-    """Convert a swap to 3 that returned 5 to a compare-and-set from 5 to 3. ``ends`` are rows with a result."""
+    """Convert the operations of one function: a swap to 3 that returned 5 becomes a compare-and-set from 5 to 3.
+
+    ``rows`` has (call, completion) of all its operations, and ``ends`` of the successful ones. The function codes in
+    ``f`` are changed in place.
+    """
     has_null_results = any(events.value[completion] is None for _, completion in ends)
     uninformative = _are_uninformative(events, effect, ends)
     answered = {call for call, _ in ends} if not uninformative else set()
 
     for call, completion in rows:
-        name = _convert_operation(events, effect, call, completion if call in answered else None, has_null_results)
+        result_row = completion if call in answered else None
+        name = _convert_operation(events, effect, call, result_row, has_null_results)
         f[call] = events.f_names.code(name)
         if completion != NO_ROW:
             f[completion] = f[call]
 
 
 def _are_uninformative(events: Events, effect: str, ends: Ends) -> bool:
-    """Whether the results only repeat the arguments, or are all null although values were written."""
+    """Whether the results only repeat the arguments, or are all null although values were written.
+
+    For get-and-set ("replace") and get-and-delete ("take-out"), which should return the old value, this may also be
+    reported as a problem.
+    """
     if not ends:
         return True
     repeated = effect != "take-out" and all(events.value[call] == events.value[completion] for call, completion in ends)
@@ -431,11 +510,15 @@ def _are_uninformative(events: Events, effect: str, ends: Ends) -> bool:
         return repeated
     if not repeated and any(events.value[completion] is not None for _, completion in ends):
         return False
-    if repeated or len(ends) > 1 or FILLED_IN & set(events.f_names.objects):
-        problem = f"no {events.f_names.objects[events.f[ends[0][0]]]} says what it found: write that down as its value"
-        events.complain(events.line[ends[0][1]], problem, READABLE)
-        return True
-    return False
+
+    has_writes = FILLED_IN & set(events.f_names.objects)
+    if not repeated and len(ends) == 1 and not has_writes:
+        return False  # a single operation on an empty register rightly returns null
+
+    call, completion = ends[0]
+    problem = f"no {events.f_names.objects[events.f[call]]} says what it found: write that down as its value"
+    events.complain(events.line[completion], problem, READABLE)
+    return True
 
 
 def _convert_operation(events: Events, effect: str, call: int, completion: int | None, has_null_results: bool) -> str:
@@ -454,6 +537,7 @@ def _convert_operation(events: Events, effect: str, call: int, completion: int |
         return "inc-and-get"
 
     if effect in ("replace", "take-out"):
+        # Get-and-set or get-and-delete: a cas from the returned value, if that is known.
         if completion is None:
             return "write" if effect == "replace" else "delete"
         events.put(call, [answer, sent if effect == "replace" else None])
@@ -462,9 +546,10 @@ def _convert_operation(events: Events, effect: str, call: int, completion: int |
 
     # What remains are put-if-absent and compare-and-delete.
     events.put(call, [None, sent] if effect == "create" else [sent, None])
-    if completion is None or answer is None or answer is True or (not has_null_results and answer in (1, sent)):
-        return "cas"
-    _mark_failed(events, completion, answer, known=has_null_results or answer not in (False, 0))
+    succeeded = answer is None or answer is True or (not has_null_results and answer in (1, sent))
+    if completion is not None and not succeeded:
+        answer_is_old_value = has_null_results or answer not in (False, 0)
+        _mark_failed(events, completion, answer, known=answer_is_old_value)
     return "cas"
 
 
@@ -474,126 +559,147 @@ def _written_values(events: Events) -> set[Any]:
     }
 
 
-def _return_previous(events: Events, ends: Ends) -> bool:
+def _writes_return_previous(events: Events, ends: Ends) -> bool:
     """Whether writes return the previous value: null, or what another wrote. Rising numbers may be revisions."""
     results = [events.value[completion] for _, completion in ends]
-    if not any(
-        result is not None and result != events.value[call] for result, (call, _) in zip(results, ends, strict=True)
-    ):
+    arguments = [events.value[call] for call, _ in ends]
+    if all(result is None or result == argument for result, argument in zip(results, arguments, strict=True)):
         return False
 
     non_null = [result for result in results if result is not None]
-    if any(isinstance(result, bool | dict | list) for result in non_null) or not set(
-        map(freeze, non_null)
-    ) <= _written_values(events):
+    if any(isinstance(result, bool | dict | list) for result in non_null):
         return False
-    return None in results or any(type(result) is not int for result in non_null) or non_null != sorted(set(non_null))
+    all_were_written = set(map(freeze, non_null)) <= _written_values(events)
+    may_be_revisions = all(type(result) is int for result in results) and results == sorted(set(results))
+    return all_were_written and not may_be_revisions
 
 
 def _compare_old_values(events: Events, ends: Ends) -> None:
     """Mark compare-and-sets as failed if they returned an old value that differs from the expected one."""
-    pairs = [
+    swaps = [
         (completion, events.value[call], events.value[completion])
         for call, completion in ends
         if type(events.value[completion]) in (int, str)
     ]
-    if not pairs or not all(is_pair(sent) for _, sent, _ in pairs):
+    if not swaps or not all(is_pair(sent) for _, sent, _ in swaps):
         return
-    if all(answer == sent[1] for _, sent, answer in pairs):
-        return
+    if all(answer == new for _, (_, new), answer in swaps):
+        return  # the results only repeat the new values
 
     written = _written_values(events)
-    if {answer for _, _, answer in pairs} <= {0, 1} and not {freeze(0), freeze(1)} & written:
+    if {answer for _, _, answer in swaps} <= {0, 1} and not {freeze(0), freeze(1)} & written:
         # The results are flags of success.
-        for completion, _, answer in pairs:
+        for completion, _, answer in swaps:
             if answer == 0:
                 _mark_failed(events, completion, None, known=False)
         return
 
-    if not all(freeze(answer) in written for _, _, answer in pairs):
+    if not all(freeze(answer) in written for _, _, answer in swaps):
         return  # a revision, or ok
-    if not any(sent[0] == answer != sent[1] for _, sent, answer in pairs):
-        completion, _, answer = pairs[0]
+    some_returned_expected = any(answer == expected and answer != new for _, (expected, new), answer in swaps)
+    if not some_returned_expected:
+        completion, _, answer = swaps[0]
         problem = f"a cas answers {answer!r:.40}, which may be the value that it found: if it is, call it seen"
         events.complain(events.line[completion], problem, READABLE)
         return
 
-    for completion, sent, answer in pairs:
-        if sent[0] != answer:
+    for completion, (expected, _), answer in swaps:
+        if answer != expected:
             _mark_failed(events, completion, answer, known=True)
 
 
-def _return_deleted(events: Events, ends: Ends) -> bool:
+def _deletes_return_value(events: Events, ends: Ends) -> bool:
     """Whether deletes return the deleted value. A boolean or a number only means that the key existed."""
     answers = {freeze(events.value[completion]) for _, completion in ends}
-    if answers <= {None, 0, 1, freeze(True), freeze(False)} or any(events.value[call] is not None for call, _ in ends):
+    are_flags = answers <= {None, 0, 1, freeze(True), freeze(False)}
+    have_arguments = any(events.value[call] is not None for call, _ in ends)
+    has_appends = "append" in events.f_names.objects  # their model has no cas to convert a delete to
+    if are_flags or have_arguments or has_appends:
         return False
-    return "append" not in events.f_names.objects and answers <= {None, *_written_values(events)}  # a text knows no cas
+    return answers <= {None, *_written_values(events)}
 
 
 def _record_presence(events: Events, name: str, ends: Ends) -> None:
-    """Move results to the field ``found``, or to ``found?`` if all are true, as they may only acknowledge."""
+    """Record whether each add, remove or membership test found its element, if its result is a flag.
+
+    The flag moves to the field ``found``, or to ``found?`` if all are true, as they may only acknowledge.
+    """
     results = [events.value[completion] for _, completion in ends]
     names = events.f_names.objects
-    are_flags = (name in _TAKE_OUT or "remove" in names) and set(map(type, results)) == {int} and set(results) <= {0, 1}
-    if not ends or not (set(map(type, results)) == {bool} or are_flags):
+    result_types = set(map(type, results))
+    has_removals = name in _REMOVALS or "remove" in names
+    are_numeric_flags = has_removals and result_types == {int} and set(results) <= {0, 1}
+    if result_types != {bool} and not are_numeric_flags:
         return
     if all(freeze(events.value[call]) == freeze(result) for (call, _), result in zip(ends, results, strict=True)):
         return  # it repeats what was sent
 
     added = Counter((events.key[call], freeze(events.value[call])) for call, _ in ends)
     if all(results) and name == "add" and "remove" not in names and max(added.values()) < 2:
+        # Each element is added once and never removed, so true says nothing new.
         for call, completion in ends:
             events.put(completion, events.value[call])
-        return  # which says nothing new
+        return
 
     field = MAY_HAVE_FOUND if all(results) and name not in _MEMBERSHIP_TESTS else FOUND
     for (call, completion), result in zip(ends, results, strict=True):
         # An add returns true if the element was absent, all others if it was present.
-        events.rare[completion] = {field: bool(result) is not (name == "add"), **events.rare.get(completion, {})}
+        was_present = not result if name == "add" else bool(result)
+        events.rare[completion] = {field: was_present, **events.rare.get(completion, {})}
         events.put(completion, events.value[call])
 
 
-def _return_numbers(events: Events, ends: Ends) -> bool:
+def _counters_return_value(events: Events, ends: Ends) -> bool:
     """Whether counter operations return the counter's value, and not their argument."""
-    sent = [1 if (amount := events.value[call]) is None else amount for call, _ in ends]
+    amounts = [1 if events.value[call] is None else events.value[call] for call, _ in ends]
     results = [events.value[completion] for _, completion in ends]
-    reads = events.are_of(("read", "get")) & (np.frombuffer(events.type, np.int8) == OK)
-    return (
-        sent != results
-        and set(map(type, results)) == set(map(type, sent)) == {int}
-        and all(type(events.value[row]) in (int, type(None)) for row in np.flatnonzero(reads).tolist())
-    )
+    are_integers = set(map(type, amounts + results)) == {int}
+    if amounts == results or not are_integers:
+        return False
+
+    successful_reads = events.are_of(("read", "get")) & (np.frombuffer(events.type, np.int8) == OK)
+    return all(type(events.value[row]) in (int, type(None)) for row in np.flatnonzero(successful_reads).tolist())
 
 
 def _convert_counter_results(events: Events, f: Integers, name: str, ends: Ends) -> None:
-    """Convert a counter's operation to ``inc-and-get``, also if it returned the value before the change."""
+    """Convert operations such as ``inc`` to ``inc-and-get``, with the value ``[amount, new value]``."""
     rows = [(call, completion) for call, completion in ends if type(events.value[completion]) is int]
+    # A counter starts at 0, so this result suggests that operations return the value before their change.
     returns_old_value = any(events.value[completion] == 0 for _, completion in rows)
     for call, completion in rows:
         amount = 1 if events.value[call] is None else events.value[call]
         if type(amount) is int:
-            events.put(
-                completion, [amount, events.value[completion] + (COUNTING[name] * amount if returns_old_value else 0)]
-            )
+            new_value = events.value[completion]
+            if returns_old_value:
+                sign = COUNTING[name]
+                new_value += sign * amount
+            events.put(completion, [amount, new_value])
             f[call] = f[completion] = events.f_names.code(f"{name}{AND_GET}")
 
 
 def _record_texts(events: Events, ends: Ends) -> None:
     """Store the text that an append found in ``seen``, if appends return the text (as in MIT's labs of 2024)."""
     pairs = [(events.value[call], events.value[completion] or "") for call, completion in ends]
-    if not pairs or not all(isinstance(sent, str) and isinstance(answer, str) for sent, answer in pairs):
+    previous_texts = _texts_before_appends(pairs)
+    if previous_texts is None:
         return
-    if all(answer in (sent, "") for sent, answer in pairs):
-        return  # repeated, or no answer at all
-
-    if all(answer.endswith(sent) for sent, answer in pairs):
-        previous_texts = [answer[: len(answer) - len(sent)] for sent, answer in pairs]
-    else:  # the texts of a key, if each begins with one that was sent
-        previous_texts = [answer for _, answer in pairs]
-        written = tuple(sent for sent, _ in pairs if sent)
-        if not any(previous_texts) or not all(answer.startswith(written) for answer in previous_texts if answer):
-            return
-
     for (_, completion), text in zip(ends, previous_texts, strict=True):
         events.rare[completion] = {**events.rare.get(completion, {}), "seen": text}
+
+
+def _texts_before_appends(appends: list[tuple[Any, Any]]) -> list[str] | None:
+    """Return the text before each append, given as (suffix, result), or None if the results do not reveal it."""
+    are_texts = all(isinstance(suffix, str) and isinstance(result, str) for suffix, result in appends)
+    only_acknowledge = all(result in (suffix, "") for suffix, result in appends)
+    if not are_texts or only_acknowledge:
+        return None
+
+    are_new_texts = all(result.endswith(suffix) for suffix, result in appends)
+    if are_new_texts:
+        return [result.removesuffix(suffix) for suffix, result in appends]
+
+    # An old text is empty, or begins with something that was appended.
+    suffixes = tuple(suffix for suffix, _ in appends if suffix)
+    results = [result for _, result in appends]
+    are_old_texts = all(result == "" or result.startswith(suffixes) for result in results)
+    return results if are_old_texts else None

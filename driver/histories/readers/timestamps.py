@@ -26,13 +26,13 @@ _UNITS = {
 UNITS = {name: unit_ns for unit_ns, names in _UNITS.items() for name in names.split()}
 _NUMBER = re.compile(r"([-+]?)(\d*)(?:\.(\d*))?(?:[eE]([-+]?\d{1,4}))?")
 _SPAN = re.compile(r"(-?\d{1,18}(?:\.\d{1,18})?) ?(ns|us|µs|μs|ms|s)")
-_MARKED = re.compile(r"[-+]?[\d,.' ’]*\d")
-_MARKS = re.compile(r"[,.' ’]")
-_STAMP = re.compile(  # the year first; behind it may be what Go prints of a time: +0000 UTC m=+0.01
+_PUNCTUATED_NUMBER = re.compile(r"[-+]?[\d,.' ’]*\d")
+_PUNCTUATION = re.compile(r"[,.' ’]")
+_DATE_AND_TIME = re.compile(  # the year first; behind it may be what Go prints of a time: +0000 UTC m=+0.01
     r"(\d{4})([-/.]?)(\d\d)\2(\d\d)[T ](\d\d:\d\d(?::\d\d)?|\d{6})(?:[.,](\d{1,9}))?"
     r"\s*(?:Z|UTC|([-+]\d\d:?\d\d)(?: [A-Z]{3,5})?)?(?: m=[-+][\d.]+)?"
 )
-_CLOCK = re.compile(r"([01]?\d|2[0-3]):[0-5]\d:[0-5]\d(?:[.,]\d{1,9})?")  # a time of day
+_TIME_OF_DAY = re.compile(r"([01]?\d|2[0-3]):[0-5]\d:[0-5]\d(?:[.,]\d{1,9})?")  # a time of day
 _SPREADSHEET_DIGITS = 11  # digits of a number that spreadsheets show as they are; longer ones they round (1.7E+12)
 _MAX_DIGITS = len(str(INTEGER_LIMIT))
 TOO_LARGE = "is not a time: it is too large"
@@ -65,9 +65,11 @@ def parse_time(value: Any) -> int | Fraction | str:
 
     text = plain_digits(value if isinstance(value, str) else repr(value))
     number = _NUMBER.fullmatch(text)
-    if number is not None and (number[2] or number[3]):
-        return _parse_number(*number.groups())
-    stamp = _STAMP.fullmatch(text)
+    if number is not None:
+        sign, whole, fraction, exponent = number.groups()
+        if whole or fraction:
+            return _parse_number(sign, whole, fraction, exponent)
+    stamp = _DATE_AND_TIME.fullmatch(text)
     return _NOT_A_TIME if stamp is None else _parse_date(stamp)
 
 
@@ -78,16 +80,20 @@ def parse_duration(text: str) -> int | None:
 
 
 def _parse_number(sign: str, whole: str, fraction: str | None, exponent: str | None) -> int | Fraction | str:
-    """Parse a number without loss of precision. A number that a spreadsheet rounded is rejected."""
+    """Return the number ``sign whole.fraction E exponent`` without the rounding of floats, or an error message.
+
+    A number with decimals becomes a Fraction, which counts billionths.
+    """
     fraction = (fraction or "").rstrip("0")
     shift = int(exponent or 0)
     digits = (whole + fraction).lstrip("0")
     integer_digits = len(digits) - len(fraction) + shift  # digits before the point
     if exponent and integer_digits > _SPREADSHEET_DIGITS and len(digits) < _SPREADSHEET_DIGITS:
-        return ROUNDED
+        return ROUNDED  # such as 1.7E+12: a large number of which few digits are left
     if integer_digits > _MAX_DIGITS:
         return TOO_LARGE
 
+    # The number is value * 10**power.
     power = shift - len(fraction)
     value = int(f"{sign}{digits or 0}")
     if power >= 0:
@@ -99,6 +105,7 @@ def _parse_number(sign: str, whole: str, fraction: str | None, exponent: str | N
 
 
 def _parse_date(stamp: re.Match[str]) -> int | str:
+    """Return a matched date and time as nanoseconds since 1970, or an error message. The default zone is UTC."""
     year, _, month, day, clock, fraction, zone = stamp.groups()
     if ":" not in clock:
         clock = f"{clock[:2]}:{clock[2:4]}:{clock[4:]}"
@@ -106,7 +113,10 @@ def _parse_date(stamp: re.Match[str]) -> int | str:
         moment = datetime.fromisoformat(f"{year}-{month}-{day}T{clock}{zone or '+00:00'}")
     except ValueError:
         return "is no date that there is"
-    return (moment - _EPOCH) // timedelta(seconds=1) * 10**9 + int((fraction or "0").ljust(9, "0"))
+
+    seconds = (moment - _EPOCH) // timedelta(seconds=1)
+    nanoseconds = int((fraction or "0").ljust(9, "0"))
+    return seconds * 10**9 + nanoseconds
 
 
 @dataclass(slots=True)
@@ -120,48 +130,49 @@ class TimeNotation:
 
     @classmethod
     def of(cls, odd: Iterable[str]) -> TimeNotation:
-        """Return the notation of a table's times. ``odd`` are those that are not plain integers."""
+        """Infer a table's thousands separator and decimal point from ``odd``, its times that are not plain integers."""
         separator = ""
         point = ""
         ambiguous = ""
         hours = set()
         for text in map(plain_digits, odd):
-            clock = _CLOCK.fullmatch(text)
+            clock = _TIME_OF_DAY.fullmatch(text)
             if clock is not None:
                 hours.add(int(clock[1]))
-            marks = _MARKS.findall(text)
-            if not marks or not _MARKED.fullmatch(text):
+            marks = _PUNCTUATION.findall(text)
+            if not marks or not _PUNCTUATED_NUMBER.fullmatch(text):
                 continue
 
             first = marks[0]
             last = marks[-1]
             before = text.lstrip("+-").split(last)[0]
             after = text.rsplit(last, 1)[1]
-            # The four cases: 1,234.5 and 1,234,567 and 12.5, and 1.234, which has two meanings.
-            if first != last:
+            if first != last:  # 1,234.5
                 separator = first
                 point = last
-            elif len(marks) > 1 or last not in ",.":
+            elif len(marks) > 1 or last not in ",.":  # 1,234,567 or 1'234
                 separator = last
-            elif len(after) != 3 or before in ("", "0") or len(before) > 3:
+            elif len(after) != 3 or before in ("", "0") or len(before) > 3:  # 12.5 or 0.123 or 1234.567
                 point = last
-            else:
+            else:  # 1.234
                 ambiguous = last
 
         doubtful = ambiguous if ambiguous not in (separator, point) else ""
         if separator in (",", ".") and not point:
             point = "," if separator == "." else "."
-        return cls(separator, point or ".", doubtful, {0, 23} <= hours)
+        passes_midnight = 23 in hours and 0 in hours
+        return cls(separator, point or ".", doubtful, passes_midnight)
 
     def of_cell(self, text: str) -> int | Fraction | str:
-        """Parse a time, with the same results as ``parse_time``."""
+        """Parse a time in this table's notation. Return the number, or a message that says why the text is not one."""
         text = plain_digits(text)
-        if _CLOCK.fullmatch(text):
+        if _TIME_OF_DAY.fullmatch(text):
             if self.midnight:
                 return "is a time of day, and others are of the day before or after: write them with their dates"
-            return parse_time(f"1970-01-01 {text if text[2] == ':' else '0' + text}")
+            with_two_digit_hour = text if text[2] == ":" else "0" + text
+            return parse_time(f"1970-01-01 {with_two_digit_hour}")
 
-        if _MARKED.fullmatch(text):
+        if _PUNCTUATED_NUMBER.fullmatch(text):
             if self.doubtful and self.doubtful in text:
                 return "can be read in two ways: write it without thousands separators, and with a point for decimals"
             if self.separator:
