@@ -85,6 +85,7 @@ class Assumptions:
         if not broken:
             return Result(Valid.YES, self.name, "valid: every assumption that could be looked at holds", details)
 
+        # If the only trouble is that too little was observed, the other checkers' findings are still correct.
         details[FINDINGS_STAND] = all(violation.assumption in _LITTLE_SEEN for violation in broken)
         descriptions = "; another is broken ".join(
             f"({violation.assumption}): {violation.sentence}" for violation in broken
@@ -103,12 +104,12 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
     if not len(history):
         yield BrokenAssumption(NOT_EMPTY, "it has no operation")
     elif not np.any(history.columns.outcome == OUTCOMES.index(Outcome.OK)):
-        rare = history.columns.rare
-        error = next((rare[row]["error"] for row in sorted(rare) if rare[row].get("error")), None)
+        error = _first_error(history.columns)
         reason = f"; the first error: {str(error)[:200]}" if error else ""
         sentence = f"none of its {len(history):,} operations did, so nobody saw what the system holds{reason}"
         yield BrokenAssumption(SUCCEEDED, sentence, "see that the system answers its clients, and run it again")
 
+    # The reader of the file has noted which assumption each of its problems breaks.
     for name in (READABLE, ONE_IN_FLIGHT, MONOTONIC, TOLD):
         problems = [problem for problem in history.problems if problem.breaks == name]
         if problems:
@@ -124,6 +125,12 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
     if history.meta.folder is not None:
         yield from _check_one_cluster(history.meta.folder, history.meta.config)
         yield from _check_fidelity(history, history.meta.folder)
+
+
+def _first_error(columns: Columns) -> str | None:
+    """Return the error of the earliest operation that has one."""
+    errors = (columns.rare[row].get("error") for row in sorted(columns.rare))
+    return next(filter(None, errors), None)
 
 
 def _run_options(config: dict[str, Any]) -> dict[str, Any]:
@@ -145,8 +152,11 @@ def _check_unique_values(columns: Columns, seen: Observations) -> Iterator[Broke
     order = np.argsort(pairs, kind="stable")
     repeats = np.flatnonzero(pairs[order][1:] == pairs[order][:-1])
     if len(repeats):
-        first, second = (columns.operation(int(rows[order[position]])) for position in (repeats[0], repeats[0] + 1))
-        value = seen.values[int(seen.wrote[rows[order[repeats[0]]]])]
+        first_row = int(rows[order[repeats[0]]])
+        second_row = int(rows[order[repeats[0] + 1]])
+        first = columns.operation(first_row)
+        second = columns.operation(second_row)
+        value = seen.values[int(seen.wrote[first_row])]
         yield BrokenAssumption(
             UNIQUE, f"{value!r} is written to {first.key!r} by operations {first.index} and {second.index}"
         )
@@ -155,20 +165,23 @@ def _check_unique_values(columns: Columns, seen: Observations) -> Iterator[Broke
 def _check_empty_start(columns: Columns, seen: Observations) -> Iterator[BrokenAssumption]:
     """Yield a broken assumption if a value that no client sent was read before any change of its key was called."""
     reads = np.flatnonzero((seen.kind == READ) & (seen.saw != seen.initial))
-    reads = reads[~np.isin(seen.saw[reads], seen.wrote)].tolist()
+    unexplained_reads = reads[~np.isin(seen.saw[reads], seen.wrote)].tolist()
+    if not unexplained_reads:
+        return
 
     sent: set[Any] = set()  # also by failed writes
     first_change_ns: dict[int, int] = {}
     kinds = [FUNCTIONS.get(name) for name in columns.f_names]
-    for row, f in enumerate(columns.f.tolist() if reads else ()):
+    for row, f in enumerate(columns.f.tolist()):
         if kinds[f] in (WRITE, CAS):
             value = columns.value[row]
             sent.add(freeze(value[1] if kinds[f] == CAS and is_pair(value) else value))
             first_change_ns.setdefault(int(columns.key[row]), int(columns.call_ns[row]))
 
-    for row in reads:
+    for row in unexplained_reads:
         value = seen.values[int(seen.saw[row])]
-        if int(seen.return_ns[row]) < first_change_ns.get(int(seen.key[row]), NEVER) and freeze(value) not in sent:
+        precedes_all_changes = int(seen.return_ns[row]) < first_change_ns.get(int(seen.key[row]), NEVER)
+        if precedes_all_changes and freeze(value) not in sent:
             operation = columns.operation(row)
             saw = f"operation {operation.index} saw {value!r} on {operation.key!r}"
             yield BrokenAssumption(EMPTY, f"{saw} before anybody began to change it, and nobody ever wrote that")

@@ -42,7 +42,7 @@ class Bank:
         self._negative_allowed = negative_allowed
 
     def check(self, history: History) -> Result:
-        """Check every read of the history."""
+        """Check that every read shows the same accounts and the same total, and that none is overdrawn."""
         findings = Findings()
         reads = sorted(
             (operation for operation in history.operations if operation.f == "read" and operation.ok),
@@ -54,21 +54,13 @@ class Bank:
         accounts_change = not history.functions().isdisjoint(("insert", "delete"))
         payments = _check_ledger(history, findings)
         if accounts is None:
+            # Assume the accounts that most reads show.
             account_sets = Counter(frozenset(balances) for _, balances in snapshots)
             accounts = set(account_sets.most_common(1)[0][0]) if account_sets else set()
 
         for operation, balances in snapshots:
-            missing = accounts - balances.keys()
-            unexpected = balances.keys() - accounts
-            empty = [account for account, balance in balances.items() if balance is None]
-            for name, affected, template in (
-                ("missing-account", () if accounts_change else missing, "a read lacks {}"),
-                ("unexpected-account", () if accounts_change else unexpected, "a read shows {}, never opened"),
-                ("nil-balance", empty, "a read shows no balance for {}"),
-            ):
-                if affected:
-                    findings.add(name, template.format(", ".join(sorted(affected))), [operation])
-            if empty or ((missing or unexpected) and not accounts_change):
+            expected_accounts = set(balances) if accounts_change else accounts
+            if not _check_accounts(operation, balances, expected_accounts, findings):
                 continue
 
             amount = sum(balances.values())
@@ -80,11 +72,13 @@ class Bank:
             if overdrawn and not self._negative_allowed and not accounts_change:
                 findings.add("negative-balance", f"overdrawn: {_format_balances(overdrawn)}", [operation])
 
+        if reads:
+            good = f"each of {len(reads)} reads shows the whole of {total}"
+        else:
+            good = f"{payments} payments, and no account paid out what it did not hold"
         result = findings.result(
             self.name,
-            good=f"each of {len(reads)} reads shows the whole of {total}"
-            if reads
-            else f"{payments} payments, and no account paid out what it did not hold",
+            good=good,
             details={"total": total, "accounts": sorted(accounts), "reads": len(reads)},
             unknown=None if reads or payments else "no read succeeded, so the balances are unknown",
         )
@@ -100,6 +94,20 @@ class Bank:
         return result
 
 
+def _check_accounts(read: Operation, balances: dict[str, Any], accounts: set[str], findings: Findings) -> bool:
+    """Whether a read shows exactly these accounts, each with a balance. Otherwise add findings."""
+    missing = sorted(accounts - balances.keys())
+    unexpected = sorted(balances.keys() - accounts)
+    empty = sorted(account for account, balance in balances.items() if balance is None)
+    if missing:
+        findings.add("missing-account", f"a read lacks {', '.join(missing)}", [read])
+    if unexpected:
+        findings.add("unexpected-account", f"a read shows {', '.join(unexpected)}, never opened", [read])
+    if empty:
+        findings.add("nil-balance", f"a read shows no balance for {', '.join(empty)}", [read])
+    return not (missing or unexpected or empty)
+
+
 def _check_ledger(history: History, findings: Findings) -> int:
     """Return the number of payments. Add a finding if more was withdrawn than can have been in an account."""
     count = 0
@@ -110,19 +118,14 @@ def _check_ledger(history: History, findings: Findings) -> int:
             if operation.f == "transfer" and is_number(operation.value) and operation.value
         ]
         # The most favourable case: only certain withdrawals, but all possible deposits.
-        payments = [
-            operation for operation in payments if (operation.ok if operation.value < 0 else not operation.failed)
-        ]
+        withdrawals = [payment for payment in payments if payment.value < 0]
+        payments = [payment for payment in payments if (payment.ok if payment.value < 0 else not payment.failed)]
         count += len(payments)
-        balance = sum(operation.value for operation in payments)
+        balance = sum(payment.value for payment in payments)
         if balance < 0:
             sentence = f"{-balance} more was taken out of account {account} than can have been there"
-            findings.add(
-                "double-spend",
-                sentence,
-                [operation for operation in payments if operation.value < 0][-20:],
-                key=account,
-            )
+            last_withdrawals = [withdrawal for withdrawal in withdrawals if withdrawal.ok][-20:]
+            findings.add("double-spend", sentence, last_withdrawals, key=account)
     return count
 
 
@@ -131,6 +134,7 @@ def _format_balances(balances: Mapping[str, Any]) -> str:
 
 
 def _parse_balances(operation: Operation, findings: Findings) -> dict[str, Any] | None:
+    """Return ``{account: balance}`` of a read, whose value is a map or a list. Else add a finding and return None."""
     value = dict(enumerate(operation.value)) if isinstance(operation.value, list | tuple) else operation.value
     if isinstance(value, Mapping) and all(balance is None or is_number(balance) for balance in value.values()):
         return {str(account): balance for account, balance in value.items()}

@@ -91,7 +91,7 @@ class Result:
     advice: list[Advice] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        """See the class."""
+        """Convert ``valid`` from a bool or a text to ``Valid``. Raises TypeError for anything else."""
         verdicts = {"true": Valid.YES, "false": Valid.NO, **{str(verdict): verdict for verdict in Valid}}
         if str(self.valid).lower() not in verdicts:
             raise TypeError(f"Result: valid is {self.valid!r}: give Valid.YES, Valid.NO or Valid.UNKNOWN")
@@ -104,14 +104,12 @@ class Result:
     def as_json(self) -> dict[str, Any]:
         """Return a dict of JSON values for results.json and ``--json``. Operations are dicts with their indexes."""
         counterexample = self.counterexample
-        example = {
-            name: getattr(counterexample, name, None) for name in ("sentence", "key", "at_ns", "minimal", "timeline")
-        }
-        operations = (
-            [operation_as_json(operation) for operation in counterexample.operations]
-            if counterexample is not None
-            else []
-        )
+        example = None
+        if counterexample is not None:
+            names = ("sentence", "key", "at_ns", "minimal", "timeline")
+            example = {name: getattr(counterexample, name, None) for name in names}
+            example["operations"] = [operation_as_json(operation) for operation in counterexample.operations]
+
         return {
             "valid": self.valid.value,
             "checker": self.checker,
@@ -119,7 +117,7 @@ class Result:
             "seconds": round(self.seconds, 6),
             "details": self.details,
             "advice": [kind.value for kind in self.advice],
-            "counterexample": None if counterexample is None else {**example, "operations": operations},
+            "counterexample": example,
         }
 
 
@@ -160,10 +158,13 @@ def combine(results: Iterable[Result]) -> Valid:
     """
     listed = list(results)
     if any(result.checker in ABOUT_APPLICATIONS and result.valid is Valid.NO for result in listed):
-        return Valid.NO
+        return Valid.NO  # results about the user's programs do not depend on the history's assumptions
 
     broken = [result for result in listed if result.checker == ASSUMPTIONS_NAME and result.valid is not Valid.YES]
     if any(not result.details.get(FINDINGS_STAND) for result in broken):
         return Valid.UNKNOWN
-    verdicts = [result.valid for result in listed if result.checker != ASSUMPTIONS_NAME] or [Valid.UNKNOWN]
-    return min(verdicts + [Valid.UNKNOWN] * bool(broken), key=BY_GRAVITY.index)
+
+    verdicts = [result.valid for result in listed if result.checker != ASSUMPTIONS_NAME]
+    if broken or not verdicts:
+        verdicts.append(Valid.UNKNOWN)
+    return min(verdicts, key=BY_GRAVITY.index)

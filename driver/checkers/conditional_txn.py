@@ -41,7 +41,8 @@ def all_steps(value: Any) -> Iterator[Step]:
     """Yield every step of a transaction, from both branches and from nested transactions."""
     for step in (*value["then"], *value["else"]):
         if step[0] == "txn":
-            yield from all_steps({"then": step[2], "else": step[3]})
+            _, _, then, otherwise, *_ = step
+            yield from all_steps({"then": then, "else": otherwise})
         else:
             yield step
 
@@ -50,6 +51,7 @@ def _executed_steps(steps: Sequence[Step], results: Sequence[Any]) -> Iterator[t
     """Yield the executed steps, including those of nested transactions, each with its result."""
     for step, result in zip(steps, results, strict=False):
         if step[0] == "txn":
+            # A nested transaction is ["txn", comparisons, then, else].
             yield from _executed_steps(step[2] if result["succeeded"] else step[3], result["results"])
         else:
             yield step, result
@@ -71,14 +73,15 @@ class State:
             self._set(key, UNKNOWN, revision)
 
     def holds(self, comparison: Step) -> bool | None:
-        """Whether a comparison is true, or None if that is unknown."""
+        """Whether a comparison such as ``["version", "k", ">", 0]`` is true, or None if the key's state is unknown."""
         target, key, sign, operand = comparison
         item = self._items.get(key)
         if item is UNKNOWN:
             return None
         if target == "value":
             return item is not None and bool(_COMPARISONS[sign](freeze(item["value"]), freeze(operand)))
-        return bool(_COMPARISONS[sign]((item or _ABSENT)[target], operand))
+        metadata = item or _ABSENT  # all numbers of a missing key are 0
+        return bool(_COMPARISONS[sign](metadata[target], operand))
 
     def branch(self, comparisons: Sequence[Step]) -> bool | None:
         """Whether all comparisons are true, so that the first branch is taken. None if that is unknown."""
@@ -91,24 +94,32 @@ class State:
         """Compare the result of each step with the state before it, and apply the step's change."""
         for step, result in _executed_steps(steps, results):
             f, key = step[:2]
-            item = self._items.get(key)
             if f in ("get", "range"):
                 items = {item["key"]: item for item in result} if f == "range" else {key: result}
                 for read_key in {*self._keys(step), *items}:
                     self._check_read(read_key, items.get(read_key), revision)
             elif f == "get-at":
-                newest = self._log.newest(key, step[2])
-                item = None if newest is None else newest.value
-                if item is not UNKNOWN and freeze(item) != freeze(result):
-                    self._report_read(f"{key} at {step[2]} was read as {result!r}; it was {item!r}", key, revision)
+                self._check_past_read(key, result, asked_revision=step[2], revision=revision)
             elif f in _REMOVES:
                 self._remove(step, result, revision)
-            elif item is not UNKNOWN:
-                metadata = {
-                    "create": item["create"] if item else revision,
-                    "version": item["version"] + 1 if item else 1,
-                }
-                self._set(key, {"key": key, "value": step[2], "mod": revision, **metadata}, revision)
+            else:
+                self._put(key, value=step[2], revision=revision)
+
+    def _check_past_read(self, key: str, result: Any, asked_revision: int, revision: int) -> None:
+        """Report a read of an old revision that differs from what the key held then."""
+        newest = self._log.newest(key, asked_revision)
+        item = None if newest is None else newest.value
+        if item is not UNKNOWN and freeze(item) != freeze(result):
+            self._report_read(f"{key} at {asked_revision} was read as {result!r}; it was {item!r}", key, revision)
+
+    def _put(self, key: str, value: Any, revision: int) -> None:
+        """Store a value with the metadata that etcd gives it. An unknown key stays unknown, as its version is."""
+        old = self._items.get(key)
+        if old is UNKNOWN:
+            return
+        create = old["create"] if old else revision
+        version = old["version"] + 1 if old else 1
+        self._set(key, {"key": key, "value": value, "mod": revision, "create": create, "version": version}, revision)
 
     def _report_read(self, sentence: str, key: str | None, revision: int) -> None:
         self._findings.add("read", f"at revision {revision} {sentence}", [self.operation], key=key)
@@ -122,6 +133,7 @@ class State:
         return [key for key in self._items if step[1] <= key < step[2]] if ranges else [step[1]]
 
     def _check_read(self, key: str, result: Any, revision: int) -> None:
+        """Report a read that differs from the replayed state. The state adopts the result, so one error counts once."""
         item = self._items.get(key)
         if item is UNKNOWN:
             self._set(key, result, revision)
@@ -130,6 +142,7 @@ class State:
             self._items[key] = result
 
     def _remove(self, step: Step, reported: int, revision: int) -> None:
+        """Apply a delete, and check the number of keys that it ``reported`` as removed. Unknown keys may exist."""
         keys = self._keys(step)
         items = [self._items.get(key) for key in keys]
         unknown = sum(item is UNKNOWN for item in items)
@@ -153,6 +166,7 @@ class _Transaction(NamedTuple):
 
 
 def _order_transactions(history: History) -> list[_Transaction]:
+    """Return the successful transactions in the order of their revisions, each with the branch that it took."""
     transactions = []
     for operation in history.operations:
         revision = revision_of(operation)
@@ -194,27 +208,7 @@ class Branches:
             findings,
         )
 
-        state = State(findings)
-        newest = 0
-        for transaction in transactions:
-            state.operation = transaction.operation
-            missing = transaction.revision - newest - transaction.changes
-            possible = [
-                operation
-                for operation in indefinite
-                if missing > 0 and operation.call_ns < transaction.operation.end_ns
-            ]
-            if newest and missing > len(possible):
-                sentence = (
-                    f"{missing} revisions are missing before {transaction.revision}, "
-                    f"and {len(possible)} transactions of "
-                    "unknown outcome can have made them"
-                )
-                findings.add("unexplained-revision", sentence, [transaction.operation, *possible[:3]])
-            for step in (step for operation in possible for step in all_steps(operation.value)):
-                state.forget(step, newest + 1)
-            newest = max(newest, transaction.revision)
-            _replay(transaction, state, findings)
+        _replay_all(transactions, indefinite, findings)
 
         changes = sum(transaction.changes for transaction in transactions)
         return findings.result(
@@ -225,16 +219,43 @@ class Branches:
         )
 
 
+def _replay_all(transactions: list[_Transaction], indefinite: list[Operation], findings: Findings) -> None:
+    """Replay transactions in order. A gap between their revisions must be due to transactions of unknown outcome."""
+    state = State(findings)
+    newest = 0
+    for transaction in transactions:
+        state.operation = transaction.operation
+        expected_revision = newest + 1 if transaction.changes else newest
+        missing = transaction.revision - expected_revision
+        if missing > 0:
+            possible = [operation for operation in indefinite if operation.call_ns < transaction.operation.end_ns]
+            if newest and missing > len(possible):
+                sentence = (
+                    f"{missing} revisions are missing before {transaction.revision}, "
+                    f"and {len(possible)} transactions of unknown outcome can have made them"
+                )
+                findings.add("unexplained-revision", sentence, [transaction.operation, *possible[:3]])
+
+            # Any of them may have run, so the keys that they change become unknown.
+            for operation in possible:
+                for step in all_steps(operation.value):
+                    state.forget(step, newest + 1)
+
+        newest = max(newest, transaction.revision)
+        _replay(transaction, state, findings)
+
+
 def _replay(transaction: _Transaction, state: State, findings: Findings) -> None:
+    """Check that a transaction took the branch that ``state`` leads to, and apply its steps."""
     value = transaction.operation.value
-    nested = [
-        (step, result) for step, result in zip(transaction.steps, transaction.results, strict=False) if step[0] == "txn"
-    ]
+    decisions = [(value["if"], value["succeeded"])]
+    for step, result in zip(transaction.steps, transaction.results, strict=False):
+        if step[0] == "txn":
+            nested_comparisons = step[1]
+            decisions.append((nested_comparisons, result["succeeded"]))
+
     # etcd evaluates all comparisons, including those of nested transactions, before it executes any step
-    for comparisons, succeeded in [
-        (value["if"], value["succeeded"]),
-        *((step[1], result["succeeded"]) for step, result in nested),
-    ]:
+    for comparisons, succeeded in decisions:
         expected = state.branch(comparisons)
         if expected is None or expected == succeeded:
             continue
@@ -248,16 +269,22 @@ def _replay(transaction: _Transaction, state: State, findings: Findings) -> None
     state.carry_out(transaction.steps, transaction.results, transaction.revision)
 
 
+def _find_writers(history: History) -> dict[tuple[str, Any], Operation]:
+    """Return for each (key, value) the transaction that has such a put in any of its branches."""
+    writers = {}
+    for operation in history.operations:
+        if operation.f != "transact" or not isinstance(operation.value, Mapping):
+            continue
+        for f, *arguments in all_steps(operation.value):
+            if f == "put":
+                key, value = arguments[:2]
+                writers[key, freeze(value)] = operation
+    return writers
+
+
 def _check_values_were_written(history: History, rows: list[_Transaction], findings: Findings) -> None:
     """Check that every value that was read had been written, and not by a refused transaction."""
-    writers: dict[tuple[str, Any], Operation] = {}
-    for operation in history.operations:
-        for step in (
-            all_steps(operation.value) if operation.f == "transact" and isinstance(operation.value, Mapping) else ()
-        ):
-            if step[0] == "put":
-                writers[step[1], freeze(step[2])] = operation
-
+    writers = _find_writers(history)
     for row in rows:
         for step, result in _executed_steps(row.steps, row.results):
             if step[0] == "range":

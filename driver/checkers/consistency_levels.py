@@ -24,8 +24,6 @@ import time
 from collections import defaultdict
 from collections.abc import Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import reduce
-from operator import or_
 from typing import Any, ClassVar, cast
 
 from raftmon.driver.checkers.advice import Advice
@@ -48,7 +46,11 @@ _GUARANTEES = ("monotonic-reads", "read-your-writes", "monotonic-writes", "write
 LEVELS = (LINEARIZABLE, "sequential", "causal", "pram", "monotonic", *_GUARANTEES)
 """The levels, the strongest first. The guarantees at the end do not imply each other."""
 
-_ORDERED = {(False, False): "monotonic-reads", (True, False): "read-your-writes", (True, True): "monotonic-writes"}
+_ORDERING_GUARANTEE = {
+    (False, False): "monotonic-reads",
+    (True, False): "read-your-writes",
+    (True, True): "monotonic-writes",
+}
 """The guarantee that orders two operations of a process, by whether the first and the second are updates."""
 _ALIASES = {"linearizability": LINEARIZABLE, "sequential-consistency": "sequential", "causal-consistency": "causal"}
 
@@ -86,13 +88,12 @@ def edges(
     """
     guarantees = set(_GUARANTEES) if level == "monotonic" else {level}
     keeps_process_order = level in ("sequential", "causal", "pram")
-    earlier: dict[int, list[int]] = defaultdict(list)
+    earlier: dict[int, list[int]] = defaultdict(list)  # by process
     before = [0] * len(processes)
     for number, process in enumerate(processes):
         for other in earlier[process]:
-            if certain[other] and (
-                keeps_process_order or _ORDERED.get((updates[other], updates[number])) in guarantees
-            ):
+            is_ordered = keeps_process_order or _ORDERING_GUARANTEE.get((updates[other], updates[number])) in guarantees
+            if certain[other] and is_ordered:
                 before[number] |= 1 << other
             if "writes-follow-reads" in guarantees and updates[number]:
                 before[number] |= sum(1 << source for source in sources[other])
@@ -105,7 +106,7 @@ def edges(
 def bits(mask: int) -> Iterator[int]:
     """Yield the numbers in a bit set."""
     while mask:
-        low = mask & -mask
+        low = mask & -mask  # only the lowest bit that is set
         yield low.bit_length() - 1
         mask ^= low
 
@@ -115,7 +116,10 @@ def _transitive_closure(before: list[int]) -> list[int]:
     previous: list[int] = []
     while previous != before:
         previous = before
-        before = [reduce(or_, (previous[number] for number in bits(mask)), mask) for mask in previous]
+        before = list(previous)
+        for number, predecessors in enumerate(previous):
+            for predecessor in bits(predecessors):
+                before[number] |= previous[predecessor]
     return previous
 
 
@@ -123,23 +127,27 @@ _Marks = tuple[Collection[Hashable], Collection[Hashable], bool]  # written, see
 
 
 def sources(model: Model, places: Sequence[Hashable], prepared: Sequence[Any]) -> tuple[list[list[int]], bool]:
-    """Return the updates that each operation must have seen, by number, and whether all of them are known."""
-    marks = [_written_and_seen(model, operation) for operation in prepared]
-    known = all(is_complete for _, _, is_complete in marks)
+    """Return the updates that each operation must have seen, by number, and whether all of them are known.
+
+    An operation must have seen an update if it saw a value that only this update wrote. ``places`` has the partition
+    (key) of each operation.
+    """
+    accesses = [_written_and_seen(model, operation) for operation in prepared]
+    all_known = all(is_complete for _, _, is_complete in accesses)
     writers_of: dict[Hashable, list[int]] = defaultdict(list)
-    for number, (wrote, _, _) in enumerate(marks):
+    for number, (wrote, _, _) in enumerate(accesses):
         for value in wrote:
             writers_of[places[number], value].append(number)
 
     sources_of: list[list[int]] = [[] for _ in prepared]
-    for number, (_, saw, _) in enumerate(marks):
+    for number, (_, saw, _) in enumerate(accesses):
         for value in saw:
             writers = [n for n in writers_of.get((places[number], value), ()) if n != number]
             if len(writers) == 1 and not _is_initial_value(model, value):
                 sources_of[number].append(writers[0])
             elif writers:
-                known = False
-    return sources_of, known
+                all_known = False
+    return sources_of, all_known
 
 
 def only_sources_matter(model: Model, prepared: Sequence[Any]) -> bool:
@@ -151,23 +159,30 @@ def only_sources_matter(model: Model, prepared: Sequence[Any]) -> bool:
     return isinstance(model, MultiRegister)
 
 
-def _is_initial_value(model: Model, mark: Hashable) -> bool:
+def _is_initial_value(model: Model, seen: Hashable) -> bool:
+    """Whether a value that an operation saw may be the model's initial one, and so need not come from an update."""
     if isinstance(model, CasRegister):
-        return bool(mark == model.initial_value)
+        return bool(seen == model.initial_value)
     if isinstance(model, MultiRegister):
-        assert isinstance(mark, tuple)
-        return bool(cast(tuple[Any, ...], model.initial())[mark[0]] == mark[1])
-    return isinstance(model, KeyValue) and mark == ""
+        assert isinstance(seen, tuple)
+        register, value = seen
+        initial_values = cast(tuple[Any, ...], model.initial())
+        return bool(initial_values[register] == value)
+    return isinstance(model, KeyValue) and seen == ""
 
 
 def _written_and_seen(model: Model, prepared: Any) -> _Marks:
     """Return the values that a prepared operation wrote, those that it saw, and whether these lists are complete."""
     if isinstance(model, CasRegister):
         kind, saw, wrote = prepared
-        return [wrote] if kind in (WRITE, CAS, DELETE) else [], [saw] if kind in (READ, CAS) else [], True
+        written = [wrote] if kind in (WRITE, CAS, DELETE) else []
+        seen = [saw] if kind in (READ, CAS) else []
+        return written, seen, True
     if isinstance(model, MultiRegister):
-        return prepared[1], prepared[0], True
+        saw, wrote = prepared
+        return wrote, saw, True
     if not isinstance(model, SetModel | FifoQueue | Stack | KeyValue):
+        # The values of other models are opaque, so it is unknown what an observation saw.
         return (), (), not model.observes(prepared)
 
     f, value = prepared[:2]
@@ -179,6 +194,7 @@ def _written_and_seen(model: Model, prepared: Any) -> _Marks:
         saw = (value,) if was_present else ()
         return wrote, saw, f == "add" and was_present is None
 
+    # Containers and texts. "taken" is a removal with a known result, and "take" one with an unknown result.
     is_complete = f in ("get", "put", "taken", "empty")
     if f in ("get", "taken"):
         return (), (value,), is_complete
@@ -196,6 +212,7 @@ class _ViewSearch:
     """
 
     def __init__(self, operations: Sequence[Operation], model: Model, level: str, limits: Limits) -> None:
+        """Prepare the operations, and compute which of them must precede which at this consistency level."""
         self.model = model
         self.limits = limits
         self.refused = False
@@ -230,9 +247,10 @@ class _ViewSearch:
         return sorted(wanted)
 
     def find(self, usable: Sequence[int], needed: Sequence[int], mine: int) -> tuple[bool, str | None]:
-        """Return whether there is a view of usable operations with all needed ones, and why the search was given up.
+        """Search depth-first for a view: a legal order of ``usable`` operations that contains all ``needed`` ones.
 
-        ``mine`` are the session's own operations, as a bit set.
+        Return whether there is one, and why the search was given up, or None. ``mine``, the session's own operations,
+        and ``placed``, those in the order so far, are bit sets. ``states`` has one state per partition.
         """
         observations = [n for n in usable if self.observes[n]]
         updates = [n for n in usable if not self.observes[n]]
@@ -241,15 +259,17 @@ class _ViewSearch:
 
         def state_after(number: int, placed: int, states: tuple[Hashable, ...]) -> Any:
             """Return the partition's state after an operation, ILLEGAL if that cannot come now."""
-            if placed >> number & 1 or self.before[number] & allowed & ~placed:
+            is_placed = placed >> number & 1
+            if is_placed or self.before[number] & allowed & ~placed:  # or a predecessor is missing
                 return ILLEGAL
             state = self.model.step(states[self.parts[number]], self.prepared[number])
-            self.refused |= state is ILLEGAL and not mine >> number & 1
+            if state is ILLEGAL and not mine >> number & 1:
+                self.refused = True  # the result of another session's update stood in the way
             return state
 
-        stack: list[tuple[int, tuple[Hashable, ...]]] = [
-            (0, (self.model.initial(),) * (max(self.parts, default=0) + 1))
-        ]
+        partitions = max(self.parts, default=0) + 1
+        initial_states = (self.model.initial(),) * partitions
+        stack: list[tuple[int, tuple[Hashable, ...]]] = [(0, initial_states)]
         visited: set[tuple[int, tuple[Hashable, ...]]] = set()
         while stack:
             placed, states = stack.pop()
@@ -349,10 +369,12 @@ class AtLevel(SearchingChecker):
     def _explain(
         self, history: History, model: Model, operations: list[Operation], verdict: _LevelVerdict, budget_s: float
     ) -> Counterexample:
+        """Return a counterexample for a violated level. A small history is first shrunk, for at most ``budget_s``."""
         witnesses = sorted(verdict.needed, key=lambda operation: operation.call_ns) or operations
         if len(operations) <= _MOST_SHRUNK:
             witnesses = _shrink(operations, model, self.level, budget_s)
-        recheck = _check_level(witnesses, model, self.level, Limits(1.0, 1000))
+        # After shrinking, another process may be the one whose reads cannot be explained.
+        recheck = _check_level(witnesses, model, self.level, Limits(timeout_s=1.0, memory_mb=1000))
         process = recheck.process if recheck.valid is Valid.NO else verdict.process
 
         scale = scale_of(history)
@@ -375,6 +397,7 @@ class Causal(AtLevel):
     name: str = "causal"
 
     def check(self, history: History) -> Result:
+        """Check the history with registers that start at 0. Reads without a value are left out."""
         informative = [
             operation for operation in history.operations if operation.f != "read" or operation.value is not None
         ]
@@ -383,12 +406,16 @@ class Causal(AtLevel):
 
 
 def _check_level(operations: Sequence[Operation], model: Model, level: str, limits: Limits) -> _LevelVerdict:
+    """Decide a consistency level by searching for views: orders of the updates that explain what was observed.
+
+    Sequential consistency needs one view for all processes. Weaker levels need one per process, or per operation.
+    """
     views = _ViewSearch(operations, model, level, limits)
     kept = views.operations
     everything = range(len(views.operations))
     certain = [n for n in everything if views.certain[n]]
     if level == "sequential":
-        has_view, reason = views.find(everything, certain, -1)
+        has_view, reason = views.find(everything, certain, mine=-1)  # -1 has all bits set
         if reason:
             return _LevelVerdict(Valid.UNKNOWN, reason, kept, reached_limits=True)
         return _LevelVerdict(Valid.YES if has_view else Valid.NO, "", kept)
@@ -398,13 +425,16 @@ def _check_level(operations: Sequence[Operation], model: Model, level: str, limi
     for process in dict.fromkeys(operation.process for operation in kept):
         own = [n for n in certain if kept[n].process == process]
         mine = sum(1 << n for n in everything if kept[n].process == process)
-        for needed in [own] if has_one_view(level) else [[n] for n in own]:
+        groups = [own] if has_one_view(level) else [[n] for n in own]
+        for needed in groups:
+            # A view may use every update, but only the observations that it has to explain.
             usable = [n for n in everything if not views.observes[n] or n in needed]
             usable = views.dependencies(usable, needed) if prune else usable
             views.refused = False
             has_view, reason = views.find(usable, needed, mine if has_one_view(level) else 1 << needed[0])
             if reason:
                 return _LevelVerdict(Valid.UNKNOWN, reason, reached_limits=True)
+            # A missing view proves nothing if the result of another process's update was the obstacle ("refused").
             if not has_view and not views.refused:
                 return _LevelVerdict(Valid.NO, "", [kept[n] for n in usable], process)
             if not has_view:
@@ -418,7 +448,10 @@ def _check_level(operations: Sequence[Operation], model: Model, level: str, limi
 
 
 def _shrink(operations: list[Operation], model: Model, level: str, budget_s: float) -> list[Operation]:
-    """Return fewer operations that still violate the level, without any whose absence could cause that."""
+    """Drop operations one at a time, the last first, as long as the rest still violates the level.
+
+    Only reads and unseen updates are dropped, because a missing update could itself cause a violation.
+    """
     deadline = time.perf_counter() + budget_s
     kept = list(operations)
     for operation in reversed(operations):
@@ -428,6 +461,8 @@ def _shrink(operations: list[Operation], model: Model, level: str, budget_s: flo
         prepared = model.prepare(operation)
         others = [step for other in rest if (step := model.prepare(other)) is not None]
         is_removable = prepared is None or model.observes(prepared) or model.unnoticed(prepared, others)
-        if is_removable and _check_level(rest, model, level, Limits(budget_s / 20, 1000)).valid is Valid.NO:
-            kept = rest
+        if is_removable:
+            trial_limits = Limits(timeout_s=budget_s / 20, memory_mb=1000)
+            if _check_level(rest, model, level, trial_limits).valid is Valid.NO:
+                kept = rest
     return kept

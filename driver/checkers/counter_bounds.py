@@ -84,7 +84,10 @@ def _amount(operation: Operation) -> float | None:
 def _check_bounds(
     added: Sequence[tuple[Operation, float]], reads: Sequence[Operation], initial: float, findings: Findings
 ) -> None:
-    """Check reads: adds that returned before count certainly, those that were called before it ended may count."""
+    """Check that each read is between the lowest and the highest value that the counter can have had.
+
+    A change that returned before the read began counts for sure. One that was called before the read ended may count.
+    """
     calls = [operation.call_ns for operation, _ in added]
     ends = [operation.end_ns for operation, _ in added]
     increments = [max(amount, 0) for _, amount in added]
@@ -95,19 +98,24 @@ def _check_bounds(
     perhaps_down = _running_total(calls, decrements)
 
     for read in reads:
-        low = initial + sure_up(read.call_ns, "left") + perhaps_down(read.end_ns, "right")
-        high = initial + sure_down(read.call_ns, "left") + perhaps_up(read.end_ns, "right")
+        low = initial + sure_up(read.call_ns, inclusive=False) + perhaps_down(read.end_ns, inclusive=True)
+        high = initial + sure_down(read.call_ns, inclusive=False) + perhaps_up(read.end_ns, inclusive=True)
         if not low <= read.value <= high:
             sentence = f"a counter was read as {read.value}, outside of {low} to {high}"
             findings.add("out-of-bounds", sentence, [read], key=read.key)
 
 
 def _running_total(times: Sequence[int], amounts: Sequence[float]) -> Any:
-    """Return a function ``(at, side)``: the sum of the amounts before ``at``, or up to it with the side ``right``."""
+    """Return a function that gives the sum of the amounts whose times are before a given one."""
     order = np.argsort(np.array(times, dtype=np.int64), kind="stable")
     ordered = np.array(times, dtype=np.int64)[order]
     totals = [0, *accumulate(amounts[position] for position in order.tolist())]
-    return lambda at, side: totals[int(np.searchsorted(ordered, at, side))]
+
+    def total_before(time_ns: int, *, inclusive: bool) -> float:
+        count = np.searchsorted(ordered, time_ns, "right" if inclusive else "left")
+        return totals[int(count)]
+
+    return total_before
 
 
 def _check_final_reads(
@@ -119,6 +127,7 @@ def _check_final_reads(
     low = certain + sum(amount for amount in indefinite if amount < 0)
     high = certain + sum(amount for amount in indefinite if amount > 0)
 
+    # Enumerate the possible sums. If there are too many, only the bounds are checked.
     sums = {certain}
     for amount in indefinite:
         sums |= {total + amount for total in sums}

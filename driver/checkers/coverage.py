@@ -37,7 +37,7 @@ class Extent(NamedTuple):
 
 
 def extent_of(history: History, functions: Iterable[str]) -> Extent:
-    """Return the extent of a checker that understands ``functions``."""
+    """Count the operations that a checker of these ``functions`` examines, the indefinite ones, and the skipped."""
     columns = history.columns
     judged = columns.are_of(frozenset(functions))
     doubtful = ~np.isin(columns.outcome, (_OK, _FAIL))
@@ -46,7 +46,7 @@ def extent_of(history: History, functions: Iterable[str]) -> Extent:
 
 
 def with_extent(result: Result, extent: Extent, what: str = "operations", passed: str = "") -> Result:
-    """Return the result with the extent in its message and details. Raises TypeError if it is no ``Result``."""
+    """Add the counts of examined and skipped operations to a result. Raises TypeError if it is not a ``Result``."""
     if not isinstance(result, Result):  # from a user's checker
         raise TypeError(f"check returned {type(result).__name__} and no Result(valid, name, sentence)")
     clause = extent.clause(what, passed)

@@ -17,7 +17,7 @@ Sources: Jepsen's ``total-queue``; AMQP 0-9-1 on ``redelivered`` and on order (4
 from __future__ import annotations
 
 from bisect import bisect_right
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
@@ -26,7 +26,12 @@ from raftmon.driver.checkers.sweep_line import with_highest_before
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation
 
-_Row = tuple[Operation, Operation]  # the enqueue of a value, and its first delivery
+
+class _Delivery(NamedTuple):
+    """The enqueue of a value, and its first delivery."""
+
+    put: Operation
+    take: Operation
 
 
 def _has_flag(operation: Operation, name: str) -> bool:
@@ -83,11 +88,13 @@ def _check_deliveries(key: Any, enqueues: list[Operation], deliveries: list[Oper
 
     if len(deliveries) <= len(possible):
         return
+    # A repetition is allowed if the broker marks it, or if it never promised such marks ("unmarked").
+    claim_to_be_first = [
+        take for take in deliveries if not (_has_flag(take, "redelivered") or _has_flag(take, "unmarked"))
+    ]
     if any(_has_flag(operation, "at_most_once") for operation in deliveries):
         findings.add("duplicate", f"{repeated}, where at most once was promised", involved, key=key)
-    elif sum(
-        not (_has_flag(operation, "redelivered") or _has_flag(operation, "unmarked")) for operation in deliveries
-    ) > len(possible):
+    elif len(claim_to_be_first) > len(possible):
         findings.add("duplicate", f"{repeated}, and the broker did not say so", involved, key=key)
     else:
         findings.add("redelivered", f"{repeated}, as promised", involved)
@@ -107,6 +114,7 @@ def _check_missing(
         return f"{len(missing)} acknowledged values of {key} were not delivered, and no whole drain came after them"
 
     if any(_has_flag(operation, "at_most_once") for operation in takes):
+        # Nothing is redelivered, so a dequeue whose response was lost may have taken one value, and a drain all.
         has_open_drain = any(operation.indefinite for operation in takes if operation.f == "drain")
         taken = len(missing) if has_open_drain else min(len(missing), sum(operation.indefinite for operation in takes))
         totals["maybe_taken"] += taken
@@ -129,14 +137,7 @@ class DeliveryOrder:
         findings = Findings()
         compared = 0
         for key, operations in history.by_key().items():
-            puts, takes = by_value(expand_drains(operations))
-            rows = [
-                (put, min(takes[value], key=lambda take: take.end_ns))
-                for value, attempts in puts.items()
-                if value in takes and not any(_has_flag(take, "redelivered") for take in takes[value])
-                for put in attempts
-                if put.ok
-            ]
+            rows = _first_deliveries(operations)
             compared += len(rows)
             for (put, take), (earlier_put, later_take) in _find_unexplained_overtakes(rows, operations):
                 sentence = (
@@ -149,21 +150,40 @@ class DeliveryOrder:
         return findings.result(self.name, good=good, details={"compared": compared})
 
 
-def _find_unexplained_overtakes(rows: list[_Row], operations: list[Operation]) -> list[tuple[_Row, _Row]]:
-    """Return the pairs of ``_find_overtakes``, without the unmarked values that a lost response can explain."""
+def _first_deliveries(operations: list[Operation]) -> list[_Delivery]:
+    """Return each acknowledged enqueue with the first delivery of its value. Redelivered values are left out."""
+    puts, takes = by_value(expand_drains(operations))
+    deliveries = []
+    for value, attempts in puts.items():
+        if value not in takes or any(_has_flag(take, "redelivered") for take in takes[value]):
+            continue
+        first_take = min(takes[value], key=lambda take: take.end_ns)
+        deliveries += [_Delivery(put, first_take) for put in attempts if put.ok]
+    return deliveries
+
+
+def _find_unexplained_overtakes(
+    rows: list[_Delivery], operations: list[Operation]
+) -> list[tuple[_Delivery, _Delivery]]:
+    """Return pairs (early, late) of values that were delivered in the opposite order of their enqueues.
+
+    If the broker does not mark redeliveries, a late value may have been sent in time, in a response that was lost.
+    Each lost response excuses one such value. The search is then repeated without the excused values.
+    """
     lost_ns = sorted(operation.call_ns for operation in operations if _lost_response(operation))
     suspects = rows
     while True:
         pairs = _find_overtakes(rows, suspects)
-        overtaken_ns: dict[int, int] = {}
-        for (_, taken), late in pairs:
-            if _has_flag(late[1], "unmarked"):
-                overtaken_ns[id(late)] = min(taken.end_ns, overtaken_ns.get(id(late), taken.end_ns))
+        overtaken_ns: dict[int, int] = {}  # when each late value was first overtaken
+        for early, late in pairs:
+            if _has_flag(late.take, "unmarked"):
+                overtaken_ns[id(late)] = min(early.take.end_ns, overtaken_ns.get(id(late), early.take.end_ns))
 
         explained = set()
         for identity, at_ns in overtaken_ns.items():
-            if earlier := bisect_right(lost_ns, at_ns):
-                del lost_ns[earlier - 1]  # the latest one, as the others can explain more
+            lost_by_then = bisect_right(lost_ns, at_ns)
+            if lost_by_then:
+                del lost_ns[lost_by_then - 1]  # the latest one, as the others can explain more
                 explained.add(identity)
         if not explained:
             return pairs
@@ -175,16 +195,17 @@ def _lost_response(operation: Operation) -> bool:
     return operation.f in ("dequeue", "drain") and (operation.indefinite or is_partial_drain(operation))
 
 
-def _find_overtakes(rows: list[_Row], suspects: list[_Row]) -> list[tuple[_Row, _Row]]:
-    """Return each value that overtook suspects, with the suspect that was delivered last."""
+def _find_overtakes(rows: list[_Delivery], suspects: list[_Delivery]) -> list[tuple[_Delivery, _Delivery]]:
+    """Return pairs (row, suspect) in which the row was enqueued after the suspect, but delivered before it."""
+    # Of the suspects that were enqueued before a row, only the one that was delivered last needs to be compared.
     swept = with_highest_before(
         rows,
         suspects,
-        begin=lambda row: row[0].call_ns,
-        end=lambda row: row[0].end_ns,
-        rank=lambda row: (row[1].call_ns, _position_in_drain(row[1])),
+        begin=lambda row: row.put.call_ns,
+        end=lambda row: row.put.end_ns,
+        rank=lambda row: (row.take.call_ns, _position_in_drain(row.take)),
     )
-    return [(row, last) for row, last in swept if last is not None and _delivered_before(row[1], last[1])]
+    return [(row, last) for row, last in swept if last is not None and _delivered_before(row.take, last.take)]
 
 
 def _delivered_before(take: Operation, other: Operation) -> bool:

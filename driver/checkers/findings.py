@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
@@ -56,9 +57,9 @@ class Finding:
 
 @dataclass(slots=True)
 class Findings(Tally[Finding]):
-    """Findings by name. ``called`` renames findings of shared code for this checker's results."""
+    """Findings by name. ``renamed`` maps the names that shared code reports to those in this checker's results."""
 
-    called: Mapping[str, str] = field(default_factory=dict)
+    renamed: Mapping[str, str] = field(default_factory=dict)
 
     def add(
         self,
@@ -71,14 +72,17 @@ class Findings(Tally[Finding]):
         **facts: Any,
     ) -> None:
         """Add a finding. By default, ``at_ns`` is when the last of its operations returned."""
-        name = self.called.get(name, name)
+        name = self.renamed.get(name, name)
 
-        def make() -> Finding:
+        def build_finding() -> Finding:
             involved = tuple(sorted(operations, key=lambda operation: operation.call_ns))
-            last_ns = max((o.return_ns for o in involved if o.return_ns is not None), default=None)
+            last_ns = max(
+                (operation.return_ns for operation in involved if operation.return_ns is not None), default=None
+            )
             return Finding(name, sentence, involved, key, last_ns if at_ns is None else at_ns, facts)
 
-        self.count(name, make)
+        # Every finding is counted, but only the first few of each name are built and kept.
+        self.count(name, build_finding)
 
     def result(
         self,
@@ -98,7 +102,7 @@ class Findings(Tally[Finding]):
         details = {"anomalies": dict(self.counts), "examples": [finding.as_json() for finding in examples], **details}
         harmful = [finding for finding in examples if finding.name not in harmless]
         if harmful:
-            first = min(harmful, key=lambda finding: (finding.at_ns is None, finding.at_ns or 0))
+            first = min(harmful, key=lambda finding: math.inf if finding.at_ns is None else finding.at_ns)
             counts = ", ".join(f"{name} ({count})" for name, count in self.counts.items() if name not in harmless)
             picture = draw_timeline(first.operations)
             counterexample = Counterexample(first.operations, first.sentence, first.key, first.at_ns, picture)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import shlex
 from collections.abc import Sequence
@@ -14,7 +13,7 @@ from raftmon.driver.histories.history import is_pair
 from raftmon.driver.histories.operation import Operation, was_there
 from raftmon.driver.histories.text_timeline import bars
 
-_COUNTED_NS = 1000  # no operation returns so soon after the first call
+_HANDWRITTEN_TIME_LIMIT = 1000  # no operation returns so soon after the first call
 
 
 def value_text(value: Any, width: int = 40) -> str:
@@ -25,11 +24,18 @@ def value_text(value: Any, width: int = 40) -> str:
 
 def initial_option(value: Any) -> str:
     """Return the command-line option for a register's initial value, such as ``--initial 0`` (JSON)."""
-    text = value if isinstance(value, str) else json.dumps(value)
-    with contextlib.suppress(ValueError):
-        if value is text and json.loads(text) is not text:  # it would be read as JSON
-            text = json.dumps(value)
-    return f"--initial {shlex.quote(text or json.dumps(text))}"
+    # A text needs JSON's quotes only if it is empty, or would be parsed as another value, as "5" would.
+    is_bare_text = isinstance(value, str) and value != "" and not _is_json(value)
+    text = value if is_bare_text else json.dumps(value)
+    return f"--initial {shlex.quote(text)}"
+
+
+def _is_json(text: str) -> bool:
+    try:
+        json.loads(text)
+    except ValueError:
+        return False
+    return True
 
 
 def short(operation: Operation) -> str:
@@ -69,7 +75,7 @@ class Scale:
         end = operation.return_ns
         if self.ordered_only:
             return f"event {operation.call_ns + 1} " + ("on" if end is None else f"to {end + 1}")
-        if end is not None and end - self.origin_ns < _COUNTED_NS:
+        if end is not None and end - self.origin_ns < _HANDWRITTEN_TIME_LIMIT:
             return f"{operation.call_ns} to {end}"
         start = f"{(operation.call_ns - self.origin_ns) / 1e6:.3f}"
         return f"{start} ms on" if end is None else f"{start} to {(end - self.origin_ns) / 1e6:.3f} ms"

@@ -43,7 +43,7 @@ class Beginnings:
     by_key: bool = False
 
     def doubt(self, check: Callable[[History], Result], history: History) -> str | None:
-        """Return why a wrong ``history`` may be right, and which option decides. None if it is always wrong."""
+        """Recheck an invalid history with guessed initial values. Return advice if one makes it valid, else None."""
         if history.meta.initial is not None or history.meta.initial_known:
             return None
 
@@ -76,6 +76,7 @@ def check_with_initial_values(checker: Checker, history: History, beginnings: Be
         sentence = "unknown: --initial with a value for each register is for --level linearizable; give one for all"
         return Result(Valid.UNKNOWN, checker.name, sentence)
 
+    # Keys with the same initial value are checked together.
     initial_by_key = {str(key): value for key, value in initial.items()}
     groups: dict[Any, list[Operation]] = {}
     for operation in history.operations:
@@ -96,10 +97,13 @@ def check_with_initial_values(checker: Checker, history: History, beginnings: Be
 
 def _failed_write_times(columns: Columns) -> dict[tuple[int, Any], int]:
     """Return when each value was first given to a write that certainly failed: (code of the key, value) -> call."""
-    writes = [FUNCTIONS.get(name) in (WRITE, CAS) for name in columns.f_names]
-    rows = [row for row in np.flatnonzero(columns.outcome == OUTCOME_FAIL).tolist() if writes[columns.f[row]]]
-    values = ((row, freeze(written_value(columns.operation(row)))) for row in reversed(rows))
-    return {(int(columns.key[row]), value): int(columns.call_ns[row]) for row, value in values}
+    is_write = [FUNCTIONS.get(name) in (WRITE, CAS) for name in columns.f_names]
+    first_call_ns: dict[tuple[int, Any], int] = {}
+    for row in np.flatnonzero(columns.outcome == OUTCOME_FAIL).tolist():
+        if is_write[columns.f[row]]:
+            value = freeze(written_value(columns.operation(row)))
+            first_call_ns.setdefault((int(columns.key[row]), value), int(columns.call_ns[row]))
+    return first_call_ns
 
 
 def _find_early_reads(seen: Observations) -> tuple[dict[int, list[tuple[int, int]]], set[int]]:
@@ -117,17 +121,18 @@ def _find_early_reads(seen: Observations) -> tuple[dict[int, list[tuple[int, int
 
     changes = (WRITE, CAS, DELETE)
     is_read = (seen.saw >= 0) & np.isin(seen.kind, (READ, CAS)) & ~seen.indefinite
-    # after a delete, a key may have its initial value again
-    usual = (
-        [code for code, value in enumerate(seen.values) if freeze(value) in _USUAL_DEFAULTS]
-        if DELETE in seen.kind
-        else []
-    )
-    reappeared = (
-        np.isin(seen.saw, usual) & ~np.isin(seen.saw, seen.wrote) & (seen.return_ns > earliest((DELETE,), seen.call_ns))
-    )
-    rows = np.flatnonzero(is_read & ((seen.call_ns <= earliest(changes, seen.return_ns)) | reappeared))
-    empty = (seen.saw[rows] == seen.initial) & (seen.return_ns[rows] < earliest(changes, seen.call_ns)[rows])
+    may_precede_changes = seen.call_ns <= earliest(changes, seen.return_ns)
+    surely_precedes_changes = seen.return_ns < earliest(changes, seen.call_ns)
+
+    # After a delete, a key may have its initial value again, if that is a usual default such as 0.
+    defaults = []
+    if DELETE in seen.kind:
+        defaults = [code for code, value in enumerate(seen.values) if freeze(value) in _USUAL_DEFAULTS]
+    saw_unwritten_default = np.isin(seen.saw, defaults) & ~np.isin(seen.saw, seen.wrote)
+    may_follow_delete = seen.return_ns > earliest((DELETE,), seen.call_ns)
+
+    rows = np.flatnonzero(is_read & (may_precede_changes | (saw_unwritten_default & may_follow_delete)))
+    empty = (seen.saw[rows] == seen.initial) & surely_precedes_changes[rows]
 
     early_reads: dict[int, list[tuple[int, int]]] = {}
     for row in rows[np.argsort(seen.return_ns[rows], kind="stable")].tolist():
@@ -136,46 +141,50 @@ def _find_early_reads(seen: Observations) -> tuple[dict[int, list[tuple[int, int
 
 
 def _guess_register_values(history: History) -> Iterator[Any]:
-    """Yield initial values for all registers, then a dict with the value of each."""
+    """Yield guesses from the earliest reads: values that all registers may have begun with, then a dict by key."""
     seen = observe(history.columns, None)
     early_reads, empty_keys = _find_early_reads(seen)
-    first_seen_ns = {
-        key: {value: end for end, value in reversed(reads) if value != seen.initial}
-        for key, reads in early_reads.items()
-        if key not in empty_keys
-    }
+    reads_by_key = {key: reads for key, reads in early_reads.items() if key not in empty_keys}
+    candidates = _rank_initial_values(history.columns, seen, reads_by_key)
 
-    refused = _failed_write_times(history.columns)
+    if not empty_keys:
+        common = Counter(code for codes in candidates.values() for code in codes)
+        yield from (seen.values[code] for code, _ in common.most_common(_MOST_TRIED))
+
+    by_key = {history.columns.keys.objects[key]: seen.values[codes[0]] for key, codes in candidates.items()}
+    fits_in_option = 0 < len(by_key) <= _MOST_NAMED and None not in by_key
+    keys_differ = empty_keys or len(set(map(freeze, by_key.values()))) > 1
+    if fits_in_option and keys_differ:
+        yield by_key
+
+
+def _rank_initial_values(
+    columns: Columns, seen: Observations, early_reads: dict[int, list[tuple[int, int]]]
+) -> dict[int, list[int]]:
+    """Return the codes of each key's possible initial values, the most likely first.
+
+    ``early_reads`` has (return time, value code) by key. Values that no client can have written by then rank highest.
+    """
+    refused_ns = _failed_write_times(columns)
     rows = np.flatnonzero(np.isin(seen.kind, (WRITE, CAS)))[::-1]  # so that the first write of a value is kept
     wrote = zip(seen.key[rows].tolist(), seen.wrote[rows].tolist(), strict=True)
     first_write_ns = dict(zip(wrote, seen.call_ns[rows].tolist(), strict=True))
-    values_repeat = len(first_write_ns) < len(rows)
+    values_are_unique = len(first_write_ns) == len(rows)
 
     candidates: dict[int, list[int]] = {}
-    for key, values in first_seen_ns.items():
+    for key, reads in early_reads.items():
+        first_read_ns = {code: read_ns for read_ns, code in reversed(reads) if code != seen.initial}
         ranked = []
-        for value, end in values.items():
-            pair = (key, freeze(seen.values[value]))
-            written = first_write_ns.get((key, value), NEVER) <= end
-            # a value can only come from a failed write, unless it is usual, or values are written repeatedly
-            aborted = (
-                refused.get(pair, NEVER) <= end and not written and not values_repeat and pair[1] not in _USUAL_DEFAULTS
-            )
-            if not aborted:
-                ranked.append((written, end, value))  # values that no client can have written by then come first
+        for code, read_ns in first_read_ns.items():
+            value = freeze(seen.values[code])
+            was_written = first_write_ns.get((key, code), NEVER) <= read_ns
+            only_refused = refused_ns.get((key, value), NEVER) <= read_ns and not was_written
+            is_aborted_read = only_refused and values_are_unique and value not in _USUAL_DEFAULTS
+            if not is_aborted_read:
+                ranked.append((was_written, read_ns, code))
         if ranked:
-            candidates[key] = [value for _, _, value in sorted(ranked)]
-
-    if not empty_keys:
-        common = Counter(value for values in candidates.values() for value in values)
-        yield from (seen.values[value] for value, _ in common.most_common(_MOST_TRIED))
-    by_key = {history.columns.keys.objects[key]: seen.values[values[0]] for key, values in candidates.items()}
-    if (
-        0 < len(by_key) <= _MOST_NAMED
-        and None not in by_key
-        and (empty_keys or len(set(map(freeze, by_key.values()))) > 1)
-    ):
-        yield by_key
+            candidates[key] = [code for _, _, code in sorted(ranked)]
+    return candidates
 
 
 def _guess_from_early_reads(history: History) -> Iterator[Any]:
@@ -185,15 +194,10 @@ def _guess_from_early_reads(history: History) -> Iterator[Any]:
         first_change_ns = min(
             (operation.call_ns for operation in operations if operation.f not in READS), default=NEVER
         )
-        for operation in operations:
-            if (
-                operation.f in READS
-                and operation.ok
-                and operation.return_ns is not None
-                and operation.return_ns < first_change_ns
-            ):
-                initial_by_key[operation.key] = operation.value
-                break
+        reads = (operation for operation in operations if operation.f in READS and operation.ok)
+        early_read = next((read for read in reads if read.end_ns < first_change_ns), None)
+        if early_read is not None:
+            initial_by_key[early_read.key] = early_read.value
         else:
             counter_start = _infer_counter_start(operations)
             if counter_start is not None:
@@ -207,16 +211,19 @@ def _guess_from_early_reads(history: History) -> Iterator[Any]:
 
 
 def _infer_counter_start(operations: list[Operation]) -> int | None:
-    """Return a counter's initial value by the first changes that returned a value. None if it may have been set."""
+    """Return a counter's initial value by undoing its first change: adding 2 gave 7, so it was 5. None if unknown."""
     first_change_ns = min((operation.end_ns for operation in operations if operation.f not in READS), default=NEVER)
+    previous_values: list[int] = []
+    for operation in operations:
+        may_be_first = operation.ok and operation.call_ns <= first_change_ns
+        if not may_be_first or not operation.f.endswith(AND_GET) or not is_pair(operation.value):
+            continue
+        amount, result = operation.value
+        if type(amount) is int and type(result) is int:
+            previous_values.append(result + amount if operation.f.startswith("dec") else result - amount)
+
     counts_down = operations[0].f.startswith("dec")
-    previous_values = [
-        operation.value[1] + (operation.value[0] if operation.f.startswith("dec") else -operation.value[0])
-        for operation in operations
-        if operation.f.endswith(AND_GET) and operation.ok and operation.call_ns <= first_change_ns
-        if is_pair(operation.value) and set(map(type, operation.value)) == {int}
-    ]
-    return (max if counts_down else min)(previous_values, default=None)
+    return max(previous_values, default=None) if counts_down else min(previous_values, default=None)
 
 
 REGISTERS = Beginnings(_guess_register_values, by_key=True)

@@ -14,7 +14,7 @@ from raftmon.driver.histories.history import History, is_number, is_pair
 from raftmon.driver.histories.operation import Operation
 
 
-def _is_plain(value: Any) -> bool:
+def _is_scalar(value: Any) -> bool:
     return not isinstance(value, (*LISTS, Mapping))
 
 
@@ -30,23 +30,24 @@ def _first_result(history: History) -> Any:
 def _reads_after_plain_writes(history: History, fits: Callable[[Any], bool]) -> bool:
     """Whether plain values were written, and every read returned a value that fits."""
     first = _first_result(history) if history.functions() == {"read", "write"} else None
-    if _is_plain(first) or not fits(first):
-        return False
-    return all(_is_plain(value) for _, _, value in rows_of(history, "write")) and all(map(fits, _results(history)))
+    if _is_scalar(first) or not fits(first):
+        return False  # the first read rules out most histories quickly
+    writes_are_scalars = all(_is_scalar(value) for _, _, value in rows_of(history, "write"))
+    return writes_are_scalars and all(map(fits, _results(history)))
 
 
 def _shape_of_reads(why: str, fits: Callable[[Any], bool]) -> Shape:
-    """Return the shape of histories whose reads fit, or ``why`` not, and whose writes are plain values."""
+    """Return a Shape that accepts writes of scalars, and reads that ``fits`` accepts. ``why`` describes other reads."""
 
     def shape(history: History) -> dict[int, str]:
-        writes = find_unfit_rows(history, ("write",), "has no plain value", _is_plain, ANY)
+        writes = find_unfit_rows(history, ("write",), "has no plain value", _is_scalar, ANY)
         return writes | find_unfit_rows(history, ("read",), why, lambda value: value is None or fits(value))
 
     return Shape(shape)
 
 
 def _is_set(value: Any) -> bool:
-    return isinstance(value, LISTS) and all(map(_is_plain, value)) and len(set(map(repr, value))) == len(value)
+    return isinstance(value, LISTS) and all(map(_is_scalar, value)) and len(set(map(repr, value))) == len(value)
 
 
 def are_visible(history: History) -> bool:
@@ -57,16 +58,19 @@ def are_visible(history: History) -> bool:
 def are_rows(history: History) -> bool:
     """Whether each write set every row to its value, and reads returned all rows (Galera's ``dirty-reads``)."""
 
-    def are_plain(value: Any) -> bool:
-        return isinstance(value, list | tuple) and len(value) > 1 and all(map(_is_plain, value))
+    def has_several_scalars(value: Any) -> bool:
+        return isinstance(value, list | tuple) and len(value) > 1 and all(map(_is_scalar, value))
 
-    alike = _reads_after_plain_writes(history, are_plain) and len(set(map(len, _results(history)))) == 1
-    return alike and not are_visible(history)
+    reads_have_one_length = (
+        _reads_after_plain_writes(history, has_several_scalars) and len(set(map(len, _results(history)))) == 1
+    )
+    # If no read repeats a value, the reads are sets of inserted rows, which is another test.
+    return reads_have_one_length and not are_visible(history)
 
 
-def _is_chain(value: Any) -> bool:
+def _are_subkeys(value: Any) -> bool:
     """Whether a value is ``[key, [subkey or null, …]]``, latest first, or only the list if the key was extracted."""
-    if is_pair(value) and _is_plain(value[0]) and isinstance(value[1], list | tuple):
+    if is_pair(value) and _is_scalar(value[0]) and isinstance(value[1], list | tuple):
         value = value[1]
     return isinstance(value, list | tuple) and all(subkey is None or isinstance(subkey, str) for subkey in value)
 
@@ -74,7 +78,7 @@ def _is_chain(value: Any) -> bool:
 def are_sequential(history: History) -> bool:
     """Whether writes inserted subkeys in order, and reads requested them in reverse (Jepsen's ``sequential``)."""
     named = (is_pair(value) and isinstance(value[1], list | tuple) for value in _results(history))
-    return _reads_after_plain_writes(history, _is_chain) and any(named)
+    return _reads_after_plain_writes(history, _are_subkeys) and any(named)
 
 
 def _is_insert(value: Any) -> bool:
@@ -106,7 +110,7 @@ def parse_numbers(value: Any) -> tuple[Any, dict[Any, Any]] | None:
     """
     if is_number(value):
         return None, {None: value}
-    if is_pair(value) and _is_plain(value[0]) and is_number(value[1]):
+    if is_pair(value) and _is_scalar(value[0]) and is_number(value[1]):
         return value[0], {None: value[1]}
     if not isinstance(value, Mapping):
         return None
@@ -114,10 +118,12 @@ def parse_numbers(value: Any) -> tuple[Any, dict[Any, Any]] | None:
     registers, time = (value["registers"], value.get("ts")) if "registers" in value else (value, None)
     if not isinstance(registers, Mapping):
         return None
-    numbers = {
-        key: register.get("value") if isinstance(register, Mapping) else register for key, register in registers.items()
-    }
-    numbers = {key: number for key, number in numbers.items() if number not in (None, -1)}
+
+    numbers = {}
+    for key, register in registers.items():
+        number = register.get("value") if isinstance(register, Mapping) else register
+        if number not in (None, -1):
+            numbers[key] = number
     return (time, numbers) if all(map(is_number, numbers.values())) else None
 
 
@@ -128,11 +134,8 @@ def is_row(value: Any) -> bool:
 
 def seen(operation: Operation) -> tuple[Any, dict[Any, Any]] | None:
     """Return what an operation of a ``monotonic`` test saw (see ``parse_numbers``). None if it only sent a value."""
-    return (
-        None
-        if operation.f in ("inc", "write", "add") and _is_plain(operation.value)
-        else parse_numbers(operation.value)
-    )
+    has_only_argument = operation.f in ("inc", "write", "add") and _is_scalar(operation.value)
+    return None if has_only_argument else parse_numbers(operation.value)
 
 
 def _is_table(value: Any) -> bool:
@@ -142,18 +145,22 @@ def _is_table(value: Any) -> bool:
 def are_monotonic(history: History) -> bool:
     """Whether registers only grow, and are read with timestamps or several at once (Jepsen's ``monotonic`` tests)."""
     functions = history.functions()
-    if _is_plain(_first_result(history)) and "read-at" not in functions:
+    if _is_scalar(_first_result(history)) and "read-at" not in functions:
         return False
 
     results = [*_results(history), *_results(history, "read-at")]
     if functions == {"add", "read"}:
+        # Rows are added, and reads return the table.
         return any(results) and all(map(_is_table, results))
     if functions == {"write", "read"}:
+        # Reads return a timestamp and several registers.
         return bool(results) and all(isinstance(value, Mapping) and "registers" in value for value in results)
-    grows = "inc" in functions and functions <= {"inc", "read", "read-at"}
-    return (
-        grows and bool(results) and all(not is_number(value) and parse_numbers(value) is not None for value in results)
-    )
+
+    # Registers are incremented. If reads returned bare numbers, it would be an ordinary counter.
+    only_increments = "inc" in functions and functions <= {"inc", "read", "read-at"}
+    if not only_increments or not results:
+        return False
+    return all(not is_number(value) and parse_numbers(value) is not None for value in results)
 
 
 def leader_and_term(value: Any, node: str | None) -> tuple[Any, int] | None:
@@ -170,14 +177,18 @@ def leader_and_term(value: Any, node: str | None) -> tuple[Any, int] | None:
     leader, term = value[:2]
     if isinstance(leader, int) and isinstance(term, str):
         leader, term = term, leader
-    return (leader, term) if isinstance(term, int) and not isinstance(term, bool) and _is_plain(leader) else None
+    return (leader, term) if isinstance(term, int) and not isinstance(term, bool) and _is_scalar(leader) else None
 
 
 def _unfit_leader_reports(history: History) -> dict[int, str]:
+    """Return the rows of successful queries for the leader whose result cannot be parsed, each with a reason."""
     columns = history.columns
-    rows = ((row, value) for row, outcome, value in rows_of(history, "inspect", "leader", "lead") if outcome == OK)
-    nodes = ((row, value, columns.places[int(columns.place[row])][0]) for row, value in rows)
-    return {row: "gave no leader and term" for row, value, node in nodes if leader_and_term(value, node) is None}
+    reasons = {}
+    for row, outcome, value in rows_of(history, "inspect", "leader", "lead"):
+        node, _ = columns.places[int(columns.place[row])]
+        if outcome == OK and leader_and_term(value, node) is None:
+            reasons[row] = "gave no leader and term"
+    return reasons
 
 
 def _unfit_rows(history: History) -> dict[int, str]:
@@ -186,7 +197,7 @@ def _unfit_rows(history: History) -> dict[int, str]:
 
 
 def _is_value_or_values(value: Any) -> bool:
-    return _is_plain(value) or (isinstance(value, LISTS) and all(map(_is_plain, value)))
+    return _is_scalar(value) or (isinstance(value, LISTS) and all(map(_is_scalar, value)))
 
 
 INSERTS = make_shape("has no [a, null] or [null, b]", _is_insert, "insert", outcomes=ANY)
@@ -197,6 +208,6 @@ MONOTONIC = make_shape(
     *("read", "read-at"),
     reads=frozenset(("read", "read-at")),
 )
-SEQUENTIAL = _shape_of_reads("gave no subkeys", _is_chain)
+SEQUENTIAL = _shape_of_reads("gave no subkeys", _are_subkeys)
 VISIBLE = _shape_of_reads("gave no set of values", _is_set)
 ROWS = Shape(_unfit_rows, frozenset(("read", "strong-read")))

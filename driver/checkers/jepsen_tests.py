@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import dropwhile, pairwise
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -34,7 +34,7 @@ class DirtyReads:
     name = "dirty-reads"
 
     def check(self, history: History) -> Result:
-        """Check every key, which is one table."""
+        """Check that no read saw a failed write, and that the nodes' final rows agree. Each key is one table."""
         findings = Findings()
         totals = {"writes": 0, "reads": 0, "strong_reads": 0}
         for operations in history.by_key().values():
@@ -45,14 +45,20 @@ class DirtyReads:
                 if operation.f == "read" and operation.ok and operation.value is not None
             ]
             strong = [operation for operation in operations if operation.f == "strong-read" and operation.ok]
-            for name, group in zip(totals, (writes, reads, strong), strict=True):
-                totals[name] += len(group)
+            totals["writes"] += len(writes)
+            totals["reads"] += len(reads)
+            totals["strong_reads"] += len(strong)
 
             attempts = _by_value(writes)
             for read in (*reads, *strong):
-                rows = _rows_read(read)
-                _report_aborted_reads(read, rows.keys() & attempts.keys(), attempts, findings)
-                if read.f == "read" and isinstance(read.value, list | tuple) and 1 < len(rows) < len(read.value):
+                distinct_values = _rows_read(read)
+                _report_aborted_reads(read, distinct_values.keys() & attempts.keys(), attempts, findings)
+                # Repeated values show that each write sets all rows, so several values mean several writes.
+                if (
+                    read.f == "read"
+                    and isinstance(read.value, list | tuple)
+                    and 1 < len(distinct_values) < len(read.value)
+                ):
                     findings.add("mixed-rows", "a read saw rows of two transactions", [read], key=read.key)
             _check_final_reads(writes, reads, strong, findings)
 
@@ -133,48 +139,18 @@ class LongFork:
     name = "long-fork"
 
     def check(self, history: History) -> Result:
-        """Compare the reads of every two keys."""
+        """Check that no reads saw writes in opposite orders, and that every value read was written."""
         findings = Findings()
-        written: dict[Any, list[Any]] = defaultdict(list)  # values that were or may have been written
-        reads: list[tuple[Operation, dict[Any, Any]]] = []
-        for operation in history.operations:
-            parts = operation.value if isinstance(operation.value, list | tuple) and not operation.failed else ()
-            parts = [part for part in parts if isinstance(part, list | tuple) and len(part) == 3]
-            for _, key, value in (part for part in parts if part[0] in WRITES):
-                written[freeze(key)].append(freeze(value))
-            saw = {freeze(key): freeze(value) for f, key, value in parts if operation.ok and f not in WRITES}
-            if saw:
-                reads.append((operation, saw))
-
-        missed_by_readers: dict[Any, dict[Any, Operation]] = defaultdict(
-            dict
-        )  # a write that a read saw -> one that it missed
+        written, reads = _collect_micro_operations(history)
         for operation, saw in reads:
-            missing = [key for key, value in saw.items() if value is None]
             for key, value in saw.items():
-                if value is not None:
-                    missed_by_readers[key].update(
-                        (other, operation) for other in missing if other not in missed_by_readers[key]
-                    )
                 if value is not None and value not in written.get(key, ()):
                     sentence = f"a read saw {value_text(key)} as {value_text(value)}, which was never written"
                     findings.add("garbage-read", sentence, [operation], key=key)
 
         rewritten_key = next((value_text(key) for key, values in written.items() if len(values) > 1), None)
-        cycle = (
-            next(filter(None, (_find_cycle(missed_by_readers, start) for start in missed_by_readers)), None)
-            if rewritten_key is None
-            else None
-        )
-        if cycle:  # no order explains the reads
-            steps = [
-                (*pair, missed_by_readers[pair[0]][pair[1]]) for pair in zip(cycle, [*cycle[1:], cycle[0]], strict=True)
-            ]
-            sentence = "; ".join(
-                f"a read saw the write of {value_text(a)} and not that of {value_text(b)}" for a, b, _ in steps
-            )
-            involved = {id(operation): operation for _, _, operation in steps}.values()
-            findings.add("long-fork", f"{sentence}: the writes were in no one order", involved, key=cycle[0])
+        if rewritten_key is None:
+            _report_long_fork(_order_writes_by_reads(reads), findings)
 
         unknown = None if reads else "unknown: nothing was read"
         return findings.result(
@@ -183,6 +159,52 @@ class LongFork:
             details={"reads": len(reads), "keys": len(written)},
             unknown=f"unknown: {rewritten_key} was written twice" if rewritten_key else unknown,
         )
+
+
+def _collect_micro_operations(history: History) -> tuple[dict[Any, list[Any]], list[tuple[Operation, dict[Any, Any]]]]:
+    """Return the values that may have been written to each key, and each successful read with its ``{key: value}``."""
+    written: dict[Any, list[Any]] = defaultdict(list)
+    reads = []
+    for operation in history.operations:
+        if operation.failed or not isinstance(operation.value, list | tuple):
+            continue
+        parts = [part for part in operation.value if isinstance(part, list | tuple) and len(part) == 3]
+        saw = {}
+        for f, key, value in parts:
+            if f in WRITES:
+                written[freeze(key)].append(freeze(value))
+            elif operation.ok:
+                saw[freeze(key)] = freeze(value)
+        if saw:
+            reads.append((operation, saw))
+    return written, reads
+
+
+def _order_writes_by_reads(reads: list[tuple[Operation, dict[Any, Any]]]) -> dict[Any, dict[Any, Operation]]:
+    """Return a graph of keys. ``graph[a][b]`` is a read that saw a and missed b, so a was written before b."""
+    graph: dict[Any, dict[Any, Operation]] = {}
+    for read, saw in reads:
+        missed_keys = [key for key, value in saw.items() if value is None]
+        for key, value in saw.items():
+            if value is not None:
+                later_keys = graph.setdefault(key, {})
+                for missed in missed_keys:
+                    later_keys.setdefault(missed, read)
+    return graph
+
+
+def _report_long_fork(graph: dict[Any, dict[Any, Operation]], findings: Findings) -> None:
+    """Report the first cycle in the order of writes. ``graph[a][b]`` is a read that saw the key a, and missed b."""
+    for start in graph:
+        cycle = _find_cycle(graph, start)
+        if cycle:
+            steps = list(pairwise([*cycle, start]))
+            sentence = "; ".join(
+                f"a read saw the write of {value_text(a)} and not that of {value_text(b)}" for a, b in steps
+            )
+            distinct_reads = {id(graph[a][b]): graph[a][b] for a, b in steps}.values()
+            findings.add("long-fork", f"{sentence}: the writes were in no one order", distinct_reads, key=start)
+            return
 
 
 def _find_cycle(successors: dict[Any, dict[Any, Operation]], start: Any) -> list[Any]:
@@ -211,7 +233,7 @@ class AdyaG2:
     name = "adya-g2"
 
     def check(self, history: History) -> Result:
-        """Count the successful inserts of each key."""
+        """Report each key with more than one successful insert. Each insert requires that there was none before."""
         findings = Findings()
         keys: dict[object, tuple[object, list[Operation]]] = {}
         for operation in history.operations:
@@ -219,7 +241,7 @@ class AdyaG2:
             value = operation.value
             if key is None and is_pair(value) and isinstance(value[1], list | tuple):
                 key = value[0]  # jepsen.independent wraps every value in such a pair
-            inserts = keys.setdefault(freeze(key), (key, []))[1]
+            _, inserts = keys.setdefault(freeze(key), (key, []))
             if operation.f == "insert" and operation.ok:
                 inserts.append(operation)
 
@@ -250,7 +272,7 @@ class CausalReverse:
     name = "causal-reverse"
 
     def check(self, history: History) -> Result:
-        """Check every key separately."""
+        """Check that a read that sees a write also sees all writes that were acknowledged before that one began."""
         findings = Findings()
         writes = reads = 0
         for operations in history.by_key().values():
@@ -270,21 +292,15 @@ class CausalReverse:
             for read in responses:
                 seen = set(map(freeze, read.value))
                 _report_aborted_reads(read, seen & attempts.keys(), attempts, findings)
-                possible = (
-                    [operation for operation in attempts[value] if not operation.failed]
-                    for value in seen & attempts.keys()
+                latest = _latest_write(seen & attempts.keys(), attempts)
+                if latest is None:
+                    continue
+
+                earlier_count = bisect_left(acknowledged, latest.call_ns, key=lambda write: write.end_ns)
+                missing = next(
+                    (write for write in acknowledged[:earlier_count] if freeze(write.value) not in seen), None
                 )
-                seen_writes = [
-                    min(candidates, key=lambda operation: operation.call_ns) for candidates in possible if candidates
-                ]
-                latest = max(seen_writes, key=lambda write: write.call_ns, default=None)
-                before = (
-                    acknowledged[: bisect_left(acknowledged, latest.call_ns, key=lambda operation: operation.end_ns)]
-                    if latest
-                    else []
-                )
-                missing = next((operation for operation in before if freeze(operation.value) not in seen), None)
-                if latest is not None and missing is not None:
+                if missing is not None:
                     sentence = (
                         f"a read saw {value_text(latest.value)} and not {value_text(missing.value)}, which had been "
                         "acknowledged before the write of the other was called"
@@ -299,6 +315,16 @@ class CausalReverse:
         )
 
 
+def _latest_write(values: Iterable[Any], attempts: Mapping[Any, list[Operation]]) -> Operation | None:
+    """Return the write of these values that began last. Of a value's attempts, the first that did not fail counts."""
+    writes = []
+    for value in values:
+        possible = [attempt for attempt in attempts[value] if not attempt.failed]
+        if possible:
+            writes.append(min(possible, key=lambda write: write.call_ns))
+    return max(writes, key=lambda write: write.call_ns, default=None)
+
+
 class Sequential:
     """Finds keys that are not seen in the order of their insertion (Jepsen's ``sequential``).
 
@@ -310,7 +336,7 @@ class Sequential:
     name = "sequential"
 
     def check(self, history: History) -> Result:
-        """Check every read separately."""
+        """Check that no read found a subkey and then missed an older one. Reads list subkeys from newest to oldest."""
         findings = Findings()
         reads = [
             read for read in history.operations if read.f == "read" and read.ok and isinstance(read.value, list | tuple)
@@ -321,10 +347,14 @@ class Sequential:
             subkeys = list(read.value[1] if nested else read.value)
             partial += None in subkeys
             seen = list(dropwhile(lambda subkey: subkey is None, subkeys))
-            missing = seen.index(None) if None in seen else 0
-            number = str(seen[0]).rpartition("_")[2] if missing else ""  # ``4_2`` has index 2 within its key
-            precedes_first_subkey = number.isdecimal() and int(number) < missing
-            if missing and not precedes_first_subkey:
+            if None not in seen:
+                continue
+
+            # A subkey such as 4_2 has only two older ones, so a gap behind those is harmless.
+            missing = seen.index(None)
+            older_count = str(seen[0]).rpartition("_")[2]
+            is_behind_oldest = older_count.isdecimal() and int(older_count) < missing
+            if not is_behind_oldest:
                 sentence = f"a read saw {seen[missing - 1]!r}, and then not the one that was inserted before it"
                 findings.add("later-without-earlier", sentence, [read], key=read.key)
 
@@ -350,13 +380,16 @@ class OneLeader:
         """Compare every response with the first one of its group and term."""
         findings = Findings()
         first: dict[tuple[Any, int], tuple[Any, Operation]] = {}
-        reports = [
-            (operation, leader_and_term(operation.value, operation.node))
-            for operation in history.operations
-            if operation.ok
-        ]
-        answers = [(operation, *pair) for operation, pair in reports if pair is not None and pair[0] is not None]
-        for operation, leader, term in answers:
+        answers = 0
+        for operation in history.operations:
+            report = leader_and_term(operation.value, operation.node) if operation.ok else None
+            if report is None:
+                continue
+            leader, term = report
+            if leader is None:
+                continue
+
+            answers += 1
             first_leader, earlier = first.setdefault((freeze(operation.key), term), (leader, operation))
             if freeze(first_leader) != freeze(leader):
                 sentence = f"term {term} had two leaders: {value_text(first_leader)} and {value_text(leader)}"
@@ -364,8 +397,8 @@ class OneLeader:
 
         return findings.result(
             self.name,
-            good=f"{len(answers)} answers of {len(first)} terms, and each term had one leader",
-            details={"terms": len(first), "answers": len(answers)},
+            good=f"{answers} answers of {len(first)} terms, and each term had one leader",
+            details={"terms": len(first), "answers": answers},
             unknown=None if answers else "unknown: no operation named the leader",
         )
 
@@ -395,8 +428,15 @@ class UniqueIds:
         )
 
 
-MonotonicRead = tuple[Operation, Any, dict[Any, Any]]
-"""An operation, its timestamp, and the numbers of the registers that it saw."""
+class MonotonicRead(NamedTuple):
+    """An operation, its timestamp or None, and the numbers that it saw by register (None: the only one)."""
+
+    operation: Operation
+    timestamp: Any
+    numbers: dict[Any, Any]
+
+
+_TIMESTAMP = ("timestamp",)
 
 
 class Monotonic:
@@ -415,16 +455,17 @@ class Monotonic:
     name = "monotonic"
 
     def check(self, history: History) -> Result:
-        """Check every key separately."""
+        """Check for each key that numbers only grow: within a process, by timestamp, and across registers."""
         findings = Findings()
         reads = 0
         for operations in history.by_key().values():
             done = [operation for operation in operations if operation.ok and operation.value is not None]
-            observations = [(operation, *values) for operation in done if (values := seen(operation)) is not None]
+            observations = [MonotonicRead(operation, *values) for operation in done if (values := seen(operation))]
             _check_process_order(observations, findings)
             _check_timestamp_order(observations, findings)
             _check_joint_order(observations, findings)
 
+            # In CockroachDB's variant, reads return a table of rows.
             tables = [
                 operation for operation in done if operation.f == "read" and isinstance(operation.value, list | tuple)
             ]
@@ -445,11 +486,12 @@ def _check_process_order(observations: Iterable[MonotonicRead], findings: Findin
     """Check that the numbers and timestamps seen by a process never decrease."""
     last: dict[Any, tuple[Any, Operation]] = {}
     for operation, time, numbers in observations:
-        seen = {**numbers, ("timestamp",): time} if time is not None and operation.f != "read-at" else numbers
+        # The timestamp is checked like one more register, except in reads of the past.
+        seen = {**numbers, _TIMESTAMP: time} if time is not None and operation.f != "read-at" else numbers
         for register, number in seen.items():
             before, earlier = last.get((operation.process, register), (number, operation))
             if _less(number, before):
-                subject = "timestamp" if register == ("timestamp",) else _register_name(register, operation)
+                subject = "timestamp" if register == _TIMESTAMP else _register_name(register, operation)
                 sentence = f"process {operation.process} saw {subject} {value_text(number)} after {value_text(before)}"
                 findings.add("shrank", sentence, [earlier, operation], key=operation.key)
             last[operation.process, register] = (number, operation)
@@ -457,14 +499,14 @@ def _check_process_order(observations: Iterable[MonotonicRead], findings: Findin
 
 def _check_timestamp_order(observations: Sequence[MonotonicRead], findings: Findings) -> None:
     """Check that the numbers of each register grow with the timestamps at which they were read."""
-    timestamped = [
-        observation
-        for observation in observations
-        if observation[1] is not None and (observation[0].f != "read" or None not in observation[2])
-    ]
+    timestamped = []
+    for observation in observations:
+        is_read_of_single_register = observation.operation.f == "read" and None in observation.numbers
+        if observation.timestamp is not None and not is_read_of_single_register:
+            timestamped.append(observation)
     try:
-        timestamped.sort(key=lambda observation: observation[1])
-    except TypeError:  # numbers and strings
+        timestamped.sort(key=lambda observation: observation.timestamp)
+    except TypeError:  # the timestamps are both numbers and strings
         return
 
     highest: dict[Any, tuple[Any, Any, Operation]] = {}
@@ -481,29 +523,41 @@ def _check_timestamp_order(observations: Sequence[MonotonicRead], findings: Find
                 highest[register] = (number, time, operation)
 
 
+def _build_read_graph(reads: Sequence[MonotonicRead]) -> tuple[int, list[tuple[int, int]]]:
+    """Return the number of vertices and the edges of a graph in which reads of lower numbers lead to higher ones.
+
+    The reads are the first vertices. To save edges, each step of a register from one number to the next is a vertex,
+    too: reads of the lower number lead to it, and it leads to reads of the higher number.
+    """
+    edges: list[tuple[int, int]] = []
+    vertices = len(reads)
+    for register in {register for read in reads for register in read.numbers}:
+        numbers = sorted({read.numbers[register] for read in reads if register in read.numbers})
+        rank_of = {number: rank for rank, number in enumerate(numbers)}
+        for position, read in enumerate(reads):
+            if register not in read.numbers:
+                continue
+            rank = rank_of[read.numbers[register]]
+            next_step = vertices + rank
+            if rank + 1 < len(numbers):
+                edges.append((position, next_step))
+            if rank > 0:
+                edges.append((next_step - 1, position))
+        vertices += len(numbers)
+    return vertices, edges
+
+
 def _check_joint_order(observations: Sequence[MonotonicRead], findings: Findings) -> None:
     """Check that reads of several registers have an order in which each register grows.
 
-    Their graph then has no cycle. It has a vertex between each number of a register and the next higher one, with edges
-    from all reads of the lower number and to all reads of the higher one.
+    They have none if their graph has a cycle, that is, a strongly connected component with several reads.
     """
-    joint_reads = [observation for observation in observations if len(observation[2]) > 1]
+    joint_reads = [observation for observation in observations if len(observation.numbers) > 1]
     if not joint_reads:
         return
     from raftmon.driver.checkers.elle.graph import strong_labels  # scipy is imported only when needed
 
-    edges: list[tuple[int, int]] = []
-    vertices = len(joint_reads)
-    for register in {register for _, _, registers in joint_reads for register in registers}:
-        numbers = sorted({registers[register] for _, _, registers in joint_reads if register in registers})
-        rank = {number: position for position, number in enumerate(numbers)}
-        for position, (_, _, registers) in enumerate(joint_reads):
-            if register in registers:
-                number = rank[registers[register]]
-                edges += [(position, vertices + number)] if number + 1 < len(numbers) else []
-                edges += [(vertices + number - 1, position)] if number else []
-        vertices += len(numbers)
-
+    vertices, edges = _build_read_graph(joint_reads)
     source, target = np.array(edges, np.int64).reshape(-1, 2).T
     groups: dict[int, list[Operation]] = {}
     for (operation, _, _), label in zip(joint_reads, strong_labels(vertices, source, target).tolist(), strict=False):
@@ -515,7 +569,7 @@ def _check_joint_order(observations: Sequence[MonotonicRead], findings: Findings
 
 
 def _check_final_table(operations: Sequence[Operation], final_read: Operation, findings: Findings) -> None:
-    """Check the last read: ``val`` grows with the timestamps of the rows, and no acknowledged row is lost."""
+    """Check the last read: ``val`` grows with the rows' timestamps (``sts``), and no acknowledged row is lost."""
     for earlier, later in pairwise(final_read.value):
         if _less(later["sts"], earlier["sts"]) or not _less(earlier["val"], later["val"]):
             sentence = f"the row {value_text(later['val'])} came after {value_text(earlier['val'])} by its timestamp"

@@ -48,29 +48,30 @@ class LogPoll:
     """One poll that should have returned the next records of a log.
 
     ``offsets`` are those that it returned from this log, and ``records`` the number of records from all logs.
-    ``before`` is the same process's previous look at this log since it was assigned. ``sought`` is the operation that
+    ``previous`` is the same process's previous poll of this log since it was assigned. ``rewind`` is the operation that
     moved the process to the beginning of the log. If the process is ``subscribed``, partitions move, and the poll may
     begin anywhere.
     """
 
-    poll: Operation
+    operation: Operation
     offsets: tuple[int, ...]
     records: int
-    before: LogPoll | None
-    sought: Operation | None
+    previous: LogPoll | None
+    rewind: Operation | None
     subscribed: bool
 
     @property
-    def ended(self) -> bool:
-        """Whether the consumer had reached the apparent end of the log."""
+    def is_at_end(self) -> bool:
+        """Whether the log seems to end here: this poll was empty, after records or several empty polls."""
         if self.offsets:
             return False
-        look = self.before
+        earlier = self.previous
         empty_polls = 1
-        while look is not None and not look.offsets:
-            look = look.before
+        while earlier is not None and not earlier.offsets:
+            earlier = earlier.previous
             empty_polls = empty_polls + 1
-        return look is not None or empty_polls >= _MIN_EMPTY_POLLS
+        had_records = earlier is not None
+        return had_records or empty_polls >= _MIN_EMPTY_POLLS
 
 
 def log_name(key: Any) -> Any:
@@ -78,7 +79,7 @@ def log_name(key: Any) -> Any:
     return str(key) if isinstance(key, int | str) else freeze(key)
 
 
-def _parts(operation: Operation, f: str) -> Iterator[Sequence[Any]]:
+def _micro_operations(operation: Operation, f: str) -> Iterator[Sequence[Any]]:
     for part in operation.value if isinstance(operation.value, list | tuple) else ():
         if isinstance(part, list | tuple) and part and part[0] == f:
             yield part
@@ -86,42 +87,50 @@ def _parts(operation: Operation, f: str) -> Iterator[Sequence[Any]]:
 
 def _sends(operation: Operation) -> Iterator[tuple[Any, int | None, Any]]:
     """Yield (log, offset or None if it is unknown, value) of each send."""
-    for part in _parts(operation, "send"):
+    for part in _micro_operations(operation, "send"):
         if len(part) == 3:
-            has_offset = is_pair(part[2]) and isinstance(part[2][0], int | None)
-            offset, value = part[2] if has_offset else (None, part[2])
-            yield log_name(part[1]), offset, freeze(value)
+            _, key, record = part  # an acknowledged record is [offset, value], any other only the value
+            has_offset = is_pair(record) and isinstance(record[0], int | None)
+            offset, value = record if has_offset else (None, record)
+            yield log_name(key), offset, freeze(value)
 
 
 def _polled_records(operation: Operation) -> dict[Any, list[tuple[int, Any]]] | None:
-    """Return the records (offset, value) that an operation's polls returned, by log. None if it did not poll."""
-    polls = [part[1] if is_pair(part) and isinstance(part[1], Mapping) else {} for part in _parts(operation, "poll")]
+    """Return the records (offset, value) that an operation's polls returned, by log. None if it did not poll.
+
+    A poll has the form ``["poll", {log: [[offset, value], …]}]``. Malformed parts are skipped.
+    """
+    polls = [
+        part[1] if is_pair(part) and isinstance(part[1], Mapping) else {}
+        for part in _micro_operations(operation, "poll")
+    ]
     by_log: dict[Any, list[tuple[int, Any]]] = {}
     for logs in polls:
         for log, records in logs.items():
-            parsed = [
-                (record[0], freeze(record[1]))
-                for record in records or ()
-                if is_pair(record) and isinstance(record[0], int)
-            ]
+            pairs = filter(is_pair, records or ())
+            parsed = [(offset, freeze(value)) for offset, value in pairs if isinstance(offset, int)]
             by_log.setdefault(log_name(log), []).extend(parsed)
     return by_log if polls else None
 
 
 def polls_by_log(operations: Iterable[Operation]) -> dict[Any, list[LogPoll]]:
-    """Return the looks at each log, by its name. ``operations`` are in order of call."""
+    """Return the polls of each log, each linked to the previous poll of its process. ``operations`` are by call."""
     by_log: dict[Any, list[LogPoll]] = {}
-    latest: dict[Any, dict[Any, LogPoll | None]] = {}  # process -> log -> its last look
-    sought: dict[Any, Operation | None] = {}
+    latest: dict[Any, dict[Any, LogPoll | None]] = {}  # process -> log -> its last poll
+    rewound_by: dict[Any, Operation | None] = {}
     subscribed: set[Any] = set()
     for operation in operations:
         process = operation.process
         if operation.f in ("assign", "subscribe", "crash"):
+            # The process starts afresh, so its next polls do not continue the earlier ones.
             seeks = operation.f == "assign" and (operation.extra or {}).get("seek-to-beginning?")
             logs = operation.value if seeks and isinstance(operation.value, list | tuple) else ()
             latest[process] = {log_name(log): None for log in logs}
-            sought[process] = operation if seeks else None
-            (subscribed.add if operation.f == "subscribe" else subscribed.discard)(process)
+            rewound_by[process] = operation if seeks else None
+            if operation.f == "subscribe":
+                subscribed.add(process)
+            else:
+                subscribed.discard(process)
 
         polled = _polled_records(operation) if operation.ok else None
         if polled is None:
@@ -130,57 +139,84 @@ def polls_by_log(operations: Iterable[Operation]) -> dict[Any, list[LogPoll]]:
         is_subscribed = process in subscribed
         previous = {} if is_subscribed else latest.setdefault(process, {})
         records = sum(map(len, polled.values()))
+        # A log that the process was reading counts even if this poll returned nothing from it.
         for log in (*previous, *(polled.keys() - previous.keys())):
             offsets = tuple(offset for offset, _ in polled.get(log, ()))
-            previous[log] = look = LogPoll(
-                operation, offsets, records, previous.get(log), sought.get(process), is_subscribed
-            )
-            by_log.setdefault(log, []).append(look)
+            poll = LogPoll(operation, offsets, records, previous.get(log), rewound_by.get(process), is_subscribed)
+            previous[log] = poll
+            by_log.setdefault(log, []).append(poll)
     return by_log
 
 
-def find_proof_of_loss(looks: Iterable[LogPoll], acknowledged_ns: int) -> list[Operation]:
-    """Return the polls that prove that an acknowledged record is lost. Empty if no client read to the log's end."""
-    looks = [look for look in looks if not look.subscribed]
-    for look in looks:
-        if look.sought is not None and look.sought.call_ns > acknowledged_ns and look.ended:
-            last = look.before if look.before is not None and look.before.offsets else None
-            return [look.sought, *([last.poll] if last else []), look.poll]
+def _find_complete_read(polls: Iterable[LogPoll], after_ns: int) -> LogPoll | None:
+    """Return the last poll of a consumer that went to a log's beginning after ``after_ns``, and read to its end."""
+    for poll in polls:
+        if poll.rewind is not None and poll.rewind.call_ns > after_ns and poll.is_at_end:
+            return poll
+    return None
 
-    # A poll that was followed by more records may have been limited by its size.
-    batch_limits = {look.before.records for look in looks if look.before is not None and look.offsets}
-    last_of = {look.poll.process: look for look in looks if look.poll.call_ns > acknowledged_ns}
-    ends = {max(look.offsets, default=-1) for look in last_of.values()}
-    reached_end = len(last_of) > 1 and len(ends) == 1
-    for last in last_of.values():  # whether it read the complete log, from offset 0 to the end, after that time
-        look = last
-        records = len(last.offsets)
-        while look.before is not None and 0 not in look.offsets:
-            look = look.before
-            records += len(look.offsets)
-        reached_end &= 0 in look.offsets and look.poll.call_ns > acknowledged_ns and records >= _LEAST_RECORDS
-        reached_end &= last.records not in batch_limits and last.records < _MOST_RECORDS
-    return [look.poll for look in last_of.values()] if reached_end else []
+
+def find_proof_of_loss(polls: Iterable[LogPoll], acknowledged_ns: int) -> list[Operation]:
+    """Return operations that read a complete log after a record was acknowledged, or an empty list.
+
+    If they did not return the record, it is lost. Subscribed consumers do not count, because their partitions move.
+    """
+    polls = [poll for poll in polls if not poll.subscribed]
+    final = _find_complete_read(polls, acknowledged_ns)
+    if final is None:
+        return _find_agreeing_reads(polls, acknowledged_ns)
+
+    assert final.rewind is not None
+    if final.previous is not None and final.previous.offsets:
+        return [final.rewind, final.previous.operation, final.operation]
+    return [final.rewind, final.operation]
+
+
+def _find_agreeing_reads(polls: list[LogPoll], after_ns: int) -> list[Operation]:
+    """Return the consumers' last polls if several read the log after ``after_ns``, all from 0 to the same offset."""
+    last_by_process = {poll.operation.process: poll for poll in polls if poll.operation.call_ns > after_ns}
+    last_polls = list(last_by_process.values())
+    end_offsets = {max(poll.offsets, default=-1) for poll in last_polls}
+    if len(last_polls) < 2 or len(end_offsets) != 1:
+        return []
+
+    # The size of a poll that was followed by more records may be a limit on all polls.
+    batch_limits = {poll.previous.records for poll in polls if poll.previous is not None and poll.offsets}
+    for last in last_polls:
+        may_be_truncated = last.records in batch_limits or last.records >= _MOST_RECORDS
+        if may_be_truncated or not _has_read_from_start(last, after_ns):
+            return []
+    return [poll.operation for poll in last_polls]
+
+
+def _has_read_from_start(last: LogPoll, after_ns: int) -> bool:
+    """Whether a consumer's polls up to ``last`` began at offset 0 after ``after_ns``, and returned enough records."""
+    first = last
+    records = len(last.offsets)
+    while first.previous is not None and 0 not in first.offsets:
+        first = first.previous
+        records += len(first.offsets)
+    return 0 in first.offsets and first.operation.call_ns > after_ns and records >= _LEAST_RECORDS
 
 
 @dataclass(slots=True)
 class _Log:
     """The log of one key: which operations reported each offset, and where each value was seen."""
 
-    at: dict[int, dict[Any, Operation]] = field(default_factory=dict)  # offset -> value -> the first report
+    values_at: dict[int, dict[Any, Operation]] = field(default_factory=dict)  # offset -> value -> first report
     offsets: dict[Any, dict[int, Operation]] = field(default_factory=dict)  # value -> offset -> the first report
     acknowledged: dict[int, Operation] = field(default_factory=dict)
     polled: set[int] = field(default_factory=set)
-    seen: dict[Any, Operation] = field(default_factory=dict)  # value -> the first poll that returned it
+    first_poll: dict[Any, Operation] = field(default_factory=dict)  # value -> the first poll that returned it
     failed: dict[Any, Operation] = field(default_factory=dict)
-    tried: Counter[Any] = field(default_factory=Counter)  # value -> the number of its sends that may have succeeded
+    send_counts: Counter[Any] = field(default_factory=Counter)  # value -> number of sends that may have succeeded
 
     def note(self, offset: int, value: Any, operation: Operation) -> None:
-        self.at.setdefault(offset, {}).setdefault(value, operation)
+        self.values_at.setdefault(offset, {}).setdefault(value, operation)
         self.offsets.setdefault(value, {}).setdefault(offset, operation)
 
     @property
-    def tail(self) -> list[int]:
+    def unpolled_tail(self) -> list[int]:
         """The offsets of acknowledged records after the last polled one."""
         last = max(self.polled, default=-1)
         return sorted(offset for offset in self.acknowledged if offset > last)
@@ -209,15 +245,16 @@ class Kafka:
         findings = Findings()
         operations = sorted(history.operations, key=lambda operation: operation.call_ns)
         logs = _build_logs(operations, findings)
-        looks = polls_by_log(operations)
+        polls = polls_by_log(operations)
         unread_tails: list[str] = []
         for key, log in logs.items():
-            _check_records(key, log, findings, twice=self._allows_duplicates)
-            _check_polls(key, log, looks.get(key, ()), findings)
-            unread_tails += _check_end(key, log, looks.get(key, ()), findings)
-        _check_transactions(operations, logs, looks, findings)
+            _check_records(key, log, findings, allow_duplicates=self._allows_duplicates)
+            _check_polls(key, log, polls.get(key, ()), findings)
+            unread_tails += _check_end(key, log, polls.get(key, ()), findings)
+        _check_transactions(operations, logs, polls, findings)
 
-        missing = sum(len(log.acknowledged.keys() - log.polled) - len(log.tail) for log in logs.values())
+        # Records that were never polled, without those behind the last polled one.
+        missing = sum(len(log.acknowledged.keys() - log.polled) - len(log.unpolled_tail) for log in logs.values())
         records = sum(len(log.acknowledged) for log in logs.values())
         polled = sum(len(log.polled) for log in logs.values())
         unknown = None
@@ -242,7 +279,7 @@ class Kafka:
                 "records": records,
                 "polled": polled,
                 "indefinite": sum(operation.indefinite for operation in operations),
-                "unseen": {str(key): len(log.tail) for key, log in logs.items() if log.tail},
+                "unseen": {str(key): len(log.unpolled_tail) for key, log in logs.items() if log.unpolled_tail},
             },
             unknown=unknown and f"unknown: {unknown}",
         )
@@ -258,7 +295,7 @@ def _build_logs(operations: Iterable[Operation], findings: Findings) -> dict[Any
             if operation.failed:
                 log.failed[value] = operation
                 continue
-            log.tried[value] += 1
+            log.send_counts[value] += 1
             if not operation.ok or offset is None:
                 continue
 
@@ -270,18 +307,19 @@ def _build_logs(operations: Iterable[Operation], findings: Findings) -> dict[Any
                 findings.add("nonmonotonic-send", sentence, _distinct(earlier, operation), key=key)
             sent[operation.process, key] = offset, operation
 
-        for key, records in (_polled_records(operation) or {}).items() if operation.ok else ():
+        polled = _polled_records(operation) if operation.ok else None
+        for key, records in (polled or {}).items():
             for offset, value in records:
                 logs[key].note(offset, value, operation)
                 logs[key].polled.add(offset)
-                logs[key].seen.setdefault(value, operation)
+                logs[key].first_poll.setdefault(value, operation)
     return logs
 
 
-def _check_records(key: Any, log: _Log, findings: Findings, *, twice: bool) -> None:
+def _check_records(key: Any, log: _Log, findings: Findings, *, allow_duplicates: bool) -> None:
     """Check that each offset has one value, that each value has one offset, and that a client sent it."""
     name = value_text(key)
-    for offset, values in log.at.items():
+    for offset, values in log.values_at.items():
         if len(values) > 1:
             both = " and ".join(map(value_text, list(values)[:2]))
             findings.add(
@@ -289,13 +327,13 @@ def _check_records(key: Any, log: _Log, findings: Findings, *, twice: bool) -> N
             )
 
     for value, offsets in log.offsets.items():
-        if len(offsets) > 1 and log.tried[value] < 2 and not twice:
+        if len(offsets) > 1 and log.send_counts[value] < 2 and not allow_duplicates:
             places = " and ".join(map(str, list(offsets)[:2]))
             findings.add(
                 "duplicate", f"{value_text(value)} is in {name} at offsets {places}", offsets.values(), key=key
             )
         offset, reader = next(iter(offsets.items()))
-        if value not in log.tried:
+        if value not in log.send_counts:
             aborted = log.failed.get(value)
             sentence = f"offset {offset} of {name} was polled as {value_text(value)}, "
             if aborted is not None:
@@ -304,43 +342,45 @@ def _check_records(key: Any, log: _Log, findings: Findings, *, twice: bool) -> N
                 findings.add("garbage-read", f"{sentence}which no client sent", [reader], key=key)
 
 
-def _check_polls(key: Any, log: _Log, looks: Iterable[LogPoll], findings: Findings) -> None:
+def _check_polls(key: Any, log: _Log, polls: Iterable[LogPoll], findings: Findings) -> None:
     """Check that each process polls in order and skips no known record, since it was assigned the log."""
-    known_offsets = sorted(log.at)
+    known_offsets = sorted(log.values_at)
     name = value_text(key)
     last: dict[Any, tuple[int, Operation]] = {}  # process -> its last record: the offset, and the poll
-    for look in looks:
-        process = look.poll.process
-        if look.before is None:
-            last.pop(process, None)
-        for offset in look.offsets:
-            before, earlier = last.get(process, (offset - 1, look.poll))
+    for poll in polls:
+        process = poll.operation.process
+        if poll.previous is None:
+            last.pop(process, None)  # it was assigned again, and may continue anywhere
+        for offset in poll.offsets:
+            last_offset, last_poll = last.get(process, (offset - 1, poll.operation))
             is_first = process not in last
-            last[process] = offset, look.poll
-            position = bisect_right(known_offsets, before)
-            if offset <= before:
-                sentence = f"a process polled offset {offset} of {name} after offset {before}"
-                findings.add("nonmonotonic-poll", sentence, _distinct(earlier, look.poll), key=key)
+            last[process] = offset, poll.operation
+            position = bisect_right(known_offsets, last_offset)  # of the record that should come next
+            if offset <= last_offset:
+                sentence = f"a process polled offset {offset} of {name} after offset {last_offset}"
+                findings.add("nonmonotonic-poll", sentence, _distinct(last_poll, poll.operation), key=key)
             elif not is_first and known_offsets[position] < offset:
                 missed = known_offsets[position]
                 sentence = (
-                    f"a process polled offset {offset} of {name} right after {before}, and not {missed}, which was "
+                    f"a process polled offset {offset} of {name} right after {last_offset}, "
+                    f"and not {missed}, which was "
                 )
                 seen = missed in log.polled
                 sentence += "polled otherwise" if seen else "acknowledged and never polled"
-                involved = _distinct(next(iter(log.at[missed].values())), earlier, look.poll)
+                witness = next(iter(log.values_at[missed].values()))
+                involved = _distinct(witness, last_poll, poll.operation)
                 findings.add("poll-skip" if seen else "lost-write", sentence, involved, key=key)
 
 
-def _check_end(key: Any, log: _Log, looks: Iterable[LogPoll], findings: Findings) -> Iterator[str]:
+def _check_end(key: Any, log: _Log, polls: Iterable[LogPoll], findings: Findings) -> Iterator[str]:
     """Report lost records after the last polled one. Yield a description of those that were perhaps only not polled."""
-    tail = log.tail
+    tail = log.unpolled_tail
     name = value_text(key)
     if not tail:
         return
 
     send = min((log.acknowledged[offset] for offset in tail), key=lambda operation: operation.end_ns)
-    proof = find_proof_of_loss(looks, send.end_ns)
+    proof = find_proof_of_loss(polls, send.end_ns)
     if proof:
         end = f"ended at offset {max(log.polled)}" if log.polled else "was empty"
         sentence = (
@@ -352,28 +392,29 @@ def _check_end(key: Any, log: _Log, looks: Iterable[LogPoll], findings: Findings
 
 
 def _check_transactions(
-    operations: Iterable[Operation], logs: dict[Any, _Log], looks: dict[Any, list[LogPoll]], findings: Findings
+    operations: Iterable[Operation], logs: dict[Any, _Log], polls: dict[Any, list[LogPoll]], findings: Findings
 ) -> None:
     """Check that transactions are complete: if a record of one was polled, its other sends must be in their logs."""
     for operation in operations:
         if operation.f != "txn" or operation.failed:
             continue
         sent = [(key, value) for key, _, value in _sends(operation)]
-        polls = [logs[key].seen[value] for key, value in sent if value in logs[key].seen]
-        if not polls or len(polls) == len(sent):
+        sightings = [logs[key].first_poll[value] for key, value in sent if value in logs[key].first_poll]
+        unseen = [(key, value) for key, value in sent if value not in logs[key].first_poll]
+        if not sightings:
             continue
 
-        first = min(polls, key=lambda poll: poll.end_ns)
-        for key, value in sent:
-            later = (look for look in looks.get(key, ()) if look.sought and look.sought.call_ns > first.end_ns)
-            complete_read = next(
-                (look for look in later if look.ended), None
-            )  # a consumer that began later reached the end
-            if value not in logs[key].seen and complete_read is not None:
+        # The transaction had committed by its first sighting, so a later read of a complete log must show the rest.
+        first = min(sightings, key=lambda poll: poll.end_ns)
+        for key, value in unseen:
+            complete_read = _find_complete_read(polls.get(key, ()), after_ns=first.end_ns)
+            if complete_read is not None:
                 sentence = (
                     f"{value_text(value)} is not in {value_text(key)}, though a record of its transaction was polled"
                 )
-                findings.add("torn-transaction", sentence, _distinct(operation, first, complete_read.poll), key=key)
+                findings.add(
+                    "torn-transaction", sentence, _distinct(operation, first, complete_read.operation), key=key
+                )
 
 
 def _distinct(*operations: Operation) -> list[Operation]:

@@ -17,7 +17,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import accumulate
 from typing import Any
 
 from raftmon.driver.checkers.base import Result
@@ -47,6 +46,7 @@ class _Lease:
     revokes: list[Operation] = field(default_factory=list)
 
     def renew(self, operation: Operation) -> None:
+        """Apply a grant or keepalive. Its time to live (the value) began between its call and its return."""
         span_ns = int(float(operation.value) * SECOND_NS)
         if operation.call_ns + span_ns > self.alive_until_ns:
             self.alive_until_ns = operation.call_ns + span_ns
@@ -69,32 +69,40 @@ class _Lateness:
     """How long after its end a lease may still exist: ``grace_ns``, and longer after an election."""
 
     def __init__(self, operations: Iterable[Operation], grace_s: float | None) -> None:
-        terms = sorted(
-            (operation.return_ns, int(term))
-            for operation in operations
-            if operation.return_ns is not None and (term := (operation.extra or {}).get("term"))
-        )
+        """Find when each election became known, by the Raft terms in the responses."""
+        terms = []
+        for operation in operations:
+            term = (operation.extra or {}).get("term")
+            if term and operation.return_ns is not None:
+                terms.append((operation.return_ns, int(term)))
+
         if grace_s is None:
             grace_s = _GRACE_WITH_TERMS_S if terms else _GRACE_S
         self.grace_ns = int(grace_s * SECOND_NS)
 
-        highest = accumulate((term for _, term in terms), max)
-        first_reported_ns = {
-            term: return_ns for (return_ns, _), term in reversed(list(zip(terms, highest, strict=True)))
-        }
-        first_reported_ns.pop(min((term for _, term in terms), default=0), None)
-        self._elected = first_reported_ns  # term -> when it was first reported, without the oldest term
+        self._elected: dict[int, int] = {}  # term -> when it was first reported
+        highest_term = min((term for _, term in terms), default=0)  # the oldest term is not due to a new election
+        for return_ns, term in sorted(terms):
+            if term > highest_term:
+                highest_term = term
+                self._elected[term] = return_ns
 
     def end_ns(self, lease: _Lease, read: Operation) -> int:
-        """Return when the lease had certainly ended, without the grace, given the elections known to ``read``."""
+        """Return when the lease had certainly ended, without the grace, given the elections known to ``read``.
+
+        A new leader of etcd renews every lease, for its time to live plus an election timeout.
+        """
         term = (read.extra or {}).get("term")
-        elections_ns = [
-            ns for new_term, ns in self._elected.items() if (new_term <= term if term else ns <= read.end_ns)
-        ]
+        if term:
+            elections_ns = [time_ns for new_term, time_ns in self._elected.items() if new_term <= term]
+        else:
+            elections_ns = [time_ns for time_ns in self._elected.values() if time_ns <= read.end_ns]
         elected_ns = max(elections_ns, default=-1)
         if lease.dead_after_ns == NEVER or elected_ns < lease.grant.call_ns:
             return lease.dead_after_ns
-        return max(lease.dead_after_ns, elected_ns + int((float(lease.grant.value) + _ELECTION_TIMEOUT_S) * SECOND_NS))
+
+        extension_s = float(lease.grant.value) + _ELECTION_TIMEOUT_S
+        return max(lease.dead_after_ns, elected_ns + int(extension_s * SECOND_NS))
 
 
 class Lease:
@@ -134,13 +142,12 @@ def _replay_leases(operations: Iterable[Operation], findings: Findings) -> dict[
     for operation in operations:
         name = freeze(operation.key)
         key = operation.key
-        value = operation.value
         lease = leases.get(name)
         if operation.f == "grant" and operation.ok:
             if lease is not None:
                 findings.add("duplicate-lease", f"the lease {key} was granted twice", [lease.grant, operation], key=key)
                 continue
-            leases[name] = _Lease(operation, operation)
+            leases[name] = _Lease(grant=operation, renewal=operation)
             leases[name].renew(operation)
         if lease is None:
             continue
@@ -148,23 +155,41 @@ def _replay_leases(operations: Iterable[Operation], findings: Findings) -> dict[
         if operation.f == "revoke" and not operation.failed:
             lease.revokes.append(operation)
         elif operation.f == "keepalive" and (operation.indefinite or "no leader" in (operation.error or "")):
-            lease.dead_after_ns = NEVER
-        elif operation.f not in ("keepalive", "left") or not operation.ok:
-            continue
-        elif _found_no_lease(operation):
-            left = lease.left_at(operation.last_ns)
-            if left and lease.grant.end_ns <= operation.call_ns:  # else it may have been processed before the grant
-                sentence = f"the lease {key} was answered to be gone with {left} still promised"
-                findings.add("expired-early", sentence, [lease.renewal, operation], key=key)
-        elif operation.f == "keepalive":
-            if lease.revoked_ns < operation.call_ns:
-                sentence = f"the lease {key} was kept alive after it had been revoked"
-                findings.add("alive-after-revoke", sentence, [*lease.revokes, operation], key=key)
-            lease.renew(operation)
-        elif is_number(value) and value > float(lease.grant.value) + _ELECTION_TIMEOUT_S:
-            sentence = f"the lease {key} has {value:g} s left and was granted {lease.grant.value:g} s"
-            findings.add("left-too-long", sentence, [lease.grant, operation], key=key)
+            lease.dead_after_ns = NEVER  # the renewal may still be processed at any time
+        elif operation.f in ("keepalive", "left") and operation.ok:
+            _apply_response(lease, operation, findings)
     return leases
+
+
+def _apply_response(lease: _Lease, operation: Operation, findings: Findings) -> None:
+    """Check the response to a keepalive, which also renews the lease, or to a query of the remaining time."""
+    key = operation.key
+    seconds = operation.value
+    if _found_no_lease(operation):
+        left = lease.left_at(operation.last_ns)
+        if left and lease.grant.end_ns <= operation.call_ns:  # else it may have been processed before the grant
+            sentence = f"the lease {key} was answered to be gone with {left} still promised"
+            findings.add("expired-early", sentence, [lease.renewal, operation], key=key)
+    elif operation.f == "keepalive":
+        if lease.revoked_ns < operation.call_ns:
+            sentence = f"the lease {key} was kept alive after it had been revoked"
+            findings.add("alive-after-revoke", sentence, [*lease.revokes, operation], key=key)
+        lease.renew(operation)
+    elif is_number(seconds) and seconds > float(lease.grant.value) + _ELECTION_TIMEOUT_S:
+        sentence = f"the lease {key} has {seconds:g} s left and was granted {lease.grant.value:g} s"
+        findings.add("left-too-long", sentence, [lease.grant, operation], key=key)
+
+
+def _reads_while_attached(operations: Sequence[Operation], attach: Operation) -> list[Operation]:
+    """Return a key's successful reads after ``attach``, and before any change that may have detached its lease."""
+    detached_ns = NEVER
+    for operation in operations:
+        is_change = operation.f in ("write", "delete", "attach", "cas") and not operation.failed
+        if is_change and operation is not attach and operation.end_ns >= attach.call_ns:
+            detached_ns = min(detached_ns, operation.call_ns)
+
+    reads = [operation for operation in operations if operation.f == "read" and operation.ok]
+    return [read for read in reads if read.call_ns > attach.end_ns and read.end_ns < detached_ns]
 
 
 def _found_no_lease(response: Operation) -> bool:
@@ -176,27 +201,13 @@ def _found_no_lease(response: Operation) -> bool:
 def _check_key(
     operations: Sequence[Operation], leases: dict[Any, _Lease], lateness: _Lateness, findings: Findings
 ) -> int:
-    """Check the reads of one key after its (only) attachment, and return their number."""
+    """Check that a key exists while its lease is alive, and not long after. Return the number of reads checked."""
     attach = next((operation for operation in operations if operation.f == "attach" and operation.ok), None)
     lease = None if attach is None else leases.get(freeze((attach.extra or {}).get("lease")))
     if attach is None or lease is None:
         return 0
 
-    changes_ns = [
-        operation.call_ns
-        for operation in operations
-        if operation.f in ("write", "delete", "attach", "cas") and not operation.failed and operation is not attach
-        if operation.end_ns >= attach.call_ns
-    ]
-    reads = [
-        operation
-        for operation in operations
-        if operation.f == "read"
-        and operation.ok
-        and operation.call_ns > attach.end_ns
-        and operation.end_ns < min(changes_ns, default=NEVER)
-    ]
-
+    reads = _reads_while_attached(operations, attach)
     first_miss: Operation | None = None
     for read in reads:
         key = read.key
@@ -206,7 +217,8 @@ def _check_key(
             if left:
                 sentence = f"{key} was gone with {left} still promised to its lease {name}"
                 findings.add("gone-while-alive", sentence, [attach, lease.renewal, read], key=key, at_ns=read.return_ns)
-            first_miss = read if first_miss is None or read.end_ns < first_miss.end_ns else first_miss
+            if first_miss is None or read.end_ns < first_miss.end_ns:
+                first_miss = read
             continue
 
         if first_miss is not None and first_miss.end_ns < read.call_ns:

@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.base import ONLY_IF, Result, Valid
 from raftmon.driver.checkers.findings import Findings, milliseconds
@@ -26,8 +26,14 @@ from raftmon.driver.histories.history import NEVER, History, freeze
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.errors import InputError
 
-Grant = tuple[int, Operation, int]
-"""A token, the operation that got it, and a time at which the operation certainly did not have it yet."""
+
+class Grant(NamedTuple):
+    """A token, the operation that got it, and a time at which the operation certainly did not have it yet."""
+
+    token: int
+    operation: Operation
+    not_before_ns: int
+
 
 _TOKEN_FIELDS = ("fence", "token", "fencing_token", "fencing-token", "fencingToken")
 
@@ -35,7 +41,8 @@ _TOKEN_FIELDS = ("fence", "token", "fencing_token", "fencing-token", "fencingTok
 def token_of(value: Any) -> int | None:
     """Return an operation's fencing token, or None: a number, digits, or a map's field (where 0 means none)."""
     if isinstance(value, Mapping):
-        return next((token for name in _TOKEN_FIELDS if (token := token_of(value.get(name)))), None)
+        tokens = (token_of(value.get(name)) for name in _TOKEN_FIELDS)
+        return next(filter(None, tokens), None)
     if isinstance(value, str):
         return int(value) if value.isdecimal() and value.isascii() else None
     return value if isinstance(value, int) and not isinstance(value, bool) else None
@@ -43,10 +50,18 @@ def token_of(value: Any) -> int | None:
 
 def find_token_inversions(granted: Sequence[Grant]) -> list[tuple[Operation, Operation]]:
     """Return pairs of operations of which the later one got a lower token, after the earlier one had returned."""
-    swept = with_highest_before(
-        granted, granted, lambda grant: grant[2], lambda grant: grant[1].last_ns, lambda grant: grant[0]
+    with_highest_earlier = with_highest_before(
+        granted,
+        granted,
+        begin=lambda grant: grant.not_before_ns,
+        end=lambda grant: grant.operation.last_ns,
+        rank=lambda grant: grant.token,
     )
-    return [(highest[1], grant[1]) for grant, highest in swept if highest is not None and grant[0] < highest[0]]
+    return [
+        (highest.operation, grant.operation)
+        for grant, highest in with_highest_earlier
+        if highest is not None and grant.token < highest.token
+    ]
 
 
 _KNOSSOS_FORMATS = ("edn", "jepsen-log")
@@ -94,7 +109,7 @@ class Lock:
         self._expires = expires
 
     def check(self, history: History) -> Result:
-        """Check every lock of the history."""
+        """Check the history as that of a mutex. If it is invalid, note which other kinds of lock would explain it."""
         result = self._check_as(history)
         if result.valid is Valid.NO:
             kinds = _other_kinds(history)
@@ -113,6 +128,7 @@ class Lock:
     def _check_as(
         self, history: History, *, reentrant: bool = False, shared: bool = False, tokens: bool = True
     ) -> Result:
+        """Check one kind of lock. ``shared`` allows several holders. ``tokens``: values are fencing tokens."""
         findings = Findings()
         acquires = longest_ns = 0
         for operations in history.by_key().values():
@@ -121,17 +137,9 @@ class Lock:
             if not shared:
                 longest_ns = max(longest_ns, _check_overlaps(holds, findings, self._expires))
             if tokens:
-                _check_tokens(holds, findings, expires=self._expires, apart=not shared)
-            guarded = [
-                (token_of(operation.value), operation)
-                for operation in operations
-                if operation.f == "guarded" and operation.ok
-            ]
-            for earlier, later in find_token_inversions(
-                [(token, operation, operation.call_ns) for token, operation in guarded if token is not None]
-            ):
-                sentence = f"the resource accepted token {token_of(later.value)} after token {token_of(earlier.value)}"
-                findings.add("stale-token-accepted", sentence, [earlier, later], key=later.key)
+                _check_token_values(holds, findings)
+                _check_token_order(holds, findings, expires=self._expires, exclusive=not shared)
+            _check_guarded_resource(operations, findings)
 
         return findings.result(
             self.name,
@@ -141,16 +149,30 @@ class Lock:
         )
 
 
+def _check_guarded_resource(operations: Sequence[Operation], findings: Findings) -> None:
+    """Check that the resource behind a lock never accepted a fencing token after a higher one."""
+    accepted = []
+    for operation in operations:
+        token = token_of(operation.value) if operation.f == "guarded" and operation.ok else None
+        if token is not None:
+            accepted.append(Grant(token, operation, operation.call_ns))
+
+    for earlier, later in find_token_inversions(accepted):
+        sentence = f"the resource accepted token {token_of(later.value)} after token {token_of(earlier.value)}"
+        findings.add("stale-token-accepted", sentence, [earlier, later], key=later.key)
+
+
 def _other_kinds(history: History) -> dict[str, dict[str, bool]]:
-    """Return what else may have been acquired, in words, with the arguments to check it."""
+    """Return the kinds of lock, besides a mutex, that the history may be of: description -> options of the check."""
     acquires = [acquire for acquire in history.operations if acquire.f == "acquire" and acquire.ok]
     kinds = {"a reentrant lock": {"reentrant": True}}
-    tokenless = (
-        (Mapping,) if history.meta.format in _KNOSSOS_FORMATS else (Mapping, type(None))
-    )  # Knossos' mutex has no values
-    if acquires and all(
-        isinstance(acquire.value, tokenless) and token_of(acquire.value) is None for acquire in acquires
-    ):
+
+    def suggests_semaphore(acquire: Operation) -> bool:
+        if acquire.value is None:
+            return history.meta.format not in _KNOSSOS_FORMATS  # there, a mutex has no values either
+        return isinstance(acquire.value, Mapping) and token_of(acquire.value) is None
+
+    if acquires and all(map(suggests_semaphore, acquires)):
         semaphore = "a semaphore, since no acquire got a fencing token (--checker semaphore:permits=N)"
         kinds[semaphore] = {"reentrant": True, "shared": True}
     if _are_owners(acquires):
@@ -160,7 +182,10 @@ def _other_kinds(history: History) -> dict[str, dict[str, bool]]:
 
 
 def _are_owners(acquires: Sequence[Operation]) -> bool:
-    """Whether values are the processes' numbers, or each process always gave its own, and some did so repeatedly."""
+    """Whether the values of acquires look like names of owners, and not like fencing tokens.
+
+    They do if they are the process numbers, or if each process has its own value and some value is used repeatedly.
+    """
     if acquires and all(token_of(acquire.value) == acquire.process for acquire in acquires):
         return True
 
@@ -174,7 +199,11 @@ def _are_owners(acquires: Sequence[Operation]) -> bool:
 def holds_of(
     operations: Sequence[Operation], findings: Findings, *, expires: bool = False, reentrant: bool = False
 ) -> list[LockHold]:
-    """Return each acquire of one lock with its release, by process. Events that do not fit become ``findings``."""
+    """Return each acquire of one lock with its release, by process. Events that do not fit become ``findings``.
+
+    A lock that is never released is held forever. If it ``expires``, it is only known to be held until the last
+    successful operation of its process.
+    """
     open_holds: dict[int, LockHold] = {}
     holds: list[LockHold] = []
     for operation in operations:
@@ -188,7 +217,8 @@ def holds_of(
                 findings.add("double-acquire", sentence, [held.acquire, operation], key=operation.key)
             else:
                 start_ns = operation.last_ns
-                open_holds[process] = LockHold(operation, None, start_ns, start_ns if expires else NEVER)
+                stop_ns = start_ns if expires else NEVER
+                open_holds[process] = LockHold(operation, release=None, start_ns=start_ns, stop_ns=stop_ns)
                 holds.append(open_holds[process])
         elif operation.f == "release" and held is None:
             if operation.ok:
@@ -197,7 +227,8 @@ def holds_of(
         elif operation.f == "release" and held is not None and not operation.failed:
             held.depth -= 1
             if not held.depth:
-                held.release, held.stop_ns = operation, max(operation.call_ns, held.start_ns)
+                held.release = operation
+                held.stop_ns = max(operation.call_ns, held.start_ns)
                 del open_holds[process]
         elif held is not None and expires and operation.ok:
             held.stop_ns = max(held.stop_ns, operation.call_ns)
@@ -207,59 +238,75 @@ def holds_of(
 def _check_overlaps(holds: Sequence[LockHold], findings: Findings, expires: bool) -> int:
     """Report each hold that starts within an earlier one. Return the longest overlap in ns."""
     longest_ns = 0
-    current: LockHold | None = None
+    current: LockHold | None = None  # of the earlier holds, the one that ends last
     for hold in sorted(holds, key=lambda hold: hold.start_ns):
         if current is not None and hold.start_ns < current.stop_ns and hold.stop_ns > current.start_ns:
             start_ns = hold.start_ns
             stop_ns = min(hold.stop_ns, current.stop_ns)
             overlap_ns = 0 if stop_ns == NEVER else stop_ns - start_ns
-            # a hold of no length within another is one too many; under a lease it may have ended before its return
-            if overlap_ns or not expires or current.start_ns <= hold.acquire.call_ns:
+            # Under a lease, a hold of no length may have been granted, and have expired, before the other one began.
+            may_have_expired = expires and not overlap_ns and hold.acquire.call_ns < current.start_ns
+            if not may_have_expired:
                 longest_ns = max(longest_ns, overlap_ns)
-                span = f"for {milliseconds(overlap_ns)}"
-                end = f"{stop_ns} ns"
-                if stop_ns == NEVER:
-                    span = "from then on"
-                    end = "the end"
-                both = f"processes {current.acquire.process} and {hold.acquire.process} both held the lock"
-                times = {"at_ns": start_ns, "start_ns": start_ns, "stop_ns": None if stop_ns == NEVER else stop_ns}
-                involved = [*current.operations, *hold.operations]
-                findings.add(
-                    "overlap", f"{both} {span}: from {start_ns} ns to {end}", involved, key=hold.acquire.key, **times
-                )
+                _report_overlap(current, hold, start_ns, stop_ns, findings)
         if current is None or hold.stop_ns > current.stop_ns:
             current = hold
     return longest_ns
 
 
-def _check_tokens(holds: Sequence[LockHold], findings: Findings, *, expires: bool, apart: bool) -> None:
-    """Check that tokens are unique and increase from holder to holder, and that none is within another's hold."""
+def _report_overlap(first: LockHold, second: LockHold, start_ns: int, stop_ns: int, findings: Findings) -> None:
+    if stop_ns == NEVER:
+        period = f"from then on: from {start_ns} ns to the end"
+    else:
+        period = f"for {milliseconds(stop_ns - start_ns)}: from {start_ns} ns to {stop_ns} ns"
+    findings.add(
+        "overlap",
+        f"processes {first.acquire.process} and {second.acquire.process} both held the lock {period}",
+        [*first.operations, *second.operations],
+        key=second.acquire.key,
+        at_ns=start_ns,
+        start_ns=start_ns,
+        stop_ns=None if stop_ns == NEVER else stop_ns,
+    )
+
+
+def _check_token_values(holds: Sequence[LockHold], findings: Findings) -> None:
+    """Check that fencing tokens are unique, and that none is between another token and the revision of its release."""
     with_token = [hold for hold in holds if token_of(hold.acquire.value) is not None]
-    by_token = sorted(with_token, key=lambda hold: hold.token)
-    latest_release: tuple[int, LockHold] | None = None
-    for previous, hold in zip([None, *by_token], by_token, strict=False):
+    previous: LockHold | None = None
+    last_released: LockHold | None = None
+    release_revision = 0
+    for hold in sorted(with_token, key=lambda hold: hold.token):
         acquire = hold.acquire
         token = hold.token
         if previous is not None and previous.token == token:
             sentence = f"processes {previous.acquire.process} and {acquire.process} both got the token {token}"
             findings.add("duplicate-token", sentence, [previous.acquire, acquire], key=acquire.key)
-        elif latest_release is not None and token < latest_release[0]:
-            other = latest_release[1]
+        elif last_released is not None and token < release_revision:
             sentence = (
-                f"process {acquire.process} got the token {token} while process {other.acquire.process} held the lock "
-                f"from revision {other.token} to {latest_release[0]}"
+                f"process {acquire.process} got the token {token} while process {last_released.acquire.process} "
+                f"held the lock from revision {last_released.token} to {release_revision}"
             )
-            findings.add("overlap-by-revision", sentence, [*other.operations, acquire], key=acquire.key)
-        released = token_of(hold.release.value) if hold.release is not None and hold.release.ok else None
-        if released is not None and (latest_release is None or released > latest_release[0]):
-            latest_release = (released, hold)
+            findings.add("overlap-by-revision", sentence, [*last_released.operations, acquire], key=acquire.key)
 
-    # Of two holds that certainly had a length, the acquires' returns show which was first, however early the second was
-    # called. A hold of no length may have expired before that.
-    certain = [hold for hold in with_token if apart and (not expires or hold.stop_ns > hold.start_ns)]
-    called = find_token_inversions([(hold.token, hold.acquire, hold.acquire.call_ns) for hold in with_token])
-    waited = find_token_inversions([(hold.token, hold.acquire, hold.start_ns) for hold in certain])
-    for earlier, later in {id(later): (earlier, later) for earlier, later in (*waited, *called)}.values():
+        previous = hold
+        revision = token_of(hold.release.value) if hold.release is not None and hold.release.ok else None
+        if revision is not None and (last_released is None or revision > release_revision):
+            last_released = hold
+            release_revision = revision
+
+
+def _check_token_order(holds: Sequence[LockHold], findings: Findings, *, expires: bool, exclusive: bool) -> None:
+    """Check that a later holder has a higher fencing token."""
+    with_token = [hold for hold in holds if token_of(hold.acquire.value) is not None]
+    by_calls = find_token_inversions([Grant(hold.token, hold.acquire, hold.acquire.call_ns) for hold in with_token])
+
+    # With one holder at a time, the acquires' returns show the order, too, unless a lease may have expired by then.
+    certain = [hold for hold in with_token if exclusive and (not expires or hold.stop_ns > hold.start_ns)]
+    by_returns = find_token_inversions([Grant(hold.token, hold.acquire, hold.start_ns) for hold in certain])
+
+    one_per_acquire = {id(later): (earlier, later) for earlier, later in (*by_returns, *by_calls)}
+    for earlier, later in one_per_acquire.values():
         sentence = f"token {token_of(later.value)} was handed out after token {token_of(earlier.value)}"
         findings.add("token-order", sentence, [earlier, later], key=later.key)
 
@@ -292,6 +339,7 @@ class Semaphore:
             releases = [operation for operation in operations if operation.f == "release" and not operation.failed]
             acquires += len(grants)
             peak = max(peak, self._check_holders(grants, releases, findings))
+            # Values that are too large to be numbers of permits are fencing tokens.
             if any((token_of(operation.value) or 0) > self._permits for operation in grants):
                 self._check_tokens(grants, releases, findings)
 
@@ -303,7 +351,11 @@ class Semaphore:
         )
 
     def _check_tokens(self, acquires: list[Operation], releases: list[Operation], findings: Findings) -> None:
-        """Check the order of fencing tokens: acquires take effect in this order, each as early as possible."""
+        """Check that the acquires can have taken effect in the order of their fencing tokens.
+
+        Each gets the earliest possible time: after its call, after the previous one, and when a permit is free. The
+        order is wrong if an acquire had returned before that time.
+        """
         releases_ns = sorted(operation.call_ns for operation in releases)
         granted = [(token, operation) for operation in acquires if (token := token_of(operation.value)) is not None]
         granted.sort(key=lambda pair: pair[0])
@@ -311,8 +363,9 @@ class Semaphore:
         at_ns = -1
         latest = acquires[0]
         for position, (token, operation) in enumerate(granted):
-            if position and granted[position - 1][0] == token:
-                involved = [granted[position - 1][1], operation]
+            previous_token, previous = granted[position - 1]
+            if position > 0 and previous_token == token:
+                involved = [previous, operation]
                 findings.add("duplicate-token", f"the token {token} was handed out twice", involved, key=operation.key)
 
             # If all permits are in use, the acquire has to wait for the release with this index.
@@ -330,9 +383,9 @@ class Semaphore:
 
     def _check_holders(self, acquires: list[Operation], releases: list[Operation], findings: Findings) -> int:
         """Report each time that more permits are in use than exist. Return the highest number in use."""
-        events = [(operation.end_ns, 1, operation) for operation in acquires] + [
-            (operation.call_ns, 0, operation) for operation in releases
-        ]
+        # The most favourable case: acquires take effect at their return, and releases at their call.
+        events = [(operation.end_ns, True, operation) for operation in acquires]
+        events += [(operation.call_ns, False, operation) for operation in releases]
         held: list[Operation] = []
         peak = early_releases = 0
         for at_ns, is_acquire, operation in sorted(events, key=lambda event: event[:2]):
@@ -345,9 +398,8 @@ class Semaphore:
                     sentence = f"{len(held)} permits were held at once, and there are {self._permits}"
                     findings.add("too-many-holders", sentence, held[-20:], key=operation.key, at_ns=at_ns)
             elif held:
-                held.pop(
-                    next((position for position, other in enumerate(held) if other.process == operation.process), 0)
-                )
+                own_permits = (position for position, other in enumerate(held) if other.process == operation.process)
+                held.pop(next(own_permits, 0))  # or else the oldest
             else:
                 early_releases += 1
         return peak

@@ -19,6 +19,7 @@ APART_ADVICE = (
     "need not talk, give the adapter peers_talk = False"
 )
 
+_IP_PROTOCOL = slice(9, 10)
 _ICMP = b"\x01"  # the protocol in an IPv4 header; a response such as "port unreachable" is not data
 _MOST_PACKETS = 3_000_000
 """The number of packets to read. Nodes that communicate do so within the first few packets."""
@@ -39,7 +40,9 @@ def apart(nodes: Sequence[str], packets: Mapping[str, int], capture: Path) -> li
 def apart_sentence(groups: Sequence[Sequence[str]]) -> str:
     """Describe which nodes do not communicate."""
     largest = max(groups, key=len)
-    others = [node for group in groups if group is not largest or len(group) == 1 for node in group]
+    # The nodes outside the largest group are named, or all nodes if each is alone.
+    outside = groups if len(largest) == 1 else [group for group in groups if group is not largest]
+    others = [node for group in outside for node in group]
     *leading, last = others
     names = f"{', '.join(leading)} and {last}" if leading else last
     if len(largest) == 1:
@@ -49,13 +52,15 @@ def apart_sentence(groups: Sequence[Sequence[str]]) -> str:
 
 
 def _connected_groups(nodes: Sequence[str], links: Iterable[str]) -> list[list[str]]:
-    """Return the groups of nodes that are connected by these links (``n1->n2``). Links are read until there is one."""
+    """Return the groups of nodes that these links (``n1->n2``) connect. Stops reading once all are connected."""
     groups = [{node} for node in nodes]
     for link in links:
-        ends = [group for group in groups if not group.isdisjoint(link.split("->"))]
-        if len(ends) == 2 and set(link.split("->")) <= ends[0] | ends[1]:
-            ends[0].update(ends[1])
-            groups.remove(ends[1])
+        ends = set(link.split("->"))
+        touched = [group for group in groups if group & ends]
+        if len(touched) == 2 and ends.issubset(nodes):
+            first, second = touched
+            first.update(second)
+            groups.remove(second)
         if len(groups) == 1:
             break
     return [sorted(group) for group in groups]
@@ -66,6 +71,6 @@ def _links_with_data(capture: Path) -> Iterator[str]:
     with contextlib.suppress(RaftmonError):  # a truncated capture is used as far as it goes
         for packet in islice(read_capture(capture), _MOST_PACKETS):
             segment = read_segment(packet.data)
-            carries = packet.data[9:10] != _ICMP if segment is None else bool(segment.payload)
-            if carries or packet.comment:
+            has_data = bool(segment.payload) if segment is not None else packet.data[_IP_PROTOCOL] != _ICMP
+            if has_data or packet.comment:  # the monitor comments on packets that a rule acted on
                 yield packet.interface

@@ -17,7 +17,7 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.base import ONLY_IF, Result, Valid
 from raftmon.driver.checkers.findings import Findings
@@ -64,7 +64,8 @@ def convert_fetches(history: History) -> History:
     for operation in history.operations:
         has_list = isinstance(operation.value, list | tuple)
         if operation.f == "fetch" and (has_list or not operation.ok):
-            operation = replace(operation, f="drain", extra={**(operation.extra or {}), "whole": not operation.value})
+            found_empty = not operation.value
+            operation = replace(operation, f="drain", extra={**(operation.extra or {}), "whole": found_empty})
         elif operation.f in ("fetch", "publish"):
             operation = replace(operation, f="dequeue" if operation.f == "fetch" else "enqueue")
         operations.append(operation)
@@ -95,22 +96,20 @@ class TotalQueue:
             enqueued += sum(operation.ok for attempts in puts.values() for operation in attempts)
             dequeued += sum(map(len, takes.values()))
             for value, taken in takes.items():
-                if _match_dequeues(taken, puts.get(value, []), findings) and not any(
-                    operation.ok for operation in puts[value]
-                ):
+                is_matched = _match_dequeues(taken, puts.get(value, []), findings)
+                if is_matched and not any(operation.ok for operation in puts[value]):
                     sentence = f"{taken[0].value!r} came out, and its enqueue was not acknowledged"
                     findings.add("recovered", sentence, [*puts[value], *taken])
 
             lost = _remaining_values(puts, takes)
             missing += [operation.value for operation in lost]
             why = why_not_drained(operations) if lost else None
-            doubt = why or doubt
-            for operation in () if why else lost:
-                findings.add(
-                    "lost",
-                    f"{operation.value!r} was acknowledged and never came out, though all was taken out",
-                    [operation],
-                )
+            if why:
+                doubt = why  # the values may still be inside
+                continue
+            for operation in lost:
+                sentence = f"{operation.value!r} was acknowledged and never came out, though all was taken out"
+                findings.add("lost", sentence, [operation])
 
         duplicates = findings.counts.get("duplicate", 0)
         return findings.result(
@@ -140,10 +139,18 @@ def by_value(operations: Iterable[Operation]) -> tuple[_Groups, _Groups]:
 
 def _remaining_values(puts: _Groups, takes: _Groups) -> list[Operation]:
     """Return the acknowledged enqueues of values that were not dequeued as often."""
+    remaining = []
+    for value, attempts in puts.items():
+        acknowledged = [put for put in attempts if put.ok]
+        dequeue_count = len(takes.get(value, ()))
+        remaining += acknowledged[dequeue_count:]
+    return remaining
+
+
+def empty_dequeues(operations: Iterable[Operation]) -> list[Operation]:
+    """Return the dequeues that found the queue empty."""
     return [
-        operation
-        for value, attempts in puts.items()
-        for operation in [put for put in attempts if put.ok][len(takes.get(value, ())) :]
+        operation for operation in operations if operation.f == "dequeue" and operation.ok and operation.value is None
     ]
 
 
@@ -175,8 +182,20 @@ def why_not_drained(operations: Iterable[Operation]) -> str | None:
 
 
 ORDERS = ("fifo", "any")
-Pair = tuple[Operation, Operation | None]
-"""An enqueue and the dequeue of its value, or None while the value is inside."""
+
+
+class Pair(NamedTuple):
+    """An enqueue and the dequeue of its value, or None while the value is inside."""
+
+    put: Operation
+    take: Operation | None
+
+    @property
+    def operations(self) -> list[Operation]:
+        """The enqueue, and the dequeue if there is one."""
+        return [self.put] if self.take is None else [self.put, self.take]
+
+
 FUNCTIONS = frozenset(("enqueue", "dequeue", "drain"))
 
 
@@ -198,7 +217,22 @@ class Queue(SearchWrapper):
             return result
         if self.order == "fifo":
             result.sentence += " (as a FIFO queue: --checker queue:order=any judges it without regard to the order)"
+        self._note_weaker_queues(result, history, expanded)
 
+        open_drains = sum(operation.f == "drain" and operation.indefinite for operation in history.operations)
+        if open_drains:
+            result.valid = Valid.UNKNOWN
+            result.sentence = (
+                f"unknown: {open_drains} drains never ended, and what they took is unknown. Without them it would be: "
+                f"{result.sentence}"
+            )
+        return result
+
+    def _note_weaker_queues(self, result: Result, history: History, expanded: History) -> None:
+        """Note in an invalid result if a queue with weaker promises would be correct.
+
+        ``expanded`` is the history with dequeues in place of drains.
+        """
         without_failures = [
             operation for operation in history.operations if operation.f != "dequeue" or not operation.failed
         ]
@@ -219,20 +253,12 @@ class Queue(SearchWrapper):
                 "queue)"
             )
 
-        open_drains = sum(operation.f == "drain" and operation.indefinite for operation in history.operations)
-        if open_drains:
-            result.valid = Valid.UNKNOWN
-            result.sentence = (
-                f"unknown: {open_drains} drains never ended, and what they took is unknown. Without them it would be: "
-                f"{result.sentence}"
-            )
-        return result
-
     def _check_order(self, history: History) -> Result:
         """Check the queue's order. FIFO takes polynomial time if values are unique and every dequeue returned."""
         if self.order == "fifo" and any(map(needs_search, history.by_key().values())):
             return replace(self.search, name=self.name).check(history)
 
+        # First ignore the order. A FIFO queue is valid if that passes, and no value overtook another.
         result = check_as_bag(self.name, history)
         if self.order != "fifo":
             return result
@@ -242,17 +268,12 @@ class Queue(SearchWrapper):
 
         findings = Findings()
         for operations in history.by_key().values():
-            pair = find_overtaken(pairs_of(operations))
-            if pair is not None:
-                overtaken_value, overtaker = (
-                    [operation for operation in part if operation is not None] for part in pair
-                )
-                fate = "is still inside" if pair[0][1] is None else "was dequeued after it"
-                sentence = (
-                    f"{overtaker[0].value!r} was enqueued after {overtaken_value[0].value!r}, "
-                    f"and dequeued while that {fate}"
-                )
-                findings.add("overtaken", sentence, [*overtaken_value, *overtaker], key=overtaker[0].key)
+            conflict = find_overtaken(pairs_of(operations))
+            if conflict is not None:
+                older, newer = conflict
+                fate = "is still inside" if older.take is None else "was dequeued after it"
+                sentence = f"{newer.put.value!r} was enqueued after {older.put.value!r}, and dequeued while that {fate}"
+                findings.add("overtaken", sentence, [*older.operations, *newer.operations], key=newer.put.key)
         good = f"valid: {len(history)} operations are linearizable as fifo-queue"
         return findings.result(self.name, good=good, details=result.details)
 
@@ -286,15 +307,16 @@ def find_overtaken(pairs: Sequence[Pair]) -> tuple[Pair, Pair] | None:
     the other's dequeue had returned, or never. (Henzinger, Sezgin and Vafeiadis, CONCUR 2013; Bouajjani, Emmi, Enea and
     Hamza, ICALP 2015.)
     """
-    ended = [pair for pair in pairs if pair[0].end_ns < NEVER]
+    acknowledged = [pair for pair in pairs if pair.put.end_ns < NEVER]
 
     def dequeue_call_ns(pair: Pair) -> int:
-        return NEVER if pair[1] is None else pair[1].call_ns
+        return NEVER if pair.take is None else pair.take.call_ns
 
+    # Of the values that were enqueued before a pair, ``latest`` is the one that is dequeued last.
     for pair, latest in with_highest_before(
-        pairs, ended, lambda pair: pair[0].call_ns, lambda pair: pair[0].end_ns, dequeue_call_ns
+        pairs, acknowledged, begin=lambda pair: pair.put.call_ns, end=lambda pair: pair.put.end_ns, rank=dequeue_call_ns
     ):
-        if latest is not None and pair[1] is not None and pair[1].end_ns < dequeue_call_ns(latest):
+        if latest is not None and pair.take is not None and pair.take.end_ns < dequeue_call_ns(latest):
             return latest, pair
     return None
 
@@ -316,10 +338,11 @@ def has_repeated_values(operations: Iterable[Operation], put: str = "enqueue") -
 def pairs_of(operations: Iterable[Operation]) -> list[Pair]:
     """Return each enqueue that may have succeeded, with the dequeue of its value."""
     puts, takes = by_value(operations)
-    pairs = [
-        (put, takes[value][-1] if value in takes else None) for value, attempts in puts.items() for put in attempts
-    ]
-    return [pair for pair in pairs if not pair[0].failed]
+    pairs = []
+    for value, attempts in puts.items():
+        take = takes[value][-1] if value in takes else None
+        pairs += [Pair(put, take) for put in attempts if not put.failed]
+    return pairs
 
 
 def check_as_bag(name: str, history: History) -> Result:
@@ -337,11 +360,7 @@ def check_as_bag(name: str, history: History) -> Result:
         for value, taken in takes.items():
             _match_dequeues(taken, puts.get(value, []), findings)
 
-        empties = [
-            operation
-            for operation in operations
-            if operation.f == "dequeue" and operation.ok and operation.value is None
-        ]
+        empties = empty_dequeues(operations)
         if empties and needs_search(operations):
             doubtful = "a dequeue found the queue empty, and values were enqueued twice or dequeues never ended"
         elif empties:
@@ -362,7 +381,7 @@ def _match_dequeues(dequeues: list[Operation], enqueues: list[Operation], findin
     value = repr(dequeues[0].value)
     ends = sorted(dequeues, key=lambda operation: operation.end_ns)
     begins = sorted(enqueues, key=lambda operation: operation.call_ns)
-    early = next((pair for pair in zip(ends, begins, strict=False) if pair[0].end_ns < pair[1].call_ns), None)
+    early = next(((take, put) for take, put in zip(ends, begins, strict=False) if take.end_ns < put.call_ns), None)
     if not enqueues:
         findings.add("unexpected", f"{value} was dequeued, which no client enqueued", dequeues)
     elif early:
@@ -389,6 +408,7 @@ class IntervalSet:
 
     def add(self, begin: int, end: int) -> None:
         """Add an interval. Intervals that only touch are not merged, because the time between them is free."""
+        # The intervals in first:last overlap the new one, and are replaced by their union with it.
         first = bisect_left(self._begins, begin)
         if first and begin < self._ends[first - 1]:
             first -= 1
@@ -402,6 +422,7 @@ class IntervalSet:
 
 def _check_empty_responses(empties: list[Operation], pairs: Iterable[Pair], findings: Findings) -> None:
     """Check that each empty response had a moment without a value certainly inside. Values must be unique."""
+    # A value is certainly inside from the return of its enqueue to the call of its dequeue.
     inside = [(put.end_ns, NEVER if take is None else take.call_ns, put) for put, take in pairs]
     blocked = IntervalSet()
     for begin, end, _ in inside:
@@ -409,7 +430,8 @@ def _check_empty_responses(empties: list[Operation], pairs: Iterable[Pair], find
             blocked.add(begin, end)
 
     for dequeue in empties:
-        if blocked.after(dequeue.call_ns) > dequeue.end_ns:
+        first_free_ns = blocked.after(dequeue.call_ns)
+        if first_free_ns > dequeue.end_ns:
             witness = next(put for begin, end, put in inside if begin < dequeue.call_ns < end)
             sentence = f"a dequeue found it empty though {witness.value!r} or what followed was certainly inside"
             findings.add("empty", sentence, [witness, dequeue])

@@ -45,6 +45,7 @@ from raftmon.driver.histories.operation import Operation
 
 
 def _is_versioned(operation: Operation) -> bool:
+    """Whether an operation fits jepsen.etcd's notation ``[version, value]``. Writes and cas have no version yet."""
     kind = FUNCTIONS.get(operation.f)
     value = operation.value
     if kind == WRITE:
@@ -57,24 +58,22 @@ def _is_versioned(operation: Operation) -> bool:
 
 
 def without_versions(history: History) -> History | None:
-    """Return the history without versions. None unless every write, every cas and every successful read has one."""
+    """Return the history with ``value`` for each ``[version, value]``, or None unless all operations have that form."""
     columns = history.columns
     is_change = [FUNCTIONS.get(name) in (WRITE, CAS) for name in columns.f_names]
     first = next((row for row, f in enumerate(columns.f.tolist()) if is_change[f]), None)
     if first is None or not _is_versioned(columns.operation(first)):
+        return None  # decided without creating all operations
+
+    operations = history.operations
+    has_writes = any(FUNCTIONS.get(operation.f) == WRITE for operation in operations)
+    if not has_writes or not all(map(_is_versioned, operations)):
         return None
 
-    operations = list(history.operations)
-    if not any(FUNCTIONS.get(operation.f) == WRITE for operation in operations) or not all(
-        map(_is_versioned, operations)
-    ):
-        return None
-    plain = [
-        replace(operation, value=operation.value[1])
-        if is_pair(operation.value) and FUNCTIONS.get(operation.f) is not None
-        else operation
-        for operation in operations
-    ]
+    plain = []
+    for operation in operations:
+        has_version = operation.f in FUNCTIONS and is_pair(operation.value)
+        plain.append(replace(operation, value=operation.value[1]) if has_version else operation)
     return history.with_operations(plain)
 
 
@@ -82,9 +81,13 @@ def version_conflict(history: History) -> tuple[Operation, Operation] | None:
     """Return two reads of a key with the same version and different values, or None. The history must have versions."""
     first: dict[Any, Operation] = {}
     for operation in history.operations:
-        if FUNCTIONS.get(operation.f) == READ and operation.ok and operation.value[0] is not None:
-            before = first.setdefault((freeze(operation.key), operation.value[0]), operation)
-            if freeze(before.value[1]) != freeze(operation.value[1]):
+        if FUNCTIONS.get(operation.f) != READ or not operation.ok:
+            continue
+        version, value = operation.value
+        if version is not None:
+            before = first.setdefault((freeze(operation.key), version), operation)
+            _, value_before = before.value
+            if freeze(value_before) != freeze(value):
                 return before, operation
     return None
 
@@ -113,13 +116,13 @@ class RegisterChecker(SearchingChecker):
         if unversioned is None:
             return self._check(history)
 
+        # The values have the form [version, value]. Versions and values are checked separately.
         conflict = version_conflict(history)
         if conflict is not None:
             scale = scale_of(history)
-            sentence = f"{scale.words(conflict[0])} and {scale.words(conflict[1])} give one version two values"
-            counterexample = Counterexample(
-                conflict, sentence, conflict[0].key, conflict[1].call_ns, timeline(conflict, scale)
-            )
+            first, second = conflict
+            sentence = f"{scale.words(first)} and {scale.words(second)} give one version two values"
+            counterexample = Counterexample(conflict, sentence, first.key, second.call_ns, timeline(conflict, scale))
             return Result(Valid.NO, self.name, f"invalid: {sentence}", {"versions": True}, counterexample)
 
         result = self._check(unversioned)
@@ -128,34 +131,36 @@ class RegisterChecker(SearchingChecker):
         return result
 
     def _check(self, history: History) -> Result:
+        """Check keys with unique values by the fast algorithm ("zones"), and leave the other keys to the search."""
         columns = history.columns
-        plain = observe(columns, history.meta.initial)
-        seen, ambiguous_deletes = distinguish_deletes(plain, columns)
-        searched = _repeated_keys(seen)
-        searched.update(dict.fromkeys(ambiguous_deletes, "deletes that no revision tells apart"))
-        details = _details(history, plain)
+        original = observe(columns, history.meta.initial)
+        seen, ambiguous_deletes = distinguish_deletes(original, columns)
+        keys_to_search = _repeated_keys(seen)
+        keys_to_search.update(dict.fromkeys(ambiguous_deletes, "deletes that no revision tells apart"))
+        details = _details(history, original)
 
-        in_zones = ~np.isin(seen.key, np.array(sorted(searched), np.int64))
+        in_zones = ~np.isin(seen.key, np.array(sorted(keys_to_search), np.int64))
         rows = np.flatnonzero(in_zones)
         violations = find_violations(seen, rows)
-        doubt = _find_notation_doubt(violations[0], plain) if violations else None
+        doubt = _find_notation_doubt(violations[0], original) if violations else None
         if doubt is not None:
             key = columns.keys.objects[violations[0].key]
             description = describe_violation(violations[0], columns, scale_of(history), key)
             sentence = f"unknown: {doubt}. As a register's it would be: {description}"
             return Result(Valid.UNKNOWN, self.name, sentence, details)
         if violations:
-            counterexample = _explain_zones(history, plain, seen, violations[0], self.explain_s / 2)
+            counterexample = _explain_zones(history, original, seen, violations[0], self.explain_s / 2)
             return Result(Valid.NO, self.name, f"invalid: {counterexample.sentence}", details, counterexample)
 
+        # The fast algorithm ignores failed cas without a result. A key needs the search if one may contradict it.
         mismatches = rows[seen.kind[rows] == MISMATCH]
         for key, of_key in _rows_by_key(seen.key, rows, set(seen.key[mismatches].tolist())).items():
             if len(binding_mismatches(seen, of_key)):
-                searched[key] = "failed cas that did not say what they found"
-        return self._search(history, searched, details)
+                keys_to_search[key] = "failed cas that did not say what they found"
+        return self._search(history, keys_to_search, details)
 
     def _search(self, history: History, searched: dict[int, str], details: dict[str, Any]) -> Result:
-        """Search the keys that the zones do not decide. ``searched`` has the reasons."""
+        """Search for a linearization of the keys in ``searched``, which maps their codes to why they need it."""
         columns = history.columns
         keys = details["keys"]
         if searched:
@@ -208,6 +213,7 @@ def _repeated_keys(seen: Observations) -> dict[int, str]:
 
 
 def _rows_by_key(keys: Integers, rows: Integers, wanted: set[int]) -> dict[int, Integers]:
+    """Group ``rows`` by their entry in ``keys``, for the ``wanted`` keys only."""
     rows = rows[np.isin(keys[rows], np.array(sorted(wanted), np.int64))]
     rows = rows[np.argsort(keys[rows], kind="stable")]
     starts = np.flatnonzero(np.diff(keys[rows])) + 1
@@ -215,6 +221,7 @@ def _rows_by_key(keys: Integers, rows: Integers, wanted: set[int]) -> dict[int, 
 
 
 def _details(history: History, seen: Observations) -> dict[str, Any]:
+    """Return the counts for a result: operations, keys, indefinite operations, and those that were not understood."""
     columns = history.columns
     details: dict[str, Any] = {
         "operations": len(history),
@@ -230,7 +237,11 @@ def _details(history: History, seen: Observations) -> dict[str, Any]:
 def _explain_zones(
     history: History, plain: Observations, seen: Observations, violation: ZoneConflict, explain_s: float
 ) -> Counterexample:
-    """Return the operations of the zones, reduced by the search if it can tell their values apart."""
+    """Return a counterexample for a violation that the fast algorithm found.
+
+    ``seen`` differs from ``plain`` if deletes were distinguished by their revisions. The search cannot do that, so the
+    counterexample is then not shrunk.
+    """
     columns = history.columns
     scale = scale_of(history)
     key = columns.keys.objects[violation.key]
@@ -246,12 +257,17 @@ def _explain_zones(
 
 
 def _supporting_rows(seen: Observations, violation: ZoneConflict) -> list[int]:
-    """Return a violation's rows, the writers of the values that they saw, and readers of what indefinite ones wrote."""
+    """Return the rows that prove a violation on their own.
+
+    Starting with the violation's rows, add the writer of each value that was seen, and for each write of unknown
+    outcome a read which proves that it happened.
+    """
     of_key = np.flatnonzero((seen.key == violation.key) & np.isin(seen.kind, (READ, WRITE, CAS)))
     writer = {int(seen.wrote[row]): row for row in of_key[seen.wrote[of_key] >= 0].tolist()}
     readers = of_key[seen.saw[of_key] >= 0]
+    # Definite readers are preferred, then early ones. The best comes last, so that it stays in the dict.
     readers = readers[np.lexsort((seen.return_ns[readers], seen.indefinite[readers]))][::-1]
-    first_reader = dict(zip(seen.saw[readers].tolist(), readers.tolist(), strict=True))  # the first of each value
+    first_reader = dict(zip(seen.saw[readers].tolist(), readers.tolist(), strict=True))
 
     needed = set(violation.rows)
     waiting = list(violation.rows)
@@ -283,7 +299,9 @@ class RegistersAlone(SearchWrapper):
         if isinstance(history.meta.initial, dict):  # each register has its own initial value
             return self.search.check(history)
 
-        limit_s = min(_SINGLE_REGISTER_S, (self.search.timeout_s or 4 * _SINGLE_REGISTER_S) / 4)
+        limit_s = _SINGLE_REGISTER_S
+        if self.search.timeout_s:
+            limit_s = min(limit_s, self.search.timeout_s / 4)
         register_checker = RegisterChecker(self.name, limit_s, self.search.memory_mb, self.search.explain_s)
         parts = [part for operation in history.operations for part in parts_of(operation)]
         result = register_checker.check(history.with_operations(parts))
@@ -317,8 +335,9 @@ def parts_of(operation: Operation) -> Iterator[Operation]:
             saw.setdefault(key, value)
 
     for key in {**saw, **wrote}:
-        f, value = ("read", saw[key]) if key not in wrote else ("write", wrote[key])
         if key in saw and key in wrote:
-            f = "cas"
-            value = [saw[key], wrote[key]]
-        yield replace(operation, f=f, key=key, value=value)
+            yield replace(operation, f="cas", key=key, value=[saw[key], wrote[key]])
+        elif key in wrote:
+            yield replace(operation, f="write", key=key, value=wrote[key])
+        else:
+            yield replace(operation, f="read", key=key, value=saw[key])

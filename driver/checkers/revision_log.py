@@ -45,10 +45,11 @@ SENTENCES = {
 
 def report_broken(findings: Findings, guarantee: str, operations: Iterable[Operation], key: Any, **facts: Any) -> None:
     """Report a broken guarantee. ``facts`` are the fields of its message."""
-    change = facts.get("change") or facts.get("one")
+    change = facts.get("change") or facts.get("one")  # "one" is the first of two reports that disagree
     revision = facts.get("revision") if change is None else change.revision
     sentence = SENTENCES[guarantee].format(**facts)
-    findings.add(guarantee.partition(":")[0], sentence, operations, key=key, revision=revision)
+    name, _, _variant = guarantee.partition(":")
+    findings.add(name, sentence, operations, key=key, revision=revision)
 
 
 def revision_of(operation: Operation, name: str = "revision") -> int | None:
@@ -142,12 +143,17 @@ def check_revision_order(answers: Iterable[tuple[Operation, int, bool]], finding
     """
     responses = list(answers)
     swept = with_highest_before(
-        responses, responses, lambda row: row[0].call_ns, lambda row: row[0].end_ns, lambda row: row[1]
+        responses, responses, begin=lambda row: row[0].call_ns, end=lambda row: row[0].end_ns, rank=lambda row: row[1]
     )
-    for (operation, revision, created), highest in swept:
-        if highest is not None and revision < highest[1] + created:
+    for (operation, revision, created), highest_earlier in swept:
+        if highest_earlier is None:
+            continue
+        earlier, earlier_revision, _ = highest_earlier
+        least_allowed = earlier_revision + 1 if created else earlier_revision
+        if revision < least_allowed:
+            involved = [earlier, operation]
             report_broken(
-                findings, "revision-back", [highest[0], operation], operation.key, revision=revision, before=highest[1]
+                findings, "revision-back", involved, operation.key, revision=revision, before=earlier_revision
             )
 
 

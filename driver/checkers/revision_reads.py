@@ -64,58 +64,67 @@ class EtcdLog:
             extra = operation.extra or {}
             for read in extra.get("reads") or ():
                 reads += 1
-                _check_range_read(operation, read, read["at"] or extra.get("revision") or 0, log, findings)
+                read_revision = read["at"] or extra.get("revision") or 0  # "at" is set for a read of the past
+                _check_listed_items(operation, read, read_revision, log, findings)
+                _check_omitted_keys(operation, read, read_revision, log, findings)
             if "expected" in extra and "revision" in extra:
                 _check_conditions(operation, extra, log, findings)
 
-        check_revision_order(
-            (
-                (operation, revision, bool((operation.extra or {}).get("changes")))
-                for operation in answered
-                if (revision := revision_of(operation)) is not None and operation.return_ns is not None
-            ),
-            findings,
-        )
+        responses = []
+        for operation in answered:
+            revision = revision_of(operation)
+            if revision is not None and operation.return_ns is not None:
+                created_revision = bool((operation.extra or {}).get("changes"))
+                responses.append((operation, revision, created_revision))
+        check_revision_order(responses, findings)
 
+        has_revisions = any(revision_of(operation) is not None for operation in answered)
         revisions = len({change.revision for change in log.ordered})
         return findings.result(
             self.name,
             good=f"{reads} reads and lists agree with {revisions} revisions, and these with real time",
             details={"revisions": revisions, "missing": len(log.missing), "reads": reads},
-            unknown=None
-            if any(revision_of(operation) is not None for operation in answered)
-            else "no answer tells its revision",
+            unknown=None if has_revisions else "no answer tells its revision",
         )
 
 
 def _build_log(answered: list[Operation], findings: Findings) -> _Log:
+    """Reconstruct etcd's log from acknowledged changes and from the events of watches. Report contradictions."""
     log = _Log()
-    changing = ((operation, revision_of(operation)) for operation in answered if (operation.extra or {}).get("changes"))
-    creators = check_unique_revisions(
-        ((operation, revision) for operation, revision in changing if revision is not None), findings
-    )
-    log.whole |= creators.keys()
-    changes = [
-        (revision, key, value, operation)
-        for revision, operation in creators.items()
-        for key, value in dict(map(tuple, (operation.extra or {})["changes"])).items()
-    ]
+
+    def note(revision: int, key: Any, value: Any, source: Operation) -> None:
+        log.note(Change(revision, key, "delete" if value is None else "put", value, source), findings)
+
+    changing = []
+    for operation in answered:
+        revision = revision_of(operation)
+        if revision is not None and (operation.extra or {}).get("changes"):
+            changing.append((operation, revision))
+
+    for revision, operation in check_unique_revisions(changing, findings).items():
+        log.whole.add(revision)  # its creator lists all changes of this revision
+        last_value_by_key = dict((operation.extra or {})["changes"])
+        for key, value in last_value_by_key.items():
+            note(revision, key, value, operation)
 
     for operation in answered:
-        for response in operation.value if operation.f == "watch" and isinstance(operation.value, list) else ():
-            changes += [(event["revision"], event["key"], event["value"], operation) for event in response["events"]]
-
-    for revision, key, value, operation in changes:
-        log.note(Change(revision, key, "delete" if value is None else "put", value, operation), findings)
+        if operation.f == "watch" and isinstance(operation.value, list):
+            for response in operation.value:
+                for event in response["events"]:
+                    note(event["revision"], event["key"], event["value"], operation)
     log.sort()
     return log
 
 
-def _check_range_read(operation: Operation, read: dict[str, Any], revision: int, log: _Log, findings: Findings) -> None:
-    """Check every item that a read shows, and every key that it omits."""
-    listed_keys = set()
+def _check_listed_items(
+    operation: Operation, read: dict[str, Any], revision: int, log: _Log, findings: Findings
+) -> None:
+    """Check that each item of a read is the key's newest change at ``revision``.
+
+    An item is a key, its value, and the revision of its last change (``mod``).
+    """
+    keys_only = read.get("keys")
     for key, value, mod in read["items"]:
-        listed_keys.add(key)
         newest = log.newest(key, revision)
         last = newest.revision if newest else 0
         if mod is None:  # its revision was not recorded, so it should be the newest, if all revisions are known
@@ -129,25 +138,40 @@ def _check_range_read(operation: Operation, read: dict[str, Any], revision: int,
         if newest is not None and last > mod:
             findings.add("stale", f"{text}, and it had been changed at {last}", [newest.source, operation], key=key)
         elif change is None:
-            if mod in log.whole:
+            if mod in log.whole:  # all changes of that revision are known
                 findings.add("phantom", f"{text}, which changed other keys", [operation], key=key)
-        elif not read.get("keys") and freeze(change.value) != freeze(value):
+        elif not keys_only and freeze(change.value) != freeze(value):
             effect = "deleted it" if change.value is None else f"wrote {change.value!r}"
             findings.add("wrong-value", f"{text}, which {effect}", [change.source, operation], key=key)
 
+
+def _check_omitted_keys(
+    operation: Operation, read: dict[str, Any], revision: int, log: _Log, findings: Findings
+) -> None:
+    """Report keys in a read's range that certainly existed at ``revision``, and that the read does not list."""
     if read["cut"]:
-        return
-    first, end = read["from"] or "", read["to"]  # a zero byte means the end of all keys
+        return  # a limit truncated the result
+
+    # As in etcd's API, an empty end selects one key, and a zero byte all keys from the first on.
+    first = read["from"] or ""
+    end = read["to"]
     within = [key for key in log.changed_keys() if first <= key and (end == "\0" or key < end)] if end else [first]
+    listed_keys = {key for key, _, _ in read["items"]}
     for key in within:
         newest = log.newest(key, revision)
-        if key not in listed_keys and newest and newest.value is not None and log.certain(newest.revision, revision):
+        if key in listed_keys or newest is None or newest.value is None:
+            continue
+        if log.certain(newest.revision, revision):  # no unknown revision can have deleted it
             text = f"at revision {revision} {key} was not there, though it had been put at {newest.revision}"
             findings.add("lost", text, [newest.source, operation], key=key)
 
 
 def _check_conditions(operation: Operation, extra: dict[str, Any], log: _Log, findings: Findings) -> None:
-    """Check that the log leads to the branch that was taken."""
+    """Check that a transaction took the branch that the log leads to.
+
+    Each condition expects a key's mod revision: that of its last put, or 0 if it does not exist. Conditions are
+    evaluated before the transaction's own changes.
+    """
     before = extra["revision"] - (1 if extra.get("changes") else 0)
     truths: list[bool | None] = []
     for key, expected in extra["expected"]:
@@ -160,7 +184,10 @@ def _check_conditions(operation: Operation, extra: dict[str, Any], log: _Log, fi
             # An unknown revision may have changed the key, but cannot lower its mod revision.
             truths.append(False if last > expected else None)
 
-    if (extra["succeeded"] and False in truths) or (not extra["succeeded"] and truths and set(truths) == {True}):
+    some_failed = False in truths
+    all_held = set(truths) == {True}
+    is_wrong_branch = some_failed if extra["succeeded"] else all_held
+    if is_wrong_branch:
         held = "did not hold" if extra["succeeded"] else "held"
         conditions = ", ".join(f"{key} of revision {expected}" for key, expected in extra["expected"])
         sentence = f"the condition ({conditions}) {held} at revision {before}, and the other branch was taken"
@@ -201,8 +228,12 @@ class RevisionReads:
         self._complete = complete
 
     def check(self, history: History) -> Result:
-        """Compare every read with the log."""
-        findings = Findings(called=_ANOMALY_NAMES)
+        """Check that each read returned what its key held at the read's revision, and that revisions follow real time.
+
+        The log comes from the recorded Raft messages (``committed``) if there are any, and else from acknowledged
+        writes.
+        """
+        findings = Findings(renamed=_ANOMALY_NAMES)
         writes = [operation for operation in history.operations if operation.f == "write"]
         answered = [
             (operation, revision)
@@ -230,7 +261,10 @@ class RevisionReads:
             if read.f in _ANOMALY_BY_FUNCTION and at is not None:
                 counts[read.f] += 1
                 _check_read(read, at, log, writers, seen, findings)
+        return self._build_result(findings, len(writes), counts)
 
+    def _build_result(self, findings: Findings, writes: int, counts: dict[str, int]) -> Result:
+        """Return the verdict. If the recorded log is empty or incomplete, a read that differs makes it only unknown."""
         mismatches = tuple(name for name in _ANOMALY_BY_FUNCTION.values() if name in findings.counts)
         unknown = None if any(counts.values()) else "no read told the revision that it was of"
         if self._committed == []:
@@ -243,7 +277,7 @@ class RevisionReads:
         return findings.result(
             self.name,
             good=f"{checked}: each what the key held at its revision, by {source}",
-            details={"writes": len(writes), "reads": counts},
+            details={"writes": writes, "reads": counts},
             harmless=mismatches if not self._complete or self._committed == [] else (),
             unknown=unknown,
         )
@@ -253,6 +287,7 @@ class _AcknowledgedLog:
     """The log according to acknowledged writes. A write of unknown outcome may have any revision."""
 
     def __init__(self, writes: Sequence[Operation], creators: Mapping[int, Operation]) -> None:
+        """Build the log from ``creators``, the write of each revision. Other writes may have any revision."""
         self._log = RevisionLog()
         self._unknown = defaultdict[Any, set[Any]](set)
         for revision, write in sorted(creators.items()):
@@ -273,37 +308,45 @@ class _RecordedLog:
     def __init__(
         self, writes: Sequence[Operation], creators: Mapping[int, Operation], committed: Sequence[Committed]
     ) -> None:
+        """Index the committed Raft entries by key, and find the entry of each revision that a write reported."""
         self._changes: dict[Any, list[tuple[int, Any]]] = {}
         index_of: dict[tuple[Any, Any], int] = {}
         for entry in sorted(committed, key=lambda entry: entry.index):
-            pair = same_text(entry.key), same_text(entry.value)
-            index_of.setdefault(pair, entry.index)
-            self._changes.setdefault(pair[0], []).append((entry.index, pair[1]))
+            key = same_text(entry.key)
+            value = same_text(entry.value)
+            index_of.setdefault((key, value), entry.index)
+            self._changes.setdefault(key, []).append((entry.index, value))
 
-        known = [
-            (revision, index_of.get((same_text(write.key), same_text(write.value))))
-            for revision, write in creators.items()
-        ]
-        self._revision_indexes = sorted((revision, index) for revision, index in known if index is not None)
+        # Two parallel lists: revisions in ascending order, and the Raft index of each.
+        self._revisions: list[int] = []
+        self._indexes: list[int] = []
+        for revision, write in sorted(creators.items()):
+            index = index_of.get((same_text(write.key), same_text(write.value)))
+            if index is not None:
+                self._revisions.append(revision)
+                self._indexes.append(index)
         self._values = {same_text(write.value): freeze(write.value) for write in writes}
+
+    def _index_range(self, revision: int) -> tuple[int, int]:
+        """Return bounds ``low <= index < high`` on the Raft index of a revision, from its known neighbours."""
+        position = bisect.bisect_right(self._revisions, revision)
+        low = self._indexes[position - 1] if position else 0
+        if position and self._revisions[position - 1] == revision:
+            return low, low + 1
+        high = self._indexes[position] if position < len(self._indexes) else _BEYOND_THE_LOG
+        return low, high
 
     def held(self, key: Any, revision: int) -> set[Any]:
         """Return the possible values of the key at a revision: one if a write created that revision."""
-        # Find the range of log indexes in which the revision lies.
-        position = bisect.bisect_right(self._revision_indexes, revision, key=lambda tie: tie[0])
-        low = self._revision_indexes[position - 1][1] if position else 0
-        exact = bool(position) and self._revision_indexes[position - 1][0] == revision
-        if exact:
-            high = low + 1
-        else:
-            high = self._revision_indexes[position][1] if position < len(self._revision_indexes) else _BEYOND_THE_LOG
+        low, high = self._index_range(revision)
+        changes = self._changes.get(same_text(key), [])  # (Raft index, text)
+        surely_applied = bisect.bisect_right(changes, low, key=lambda change: change[0])
+        perhaps_applied = bisect.bisect_left(changes, high, key=lambda change: change[0])
 
-        changes = self._changes.get(same_text(key), [])
-        first = bisect.bisect_right(changes, low, key=lambda change: change[0])
-        last = bisect.bisect_left(changes, high, key=lambda change: change[0])
-        texts = [change[1] for change in changes[max(0, first - 1) : max(first, last)]]
-        values = {self._values.get(text, text) for text in texts}
-        return values if first else {None, *values}
+        # The last change that was surely applied is possible, and each one that may have followed it.
+        possible = changes[max(0, surely_applied - 1) : max(surely_applied, perhaps_applied)]
+        values = {self._values.get(text, text) for _, text in possible}
+        return values if surely_applied else {None, *values}
 
 
 def _check_read(
@@ -314,6 +357,10 @@ def _check_read(
     seen: dict[tuple[Any, int], Operation],
     findings: Findings,
 ) -> None:
+    """Check that a read's value was written, equals that of other reads at its revision, and agrees with the log.
+
+    ``writers`` has the write of each (key, value). ``seen`` collects the first read of each (key, revision).
+    """
     key = freeze(read.key)
     value = freeze(read.value)
     write = writers.get((key, value))

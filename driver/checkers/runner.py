@@ -30,8 +30,9 @@ from raftmon.setup.process.python_child import how_it_ended
 
 TIMEOUT_S = 60.0
 MEMORY_MB = 4000.0
-_SOFT, _HARD = 0.96, 1.03  # fractions of the limits at which a checker stops by itself, and is stopped
-_SMALL = 500  # operations
+_SOFT_LIMIT_SHARE = 0.96  # of the limits; a checker then stops by itself
+_HARD_LIMIT_SHARE = 1.03  # it is then stopped
+_SMALL_HISTORY = 500  # operations
 _PR_SET_PDEATHSIG = 1
 
 
@@ -53,8 +54,9 @@ def check_safely(
     """
     start = time.perf_counter()
     result = _check_within_limits(checker, history, timeout_s, memory_mb)
-    if UNDERSTOOD not in result.details:  # it did not finish
-        with_extent(result, extent_of(history, ()))
+    if UNDERSTOOD not in result.details:
+        # The checker did not finish, so all operations count as skipped.
+        with_extent(result, extent_of(history, functions=()))
     word = result.valid.value
     if result.checker != "availability" and not result.sentence.lower().startswith(word):  # availability has a label
         result.sentence = f"{word}: {result.sentence}"
@@ -64,14 +66,17 @@ def check_safely(
 def _check_within_limits(
     checker: Checker, history: History, timeout_s: float | None, memory_mb: float | None
 ) -> Result:
+    """Run a checker in a child process that enforces the limits, or in this process if it is certain to be quick."""
     if isinstance(checker, Limited):
+        # With slightly lower limits it stops by itself, and can report what it has found so far.
         checker = checker.limited(
-            None if timeout_s is None else timeout_s * _SOFT, None if memory_mb is None else memory_mb * _SOFT
+            None if timeout_s is None else timeout_s * _SOFT_LIMIT_SHARE,
+            None if memory_mb is None else memory_mb * _SOFT_LIMIT_SHARE,
         )
     if getattr(checker, "linear", False):  # one of raftmon's that takes less time than a process
         return _check_catching_errors(checker, history)
     try:
-        if len(history) <= _SMALL and stops_by_itself(checker):
+        if len(history) <= _SMALL_HISTORY and stops_by_itself(checker):
             return _check_catching_errors(checker, history)  # a process costs more than the check
         return _in_child(checker, history, timeout_s, memory_mb)
     except OSError as error:  # no process can be created, and a verdict without limits is better than none
@@ -86,9 +91,11 @@ def unknown(checker: Checker, sentence: str, *advice: Advice) -> Result:
 
 
 def _check_catching_errors(checker: Checker, history: History) -> Result:
+    """Run a checker, and turn its exceptions into an unknown verdict."""
     try:
         result = checker.check(history)
         if not isinstance(result, Result) or UNDERSTOOD not in result.details:
+            # Add the counts of examined and skipped operations. This raises TypeError for a wrong kind of result.
             functions = getattr(checker, "functions", None)
             with_extent(result, extent_of(history, history.functions() if functions is None else functions))
         return result
@@ -104,6 +111,7 @@ def _check_catching_errors(checker: Checker, history: History) -> Result:
 
 
 def _in_child(checker: Checker, history: History, timeout_s: float | None, memory_mb: float | None) -> Result:
+    """Run a checker in a forked child, which sends its result through a pipe, and is killed if it takes too long."""
     from multiprocessing.connection import Pipe  # it takes longer to import than most checks
 
     reader, writer = Pipe(duplex=False)
@@ -123,7 +131,7 @@ def _in_child(checker: Checker, history: History, timeout_s: float | None, memor
     data = b""
     finished = False
     try:
-        finished = reader.poll(None if timeout_s is None else timeout_s * _HARD)
+        finished = reader.poll(None if timeout_s is None else timeout_s * _HARD_LIMIT_SHARE)
         with contextlib.suppress(EOFError):  # the child ended without a result
             data = reader.recv_bytes() if finished else b""
     finally:
@@ -153,6 +161,7 @@ def _work(checker: Checker, history: History, memory_mb: float | None) -> bytes:
         if callable(signal.getsignal(number)):  # the command's own handler is not for its checkers
             signal.signal(number, signal.default_int_handler)
     gc.freeze()  # a garbage collection of the history would copy all its pages
+    # The child must not outlive its parent.
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
     if memory_mb is not None:
         limit_memory(int(memory_mb * 1e6))

@@ -35,10 +35,13 @@ def chosen_checkers(names: Sequence[str], history: History, *, level: str | None
 
 
 def _restricted_checker(name: str, level: str | None = None) -> Understanding:
+    """Create a checker that gets only the operations which it understands. ``level`` is added to its options."""
     kind = checker_kind(name)
     if level is not None and "level" in kind.options and "level=" not in name:
-        name = f"{name}{',' if ':' in name else ':'}level={level}"
-    return Understanding(checker(name), kind, _restricted_checker(kind.lenient) if kind.lenient else None)
+        separator = "," if ":" in name else ":"
+        name = f"{name}{separator}level={level}"
+    weaker_checker = _restricted_checker(kind.lenient) if kind.lenient else None
+    return Understanding(checker(name), kind, weaker_checker)
 
 
 def checkers_for(
@@ -50,6 +53,7 @@ def checkers_for(
     isolation level for transactions. By default it is the one that the run's system promises. Raises InputError if a
     checker does not exist, or if it is a Python file that the run names and the run is not ``trusted``.
     """
+    # A system's "promises" replace a workload's usual checker by another one, such as local-reads for register.
     promised = {} if history is None or level is not None else history.meta.config.get("promises") or {}
     names = tuple(dict.fromkeys(str(promised.get(name, name)) for name in judges(workload)))
     if history is not None:
@@ -63,7 +67,10 @@ def checkers_for(
 
 
 def checkers_for_history(history: History, *, level: str | None = None) -> list[Checker]:
-    """Return the checkers for the functions in ``history``, or one that reports their lack, after the assumptions'."""
+    """Return the checker of assumptions, and those guessed from the history's functions.
+
+    If none fits, a checker is added that reports this.
+    """
     names = _guess_checker_names(history)
     if not names:
         return [Assumptions(), UnsupportedFunctions(tuple(CHECKERS))]
@@ -74,12 +81,16 @@ def checkers_for_history(history: History, *, level: str | None = None) -> list[
 
 
 def _guess_checker_names(history: History) -> list[str]:
+    """Return the checkers that fit a history of unknown origin, by its functions and values."""
     functions = history.functions()
     kinds = checker_kinds()
+
+    # Some tests share their functions with others, and are recognized by the shape of their values.
     for name, kind in kinds.items():
         if kind.recognises is not None and functions & (kind.functions or frozenset()) and kind.recognises(history):
             return [name]
 
+    # Some functions belong to one checker, such as transfer to bank.
     checker_of = {f: name for name, kind in kinds.items() for f in kind.asked_by}
     names = list(dict.fromkeys(checker_of[f] for f in sorted(functions) if f in checker_of))
     if not names and ("contains" in functions or {"add", "remove"} <= functions or _reports_presence(history)):
@@ -90,38 +101,52 @@ def _guess_checker_names(history: History) -> list[str]:
     if "append" in functions:
         names.append("linearizable-key-value")
     if "add" in functions and not {"linearizable-counter", "set-full"} & set(names):
-        read_values = (
-            operation.value for operation in history.operations if operation.f == "read" and operation.value is not None
-        )
-        is_set = isinstance(next(read_values, []), list | tuple | set)
-        # Maelstrom's tests of eventual consistency mark their final reads
-        if not names and any(
-            operation.f == "read" and operation.extra and operation.extra.get("final?")
-            for operation in history.operations
-        ):
+        is_set = _reads_sets(history)
+        if not names and _marks_final_reads(history):
             return ["g-set" if is_set else "counter-bounds:reads=final"]
         names.append("set-full" if is_set else "linearizable-counter")
     if not names and functions <= READS and _reads_balances(history):
         names.append("bank")
 
-    register_functions = functions & FUNCTIONS.keys()
-    if names == ["etcd-log"] and functions <= FUNCTIONS.keys() | READ_ONLY:
-        names.append("register")  # it is a register apart from the lists, and its responses may lack revisions
-    register_writes = register_functions - {"read", "get", "r"}
-    if (not names and (register_functions or not functions)) or (
-        register_writes and set(names) <= {"watch", "lease", "stores-agree"}
-    ):
+    if _needs_register_checker(functions, names):
         names.append("register")
     return names
 
 
+def _reads_sets(history: History) -> bool:
+    """Whether the first value that was read is a collection, and not a number. True if nothing was read."""
+    for operation in history.operations:
+        if operation.f == "read" and operation.value is not None:
+            return isinstance(operation.value, list | tuple | set)
+    return True
+
+
+def _marks_final_reads(history: History) -> bool:
+    """Whether reads are marked as final, as in Maelstrom's tests of eventual consistency."""
+    return any(operation.f == "read" and (operation.extra or {}).get("final?") for operation in history.operations)
+
+
+def _needs_register_checker(functions: set[str], chosen: list[str]) -> bool:
+    """Whether a history with these functions should be checked as registers, besides the ``chosen`` checkers."""
+    register_functions = functions & FUNCTIONS.keys()
+    if not chosen:
+        return bool(register_functions) or not functions
+    if chosen == ["etcd-log"]:
+        # It is a register apart from the lists, and its responses may lack revisions.
+        return functions <= FUNCTIONS.keys() | READ_ONLY
+
+    # These checkers do not check the linearizability of the writes.
+    has_writes = bool(register_functions - {"read", "get", "r"})
+    return has_writes and set(chosen) <= {"watch", "lease", "stores-agree"}
+
+
 def _reports_presence(history: History) -> bool:
     """Whether some ``add`` reports whether its element was already in the set."""
-    rare = history.columns.rare
     columns = history.columns
-    return any(
-        was_there(fields.get("extra")) is not None and columns.operation(row).f == "add" for row, fields in rare.items()
-    )
+    for row, fields in columns.rare.items():  # only operations with further fields
+        if was_there(fields.get("extra")) is not None and columns.operation(row).f == "add":
+            return True
+    return False
 
 
 def _reads_balances(history: History) -> bool:
@@ -134,13 +159,14 @@ def _reads_balances(history: History) -> bool:
 
 
 def _guess_transaction_checker(history: History) -> str:
-    values = [
-        operation.value
-        for operation in history.operations
-        if operation.f == "txn" and isinstance(operation.value, list | tuple)
-    ]
-    parts = [part for value in values for part in value if isinstance(part, list | tuple) and part]
-    functions = {part[0] for part in parts if isinstance(part[0], str)}
+    """Return the checker for ``txn`` operations, by the functions of their parts, such as ``["append", key, 1]``."""
+    functions = set()
+    for operation in history.operations:
+        if operation.f == "txn" and isinstance(operation.value, list | tuple):
+            for part in operation.value:
+                if isinstance(part, list | tuple) and part and isinstance(part[0], str):
+                    functions.add(part[0])
+
     if functions & {"send", "poll"}:
         return "kafka"
     return "list-append" if "append" in functions else "rw-register"

@@ -7,7 +7,7 @@ Operations: ``f="add"``, ``value`` the element (each added once); ``f="read"``, 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import numpy as np
@@ -49,7 +49,7 @@ class SetFull:
 
         harmless = ["never-read"] if self._linearizable else ["never-read", "stale"]
         note = "".join(f", {findings.counts[name]} {name}" for name in harmless if name in findings.counts)
-        unknown = {
+        reason_if_zero = {
             "adds": "nothing was added",
             "reads": "nothing was read, so the content of the set is unknown",
             "stable": "no element was read after it was known to be in",
@@ -59,7 +59,7 @@ class SetFull:
             good=f"all {totals['stable']} elements that were read once known stayed in the set{note}",
             details={**totals, **{f"{name}_ms": _quantiles(spans_ns) for name, spans_ns in late_ns.items()}},
             harmless=harmless,
-            unknown=next((unknown[name] for name, count in totals.items() if not count), None),
+            unknown=next((reason_if_zero[name] for name, count in totals.items() if not count), None),
         )
         if result.valid is Valid.NO and findings.counts.keys() <= {"stale", "never-read"}:
             result.sentence += " (where reads may be stale, as by default in Jepsen's set-full: --checker g-set)"
@@ -81,7 +81,6 @@ def _check_set(
             element = freeze(operation.value)
             if element not in adds or adds[element].failed:
                 adds[element] = operation
-    numbers = {element: number for number, element in enumerate(adds)}
     reads = [
         operation
         for operation in operations
@@ -90,29 +89,14 @@ def _check_set(
     totals["adds"] += sum(add.ok for add in adds.values())
     totals["reads"] += len(reads)
 
-    # for each element: since when it is known, and the last reads (by number) with it and without it
-    known_since_ns = np.array([add.end_ns if add.ok else NEVER for add in adds.values()], dtype=np.int64)
-    last_present = np.full(len(adds), -1)
-    last_absent = np.full(len(adds), -1)
-    contents = []
-    for read in reads:
-        elements = _elements(read, adds, findings)
-        row = np.array([numbers[element] for element in elements if element in numbers], dtype=np.int64)
-        contents.append(row)
-        known_since_ns[row] = np.minimum(known_since_ns[row], read.end_ns)
-    for read_number, (read, row) in enumerate(zip(reads, contents, strict=True)):
-        lacking = known_since_ns < read.call_ns
-        lacking[row] = False
-        last_absent[lacking] = read_number
-        last_present[row] = read_number
-
-    for add, known_ns, last_hit, last_miss in zip(
-        adds.values(), known_since_ns.tolist(), last_present.tolist(), last_absent.tolist(), strict=True
-    ):
-        totals["stable"] += last_hit >= 0 and last_miss <= last_hit
-        if known_ns == NEVER or (last_miss < 0 <= last_hit):
+    for add, known_ns, last_hit, last_miss in _track_elements(adds, reads, findings):
+        was_read = last_hit >= 0
+        was_missed = last_miss >= 0
+        if was_read and last_miss <= last_hit:
+            totals["stable"] += 1
+        if known_ns == NEVER or (was_read and not was_missed):
             continue
-        if last_miss < 0:
+        if not was_missed:
             findings.add(
                 "never-read", f"{add.value!r} was added, and no read was called after that", [add], key=add.key
             )
@@ -124,8 +108,37 @@ def _check_set(
         sentence = (
             f"{add.value!r} was known to be in the set, and a read called {milliseconds(span_ns)} later lacks it, {end}"
         )
-        involved = [add, reads[last_miss], *([reads[last_hit]] if last_hit >= 0 else [])]
+        involved = [add, reads[last_miss]]
+        if was_read:
+            involved.append(reads[last_hit])
         findings.add(name, sentence, involved, key=add.key, late_ms=span_ns / 1e6)
+
+
+def _track_elements(
+    adds: dict[Any, Operation], reads: list[Operation], findings: Findings
+) -> Iterator[tuple[Operation, int, int, int]]:
+    """Yield for each element its add, since when it is known to be in the set, and the last reads with and without it.
+
+    It is known once its add, or a read that shows it, has returned. Only reads called after that can miss it. Reads are
+    given by index, or as -1 if there is none.
+    """
+    numbers = {element: number for number, element in enumerate(adds)}
+    known_since_ns = np.array([add.end_ns if add.ok else NEVER for add in adds.values()], dtype=np.int64)
+    contents = []
+    for read in reads:
+        elements = _elements(read, adds, findings)
+        shown = np.array([numbers[element] for element in elements if element in numbers], dtype=np.int64)
+        contents.append(shown)
+        known_since_ns[shown] = np.minimum(known_since_ns[shown], read.end_ns)
+
+    last_hit = np.full(len(adds), -1)
+    last_miss = np.full(len(adds), -1)
+    for index, (read, shown) in enumerate(zip(reads, contents, strict=True)):
+        is_missed = known_since_ns < read.call_ns
+        is_missed[shown] = False
+        last_miss[is_missed] = index
+        last_hit[shown] = index
+    yield from zip(adds.values(), known_since_ns.tolist(), last_hit.tolist(), last_miss.tolist(), strict=True)
 
 
 def _elements(read: Operation, adds: dict[Any, Operation], findings: Findings) -> set[Any]:

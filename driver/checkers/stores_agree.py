@@ -48,42 +48,14 @@ class StoresAgree:
         """Compare all responses of the same revision, and the last responses with each other."""
         findings = Findings()
         queries = [operation for operation in history.operations if operation.f == "store"]
-        last: dict[str, Operation] = {}
-        by_revision: dict[tuple[Any, Any], dict[Any, Operation]] = {}  # with the first response of each hash
-        for query in queries:
-            if query.ok and not is_store(query.value):
-                findings.add(
-                    "unreadable", f"{query.node} gave {query.value!r}, which has no revision and hash", [query]
-                )
-            if not query.ok or not is_store(query.value):
-                continue
-            revision = query.value["revision"]
-            node = str(query.node)
-            before = last.get(node, query)
-            if revision < before.value["revision"]:
-                sentence = f"{node} went back from revision {before.value['revision']} to {revision}"
-                findings.add("revision-back", sentence, [before, query])
-            last[node] = query
-            by_revision.setdefault((revision, query.value.get("compact_revision")), {}).setdefault(
-                query.value["hash"], query
-            )
-
-        for (revision, _), by_hash in by_revision.items():
-            if len(by_hash) < 2:
-                continue
-            a, b, *_ = by_hash.values()
-            hashes = f"{a.value['hash']} and {b.value['hash']}"
-            if a.node == b.node:
-                findings.add("hash-changed", f"{a.node} had the hashes {hashes}, both at revision {revision}", [a, b])
-            else:
-                both = f"{a.node} and {b.node} have the hashes {hashes} at revision {revision}"
-                findings.add("hash-differs", both + _describe_differing_keys(a, b), [a, b])
-
+        last = _find_last_responses(queries, findings)
+        _compare_hashes(queries, findings)
         _compare_final_states(last, findings)
         nodes = sorted({*self._nodes, *(str(operation.node) for operation in queries)})
         for node in nodes:
             if node not in last:
-                findings.add("no-answer", f"{node} never told its hash", [o for o in queries if o.node == node][-1:])
+                attempts = [query for query in queries if query.node == node]
+                findings.add("no-answer", f"{node} never told its hash", attempts[-1:])
 
         unknown = next((findings.examples[name][0].sentence for name in _DOUBTFUL if name in findings.counts), None)
         return findings.result(
@@ -100,7 +72,48 @@ def is_store(value: Any) -> bool:
     return isinstance(value, Mapping) and isinstance(value.get("revision"), int) and value.get("hash") is not None
 
 
+def _find_last_responses(queries: list[Operation], findings: Findings) -> dict[str, Operation]:
+    """Return each node's last response. Report unreadable responses, and revisions that decrease."""
+    last: dict[str, Operation] = {}
+    for query in queries:
+        if not query.ok:
+            continue
+        if not is_store(query.value):
+            findings.add("unreadable", f"{query.node} gave {query.value!r}, which has no revision and hash", [query])
+            continue
+
+        revision = query.value["revision"]
+        node = str(query.node)
+        before = last.get(node, query)
+        if revision < before.value["revision"]:
+            sentence = f"{node} went back from revision {before.value['revision']} to {revision}"
+            findings.add("revision-back", sentence, [before, query])
+        last[node] = query
+    return last
+
+
+def _compare_hashes(queries: list[Operation], findings: Findings) -> None:
+    """Report responses with different hashes, although their revision and their compaction are the same."""
+    by_revision: dict[tuple[Any, Any], dict[Any, Operation]] = {}  # with the first response of each hash
+    for query in queries:
+        if query.ok and is_store(query.value):
+            by_hash = by_revision.setdefault((query.value["revision"], query.value.get("compact_revision")), {})
+            by_hash.setdefault(query.value["hash"], query)
+
+    for (revision, _), by_hash in by_revision.items():
+        if len(by_hash) < 2:
+            continue
+        a, b, *_ = by_hash.values()
+        hashes = f"{a.value['hash']} and {b.value['hash']}"
+        if a.node == b.node:
+            findings.add("hash-changed", f"{a.node} had the hashes {hashes}, both at revision {revision}", [a, b])
+        else:
+            both = f"{a.node} and {b.node} have the hashes {hashes} at revision {revision}"
+            findings.add("hash-differs", both + _describe_differing_keys(a, b), [a, b])
+
+
 def _compare_final_states(last: Mapping[str, Operation], findings: Findings) -> None:
+    """Compare the revisions in the nodes' last responses. A node that has applied less of the log is only behind."""
     for a, b in itertools.pairwise(last.values()):
         applied_a = a.value.get("applied")
         applied_b = b.value.get("applied")
@@ -129,9 +142,11 @@ def differing_keys(stores: Mapping[str, Iterable[tuple[str, Any]]], limit: int =
     streams = (zip(itertools.repeat(node), items, strict=False) for node, items in stores.items())
 
     def key_of(row: tuple[str, tuple[str, Any]]) -> str:
-        return row[1][0]
+        _node, (key, _content) = row
+        return key
 
     def find_differences() -> Iterator[tuple[str, dict[str, Any]]]:
+        """Merge the sorted stores, and yield each key on which they differ, with each node's content or None."""
         for key, rows in itertools.groupby(heapq.merge(*streams, key=key_of), key_of):
             by_node = dict.fromkeys(stores) | {node: content for node, (_, content) in rows}
             first, *others = by_node.values()
@@ -161,5 +176,6 @@ def _describe_entry(entry: Any) -> str:
     if entry is None:
         return "missing"
     if isinstance(entry, list) and len(entry) == 2:
-        return f"{entry[1]!r:.60} (revision {entry[0]})"
+        revision, value = entry
+        return f"{value!r:.60} (revision {revision})"
     return f"{entry!r:.60}"

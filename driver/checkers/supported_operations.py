@@ -31,7 +31,7 @@ from raftmon.driver.histories.history import History, is_pair
 from raftmon.setup.errors import nearest
 
 _LEAST_TRIAL_S = 2.0
-_PLAIN = frozenset(("fifo-queue", "unordered-queue", "lock", "set-full"))
+_SIMPLE_CHECKERS = frozenset(("fifo-queue", "unordered-queue", "lock", "set-full"))
 """Checkers of objects whose operations have no further fields, besides those with initial values."""
 _TYPO_SIMILARITY = 0.7  # minimal similarity to a known name for a likely typing error
 
@@ -43,7 +43,7 @@ def _format_counts(counts: Counter[str]) -> str:
     return ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
 
 
-def _counts(history: History, functions: Iterable[str]) -> Counter[str]:
+def _count_operations(history: History, functions: Iterable[str]) -> Counter[str]:
     columns = history.columns
     totals = dict(zip(columns.f_names, np.bincount(columns.f, minlength=len(columns.f_names)).tolist(), strict=False))
     return Counter({name: totals[name] for name in functions if totals.get(name)})
@@ -93,7 +93,10 @@ class Understanding:
         return replace(self, checker=explaining(self.checker, explain_s))
 
     def check(self, history: History) -> Result:
-        """Return the checker's verdict, or *unknown* with the reason, and how much it understood."""
+        """Run the checker on the operations that it understands, and add how many were examined and skipped.
+
+        The verdict becomes unknown if skipped operations, or another reading of the history, could change it.
+        """
         if not self.takes_initial:
             sentence = f"unknown: {self.name} has no initial value to choose: leave --initial out"
             return Result(Valid.UNKNOWN, self.name, sentence)
@@ -101,31 +104,36 @@ class Understanding:
         present = history.functions()
         functions = self.kind.functions
         if functions is None:
+            # A user's checker gets every operation.
             return with_extent(self.checker.check(history), extent_of(history, present))
         supported = present & (functions | self.kind.aliases.keys())
         extent = extent_of(history, supported)
         if present and not supported:
             sentence = (
                 f"unknown: {self.name} understands none of these operations "
-                f"({_format_counts(_counts(history, present))}); it "
+                f"({_format_counts(_count_operations(history, present))}); it "
                 f"understands {', '.join(sorted(functions))}"
             )
             return with_extent(Result(Valid.UNKNOWN, self.name, sentence, advice=[Advice.CHOOSE_CHECKER]), extent)
 
-        restricted, strange, only_reads = self._restrict(history, supported)
+        restricted, unfit_values, only_reads_skipped = self._restrict(history, supported)
         started = time.perf_counter()
         result = check_with_initial_values(self.checker, restricted, self.kind.beginnings)
         skipped = result.details.get("skipped")  # transactions that Elle's own parser skipped
-        extent = extent.less(strange.total() + (skipped if isinstance(skipped, int) else 0))
-        self._report_skipped(result, _counts(history, present & self.foreign), strange, only_reads)
+        extent = extent.less(unfit_values.total() + (skipped if isinstance(skipped, int) else 0))
+        self._report_skipped(
+            result, _count_operations(history, present & self.foreign), unfit_values, only_reads_skipped
+        )
         if result.valid is Valid.NO:
             self._qualify_invalid(result, restricted, self._make_trial(started))
         return with_extent(result, extent)
 
     def _qualify_invalid(self, result: Result, history: History, check: Callable[[History], Result]) -> None:
         """Retract an invalid verdict that depends on how the history is read, or add under which condition it holds."""
-        fields = history.meta.folder is None and (self.kind.beginnings is not None or self.name in _PLAIN)
-        for reading in other_interpretations(history, result.counterexample, fields=fields):
+        # Unknown fields may matter in other people's files. Those of a run's history have known meanings.
+        is_simple_object = self.kind.beginnings is not None or self.name in _SIMPLE_CHECKERS
+        try_fields = history.meta.folder is None and is_simple_object
+        for reading in other_interpretations(history, result.counterexample, fields=try_fields):
             valid = check(history.with_operations(reading.operations)).valid
             if valid is Valid.YES or (valid is Valid.UNKNOWN and not reading.needs_proof):
                 result.valid = Valid.UNKNOWN
@@ -135,14 +143,20 @@ class Understanding:
                 result.advice = [Advice.IN_SENTENCE]
                 return
 
+        # The history may be valid with other initial values.
         doubt = self.kind.beginnings and self.kind.beginnings.doubt(check, history)
         if doubt:
             result.details[ONLY_IF] = doubt
             result.advice.append(Advice.GIVE_INITIAL)
             result.sentence += "" if self.guessed else f". But {doubt}"
-        if not self.guessed:
-            return
+        if self.guessed:
+            self._retract_guess(result, history)
 
+    def _retract_guess(self, result: Result, history: History) -> None:
+        """Make an invalid verdict unknown if it holds only under a condition, as the user did not choose the checker.
+
+        One such condition is that the system promises more than the weaker (``lenient``) checker tests.
+        """
         if self.lenient is not None and len(history) >= self.kind.lenient_from:
             lenient_result = self.lenient.check(history)
             if lenient_result.valid is Valid.YES and not lenient_result.details[UNDERSTOOD]["passed_over"]:
@@ -158,35 +172,43 @@ class Understanding:
 
     def _make_trial(self, started: float) -> Callable[[History], Result]:
         """Return a function that checks another interpretation, in about twice the time of the first check."""
-        plain = explaining(self.checker, 0.0)
+        without_explanation = explaining(self.checker, 0.0)
         timeout_s, memory_mb = self.limits
-        most_s = max(_LEAST_TRIAL_S, 2 * (time.perf_counter() - started))  # per trial, to not delay a clear verdict
+        trial_s = max(_LEAST_TRIAL_S, 2 * (time.perf_counter() - started))  # per trial, to not delay a clear verdict
 
         def check(history: History) -> Result:
-            left_s = most_s if timeout_s is None else timeout_s - (time.perf_counter() - started)
+            left_s = trial_s if timeout_s is None else timeout_s - (time.perf_counter() - started)
             if left_s <= 0:
                 return Result(Valid.UNKNOWN, self.name, "")
-            limited = plain.limited(min(left_s, most_s), memory_mb) if isinstance(plain, Limited) else plain
+            limited = (
+                without_explanation.limited(min(left_s, trial_s), memory_mb)
+                if isinstance(without_explanation, Limited)
+                else without_explanation
+            )
             return check_with_initial_values(limited, history, self.kind.beginnings)
 
         return check
 
-    def _report_skipped(self, result: Result, foreign: Counter[str], strange: Counter[str], only_reads: bool) -> None:
-        """Report what was skipped, and retract a verdict that it may change."""
-        if not foreign and not strange:
+    def _report_skipped(
+        self, result: Result, unknown_functions: Counter[str], unfit_values: Counter[str], only_reads: bool
+    ) -> None:
+        """Report skipped operations. The result becomes unknown unless it is invalid and only reads were skipped."""
+        if not unknown_functions and not unfit_values:
             return
-        result.details["passed_over"] = dict(foreign + strange)
+        result.details["passed_over"] = dict(unknown_functions + unfit_values)
         result.advice.append(Advice.CHOOSE_CHECKER)
-        clauses = [_format_counts(strange)] if strange else []
-        if foreign:
-            meant = {name: nearest(name, self.kind.functions or (), _TYPO_SIMILARITY) for name in foreign}
-            typed = [f"did you mean {similar[0]} by {name}?" for name, similar in meant.items() if similar]
-            clauses.append(" ".join([f"{_format_counts(foreign)}, which no checker here understands", *typed]))
-            if typed:
+        clauses = [_format_counts(unfit_values)] if unfit_values else []
+        if unknown_functions:
+            meant = {name: nearest(name, self.kind.functions or (), _TYPO_SIMILARITY) for name in unknown_functions}
+            typo_hints = [f"did you mean {similar[0]} by {name}?" for name, similar in meant.items() if similar]
+            clauses.append(
+                " ".join([f"{_format_counts(unknown_functions)}, which no checker here understands", *typo_hints])
+            )
+            if typo_hints:
                 result.advice.append(Advice.FIX_FUNCTION_NAME)
 
         message = f"passed over: {'; '.join(clauses)}"
-        if result.valid is Valid.NO and foreign.keys() <= READ_ONLY and only_reads:
+        if result.valid is Valid.NO and unknown_functions.keys() <= READ_ONLY and only_reads:
             result.sentence += f" ({message})"
             return
         rest = f"; of the rest: {result.sentence}" if result.sentence else ""
@@ -207,14 +229,16 @@ class Understanding:
             history = history.with_operations(
                 replace(operation, f=aliases[operation.f]) if operation.f in aliases else operation for operation in own
             )
-        history = history if self.kind.plainly is None else self.kind.plainly(history)
+        convert_notation = self.kind.plainly
+        if convert_notation is not None:
+            history = convert_notation(history)
 
-        strange = shape.strange(history) if shape is not None else {}
-        if shape is None or not strange:
+        reason_by_row = shape.strange(history) if shape is not None else {}
+        if shape is None or not reason_by_row:
             return history, Counter(), True
-        names = [history.columns.f_names[code] for code in history.columns.f[list(strange)].tolist()]
-        counts = Counter(f"{f} that {why}" for f, why in zip(names, strange.values(), strict=True))
-        kept = [operation for row, operation in enumerate(history.operations) if row not in strange]
+        names = [history.columns.f_names[code] for code in history.columns.f[list(reason_by_row)].tolist()]
+        counts = Counter(f"{f} that {why}" for f, why in zip(names, reason_by_row.values(), strict=True))
+        kept = [operation for row, operation in enumerate(history.operations) if row not in reason_by_row]
         return history.with_operations(kept), counts, shape.reads.issuperset(names)
 
 
@@ -228,7 +252,7 @@ class UnsupportedFunctions:
 
     def check(self, history: History) -> Result:
         """Return *unknown*, with the functions in the message."""
-        counts = _counts(history, history.functions())
+        counts = _count_operations(history, history.functions())
         sentence = (
             f"unknown: no checker understands any operation of this history ({_format_counts(counts)}); name one with "
             "--checker (raftmon check --list has them all), or bring your own: --checker FILE.py:Name"
@@ -241,24 +265,30 @@ class UnsupportedFunctions:
 def restrict_checkers(
     checkers: Sequence[Understanding], history: History | None, *, guessed: bool = False
 ) -> Sequence[Checker]:
-    """Return the checkers, each restricted to what it understands. Without initial values, they reject --initial."""
+    """Tell each checker which of the history's functions none of them understands, and whether --initial is usable.
+
+    ``guessed`` is true if the checkers were chosen by the history's functions, and not by the user.
+    """
     kinds = [checker.kind for checker in checkers]
     if any(kind.functions is None for kind in kinds):  # a user's checker decides itself what it understands
         return [replace(checker, guessed=guessed) for checker in checkers]
 
-    known = {f for kind in kinds for f in (*(kind.functions or ()), *kind.aliases)}
+    known: set[str] = set()
+    for kind in kinds:
+        known.update(kind.functions or (), kind.aliases)
     foreign = frozenset(() if history is None else history.functions() - known)
-    initial = None if history is None or any(kind.beginnings for kind in kinds) else history.meta.initial
-    return [replace(checker, guessed=guessed, foreign=foreign, takes_initial=initial is None) for checker in checkers]
+
+    has_initial = history is not None and history.meta.initial is not None
+    takes_initial = not has_initial or any(kind.beginnings for kind in kinds)
+    return [replace(checker, guessed=guessed, foreign=foreign, takes_initial=takes_initial) for checker in checkers]
 
 
 def take_apart(history: History) -> History:
     """Return ``history`` with keys, if no operation has one and all values are pairs ``[key, value]``."""
     operations = history.operations
-    if any(
-        operation.key is not None or not (operation.value is None or is_pair(operation.value))
-        for operation in operations
-    ):
+    has_keys = any(operation.key is not None for operation in operations)
+    all_are_pairs = all(operation.value is None or is_pair(operation.value) for operation in operations)
+    if has_keys or not all_are_pairs:
         return history
     return history.with_operations(
         operation if operation.value is None else replace(operation, key=operation.value[0], value=operation.value[1])
@@ -284,8 +314,11 @@ class PerKey:
         if not results:
             return self._checker.check(history)
 
-        key, worst = min(results.items(), key=lambda item: BY_GRAVITY.index(item[1].valid))
+        key = min(results, key=lambda key: BY_GRAVITY.index(results[key].valid))
+        worst = results[key]
         alike = sum(result.valid is worst.valid for result in results.values())
+
+        # The counts of examined and skipped operations of that key are replaced by the totals of all keys.
         extents = [
             Extent(**extent) for result in results.values() if (extent := result.details.get(UNDERSTOOD)) is not None
         ]
@@ -295,4 +328,5 @@ class PerKey:
         sentence = f"{alike} of {len(results)} keys {worst.valid.value}; key {value_text(key)}: {sentence}"
         details = {**worst.details, "keys": {value_text(key): result.valid.value for key, result in results.items()}}
         result = Result(worst.valid, self.name, sentence, details, worst.counterexample, advice=worst.advice)
-        return with_extent(result, Extent(*map(sum, zip(*extents, strict=True)))) if extents else result
+        totals = [sum(counts) for counts in zip(*extents, strict=True)]
+        return with_extent(result, Extent(*totals)) if extents else result

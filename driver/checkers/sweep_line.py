@@ -11,7 +11,11 @@ T = TypeVar("T")
 def with_highest_before(
     rows: Iterable[T], ended: Iterable[T], begin: Callable[[T], int], end: Callable[[T], int], rank: Callable[[T], Any]
 ) -> Iterator[tuple[T, T | None]]:
-    """Yield each row in order of ``begin``, with the highest-ranked (then first) of ``ended`` before it, or None."""
+    """Yield each row, in order of ``begin``, with the highest-ranked item of ``ended`` that ended before it began.
+
+    For example, this pairs each request with the highest revision returned before its call. The item is None if nothing
+    had ended. Of equal ranks, the first to end wins.
+    """
     by_end = sorted(ended, key=end)
     position = 0
     highest = None

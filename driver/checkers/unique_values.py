@@ -33,6 +33,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.linearizability.explain import explain
@@ -42,6 +43,7 @@ from raftmon.driver.checkers.queues import (
     IntervalSet,
     Pair,
     check_as_bag,
+    empty_dequeues,
     find_overtaken,
     has_repeated_values,
     pairs_of,
@@ -62,13 +64,19 @@ class Lifetime(NamedTuple):
 
 def lifetimes(pairs: Sequence[Pair]) -> list[Lifetime]:
     """Return the intervals of each value that was certainly pushed, or that was popped."""
-    return [
-        Lifetime(
-            put.call_ns, put.end_ns, *((NEVER, NEVER) if take is None else (take.call_ns, take.end_ns)), (put, take)
-        )
-        for put, take in pairs
-        if put.end_ns < NEVER or take is not None  # otherwise it may never have been pushed
-    ]
+    values = []
+    for pair in pairs:
+        put, take = pair
+        if take is not None:
+            values.append(Lifetime(put.call_ns, put.end_ns, take.call_ns, take.end_ns, pair))
+        elif put.end_ns < NEVER:  # otherwise it may never have been pushed
+            values.append(Lifetime(put.call_ns, put.end_ns, NEVER, NEVER, pair))
+    return values
+
+
+def _time_columns(values: Sequence[Lifetime]) -> NDArray[np.int64]:
+    """Return four arrays: the calls and the returns of the puts, and those of the takes."""
+    return np.array([value[:4] for value in values], np.int64).reshape(-1, 4).T
 
 
 def gone_by(values: Sequence[Lifetime], empties: Sequence[Operation], *, ranked: bool = False) -> list[int]:
@@ -78,11 +86,10 @@ def gone_by(values: Sequence[Lifetime], empties: Sequence[Operation], *, ranked:
     empty. The deadline is NEVER if neither happened. In a stack, earlier values are below. In a priority queue
     (``ranked``), smaller ones are. Raises TypeError if values cannot be compared.
     """
-    times = np.array([value[:4] for value in values], np.int64).reshape(-1, 4)
-    put_call, put_return, take_call, take_return = times.T
+    put_call, put_return, take_call, take_return = _time_columns(values)
     rank = np.empty(len(values), np.int64)
     if ranked:
-        ascending = sorted(range(len(values)), key=lambda index: values[index].pair[0].value)
+        ascending = sorted(range(len(values)), key=lambda index: values[index].pair.put.value)
         rank[ascending] = np.arange(len(values))
 
     deadlines = []
@@ -101,24 +108,30 @@ def find_stack_conflict(values: Sequence[Lifetime], spare: Sequence[int] = ()) -
     """Return values of which one must lie under the others, but none can. Empty if the history is valid.
 
     ``spare`` are the calls of pops that never returned. Each may have removed a value that was not seen again, or none.
+
+    A value's core is the time in which it is certainly inside: from the return of its push to the call of its pop. In a
+    run of overlapping cores, one value must be at the bottom all the time. It is removed, and the rest is checked
+    again.
     """
     cores = sorted(
         (value for value in values if value.put_return < value.take_call), key=lambda value: value.put_return
     )
-    put_call, begin, end, take_return = np.array([value[:4] for value in cores], np.int64).reshape(-1, 4).T
+    put_call, begin, end, take_return = _time_columns(cores)
     spares = sorted(spare)
     waiting = [np.arange(len(cores))]
     while waiting:
         group = waiting.pop()
-        last = np.maximum.accumulate(end[group])
-        runs = np.split(group, np.flatnonzero(begin[group[1:]] >= last[:-1]) + 1)
+        latest_end = np.maximum.accumulate(end[group])
+        gaps = np.flatnonzero(begin[group[1:]] >= latest_end[:-1]) + 1
+        runs = np.split(group, gaps)
         waiting += runs[:-1]
         run = runs[-1]
         if len(run) < 2:
             continue  # a value alone is under all others
 
         # a value that can lie under the others still can after some of them are removed, so all such values go at once
-        remaining = run[(put_call[run] > begin[run[0]]) | (take_return[run] < last[-1])]
+        can_be_bottom = (put_call[run] <= begin[run[0]]) & (take_return[run] >= latest_end[-1])
+        remaining = run[~can_be_bottom]
         if len(remaining) == len(run):
             staying = run[end[run] == NEVER]
             if not len(staying) or not spares:
@@ -171,13 +184,13 @@ GoneBy = Callable[[Sequence[Lifetime], Sequence[Operation]], list[int]]
 class TakeAssignment:
     """A key's operations with values assigned to the takes that never returned.
 
-    ``likely`` has one distribution of the takes, and ``most`` a separate take for every value. If there are too few
-    takes, ``missing`` are the operations that prove it. ``spare`` are the calls of takes that were not assigned.
+    ``likely`` has one distribution of the takes, and ``best_case`` a separate take for every value. If there are too
+    few takes, ``shortage_proof`` has the operations that prove it. ``spare`` are the calls of unassigned takes.
     """
 
     likely: list[Operation]
-    most: list[Operation]
-    missing: list[Operation]
+    best_case: list[Operation]
+    shortage_proof: list[Operation]
     spare: tuple[int, ...] = ()
 
 
@@ -190,17 +203,15 @@ def assign_takes(operations: Sequence[Operation], gone_by: GoneBy, *, sparing: b
     takes.sort(key=lambda operation: operation.call_ns)
     definite = [operation for operation in operations if operation.f != "dequeue" or not operation.indefinite]
     if not takes:
-        return TakeAssignment(definite, definite, [])
+        return TakeAssignment(likely=definite, best_case=definite, shortage_proof=[])
 
     values = lifetimes(pairs_of(definite))
     untaken = [value for value in values if value.take_call == NEVER]
-    empties = [
-        operation for operation in definite if operation.f == "dequeue" and operation.ok and operation.value is None
-    ]
-    deadlines = gone_by(values, empties)
-    first = takes[0]
-    best_case = definite + [_assign_value(first, value) for value in untaken]
+    empties = empty_dequeues(definite)
+    deadlines = gone_by(values, empties)  # by when each of the untaken values must have been removed
+    best_case = definite + [_assign_value(takes[0], value) for value in untaken]  # as if the first take got them all
 
+    # Hand out the takes, to the most urgent value first.
     waiting = sorted(zip(deadlines, untaken, strict=True), key=lambda pair: pair[0])
     free = list(takes)
     assigned = []
@@ -209,11 +220,13 @@ def assign_takes(operations: Sequence[Operation], gone_by: GoneBy, *, sparing: b
             break
         chosen = _choose_take(free, value.put_return, deadline)
         if chosen is None and deadline < NEVER:
-            return TakeAssignment(definite, best_case, _proof(values, waiting[: position + 1], empties, takes))
+            proof = _prove_shortage(values, waiting[: position + 1], empties, takes)
+            return TakeAssignment(likely=definite, best_case=best_case, shortage_proof=proof)
         if chosen is None:
             break
         assigned.append(_assign_value(free.pop(chosen), value))
-    return TakeAssignment(definite + assigned, best_case, [], tuple(take.call_ns for take in free))
+    spare = tuple(take.call_ns for take in free)
+    return TakeAssignment(likely=definite + assigned, best_case=best_case, shortage_proof=[], spare=spare)
 
 
 def _choose_take(free: Sequence[Operation], put_return: int, deadline: int) -> int | None:
@@ -223,20 +236,23 @@ def _choose_take(free: Sequence[Operation], put_return: int, deadline: int) -> i
 
 
 def _assign_value(take: Operation, value: Lifetime) -> Operation:
-    return replace(take, value=value.pair[0].value, outcome=Outcome.OK, return_ns=None)
+    return replace(take, value=value.pair.put.value, outcome=Outcome.OK, return_ns=None)
 
 
-def _proof(
+def _prove_shortage(
     values: Sequence[Lifetime],
     late: Sequence[tuple[int, Lifetime]],
     empties: Sequence[Operation],
     takes: Sequence[Operation],
 ) -> list[Operation]:
-    """Return the values that had to be gone, the operations that prove it, and the takes called by then."""
-    ends = {deadline for deadline, _ in late}
-    proof = _operations_of([value for _, value in late] + [value for value in values if value.take_return in ends])
-    proof += [operation for operation in empties if operation.return_ns in ends]
-    return proof + [operation for operation in takes if operation.call_ns <= max(ends)]
+    """Return the operations which show that too few takes of unknown outcome were called to remove the ``late`` values.
+
+    ``late`` has each value with its deadline: the return of a take, or of an empty result, that needed it to be gone.
+    """
+    deadlines = {deadline for deadline, _ in late}
+    proof = _operations_of([value for _, value in late] + [value for value in values if value.take_return in deadlines])
+    proof += [operation for operation in empties if operation.return_ns in deadlines]
+    return proof + [operation for operation in takes if operation.call_ns <= max(deadlines)]
 
 
 _MAX_EXPLAINED = 60  # the largest number of operations that the search shrinks to a counterexample
@@ -255,30 +271,25 @@ class UniqueValues(SearchWrapper):
     """
 
     def check(self, history: History) -> Result:
-        """Check every key separately."""
+        """Decide each key in polynomial time if its values are unique, and search for a linearization of the others."""
         order = _ORDERS[type(self.search.model)]
         model = self.search.model.name
         keys = list(history.by_key().values())
         details = {"model": model, "operations": len(history), "keys": len(keys), "decided_by": "order"}
 
-        decidable = []
         searched = keys
         if history.meta.initial is None:
             with contextlib.suppress(TypeError):  # values cannot be compared
-                assignments = [(operations, order.shared(operations)) for operations in keys]
+                # Takes of unknown outcome are assigned values. None means that the key needs the search.
+                assignments = [(operations, order.prepare(operations)) for operations in keys]
                 decidable = [
                     (operations, assignment) for operations, assignment in assignments if assignment is not None
                 ]
                 violation = self._find_violation(history, decidable, order)
                 if violation is not None:
                     bag_details, counterexample = violation
-                    return Result(
-                        Valid.NO,
-                        self.name,
-                        f"invalid: {counterexample.sentence}",
-                        {**bag_details, **details},
-                        counterexample,
-                    )
+                    sentence = f"invalid: {counterexample.sentence}"
+                    return Result(Valid.NO, self.name, sentence, bag_details | details, counterexample)
                 searched = [
                     operations
                     for operations, assignment in assignments
@@ -299,22 +310,27 @@ class UniqueValues(SearchWrapper):
         )
         return Result(Valid.YES, self.name, sentence, details)
 
-    def _is_valid(self, shared: TakeAssignment, order: _Order) -> bool:
+    def _is_valid(self, assignment: TakeAssignment, order: _Order) -> bool:
         """Whether the history is right if the takes that never returned got the likely values."""
-        if shared.likely is shared.most:
-            return True  # there are none, and it is not wrong
-        bag = check_as_bag(self.name, History(shared.likely))
-        return bag.valid is Valid.YES and not order.wrong(shared.likely, shared.spare)
+        if assignment.likely is assignment.best_case:
+            return True  # every take returned, and the caller has found no violation
+        bag = check_as_bag(self.name, History(assignment.likely))
+        return bag.valid is Valid.YES and not order.find_conflict(assignment.likely, assignment.spare)
 
     def _find_violation(
         self, history: History, decidable: Sequence[tuple[list[Operation], TakeAssignment]], order: _Order
     ) -> tuple[dict[str, Any], Counterexample] | None:
-        """Return details and a counterexample if it is wrong whatever the takes that never returned got."""
+        """Return details and a counterexample if the history is wrong even in the best case for its indefinite takes.
+
+        Return None otherwise. The history is first checked without regard to order (as a bag), and then each key's
+        order.
+        """
         bag = check_as_bag(
-            self.name, History(operation for _, assignment in decidable for operation in assignment.most)
+            self.name, History(operation for _, assignment in decidable for operation in assignment.best_case)
         )
         if bag.valid is Valid.NO and bag.counterexample is not None:
             sentence = bag.counterexample.sentence
+            # The sentence speaks of a queue. Use this container's words, such as push and pop.
             for name, own in (("enqueue", order.put), ("dequeue", order.take)):
                 given = f"given to {'an' if own[0] in 'aeiou' else 'a'} {own}"
                 sentence = sentence.replace(f"{name}d", given).replace(name, own)
@@ -322,13 +338,11 @@ class UniqueValues(SearchWrapper):
             return bag.details, replace(bag.counterexample, operations=involved, sentence=sentence)
 
         for operations, assignment in decidable:
-            proof = assignment.missing or order.wrong(assignment.most, ())
-            if proof and assignment.most is not assignment.likely:
-                proof = [
-                    *proof,
-                    *(operation for operation in operations if operation.f == order.take and operation.indefinite),
-                ]
+            proof = assignment.shortage_proof or order.find_conflict(assignment.best_case, ())
             if proof:
+                proof = proof + [
+                    operation for operation in operations if operation.f == order.take and operation.indefinite
+                ]
                 proof = originals(proof, operations)
                 explain_s = self.search.explain_s if len(proof) <= _MAX_EXPLAINED else 0.0
                 return {}, explain(proof, self.search.model, scale_of(history), proof[0].key, explain_s)
@@ -346,38 +360,40 @@ def _operations_of(values: Sequence[Lifetime]) -> list[Operation]:
 
 
 def _find_fifo_violation(operations: Sequence[Operation], _spare: Sequence[int]) -> list[Operation]:
-    return [
-        operation for part in find_overtaken(pairs_of(operations)) or () for operation in part if operation is not None
-    ]
+    conflict = find_overtaken(pairs_of(operations)) or ()
+    return [operation for pair in conflict for operation in pair.operations]
 
 
 def _find_priority_violation(operations: Sequence[Operation], _spare: Sequence[int]) -> list[Operation]:
+    """Return the operations which show that values were not extracted largest first, or an empty list."""
     values = lifetimes(pairs_of(operations))
-    empties = [
-        operation for operation in operations if operation.f == "dequeue" and operation.ok and operation.value is None
-    ]
-    wrong = find_priority_conflict([(value.pair[0].value, value) for value in values], empties)
-    if wrong is None:
+    conflict = find_priority_conflict([(value.pair.put.value, value) for value in values], empty_dequeues(operations))
+    if conflict is None:
         return []
-    return [wrong, *_operations_of(values)] if isinstance(wrong, Operation) else _operations_of(wrong)
+    if isinstance(conflict, Operation):  # it found the queue empty although a value was inside
+        return [conflict, *_operations_of(values)]
+    return _operations_of(conflict)
 
 
 class _Order(NamedTuple):
     """How one kind of container is checked.
 
-    ``put`` and ``take`` are the names of its functions. ``wrong`` returns enqueues and dequeues that no order explains;
-    its second argument are the calls of takes that never returned and may have taken any value.
+    ``put`` and ``take`` are the names of its functions. ``find_conflict`` returns enqueues and dequeues that no order
+    explains; its second argument are the calls of takes that never returned and may have taken any value.
     ``gone_by`` is None if takes that never returned are left to the search; ``sparing``: see ``assign_takes``.
     """
 
     put: str
     take: str
-    wrong: Callable[[Sequence[Operation], Sequence[int]], list[Operation]]
+    find_conflict: Callable[[Sequence[Operation], Sequence[int]], list[Operation]]
     gone_by: GoneBy | None = None
     sparing: bool = False
 
-    def shared(self, operations: Sequence[Operation]) -> TakeAssignment | None:
-        """Return one key's operations in the form for ``wrong``. None if only the search can check them."""
+    def prepare(self, operations: Sequence[Operation]) -> TakeAssignment | None:
+        """Rename one key's operations to enqueue and dequeue, and assign values to the takes of unknown outcome.
+
+        Return None if only the search can check them.
+        """
         if has_repeated_values(operations, self.put):
             return None
 
@@ -388,7 +404,7 @@ class _Order(NamedTuple):
             if operation.f in names
         ]
         if all(operation.f == "enqueue" or not operation.indefinite for operation in renamed):
-            return TakeAssignment(renamed, renamed, [])
+            return TakeAssignment(likely=renamed, best_case=renamed, shortage_proof=[])
         return None if self.gone_by is None else assign_takes(renamed, self.gone_by, sparing=self.sparing)
 
 

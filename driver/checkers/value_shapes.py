@@ -44,18 +44,23 @@ def take_apart_cas(history: History) -> History:
     if first is None or is_pair(first):  # the case of nearly every history
         return history
 
-    swaps = [columns.operation(row) for row in rows]
-    pairs = [_pair_of(operation.value) for operation in swaps]
-    if None not in pairs:
-        return _with_rows(
-            history,
-            {row: replace(operation, value=pair) for row, operation, pair in zip(rows, swaps, pairs, strict=True)},
-        )
+    swaps = {row: columns.operation(row) for row in rows}
+    if all(_pair_of(cas.value) is not None for cas in swaps.values()):  # {"old": 1, "new": 2}
+        return _with_rows(history, {row: replace(cas, value=_pair_of(cas.value)) for row, cas in swaps.items()})
 
-    if not all(isinstance(operation.value, list | tuple) and len(operation.value) == 3 for operation in swaps):
-        return history
-    if any(operation.key not in (None, operation.value[0]) for operation in swaps):
-        return history
+    are_triples = all(isinstance(cas.value, list | tuple) and len(cas.value) == 3 for cas in swaps.values())
+    if are_triples and all(cas.key in (None, cas.value[0]) for cas in swaps.values()):
+        return _extract_cas_keys(history, swaps)
+    return history
+
+
+def _extract_cas_keys(history: History, swaps: dict[int, Operation]) -> History:
+    """Move the key out of each ``[key, old, new]`` in ``swaps`` (by row), and find the keys of the other operations."""
+    changed = {}
+    for row, cas in swaps.items():
+        key, old, new = cas.value
+        changed[row] = replace(cas, key=key, value=[old, new])
+    cas_keys = [cas.key for cas in changed.values()]
 
     keyless = {
         row: operation
@@ -63,17 +68,15 @@ def take_apart_cas(history: History) -> History:
         if FUNCTIONS.get(operation.f) != CAS and operation.key is None
     }
     values = [operation.value for operation in keyless.values() if operation.value is not None]
-    paired = bool(values) and all(map(is_pair, values))
-    if not paired and values and len({freeze(operation.value[0]) for operation in swaps}) > 1:
+    values_have_keys = bool(values) and all(map(is_pair, values))
+    if values and not values_have_keys and len(set(map(freeze, cas_keys))) > 1:
         return history  # it is unknown to which register they belong
 
-    changed = {
-        row: replace(operation, key=operation.value[0], value=list(operation.value[1:]))
-        for row, operation in zip(rows, swaps, strict=True)
-    }
     for row, operation in keyless.items():
-        if not paired or operation.value is not None:
-            key, value = operation.value if paired else (swaps[0].value[0], operation.value)
+        if not values_have_keys:
+            changed[row] = replace(operation, key=cas_keys[0])
+        elif operation.value is not None:
+            key, value = operation.value
             changed[row] = replace(operation, key=key, value=value)
     return _with_rows(history, changed)
 
@@ -115,7 +118,7 @@ class Shape:
 
 
 OK, FAIL, INFO = range(3)  # codes of Columns.outcome
-_TRIED = (OK, INFO)
+_NOT_FAILED = (OK, INFO)
 ANY = (OK, FAIL, INFO)
 LISTS = (list, tuple, set, frozenset)
 _SCALARS = {int, str, float, bool, type(None)}
@@ -181,7 +184,7 @@ def make_shape(
 
 
 def _unfit_register_values(history: History) -> dict[int, str]:
-    """Find register values of the wrong form: a cas without ``[old, new]``, and reads like no written value."""
+    """Return {row: reason} for each cas without ``[old, new]``, and each read whose type fits no written value."""
     columns = history.columns
     kinds = np.array([FUNCTIONS.get(name, -1) for name in columns.f_names] or [-1])[columns.f]
     swaps = [(row, columns.value[row]) for row in np.flatnonzero(kinds == CAS).tolist()]
@@ -194,44 +197,63 @@ def _unfit_register_values(history: History) -> dict[int, str]:
     written: list[Any] = [columns.value[row] for row in np.flatnonzero(kinds == WRITE).tolist()]
     written += [value for _, pair in swaps if is_pair(pair) for value in pair]
     written += [initial, *(initial.values() if isinstance(initial, Mapping) else ())]
-    families = _families(written)
-    exact = {freeze(value) for value in written}
-    numbers = {value for value in written if isinstance(value, int | float)}  # 1, 1.0 and True are equal here
-    fields = {frozenset(map(str, value)) for value in written if isinstance(value, Mapping)}
+    written_types = _WrittenTypes(written)
 
     for row in np.flatnonzero((kinds == READ) & (columns.outcome == OK)).tolist():
-        value = columns.value[row]
-        why = ""
-        if isinstance(value, int | float) and freeze(value) not in exact and value in numbers:
-            why = "a number as another type than was written (1, 1.0, true)"
-        elif type(value) is str and families == {"numbers"} and not _DIGIT.search(value):
-            why = "words where numbers were written"  # an error, or a marker for an unrecorded value
-        elif type(value) not in _SCALARS or not families <= {"numbers", "texts"}:
-            why = _describe_foreign_kind(value, families) or ""
-            if not why and isinstance(value, (*LISTS, Mapping)) and not families:
-                why = "lists or maps, and none was ever written"
-            elif not why and isinstance(value, Mapping) and frozenset(map(str, value)) not in fields:
-                why = "maps with other fields than those that were written"
+        why = written_types.describe_misfit(columns.value[row])
         if why:
             reasons[row] = f"gave {why}"
     return reasons
+
+
+class _WrittenTypes:
+    """The types of the values that were written to registers."""
+
+    def __init__(self, written: list[Any]) -> None:
+        self._families = _families(written)
+        self._exact = {freeze(value) for value in written}
+        self._numbers = {value for value in written if isinstance(value, int | float)}  # 1, 1.0 and True are equal here
+        self._field_sets = {frozenset(map(str, value)) for value in written if isinstance(value, Mapping)}
+
+    def describe_misfit(self, value: Any) -> str | None:
+        """Return how the type of a value that was read differs from the written ones, or None if it fits."""
+        if isinstance(value, int | float) and freeze(value) not in self._exact and value in self._numbers:
+            return "a number as another type than was written (1, 1.0, true)"
+        if type(value) is str and self._families == {"numbers"} and not _DIGIT.search(value):
+            return "words where numbers were written"  # an error, or a marker for an unrecorded value
+        if type(value) in _SCALARS and self._families <= {"numbers", "texts"}:
+            return None
+
+        if why := _describe_foreign_kind(value, self._families):
+            return why
+        if isinstance(value, (*LISTS, Mapping)) and not self._families:
+            return "lists or maps, and none was ever written"
+        if isinstance(value, Mapping) and frozenset(map(str, value)) not in self._field_sets:
+            return "maps with other fields than those that were written"
+        return None
 
 
 def _unfit_set_reads(history: History) -> dict[int, str]:
     """Find reads of sets that do not return a list of elements of the kinds that were added."""
     elements = [value for _, _, value in rows_of(history, "add", "broadcast", "remove")]
     added = _families(elements)
-    plain = set(map(type, elements)) <= _SCALARS and bool(elements)
+    only_scalars_added = set(map(type, elements)) <= _SCALARS and bool(elements)
+
+    def describe_misfit(value: Any) -> str | None:
+        if not isinstance(value, LISTS):
+            return "no list of elements"
+        types = set(map(type, value))
+        all_are_scalars = only_scalars_added and types <= _SCALARS
+        if not all_are_scalars:
+            for element in value:
+                if why := _describe_foreign_kind(element, added, "added"):
+                    return why
+        return "texts where numbers were added" if added == {"numbers"} and str in types else None
 
     reasons = {}
     for row, outcome, value in rows_of(history, "read"):
-        why = None if isinstance(value, LISTS) else "no list of elements"
-        types = set(map(type, value)) if why is None else set()
-        if not (plain and types <= _SCALARS) and why is None:
-            why = next((why for element in value if (why := _describe_foreign_kind(element, added, "added"))), None)
-        if added == {"numbers"} and str in types:
-            why = why or "texts where numbers were added"
-        if why and outcome == OK:
+        why = describe_misfit(value) if outcome == OK else None
+        if why:
             reasons[row] = f"gave {why}"
     return reasons
 
@@ -252,8 +274,10 @@ def _unfit_counter_values(history: History) -> dict[int, str]:
     amounts = ("add", "inc", "dec", "increment", "decrement", "incr", "decr")
     add_and_gets = [name for name in history.columns.f_names if name.endswith(AND_GET)]
     return {
-        **find_unfit_rows(history, amounts, "adds no number", lambda value: value is None or is_number(value), _TRIED),
-        **find_unfit_rows(history, ("write",), "writes no number", is_number, _TRIED),
+        **find_unfit_rows(
+            history, amounts, "adds no number", lambda value: value is None or is_number(value), _NOT_FAILED
+        ),
+        **find_unfit_rows(history, ("write",), "writes no number", is_number, _NOT_FAILED),
         **find_unfit_rows(
             history,
             add_and_gets,
@@ -272,11 +296,13 @@ def containers(put: str, *takes: str) -> Shape:
     """Return the shape of a container: results must be of a kind that was put in, and drains must return lists."""
 
     def shape(history: History) -> dict[int, str]:
-        put_in = _families(value for _, outcome, value in rows_of(history, put) if outcome != FAIL)
-        taken = ((row, value) for row, outcome, value in rows_of(history, *takes) if outcome == OK)
-        reasons = {
-            row: f"gave {why}" for row, value in taken if (why := _describe_foreign_kind(value, put_in, "put in"))
-        }
+        """Return {row: reason} for the results that do not fit."""
+        kinds_put_in = _families(value for _, outcome, value in rows_of(history, put) if outcome != FAIL)
+        reasons = {}
+        for row, outcome, value in rows_of(history, *takes):
+            why = _describe_foreign_kind(value, kinds_put_in, "put in")
+            if why and outcome == OK:
+                reasons[row] = f"gave {why}"
         drains = find_unfit_rows(
             history, ("drain",), "gave no list of values", lambda value: isinstance(value, (*LISTS, type(None)))
         )
@@ -312,9 +338,9 @@ def _incomparable_values(history: History) -> dict[int, str]:
     rows = [(row, _family(value)) for row, outcome, value in rows_of(history, "insert") if outcome != FAIL]
     families = [family for _, family in rows]
     common = max(("numbers", "texts", "lists"), key=families.count)
-    return _PRIORITIES.strange(history) | {
-        row: f"has no {common} to compare" for row, family in rows if family != common
-    }
+    incomparable = {row: f"has no {common} to compare" for row, family in rows if family != common}
+    unfit_results = _PRIORITIES.strange(history)
+    return unfit_results | incomparable
 
 
 def _are_balances(value: Any) -> bool:
@@ -332,16 +358,16 @@ def _has_fields(value: Any, *fields: str) -> bool:
 def _responses(*fields: str) -> Callable[[Any], bool]:
     """Return a test for lists of a watch's responses, each with a revision and events with these fields."""
 
-    def fits(value: Any) -> bool:
-        return value is None or (
-            isinstance(value, list | tuple)
-            and all(_has_fields(response, "revision", "events") for response in value)
-            and all(
-                isinstance(response["revision"], int) and isinstance(response["events"], list | tuple)
-                for response in value
-            )
-            and all(_has_fields(event, *fields) for response in value for event in response["events"])
+    def is_response(response: Any) -> bool:
+        return (
+            _has_fields(response, "revision", "events")
+            and isinstance(response["revision"], int)
+            and isinstance(response["events"], list | tuple)
+            and all(_has_fields(event, *fields) for event in response["events"])
         )
+
+    def fits(value: Any) -> bool:
+        return value is None or (isinstance(value, list | tuple) and all(map(is_response, value)))
 
     return fits
 
@@ -377,7 +403,7 @@ LEASES = make_shape(
     "has no time to live in seconds",
     lambda value: value is None or is_number(value),
     *("grant", "keepalive", "left"),
-    outcomes=_TRIED,
+    outcomes=_NOT_FAILED,
 )
 KUBERNETES = Shape(
     lambda history: (
@@ -389,7 +415,7 @@ KUBERNETES = Shape(
 STORES = make_shape("gave no revision and hash", is_store, "store", reads=frozenset(("store",)))
 WATCHES = Shape(  # an event without a type is a put
     lambda history: (
-        _unfit_register_values(history) | _unfit_watches(history, "watch", _responses("key", "revision"), _TRIED)
+        _unfit_register_values(history) | _unfit_watches(history, "watch", _responses("key", "revision"), _NOT_FAILED)
     ),
     frozenset(("watch", "read")),
 )

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings, milliseconds
@@ -67,7 +67,7 @@ def _value_of(operation: Operation) -> Any:
 
 
 def _check_versions(key: Any, operations: Sequence[Operation], findings: Findings) -> None:
-    """Check each version's value, each value's version and writer, and the value that each cas replaced."""
+    """Check that a key's versions and values correspond one to one, and that a client wrote each value."""
     writers = {
         freeze(_value_of(operation)): operation
         for operation in operations
@@ -75,10 +75,13 @@ def _check_versions(key: Any, operations: Sequence[Operation], findings: Finding
     }
     by_version: dict[int, Operation] = {}
     by_value: dict[Any, Operation] = {}
-    for operation in (operation for operation in operations if operation.ok and _version(operation)):
-        version = _version(operation) or 0
+    for operation in operations:
+        version = _version(operation)
+        if not operation.ok or not version:
+            continue
+
         value = _value_of(operation)
-        frozen = freeze(_value_of(operation))
+        frozen = freeze(value)
         same_version = by_version.setdefault(version, operation)
         same_value = by_value.setdefault(frozen, operation)
         if freeze(_value_of(same_version)) != frozen:
@@ -94,45 +97,73 @@ def _check_versions(key: Any, operations: Sequence[Operation], findings: Finding
                 "never-written", f"{key!r} held {value!r}, which {why}", filter(None, (writer, operation)), key=key
             )
 
+    _check_conditions(key, by_version, writers, findings)
+
+
+def _check_conditions(
+    key: Any, by_version: dict[int, Operation], writers: dict[Any, Operation], findings: Findings
+) -> None:
+    """Check that a cas which created version n expected the value of version n - 1.
+
+    ``by_version`` has an operation that saw or wrote each version, and ``writers`` the writer of each value.
+    """
     for version, operation in by_version.items():
         creator = writers.get(freeze(_value_of(operation)))
-        before = by_version.get(version - 1)
-        if creator is None or creator.f != "cas" or (before is None and version > 1):
+        if creator is None or creator.f != "cas":
             continue
+        before = by_version.get(version - 1)
+        if before is None and version > 1:
+            continue  # the previous value is unknown
+
+        expected, _ = creator.value
         replaced = None if before is None else _value_of(before)
-        if freeze(replaced) != freeze(creator.value[0]):
-            sentence = f"a cas expected {creator.value[0]!r} in {key!r}, and replaced {replaced!r}"
+        if freeze(replaced) != freeze(expected):
+            sentence = f"a cas expected {expected!r} in {key!r}, and replaced {replaced!r}"
             findings.add("condition-ignored", sentence, filter(None, (before, creator)), key=key)
 
 
+class _VersionedWrite(NamedTuple):
+    version: int
+    return_ns: int
+    operation: Operation
+
+
 def _find_late_reads(key: Any, operations: Iterable[Operation], findings: Findings) -> list[tuple[Operation, int]]:
-    """Return the late reads with their delays in ns: the time from the return of a newer write to the read's call."""
+    """Return the late reads with their delays in ns: the time from the return of a newer write to the read's call.
+
+    A read that is marked as ``synced`` must not be late, so it is also reported.
+    """
     versioned = [(version, operation) for operation in operations if (version := _version(operation)) is not None]
     writes = [
-        (version, operation.return_ns, operation)
+        _VersionedWrite(version, operation.return_ns, operation)
         for version, operation in versioned
         if operation.f != "read" and operation.return_ns is not None
     ]
-    writes.sort(key=lambda entry: entry[0])
-    versions = [version for version, _, _ in writes]
+    writes.sort(key=lambda write: write.version)
+    versions = [write.version for write in writes]
 
-    earliest = writes[-1:]  # per version: the first write of it or a later one
+    # earliest[i] is the write in writes[i:] that returned first.
+    earliest = writes[-1:]
     for entry in reversed(writes[:-1]):
-        earliest.append(min(entry, earliest[-1], key=lambda write: write[1]))
+        earliest.append(min(entry, earliest[-1], key=lambda write: write.return_ns))
     earliest.reverse()
 
     late = []
     for version, operation in versioned:
-        position = bisect_right(versions, version)
-        if operation.f != "read" or position == len(versions) or earliest[position][1] >= operation.call_ns:
+        first_newer = bisect_right(versions, version)
+        if operation.f != "read" or first_newer == len(versions):
             continue
-        newer, since_ns, write = earliest[position]
-        late.append((operation, operation.call_ns - since_ns))
+        newer, since_ns, write = earliest[first_newer]
+        delay_ns = operation.call_ns - since_ns
+        if delay_ns <= 0:
+            continue
+
+        late.append((operation, delay_ns))
         if (operation.extra or {}).get("synced"):
             sentence = (
                 f"a read through {operation.node} saw {operation.value!r}, number {version} of {key!r}, though "
                 f"{_value_of(write)!r}, number {newer}, "
-                f"had been acknowledged {milliseconds(late[-1][1])} before it began"
+                f"had been acknowledged {milliseconds(delay_ns)} before it began"
             )
             findings.add("lost", sentence, [write, operation], key=key)
     return late

@@ -71,12 +71,15 @@ class WatchSession:
     received: set[tuple[int, Any]] = field(default_factory=set)
     _last_revision: int = 0  # the highest revision of an event, and the index of the first response with it
     _last_response: int = 0
-    _header: int = 0
+    _highest_header: int = 0
     _bookmark: int = 0
     _last_event: dict[Any, WatchEvent] = field(default_factory=dict)
 
     def judge(self, responses: Sequence[WatchResponse]) -> None:
-        """Report every broken guarantee."""
+        """Check a watch's responses in order, and report each of etcd's guarantees that they break.
+
+        A response's ``revision`` is that of its header. One without events is a bookmark: all up to it has been sent.
+        """
         for response_number, response in enumerate(responses):
             for event in response.events:
                 self._check_event(event, response_number)
@@ -88,10 +91,11 @@ class WatchSession:
                     self._report("time-travel", change, write)
 
             header = response.revision or 0
-            if response.revision is not None and header < self._header:
-                self._report("header-back", before=self._header, header=header)
-            self._header = max(self._header, header)
-            self._bookmark = self._bookmark if response.events else max(self._bookmark, header)
+            if response.revision is not None and header < self._highest_header:
+                self._report("header-back", before=self._highest_header, header=header)
+            self._highest_header = max(self._highest_header, header)
+            if not response.events:
+                self._bookmark = max(self._bookmark, header)
         self._check_completeness()
 
     def _report(self, guarantee: str, change: Change | None = None, *sources: Operation, **facts: Any) -> None:
@@ -104,7 +108,8 @@ class WatchSession:
         """Check that an event is ordered, unique and atomic, not before the start, and not late for a bookmark."""
         change = event.change
         revision = change.revision
-        identity = (change.revision, freeze(change.key))
+        key = freeze(change.key)
+        identity = (revision, key)
         if self.only is not None and change.key != self.only:
             self._report("wrong-key", change, only=self.only)
         if revision < self.start:
@@ -116,10 +121,11 @@ class WatchSession:
         if revision < self._last_revision:
             self._report("ordered", change, last=self._last_revision)
         elif revision == self._last_revision and response_number != self._last_response:
+            # All events of one revision must come in one response.
             self._report("atomic", change, revision=revision)
         if revision <= self._bookmark:
             self._report("bookmarkable", change, bookmark=self._bookmark)
-        if self.without == f"no{change.type}":
+        if self.without == f"no{change.type}":  # the watch has the filter noput or nodelete
             self._report("filter", change, without=self.without)
 
         if revision > self._last_revision:
@@ -128,7 +134,7 @@ class WatchSession:
         self.received.add(identity)
         if self._check_creation(event):
             self._check_previous_value(event)
-        self._last_event[identity[1]] = event
+        self._last_event[key] = event
 
     def _check_creation(self, event: WatchEvent) -> bool:
         """Whether the event's statement about creating the key agrees with its fields, and with the event before it."""
@@ -136,7 +142,7 @@ class WatchSession:
         why = ""
         if event.contradiction:
             why = "is a creation by one of its fields, and by another it is not"
-        elif event.creates is not None and before is not None and not self.without:
+        elif event.creates is not None and before is not None and not self.without:  # a filter would hide events
             if event.creates and before.change.type == "put":
                 why = "says that it creates the key, which was there"
             elif not event.creates and before.change.type == "delete":
@@ -152,10 +158,11 @@ class WatchSession:
             return
 
         if event.previous is None:
+            # The previous value may be missing if it was deleted or compacted, or if the key is new.
             wrong = known.type == "put" and self.log.compacted < known.revision and not event.creates
         else:
-            value = event.previous[0]
-            revision = event.previous[1] or known.revision
+            value, reported_revision = event.previous[:2]
+            revision = reported_revision or known.revision
             same = known.type == "put" and (known.revision, freeze(known.value)) == (revision, freeze(value))
             wrong = not same and revision <= known.revision  # otherwise that change was never reported
 
@@ -172,12 +179,11 @@ class WatchSession:
         first = min(revisions, default=NEVER)
         for change in self.log.between(self.start or first, max(self._last_revision, self._bookmark)):
             is_unwatched = self.only is not None and change.key != self.only
-            if (
-                is_unwatched
-                or self.without == f"no{change.type}"
-                or (change.revision, freeze(change.key)) in self.received
-            ):
+            is_filtered = self.without == f"no{change.type}"
+            if is_unwatched or is_filtered or (change.revision, freeze(change.key)) in self.received:
                 continue
+
+            # The change is missing. Its position decides which of etcd's guarantees that breaks.
             if change.revision > self._last_revision:
                 self._report("bookmarkable: missing", change, change.source, bookmark=self._bookmark)
             elif change.revision in revisions:
@@ -214,16 +220,16 @@ class Watch:
     name = "watch"
 
     def check(self, history: History) -> Result:
-        """Check every watch of the history."""
-        findings = Findings(called=_ANOMALY_NAMES)
+        """Reconstruct the store's log from all writes and all events, and compare each watch with it."""
+        findings = Findings(renamed=_ANOMALY_NAMES)
         log = RevisionLog()
         for operation in history.operations:
             _record_changes(operation, log, findings)
         watches = [
             (operation, list(_responses(operation))) for operation in history.operations if operation.f == "watch"
         ]
-        for event in (event for _, responses in watches for response in responses for event in response.events):
-            log.note_seen(event.change, findings)
+        for _, responses in watches:
+            _record_events(responses, log, findings)
         log.sort()
 
         events = 0
@@ -241,18 +247,28 @@ class Watch:
         )
 
 
+def _record_events(responses: list[WatchResponse], log: RevisionLog, findings: Findings) -> None:
+    """Add the changes that a watch reported to the log."""
+    for response in responses:
+        for event in response.events:
+            log.note_seen(event.change, findings)
+
+
 def _record_changes(operation: Operation, log: RevisionLog, findings: Findings) -> None:
     """Add an operation's changes to the log, also those that it may have made without a response."""
     extra = operation.extra or {}
     revision = revision_of(operation)
     writers = log.writers
     if "changes" in extra or "requested" in extra:
+        # Reports of etcd's robustness tests list [key, value], with None for a delete.
         written = extra.get("changes") or extra.get("requested") or ()
         changes = [(key, value, value is None) for key, value in written]
     elif operation.f in ("write", "put", "cas", *CHANGES):
         is_cas = operation.f == "cas" and is_pair(operation.value)
-        changes = [(operation.key, operation.value[1] if is_cas else operation.value, operation.f == "delete")]
-        writers = log.refused if operation.failed else writers
+        new_value = operation.value[1] if is_cas else operation.value
+        changes = [(operation.key, new_value, operation.f == "delete")]
+        if operation.failed:
+            writers = log.refused
     else:
         return
 
@@ -264,28 +280,36 @@ def _record_changes(operation: Operation, log: RevisionLog, findings: Findings) 
             log.note(Change(revision, key, kind, None if deletes else value, operation), findings)
 
 
+def _parse_event(event: Mapping[str, Any], watch: Operation) -> WatchEvent:
+    """Parse an event of a watch. The kubernetes workload has other fields: mod, previous, create and version."""
+    is_kubernetes = "mod" in event
+    revision_field = "mod" if is_kubernetes else "revision"
+    revision = int(event.get(revision_field) or 0)
+    previous = event.get("previous") if is_kubernetes else event.get("prev", UNTOLD)
+    if isinstance(previous, Mapping):
+        previous = previous.get("value"), previous.get(revision_field)
+
+    if event.get("type") == "delete":
+        return WatchEvent(Change(revision, event.get("key"), "delete", None, watch), previous)
+    change = Change(revision, event.get("key"), "put", event.get("value"), watch)
+    if not is_kubernetes:
+        return WatchEvent(change, previous)
+
+    # A put that creates its key has version 1, and no previous value.
+    creates = event.get("create") == revision
+    is_first_version = event.get("version") == 1
+    contradiction = creates != is_first_version or (creates and previous is not None)
+    return WatchEvent(change, previous, creates, contradiction)
+
+
 def _responses(watch: Operation) -> Iterator[WatchResponse]:
-    """Yield the responses of a watch. Events of ``Kubernetes`` have ``mod`` and not ``revision``."""
-    for response in watch.value if isinstance(watch.value, list | tuple) else ():
+    """Yield the responses of a watch. Malformed responses and events are skipped."""
+    if not isinstance(watch.value, list | tuple):
+        return
+    for response in watch.value:
         if not isinstance(response, Mapping):
             continue
-        events = []
-        for event in (event for event in response.get("events") or () if isinstance(event, Mapping)):
-            is_put = event.get("type") != "delete"
-            has_metadata = "mod" in event
-            revision = int(event.get("mod" if has_metadata else "revision") or 0)
-            previous = event.get("previous") if has_metadata else event.get("prev", UNTOLD)
-            creates = event.get("create") == revision if has_metadata and is_put else None
-            contradicts_version = creates is not None and creates != (event.get("version") == 1)
-            if isinstance(previous, Mapping):
-                previous = previous.get("value"), previous.get("mod" if has_metadata else "revision")
-            change = Change(
-                revision, event.get("key"), "put" if is_put else "delete", event.get("value") if is_put else None, watch
-            )
-            events.append(
-                WatchEvent(change, previous, creates, contradicts_version or bool(creates and previous is not None))
-            )
-
+        events = [_parse_event(event, watch) for event in response.get("events") or () if isinstance(event, Mapping)]
         header = response.get("revision")
         arrived = response.get("time_ns")
         arrived_ns = arrived if isinstance(arrived, int) else NEVER
@@ -311,8 +335,8 @@ class Kubernetes:
     name = "kubernetes"
 
     def check(self, history: History) -> Result:
-        """Check the complete history."""
-        findings = Findings(called=_RESUMABLE)
+        """Reconstruct the store's log, and compare each watch (``observe``), list and change with it."""
+        findings = Findings(renamed=_RESUMABLE)
         answered = [operation for operation in history.operations if operation.ok]
         watches = [(operation, list(_responses(operation))) for operation in answered if operation.f == "observe"]
         lists = [operation for operation in answered if operation.f == "list"]
@@ -358,8 +382,7 @@ def _build_log(
         elif operation.f == "delete" and operation.indefinite:
             may_vanish_ns[operation.key] = min(operation.call_ns, may_vanish_ns.get(operation.key, NEVER))
 
-    for event in (event for response in responses for event in response.events):
-        log.note_seen(event.change, findings)
+    _record_events(responses, log, findings)
     for operation in lists:
         for item in operation.value or ():
             log.note_seen(Change(item["mod"], item["key"], "put", item["value"], operation), findings)
@@ -368,7 +391,11 @@ def _build_log(
 
 
 def _check_list(listing: Operation, log: RevisionLog, may_vanish_ns: Mapping[str, int], findings: Findings) -> None:
-    """Check that the list is the state at its revision, as far as that is known."""
+    """Check that the list is the state at its revision, as far as that is known.
+
+    An item's ``mod`` is the revision of its last change. ``may_vanish_ns`` is from when a key may be missing without a
+    known delete.
+    """
     revision = revision_of(listing)
     if revision is None:
         return
@@ -381,9 +408,8 @@ def _check_list(listing: Operation, log: RevisionLog, may_vanish_ns: Mapping[str
         if item["mod"] > revision or (newest is not None and newest.revision > item["mod"]):
             reason = f"though it was changed at {newest.revision}" if newest else ""
             sentence = f"a list at revision {revision} has {key} of revision {item['mod']} {reason}"
-            findings.add(
-                "list", sentence.rstrip(), [listing, *([newest.source] if newest else [])], key=key, revision=revision
-            )
+            involved = [listing, newest.source] if newest else [listing]
+            findings.add("list", sentence.rstrip(), involved, key=key, revision=revision)
 
     for key in log.changed_keys():
         newest = log.newest(key, revision)
@@ -403,6 +429,9 @@ def _check_revisions(changes: list[Operation], lists: list[Operation], findings:
     for operation, _ in created:
         expected = (operation.extra or {}).get("expected")
         previous = (operation.extra or {}).get("previous")
-        if expected is not None and (previous["mod"] if previous else 0) != expected:
+        if expected is None:
+            continue
+        replaced_revision = previous["mod"] if previous else 0
+        if replaced_revision != expected:
             sentence = f"{operation.f} of {operation.key} expected revision {expected} and replaced {previous!r}"
             findings.add("precondition", sentence, [operation], key=operation.key)

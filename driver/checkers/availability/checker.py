@@ -82,7 +82,10 @@ def measure(
     windows: Sequence[FaultWindow],
     answer: Callable[[Operation], bool | None] = answered,
 ) -> list[NodeAvailability]:
-    """Return the availability of each node in each window, by calls, and outside of all windows (``window`` is "")."""
+    """Return the availability of each node during each fault, and outside of all faults (``window`` is "").
+
+    ``answer`` decides whether an operation got a response.
+    """
     by_node: dict[str, list[tuple[Operation, bool | None]]] = {}
     by_call = sorted(operations, key=lambda operation: operation.call_ns)
     for operation in by_call:
@@ -105,31 +108,39 @@ def measure(
         ]
         result.append(_summarize(node, "", calm, longest_gap_ms=gap_ms))
 
-        for window in windows:
-            start_ns = window.start_ns
-            stop_ns = end_ns if window.stop_ns is None else window.stop_ns
-            inside = [  # a response after the heal is none during the fault
-                (
-                    operation,
-                    False
-                    if is_answered and window.stop_ns is not None and operation.last_ns >= window.stop_ns
-                    else is_answered,
-                )
-                for operation, is_answered in requests
-                if _is_affected(operation, is_answered, window)
-            ]
-            failed_ns = next(
-                (max(operation.call_ns, start_ns) for operation, is_answered in inside if is_answered is False), None
-            )
-            served_ns = next((when for when in answers if when >= stop_ns and window.stop_ns is not None), None)
-            timings = {
-                "longest_gap_ms": longest_silence_ms(answers, start_ns, stop_ns),
-                "first_failure_ms": None if failed_ns is None else (failed_ns - start_ns) / 1e6,
-                "first_success_ms": None if served_ns is None else (served_ns - stop_ns) / 1e6,
-                "failed_itself": node in window.nodes and not window.links,
-            }
-            result.append(_summarize(node, window.name, inside, **timings))
+        result += [_measure_during(window, node, requests, answers, end_ns) for window in windows]
     return result
+
+
+def _measure_during(
+    window: FaultWindow, node: str, requests: list[tuple[Operation, bool | None]], answers_ns: list[int], end_ns: int
+) -> NodeAvailability:
+    """Return a node's availability during one fault.
+
+    ``requests`` are its operations with whether each was answered. ``answers_ns`` are the sorted times of its
+    responses. A fault that never healed lasts until ``end_ns``.
+    """
+    start_ns = window.start_ns
+    stop_ns = end_ns if window.stop_ns is None else window.stop_ns
+    has_healed = window.stop_ns is not None
+
+    inside: list[tuple[Operation, bool | None]] = []
+    for operation, is_answered in requests:
+        if _is_affected(operation, is_answered, window):
+            answered_after_heal = is_answered and has_healed and operation.last_ns >= stop_ns
+            inside.append((operation, False if answered_after_heal else is_answered))
+
+    first_failure = next((operation for operation, is_answered in inside if is_answered is False), None)
+    served_again_ns = next((time_ns for time_ns in answers_ns if has_healed and time_ns >= stop_ns), None)
+    return _summarize(
+        node,
+        window.name,
+        inside,
+        longest_gap_ms=longest_silence_ms(answers_ns, start_ns, stop_ns),
+        first_failure_ms=None if first_failure is None else max(0, first_failure.call_ns - start_ns) / 1e6,
+        first_success_ms=None if served_again_ns is None else (served_again_ns - stop_ns) / 1e6,
+        failed_itself=node in window.nodes and not window.links,
+    )
 
 
 def _is_affected(operation: Operation, is_answered: bool | None, window: FaultWindow) -> bool:
@@ -154,21 +165,27 @@ def _calm_spans(start_ns: int, end_ns: int, windows: Sequence[FaultWindow]) -> l
 def _summarize(
     node: str, window: str, operations: Sequence[tuple[Operation, bool | None]], **timings: Any
 ) -> NodeAvailability:
-    flags = [(only_reads(operation), is_answered) for operation, is_answered in operations if is_answered is not None]
+    """Count how many of a node's operations were answered. Each comes with True, False or None (undecided)."""
+    reads: list[bool] = []
+    updates: list[bool] = []
+    for operation, is_answered in operations:
+        if is_answered is not None:
+            group = reads if only_reads(operation) else updates
+            group.append(is_answered)
+    decided = reads + updates
 
-    def share(*kinds: bool) -> float | None:
-        chosen = [is_answered for is_read, is_answered in flags if is_read in kinds]
-        return sum(chosen) / len(chosen) if chosen else None
+    def share(flags: list[bool]) -> float | None:
+        return sum(flags) / len(flags) if flags else None
 
     return NodeAvailability(
         node=node,
         window=window,
-        operations=len(flags),
-        answered=sum(is_answered for _, is_answered in flags),
-        share=share(True, False),
-        reads=share(True),
-        updates=share(False),
-        undecided=len(operations) - len(flags),
+        operations=len(decided),
+        answered=sum(decided),
+        share=share(decided),
+        reads=share(reads),
+        updates=share(updates),
+        undecided=len(operations) - len(decided),
         **timings,
     )
 
@@ -232,27 +249,41 @@ def cap_verdict(
     if not served or consistent is Valid.UNKNOWN:
         return CapVerdict(Label.UNKNOWN, _describe_unknown(bool(served), consistency, bool(evidence)), evidence)
 
-    cuts = {window.name for window in windows if window.links}
-    if consistent is Valid.NO:
-        anomaly = _describe_anomaly(windows, consistency)
-        if not windows:
-            return _verdict_without_faults(served, anomaly, outage_ms, rules)
-        unserved = _find_unserved(served, windows, by_best_kind=True)
-        if unserved:
-            nodes = ", ".join(dict.fromkeys(period.node for period in unserved))
-            sentence = f"Neither consistent nor available: requests to {nodes} went unanswered during a partition."
-            return CapVerdict(Label.NEITHER, sentence, f"{anomaly} {_describe_unserved(unserved, windows)}")
-        if not cuts:
-            sentence = "Inconsistent, though no node was cut off from the others."
-            return CapVerdict(Label.INCONSISTENT, sentence, anomaly)
-        kinds = " its reads or its updates" if partly_unserved else ""
-        sentence = f"Available and inconsistent: every node answered{kinds} during the partition, some incorrectly."
-        return CapVerdict(Label.AP, sentence, f"{anomaly} {evidence}".strip())
-
+    anomaly = _describe_anomaly(windows, consistency) if consistent is Valid.NO else ""
     if not windows:
-        return _verdict_without_faults(served, "", outage_ms, rules)
+        return _verdict_without_faults(served, anomaly, outage_ms, rules)
+    if anomaly:
+        return _inconsistent_verdict(served, windows, anomaly, evidence)
     if partly_unserved:
         return CapVerdict(Label.CP, "Consistent, partially unavailable (CP)", evidence)
+    return _unhurt_verdict(served, windows, outage_ms)
+
+
+def _inconsistent_verdict(
+    served: Sequence[NodeAvailability], windows: Sequence[FaultWindow], anomaly: str, partly_unserved: str
+) -> CapVerdict:
+    """Return the verdict over an inconsistent run with faults: whether it at least stayed available.
+
+    ``partly_unserved`` describes the nodes that left many requests unanswered, or is empty.
+    """
+    unserved = _find_unserved(served, windows, by_best_kind=True)
+    if unserved:
+        nodes = ", ".join(dict.fromkeys(period.node for period in unserved))
+        sentence = f"Neither consistent nor available: requests to {nodes} went unanswered during a partition."
+        return CapVerdict(Label.NEITHER, sentence, f"{anomaly} {_describe_unserved(unserved, windows)}")
+    if not any(window.links for window in windows):
+        return CapVerdict(Label.INCONSISTENT, "Inconsistent, though no node was cut off from the others.", anomaly)
+
+    kinds = " its reads or its updates" if partly_unserved else ""
+    sentence = f"Available and inconsistent: every node answered{kinds} during the partition, some incorrectly."
+    return CapVerdict(Label.AP, sentence, f"{anomaly} {partly_unserved}".strip())
+
+
+def _unhurt_verdict(
+    served: Sequence[NodeAvailability], windows: Sequence[FaultWindow], outage_ms: float | None
+) -> CapVerdict:
+    """Return the verdict over a consistent run with faults, in which no partition made a node unavailable."""
+    cuts = {window.name for window in windows if window.links}
     if cuts and not any(period.requests for period in served if period.window in cuts):
         return CapVerdict(Label.UNHURT, "Consistent; no client sent a request while links were cut.")
 
@@ -267,13 +298,13 @@ def cap_verdict(
     return CapVerdict(Label.UNHURT, sentence)
 
 
-def _describe_unknown(served: bool, consistency: Sequence[Result], unserved: bool) -> str:
+def _describe_unknown(has_operations: bool, consistency: Sequence[Result], was_unavailable: bool) -> str:
     """Describe a run whose consistency is unknown. A reason that a checker gives is not repeated."""
-    if unserved:
+    if was_unavailable:
         return "Partially unavailable, whether consistent or not"
-    why = ": no consistency was checked" if served else ": the history has no operations"
-    known = any(result.valid is Valid.UNKNOWN for result in consistency)
-    return f"Whether it was consistent is unknown{'' if known else why}."
+    why = ": no consistency was checked" if has_operations else ": the history has no operations"
+    checker_gave_reason = any(result.valid is Valid.UNKNOWN for result in consistency)
+    return f"Whether it was consistent is unknown{'' if checker_gave_reason else why}."
 
 
 def _verdict_without_faults(
@@ -290,7 +321,10 @@ def _verdict_without_faults(
     under_rules = f" under rule {', '.join(rules)}" if rules else ""
 
     if anomaly or unserved:
-        failures = " and ".join(["inconsistent"] * bool(anomaly) + ["unavailable"] * bool(unserved)).capitalize()
+        if anomaly and unserved:
+            failures = "Inconsistent and unavailable"
+        else:
+            failures = "Inconsistent" if anomaly else "Unavailable"
         return CapVerdict(
             Label.NEITHER, f"{failures}{under_rules or ' even without faults'}.", f"{anomaly} {evidence}".strip()
         )
@@ -306,45 +340,50 @@ def _verdict_without_faults(
 def _find_unserved(
     served: Sequence[NodeAvailability], windows: Sequence[FaultWindow], by_best_kind: bool
 ) -> list[NodeAvailability]:
-    """Return the nodes and windows in which a running node was unserved.
+    """Return the periods in which a running node served too little while links were cut.
 
-    With ``by_best_kind``, a node counts as served if it served either its reads or its updates.
+    It then answered a much smaller share of requests than without faults, or was silent for much of the period. With
+    ``by_best_kind``, its share of either reads or updates suffices.
     """
-    lengths = {
+    cut_lengths_ns = {
         window.name: None if window.stop_ns is None else window.stop_ns - window.start_ns
         for window in windows
         if window.links
     }
-    calm = {period.node: period for period in served if not period.window}
+    without_faults = {period.node: period for period in served if not period.window}
 
     unserved = []
     for period in served:
-        if period.window not in lengths or period.failed_itself or not period.requests:
+        if period.window not in cut_lengths_ns or period.failed_itself or not period.requests:
             continue
-        ratios = []
+        relative_shares = []
         for kind in ("reads", "updates") if by_best_kind else ("share",):
             share = getattr(period, kind)
-            usual = getattr(calm.get(period.node), kind, None)
+            usual = getattr(without_faults.get(period.node), kind, None)
             if share is not None:
-                ratios.append(share / usual if usual else share)
+                relative_shares.append(share / usual if usual else share)
 
-        waited = period.operations - period.answered > 1  # a single request may have been under way at the heal
-        length_ns = lengths[period.window]
+        several_unanswered = (
+            period.operations - period.answered > 1
+        )  # a single request may have been under way at the heal
+        length_ns = cut_lengths_ns[period.window]
         silent = length_ns is not None and (period.longest_gap_ms or 0) * 1e6 >= SILENT_SHARE * length_ns
-        if (waited and max(ratios, default=1.0) < SERVED_SHARE) or silent:
+        if (several_unanswered and max(relative_shares, default=1.0) < SERVED_SHARE) or silent:
             unserved.append(period)
     return unserved
 
 
 def _describe_unserved(unserved: Sequence[NodeAvailability], windows: Sequence[FaultWindow]) -> str:
     """Describe these nodes, with the length of the fault, because clients that wait send few requests."""
-    lengths = {w.name: f" of {_duration((w.stop_ns - w.start_ns) / 1e6)}" for w in windows if w.stop_ns is not None}
-    parts = [
-        f"during {period.window}, {period.node} {_describe_share(period)}; "
-        f"longest gap {_duration(period.longest_gap_ms or 0)}"
-        f"{lengths.get(period.window, '')}"
-        for period in unserved
-    ]
+    lengths_ms = {
+        window.name: (window.stop_ns - window.start_ns) / 1e6 for window in windows if window.stop_ns is not None
+    }
+    parts = []
+    for period in unserved:
+        gap = _duration(period.longest_gap_ms or 0)
+        if period.window in lengths_ms:
+            gap += f" of {_duration(lengths_ms[period.window])}"
+        parts.append(f"during {period.window}, {period.node} {_describe_share(period)}; longest gap {gap}")
     return f"{'; '.join(parts)}." if parts else ""
 
 
@@ -366,19 +405,28 @@ def _describe_anomaly(windows: Sequence[FaultWindow], consistency: Sequence[Resu
     result = next(result for result in consistency if result.valid is Valid.NO)
     text = f"{result.checker}: {', '.join(result.details.get('anomalies', {})) or 'not linearizable'}"
     counterexample = result.counterexample
-    nodes = (
-        sorted({operation.node for operation in counterexample.operations if operation.node})
-        if counterexample is not None
-        else []
-    )
-    text += f", seen at {', '.join(nodes)}" if nodes else ""
-    if counterexample is None or counterexample.at_ns is None or not windows:
+    if counterexample is None:
         return f"{text}."
 
-    during = " and ".join(window.name for window in windows if _inside(counterexample.at_ns, window))
-    healed = [(window.stop_ns, window.name) for window in windows if (window.stop_ns or NEVER) <= counterexample.at_ns]
-    after = f"after {max(healed)[1]} had healed" if healed else "outside of every fault"
-    return f"{text}, {f'during {during}' if during else after}."
+    nodes = sorted({operation.node for operation in counterexample.operations if operation.node})
+    if nodes:
+        text += f", seen at {', '.join(nodes)}"
+    if counterexample.at_ns is not None and windows:
+        text += f", {_relate_to_faults(counterexample.at_ns, windows)}"
+    return f"{text}."
+
+
+def _relate_to_faults(time_ns: int, windows: Sequence[FaultWindow]) -> str:
+    """Describe a time by the faults that were active then, or else by the last one that had healed."""
+    active = " and ".join(window.name for window in windows if _inside(time_ns, window))
+    if active:
+        return f"during {active}"
+
+    healed = [(window.stop_ns, window.name) for window in windows if (window.stop_ns or NEVER) <= time_ns]
+    if not healed:
+        return "outside of every fault"
+    _, last_healed = max(healed)
+    return f"after {last_healed} had healed"
 
 
 @dataclass(slots=True)
@@ -424,6 +472,11 @@ class Availability:
             ],
             "disturbed": list(self.disturbed),
         }
-        how = f"{'' if verdict.sentence.endswith('.') else ':'} {verdict.how}" if verdict.how else ""
-        sentence = f"{verdict.sentence}{how}{f' {DISTURBED}' if self.disturbed else ''}"
+
+        sentence = verdict.sentence
+        if verdict.how:
+            separator = " " if sentence.endswith(".") else ": "
+            sentence += separator + verdict.how
+        if self.disturbed:
+            sentence += f" {DISTURBED}"
         return Result(Valid.YES if served else Valid.UNKNOWN, self.name, sentence, details)

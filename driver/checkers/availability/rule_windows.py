@@ -18,7 +18,7 @@ def in_force_ns(fault: Mapping[str, Any]) -> int | None:
 
 
 def by_one_clock(results: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the results with ``in_force_ns`` of each fault as its ``start_ns``, for everything that is drawn."""
+    """Return a copy of results.json in which each fault starts when it took effect, not when it was requested."""
     faults = results.get("faults")
     if not isinstance(faults, list):
         return dict(results)
@@ -55,11 +55,12 @@ def rule_windows(
         stop_ns = window["stop_ns"]
         if ended_ns is not None and stop_ns is not None and stop_ns >= ended_ns:
             stop_ns = None  # taken away with the cluster
-        outside = ended_ns is not None and window["start_ns"] >= ended_ns
-        outside |= began_ns is not None and stop_ns is not None and stop_ns <= began_ns
-        throughout = began_ns is not None and window["start_ns"] <= began_ns and stop_ns is None
-        throughout = throughout and not (lasting_cuts and window["links"])
-        if window["name"].startswith(RULES_OF_FAULTS) or outside or throughout:
+        started_too_late = ended_ns is not None and window["start_ns"] >= ended_ns
+        stopped_too_early = began_ns is not None and stop_ns is not None and stop_ns <= began_ns
+        if window["name"].startswith(RULES_OF_FAULTS) or started_too_late or stopped_too_early:
+            continue
+        always_active = began_ns is not None and window["start_ns"] <= began_ns and stop_ns is None
+        if always_active and not (lasting_cuts and window["links"]):
             continue
 
         hits = format_rule_count(monitor or {}, window["name"], window["hits"])

@@ -11,7 +11,7 @@ import copy
 import dataclasses
 import time
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
@@ -51,38 +51,63 @@ def name_transaction(transaction: Transaction) -> str:
     )
 
 
+class _Link(NamedTuple):
+    """A step of a cycle, between two transactions. ``edge`` is its position in the graph."""
+
+    source: int
+    target: int
+    kind: Kind
+    edge: int
+
+
+_ORDER_KINDS = (Kind.PROCESS, Kind.REALTIME)
+_NO_REASON = (None, None, None)
+
+
+def _links_of(cycle: Cycle, graph: DependencyGraph) -> list[_Link]:
+    """Return the steps of a cycle. Process order and real time are transitive, so successive such steps are joined."""
+    links: list[_Link] = []
+    for edge in cycle.edges:
+        source = int(graph.source[edge])
+        kind = Kind(int(graph.kind[edge]))
+        if links and kind in _ORDER_KINDS and links[-1].kind == kind:
+            source = links.pop().source
+        links.append(_Link(source, int(graph.target[edge]), kind, edge))
+
+    # The last and the first step are successive, too.
+    if len(links) > 1 and links[0].kind in _ORDER_KINDS and links[-1].kind == links[0].kind:
+        last = links.pop()
+        links[0] = links[0]._replace(source=last.source)
+    return links
+
+
 def add_cycle(
     cycle: Cycle, graph: DependencyGraph, reasons: Sequence[Reason], live: Sequence[Transaction], anomalies: Anomalies
 ) -> None:
-    """Add the anomaly for a cycle, with its steps as sentences. Equal steps of process or time are joined."""
-    links: list[tuple[int, int, Kind, int]] = []
-    for edge in cycle.edges:
-        source = int(graph.source[edge])
-        target = int(graph.target[edge])
-        kind = Kind(int(graph.kind[edge]))
-        if links and kind >= Kind.PROCESS and links[-1][2] == kind:
-            source = links.pop()[0]
-        links.append((source, target, kind, edge))
-    if len(links) > 1 and links[0][2] == links[-1][2] >= Kind.PROCESS:
-        links[0] = (links.pop()[0], *links[0][1:])
+    """Add the anomaly for a cycle of transactions (``live``), with a sentence for each step."""
+    links = _links_of(cycle, graph)
+    steps = []
+    keys = []
+    for link in links:
+        reason = _NO_REASON if link.kind in _ORDER_KINDS else reasons[link.edge]
+        key, earlier_value, later_value = reason
+        steps.append(_describe_step(live[link.source], live[link.target], link.kind, key, earlier_value, later_value))
+        if reason != _NO_REASON:
+            keys.append(key)
 
-    link_reasons = [reasons[edge] if kind <= Kind.RW else (None, None, None) for _, _, kind, edge in links]
-    steps = [
-        _describe_step(live[before], live[after], kind, *reason)
-        for (before, after, kind, _), reason in zip(links, link_reasons, strict=True)
-    ]
-    names = [name_transaction(live[link[0]]) for link in links]
+    names = [name_transaction(live[link.source]) for link in links]
     anomalies.add(
         cycle.name,
         f"{cycle.name}: {' before '.join([*names, names[0]])}. " + "; ".join(steps),
-        tuple(link[0] for link in links),
-        key=next((reason[0] for reason in link_reasons if reason != (None, None, None)), None),
+        vertices=tuple(link.source for link in links),
+        key=keys[0] if keys else None,
         steps=tuple(steps),
-        edges=tuple((source, target, kind.name.lower()) for source, target, kind, _ in links),
+        edges=tuple((link.source, link.target, link.kind.name.lower()) for link in links),
     )
 
 
 def _describe_step(source: Transaction, target: Transaction, kind: Kind, key: Any, earlier: Any, later: Any) -> str:
+    """Explain why ``source`` precedes ``target``. ``earlier`` and ``later`` are the values of ``key`` involved."""
     a = name_transaction(source)
     b = name_transaction(target)
     if kind is Kind.WW:
@@ -154,7 +179,10 @@ def strongest_left(anomalies: Iterable[str]) -> list[str]:
     """Return the strongest levels that ``anomalies`` do not rule out: several if none of them implies another."""
     excluded = ruled_out(anomalies)
     remaining = [level for level in LEVELS if level not in excluded]
-    implied = {weaker for level in remaining for weaker in LEVELS[level][1]}
+    implied: set[str] = set()
+    for level in remaining:
+        _, weaker_levels = LEVELS[level]
+        implied.update(weaker_levels)
     return [level for level in remaining if level not in implied]
 
 
@@ -227,6 +255,10 @@ class RwRegister:
 def _check(
     name: str, expected: str, history: History, writer: str, analyse: Callable[[Transactions, Anomalies], Edges]
 ) -> Result:
+    """Check the isolation level ``expected`` as Elle does: infer dependencies between transactions, and find cycles.
+
+    ``writer`` is the name of the writing micro-operation. ``analyse`` infers the dependencies for that data type.
+    """
     started = time.perf_counter()
     transactions = parse_transactions(history.operations, writer)
     anomalies = Anomalies()
@@ -235,11 +267,12 @@ def _check(
     operations = [transaction.operation for transaction in transactions.live]
     ordering = [(*process_edges(operations), Kind.PROCESS), (*realtime_edges(operations), Kind.REALTIME)]
     graph = edges.freeze(len(operations), ordering)
+    # If a value was written twice, the dependencies are unreliable, and a cycle would prove nothing.
     search = CycleSearch() if _has_duplicate_writes(anomalies.counts) else find_cycles(graph)
     for cycle in search.cycles:
         add_cycle(cycle, graph, edges.reasons, transactions.live, anomalies)
 
-    ordered = sorted(anomalies.examples, key=lambda anomaly_name: (_GRAVITY.get(anomaly_name, 1), anomaly_name))
+    worst_first = sorted(anomalies.examples, key=lambda anomaly_name: (_GRAVITY.get(anomaly_name, 1), anomaly_name))
     names = anomalies.counts.keys() - _DUPLICATE_WRITES
     details: dict[str, Any] = {
         "expected": expected,
@@ -253,23 +286,22 @@ def _check(
         "problems": transactions.problems,
         "examples": [
             _anomaly_as_json(anomaly, transactions)
-            for anomaly_name in ordered
+            for anomaly_name in worst_first
             for anomaly in anomalies.examples[anomaly_name]
         ],
     }
 
-    valid, sentence, violation = _verdict(
-        expected, {anomaly_name: anomalies.examples[anomaly_name][0] for anomaly_name in ordered}, transactions, details
-    )
-    counterexample = None
-    if violation is not None:
-        involved = _operations_of(violation, transactions)
-        last_ns = max((operation.return_ns for operation in involved if operation.return_ns is not None), default=None)
-        picture = draw_timeline(involved)
-        counterexample = Counterexample(
-            tuple(involved), _describe_anomaly(violation, transactions), violation.key, last_ns, picture
-        )
+    first_examples = {anomaly_name: anomalies.examples[anomaly_name][0] for anomaly_name in worst_first}
+    valid, sentence, violation = _verdict(expected, first_examples, transactions, details)
+    counterexample = None if violation is None else _counterexample_of(violation, transactions)
     return Result(valid, name, sentence, details, counterexample, time.perf_counter() - started)
+
+
+def _counterexample_of(anomaly: Anomaly, transactions: Transactions) -> Counterexample:
+    involved = _operations_of(anomaly, transactions)
+    last_ns = max((operation.return_ns for operation in involved if operation.return_ns is not None), default=None)
+    sentence = _describe_anomaly(anomaly, transactions)
+    return Counterexample(tuple(involved), sentence, anomaly.key, last_ns, draw_timeline(involved))
 
 
 def _has_duplicate_writes(anomalies: Iterable[str]) -> bool:
@@ -278,7 +310,11 @@ def _has_duplicate_writes(anomalies: Iterable[str]) -> bool:
 
 
 def _decide_by_search(result: Result, history: History, level: str, search_s: float) -> Result:
-    """Decide by search whether there is an order, if inference did not rule out the level, and update the result."""
+    """Confirm or refute a result without anomalies, by searching for an order of all transactions.
+
+    The inferred dependencies of registers are incomplete, so the lack of a cycle alone is not a proof. ``result`` is
+    changed in place and returned.
+    """
     details = result.details
     if result.valid is Valid.NO or details["skipped"] or not details["transactions"]:
         return result
@@ -317,11 +353,12 @@ def _decide_by_search(result: Result, history: History, level: str, search_s: fl
 
 
 def _anomaly_as_json(anomaly: Anomaly, transactions: Transactions) -> dict[str, Any]:
+    """Return an anomaly for results.json. A cycle has its transactions, and edges between their positions."""
     position = {vertex: number for number, vertex in enumerate(dict.fromkeys(anomaly.vertices))}
-    cycle = {  # for drawing: its transactions, and edges between their positions
+    involved = [transactions.live[vertex] for vertex in position]
+    cycle = {
         "transactions": [
-            [name_transaction(transaction), name_operation(transaction.operation)]
-            for transaction in map(transactions.live.__getitem__, position)
+            [name_transaction(transaction), name_operation(transaction.operation)] for transaction in involved
         ],
         "edges": [[position[source], position[target], kind] for source, target, kind in anomaly.edges],
     }
@@ -346,32 +383,34 @@ def _describe_anomaly(anomaly: Anomaly, transactions: Transactions) -> str:
 
 
 def _verdict(
-    expected: str, first: Mapping[str, Anomaly], transactions: Transactions, details: Mapping[str, Any]
+    expected: str, examples: Mapping[str, Anomaly], transactions: Transactions, details: Mapping[str, Any]
 ) -> tuple[Valid, str, Anomaly | None]:
-    """Return the verdict, its message, and the anomaly to show. ``first`` has one of each name, the worst first."""
+    """Return the verdict on the level ``expected``, its message, and the anomaly to show.
+
+    ``examples`` has one anomaly of each name that was found, the worst first.
+    """
     strongest = " or ".join(details["not_ruled_out"]) or "none"
     problem = next(iter(transactions.problems), "")
-    forbidden = [name for name in first if name in LEVELS[expected][0]]
+    forbidden_by_level, _ = LEVELS[expected]
+    forbidden = [name for name in examples if name in forbidden_by_level]
 
-    if _has_duplicate_writes(first):
-        why = next(anomaly.sentence for name, anomaly in first.items() if name in _DUPLICATE_WRITES)
+    if _has_duplicate_writes(examples):
+        why = next(anomaly.sentence for name, anomaly in examples.items() if name in _DUPLICATE_WRITES)
         return Valid.UNKNOWN, f"the transactions cannot be checked: {why}", None
     if not transactions.live:
-        return Valid.UNKNOWN, f"there is no transaction to check{problem and f': {problem}'}", None
+        reason = f": {problem}" if problem else ""
+        return Valid.UNKNOWN, f"there is no transaction to check{reason}", None
     if forbidden == ["garbage-read"] and transactions.skipped:
-        without = f"Without it: {first[forbidden[0]].sentence}"
+        without = f"Without it: {examples[forbidden[0]].sentence}"
         return Valid.UNKNOWN, f"unknown: {problem}, and may have written what was read. {without}", None
     if forbidden:
         summary = f"found {', '.join(forbidden)}; the strongest level not ruled out is {strongest}"
-        return (
-            Valid.NO,
-            f"not {expected}: {summary}. {_describe_anomaly(first[forbidden[0]], transactions)}",
-            first[forbidden[0]],
-        )
+        worst = examples[forbidden[0]]
+        return Valid.NO, f"not {expected}: {summary}. {_describe_anomaly(worst, transactions)}", worst
     if transactions.skipped or details["search_bounded"]:
         why = problem or "the search for cycles met its bound"
         return Valid.UNKNOWN, f"the checked transactions have no anomaly that {expected} forbids, but {why}", None
-    return Valid.YES, f"{_describe_allowed(expected, first)}; the strongest level not ruled out is {strongest}", None
+    return Valid.YES, f"{_describe_allowed(expected, examples)}; the strongest level not ruled out is {strongest}", None
 
 
 def _describe_allowed(level: str, anomalies: Collection[str]) -> str:
@@ -401,7 +440,7 @@ def decide(
             return Valid.YES, ""
         return Valid.UNKNOWN, f"a search for one is for at most {MOST} of them"
 
-    result = search(operations, registers, Limits(timeout_s, 1000))
+    result = search(operations, registers, Limits(timeout_s, memory_mb=1000))
     if result.valid is Valid.YES or level == "strict-serializable":
         return result.valid, result.reason
     if level not in SHOWN_BY_SEARCH:
@@ -413,7 +452,7 @@ def decide(
         dataclasses.replace(operation, call_ns=0, return_ns=None if operation.return_ns is None else 1, index=number)
         for number, operation in enumerate(sorted(operations, key=lambda operation: operation.call_ns))
     ]
-    result = search(concurrent, model, Limits(timeout_s, 1000))
+    result = search(concurrent, model, Limits(timeout_s, memory_mb=1000))
     return result.valid, result.reason
 
 
@@ -421,14 +460,17 @@ class _Sessions(MultiRegister):
     """Registers, and the completed transactions per process, each of which must follow its earlier ones."""
 
     def __init__(self, operations: Sequence[Operation], registers: MultiRegister) -> None:
+        """Note for each transaction its process, how many must precede it there, and whether later ones wait for it."""
         super().__init__()
         self._registers = registers
         self._earlier: dict[int, tuple[Any, int, bool]] = {}
         counts: dict[Any, int] = {}
         for number, operation in enumerate(sorted(operations, key=lambda operation: operation.call_ns)):
-            counted = operation.return_ns is not None and super().prepare(operation) is not None
-            self._earlier[number] = (operation.process, counts.get(operation.process, 0), counted)
-            counts[operation.process] = counts.get(operation.process, 0) + counted
+            predecessors = counts.get(operation.process, 0)
+            is_awaited = operation.return_ns is not None and super().prepare(operation) is not None
+            self._earlier[number] = (operation.process, predecessors, is_awaited)
+            if is_awaited:
+                counts[operation.process] = predecessors + 1
 
     def at_first(self, key: Any) -> Any:
         return self._registers.at_first(key)
@@ -450,14 +492,18 @@ class _Sessions(MultiRegister):
         return False
 
     def step(self, state: Any, operation: Any) -> Any:
+        """Apply a transaction to the registers, or return ILLEGAL if it is not the next one of its process.
+
+        The state has the registers' values, and the number of completed transactions of each process.
+        """
         values, done = state
-        steps, (process, earlier, counted) = operation
+        steps, (process, predecessors, is_awaited) = operation
         completed = dict(done)
-        if completed.get(process, 0) != earlier:
+        if completed.get(process, 0) != predecessors:
             return ILLEGAL
         after = super().step(values, steps)
         if after is ILLEGAL:
             return ILLEGAL
-        if counted:
-            completed[process] = earlier + 1
+        if is_awaited:
+            completed[process] = predecessors + 1
         return after, frozenset(completed.items())

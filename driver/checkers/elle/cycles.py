@@ -68,30 +68,32 @@ class _Component:
 
 
 def find_cycles(graph: DependencyGraph) -> CycleSearch:
-    """Return one short cycle of each kind, for each strongly connected component of each tier.
+    """Return one short cycle of each of Adya's classes (G0, G1c, …) in each strongly connected component.
 
-    In a component, a kind is searched only if nothing worse (by kind and tier) was found there. G0, G1c and G-single
-    without process or real-time edges are always searched.
+    The graph is searched in three tiers: dependencies alone, then with process order, then also with real time. A class
+    is skipped in a component that has a cycle at least as bad, except for G0, G1c and G-single in the first tier.
     """
     search = CycleSearch()
     known: list[tuple[int, int, int]] = []  # (class, tier, one vertex of it)
-    for tier, extra in enumerate(_TIER_EDGES):
-        if not np.any(graph.kind >= Kind.PROCESS) and tier:
-            break
-        mask = _WW | _WR | _RW | extra
+    for tier, order_edges in enumerate(_TIER_EDGES):
+        if tier and not np.any(graph.kind >= Kind.PROCESS):
+            break  # further tiers would add no edges
+        mask = _WW | _WR | _RW | order_edges
         parts = components(graph, mask)
         if len(parts) > MAX_COMPONENTS:
-            parts = parts[: MAX_COMPONENTS - 1] + parts[-1:]
+            parts = parts[: MAX_COMPONENTS - 1] + parts[-1:]  # the smallest ones, and the largest
             search.bounded = True
 
         for part in _extract_components(graph, mask, parts):
             inside = set(part.vertices.tolist()) if known else set()
-            known_here = [(kind, level) for kind, level, vertex in known if vertex in inside]
+            known_here = [(kind, known_tier) for kind, known_tier, vertex in known if vertex in inside]
             for kind in range(len(CLASSES)):
-                always = tier == 0 and kind <= _G_SINGLE
-                if not always and any(k <= kind and level <= tier for k, level in known_here):
+                is_always_searched = tier == 0 and kind <= _G_SINGLE
+                if not is_always_searched and any(
+                    known_kind <= kind and known_tier <= tier for known_kind, known_tier in known_here
+                ):
                     continue
-                edges = _search_class(part, kind, extra, search)
+                edges = _search_class(part, kind, order_edges, search)
                 if edges is not None:
                     known_here.append((kind, tier))
                     known.append((kind, tier, int(graph.source[edges[0]])))
@@ -100,27 +102,30 @@ def find_cycles(graph: DependencyGraph) -> CycleSearch:
 
 
 def _extract_components(graph: DependencyGraph, mask: int, parts: list[Integers]) -> Iterator[_Component]:
-    """Yield each component with its inner edges. All edges are split in one pass."""
+    """Yield each set of vertices in ``parts`` as a separate graph, with its inner edges of the kinds in ``mask``.
+
+    The vertices of each are renumbered from 0.
+    """
     if not parts:
         return
-    label = np.full(graph.vertices, -1, dtype=np.int64)
-    local = np.zeros(graph.vertices, dtype=np.int64)
+    component_of = np.full(graph.vertices, -1, dtype=np.int64)
+    local_number = np.zeros(graph.vertices, dtype=np.int64)
     for number, vertices in enumerate(parts):
-        label[vertices] = number
-        local[vertices] = np.arange(len(vertices))
+        component_of[vertices] = number
+        local_number[vertices] = np.arange(len(vertices))
 
     # Keep the edges inside of a component, sorted by component.
     chosen = graph.only(mask)
-    source_label = label[graph.source[chosen]]
-    chosen = chosen[(source_label >= 0) & (source_label == label[graph.target[chosen]])]
-    source_label = label[graph.source[chosen]]
-    chosen = chosen[np.argsort(source_label, kind="stable")]
-    bounds = np.searchsorted(np.sort(source_label), np.arange(len(parts) + 1))
+    source_component = component_of[graph.source[chosen]]
+    chosen = chosen[(source_component >= 0) & (source_component == component_of[graph.target[chosen]])]
+    source_component = component_of[graph.source[chosen]]
+    chosen = chosen[np.argsort(source_component, kind="stable")]
+    bounds = np.searchsorted(np.sort(source_component), np.arange(len(parts) + 1))
 
     for number, vertices in enumerate(parts):
         position = chosen[bounds[number] : bounds[number + 1]]
-        source = local[graph.source[position]]
-        target = local[graph.target[position]]
+        source = local_number[graph.source[position]]
+        target = local_number[graph.target[position]]
         bit = np.left_shift(np.int64(1), graph.kind[position])
         out: list[list[tuple[int, int, int]]] = [[] for _ in vertices]
         rows = zip(source.tolist(), target.tolist(), position.tolist(), bit.tolist(), strict=True)
@@ -130,28 +135,37 @@ def _extract_components(graph: DependencyGraph, mask: int, parts: list[Integers]
 
 
 def _search_class(part: _Component, kind: int, extra: int, search: CycleSearch) -> tuple[int, ...] | None:
+    """Return the edges of a cycle of one of Adya's classes, or None. ``extra`` is a mask of further allowed edges."""
     if kind in _CLOSED:
         needed, allowed = _CLOSED[kind]
         return _find_cycle_with(part, needed, allowed | extra, search)
     if kind == _G_SINGLE:
         return _find_single_rw_cycle(part, _WW | _WR | extra, search)
+    return _find_nonadjacent_cycle(part, extra, search)
 
-    # G-nonadjacent: in the product, vertex v is v if the last edge was not rw, and v + count if it was
+
+def _find_nonadjacent_cycle(part: _Component, extra: int, search: CycleSearch) -> tuple[int, ...] | None:
+    """Return a cycle that has read-write (rw) edges, but never two in a row, or None.
+
+    Each vertex v gets a copy, v + count, which means "reached by an rw edge". No rw edge leaves a copy, so every cycle
+    of the doubled graph obeys the rule.
+    """
     count = len(part.vertices)
     plain = part.edges(_WW | _WR | extra)
     rw = part.edges(_RW)
     source = np.concatenate([part.source[plain], part.source[plain] + count, part.source[rw]])
     target = np.concatenate([part.target[plain], part.target[plain], part.target[rw] + count])
     labels = strong_labels(2 * count, source, target)
-    inside = rw[labels[part.source[rw]] == labels[part.target[rw] + count]]
-    return _shortest_cycle(part, inside, _WW | _WR | extra, search, alternate=True)
+    rw_on_cycles = rw[labels[part.source[rw]] == labels[part.target[rw] + count]]
+    return _shortest_cycle(part, rw_on_cycles, _WW | _WR | extra, search, alternate=True)
 
 
 def _find_cycle_with(part: _Component, needed: int, allowed: int, search: CycleSearch) -> tuple[int, ...] | None:
-    """Return a cycle of ``allowed`` edges with one of ``needed``, which is then inside a component, or None."""
+    """Return a cycle of ``allowed`` edges with at least one ``needed`` edge, or None. Both are masks of kinds."""
     chosen = part.edges(allowed)
     labels = strong_labels(len(part.vertices), part.source[chosen], part.target[chosen])
     candidates = part.edges(needed)
+    # An edge is on a cycle exactly if both its ends are in one strongly connected component.
     inside = candidates[labels[part.source[candidates]] == labels[part.target[candidates]]]
     return _shortest_cycle(part, inside, allowed, search)
 
@@ -162,6 +176,7 @@ def _shortest_cycle(
     """Return the shortest cycle through one of the first ``closing`` edges (each is known to be on a cycle)."""
     best: tuple[int, ...] | None = None
     for edge in closing[:MAX_STARTS].tolist():
+        # The cycle is this edge and a path back, so only a path of this length can improve on the best.
         limit = None if best is None else len(best) - 2
         path = _shortest_path(
             part, int(part.target[edge]), int(part.source[edge]), allowed, search, limit, alternate=alternate
@@ -169,25 +184,27 @@ def _shortest_cycle(
         if path is not None and (best is None or len(path) + 1 < len(best)):
             best = (int(part.position[edge]), *path)
         if best is not None and (len(best) == 2 or search.steps_left <= 0):
-            break
+            break  # no cycle is shorter than 2, or the budget is spent
     return best
 
 
 def _find_single_rw_cycle(part: _Component, allowed: int, search: CycleSearch) -> tuple[int, ...] | None:
-    """Return a cycle with exactly one rw edge, or None. The path back consists of ``allowed`` edges."""
+    """Return a cycle of one read-write (rw) edge and a path back over ``allowed`` edges, or None."""
     chosen = part.edges(allowed)
     rw = part.edges(_RW)
     count = len(part.vertices)
-    labels = strong_labels(count, part.source[chosen], part.target[chosen])
-    same = labels[part.source[rw]] == labels[part.target[rw]]
-    if np.any(same):
-        return _shortest_cycle(part, rw[same], allowed, search)
+    component_of = strong_labels(count, part.source[chosen], part.target[chosen])
 
-    # A path back exists only from a lower rank to a higher one. Close ranks are tried first.
-    rank = _ranks(labels, part.source[chosen], part.target[chosen])
-    possible = rw[rank[labels[part.target[rw]]] < rank[labels[part.source[rw]]]]
-    span = rank[labels[part.source[possible]]] - rank[labels[part.target[possible]]]
-    ranks = rank[labels].tolist()
+    # Within a strongly connected component of the allowed edges, a path back is certain.
+    within_component = component_of[part.source[rw]] == component_of[part.target[rw]]
+    if np.any(within_component):
+        return _shortest_cycle(part, rw[within_component], allowed, search)
+
+    # Otherwise it can only lead upwards in the components' topological order. Short distances are tried first.
+    rank = _ranks(component_of, part.source[chosen], part.target[chosen])[component_of]
+    possible = rw[rank[part.target[rw]] < rank[part.source[rw]]]
+    span = rank[part.source[possible]] - rank[part.target[possible]]
+    ranks = rank.tolist()
     for edge in possible[np.argsort(span, kind="stable")].tolist():
         if search.steps_left <= 0:
             search.bounded = True
@@ -199,12 +216,14 @@ def _find_single_rw_cycle(part: _Component, allowed: int, search: CycleSearch) -
 
 
 def _ranks(labels: Integers, source: Integers, target: Integers) -> Integers:
-    """Return a rank for each component that increases along every path."""
-    sorter = TopologicalSorter[int](dict.fromkeys(range(int(labels.max()) + 1), ()))
+    """Return each component's position in a topological order. ``labels`` has the component of each vertex."""
+    component_count = int(labels.max()) + 1
+    sorter = TopologicalSorter[int](dict.fromkeys(range(component_count), ()))
     for earlier, later in {*zip(labels[source].tolist(), labels[target].tolist(), strict=True)}:
         if earlier != later:
             sorter.add(later, earlier)
-    return np.argsort(np.array([*sorter.static_order()], dtype=np.int64))
+    order = np.array([*sorter.static_order()], dtype=np.int64)
+    return np.argsort(order)  # inverts the permutation
 
 
 def _shortest_path(
@@ -224,8 +243,9 @@ def _shortest_path(
     along every allowed edge, so vertices above the goal's rank are skipped. ``limit`` is the maximum length of
     interest.
     """
+    # A state is (vertex, whether it was reached by an rw edge). Each maps to the state and the edge before it.
     reached_from: dict[tuple[int, bool], tuple[tuple[int, bool], int]] = {}
-    first = (start, alternate)  # the previous edge was rw
+    first = (start, alternate)
     depth = {first: 0}
     queue = deque([first])
     while queue:
@@ -237,7 +257,8 @@ def _shortest_path(
         search.steps_left -= len(part.out[vertex])
         for target, position, bit in part.out[vertex]:
             is_rw = bit == _RW
-            if not bit & allowed and not (alternate and is_rw and not after_rw):
+            is_usable = bit & allowed or (alternate and is_rw and not after_rw)
+            if not is_usable:
                 continue
             if ranks is not None and ranks[target] >= ranks[goal] and target != goal:
                 continue

@@ -45,26 +45,26 @@ def realtime_edges(
     so the total cost is O(n * concurrency) (Elle, section 5.1). A call at the time of a return counts as concurrent.
     Edges lead to an operation without a return, but none start from it.
     """
-    events: list[tuple[int, int, int]] = []
+    events: list[tuple[int, bool, int]] = []  # (time, whether it is a return, operation)
     for position in range(len(operations)) if positions is None else positions:
         operation = operations[position]
-        events.append((operation.call_ns, 0, position))
+        events.append((operation.call_ns, False, position))
         if operation.return_ns is not None and operation.ok:
-            events.append((max(operation.return_ns, operation.call_ns), 1, position))
+            events.append((max(operation.return_ns, operation.call_ns), True, position))
     events.sort()
 
     frontier: set[int] = set()
-    before: dict[int, tuple[int, ...]] = {}
+    predecessors_of: dict[int, tuple[int, ...]] = {}
     source: list[int] = []
     target: list[int] = []
     for _, is_return, position in events:
         if is_return:
-            frontier.difference_update(before.pop(position))
+            frontier.difference_update(predecessors_of.pop(position))
             frontier.add(position)
         else:
-            seen = before[position] = tuple(frontier)
-            source.extend(seen)
-            target.extend([position] * len(seen))
+            predecessors = predecessors_of[position] = tuple(frontier)
+            source.extend(predecessors)
+            target.extend([position] * len(predecessors))
     return np.array(source, dtype=np.int64), np.array(target, dtype=np.int64)
 
 
@@ -136,6 +136,7 @@ def components(graph: DependencyGraph, mask: int) -> list[Integers]:
     if not len(inside):
         return []
 
+    # Sort the vertices by component, and cut where the component changes.
     order = inside[np.argsort(labels[inside], kind="stable")]
     cuts = np.flatnonzero(np.diff(labels[order])) + 1
     return sorted(np.split(order, cuts), key=len)

@@ -26,24 +26,29 @@ def first_cycle(order: Order) -> list[Hashable] | None:
     try:
         TopologicalSorter(order).prepare()
     except CycleError as error:
-        return list(reversed(error.args[1]))  # it takes the values for those that come before the key
+        # The sorter takes the mapped values for predecessors, not successors, so its cycle is reversed.
+        _, cycle = error.args
+        return list(reversed(cycle))
     return None
 
 
 def without_implied(order: Order, first: Any = None) -> dict[Any, set[Any]]:
-    """Return the order without pairs (``first``, version) that another predecessor of the version already implies."""
-    followed = {later for earlier, laters in order.items() if earlier != first for later in laters}
+    """Return a copy of ``order`` (value -> later values) without redundant edges from the initial value ``first``.
+
+    If a is before b, the edge from ``first`` to b says nothing new, because ``first`` is before a, too.
+    """
     kept = {earlier: set(laters) for earlier, laters in order.items() if earlier != first}
+    followed: set[Any] = set().union(*kept.values())
     if first in order:
         kept[first] = {later for later in order[first] if later not in followed}
     return kept
 
 
 @dataclass(slots=True)
-class _Key:
-    """The data on one key. ``first`` is its initial value."""
+class _RegisterHistory:
+    """The data on one key. ``initial`` is its value before any write."""
 
-    first: Any = None
+    initial: Any = None
     writer: dict[Any, int] = field(default_factory=dict)  # value -> live transaction
     aborted: dict[Any, int] = field(default_factory=dict)  # value -> aborted transaction
     intermediate: set[Any] = field(default_factory=set)  # values that their own transaction overwrote
@@ -71,12 +76,13 @@ def analyse_rw_register(
     for name, key in keys.items():
         _report_uncommitted_reads(name, key, transactions, anomalies)
 
+        # The user's guarantees order the transactions on this key, and thereby its values.
         touching = sorted(key.touched)
         if linearizable_keys:
-            _order_by(key, zip(*realtime_edges(operations, touching), strict=True))
+            _order_versions_by(key, zip(*realtime_edges(operations, touching), strict=True))
         if sequential_keys:
             pairs = zip(*process_edges([operations[number] for number in touching]), strict=True)
-            _order_by(key, ((touching[source], touching[target]) for source, target in pairs))
+            _order_versions_by(key, ((touching[source], touching[target]) for source, target in pairs))
 
         cycle = first_cycle(key.order)
         if cycle:
@@ -89,16 +95,19 @@ def analyse_rw_register(
     return edges
 
 
-def _gather_aborted(transactions: Transactions, at_first: Callable[[Any], Any]) -> dict[Any, _Key]:
-    keys: dict[Any, _Key] = {}
+def _gather_aborted(transactions: Transactions, at_first: Callable[[Any], Any]) -> dict[Any, _RegisterHistory]:
+    """Return the keys that aborted transactions tried to write, each with those values and their transactions."""
+    keys: dict[Any, _RegisterHistory] = {}
     for number, aborted in enumerate(transactions.aborted):
         for f, name, value in aborted.micro:
             if f == WRITE:
-                keys.setdefault(name, _Key(at_first(name))).aborted[value] = number
+                keys.setdefault(name, _RegisterHistory(at_first(name))).aborted[value] = number
     return keys
 
 
-def _collect_keys(transactions: Transactions, anomalies: Anomalies, at_first: Callable[[Any], Any]) -> dict[Any, _Key]:
+def _collect_keys(
+    transactions: Transactions, anomalies: Anomalies, at_first: Callable[[Any], Any]
+) -> dict[Any, _RegisterHistory]:
     """Return the writes, reads and inferred version order of each key. Report anomalies within a transaction."""
     keys = _gather_aborted(transactions, at_first)
     for number, transaction in enumerate(transactions.live):
@@ -107,38 +116,53 @@ def _collect_keys(transactions: Transactions, anomalies: Anomalies, at_first: Ca
         for f, name, value in transaction.micro:
             key = keys.get(name)
             if key is None:
-                key = keys[name] = _Key(at_first(name))
+                key = keys[name] = _RegisterHistory(at_first(name))
             if f == WRITE:
-                if value in key.writer or value in key.aborted or value == key.first:
-                    sentence = f"{show(value)} was written to {show(name)} " + (
-                        "and cannot be told from the initial state"
-                        if value == key.first
-                        else "more than once, so its writer cannot be told"
-                    )
-                    anomalies.add("duplicate-writes", sentence, (number, key.writer.get(value, number)), key=name)
-                key.writer[value] = number
+                _record_writer(name, key, value, number, anomalies)
                 if name in own:
                     key.intermediate.add(own[name])
                 if name in own or (name in current and current[name] != value):
+                    # The value that the transaction had read or written comes before the new one.
                     key.order.setdefault(current[name], set()).add(value)
                 own[name] = value
-            elif not transaction.known_reads:
-                continue
+            elif not transaction.acknowledged:
+                continue  # the response was lost
             elif name not in current:
                 key.readers.setdefault(value, []).append(number)
             elif current[name] != value:
                 steps = f"its own earlier steps imply {show(current[name])}"
                 anomalies.add("internal", f"read {show(name)} as {show(value)} where {steps}", (number,), key=name)
                 # Weak levels allow a second read to differ, but its value must be a committed one too.
-                if name not in own and key.readers.get(value, [])[-1:] != [number]:
+                is_listed = key.readers.get(value, [])[-1:] == [number]
+                if name not in own and not is_listed:
                     key.readers.setdefault(value, []).append(number)
             current[name] = value
-            key.touched.setdefault(number, [value, value])[1] = value
+            first_and_last = key.touched.setdefault(number, [value, value])
+            first_and_last[-1] = value
     return keys
 
 
-def _report_uncommitted_reads(name: Any, key: _Key, transactions: Transactions, anomalies: Anomalies) -> None:
-    writers = {number for number in key.writer.values() if transactions.live[number].known_reads}
+def _record_writer(name: Any, key: _RegisterHistory, value: Any, number: int, anomalies: Anomalies) -> None:
+    """Note that transaction ``number`` wrote ``value``. Report it if the value then has no unique origin."""
+    problem = ""
+    if value == key.initial:
+        problem = "and cannot be told from the initial state"
+    elif value in key.writer or value in key.aborted:
+        problem = "more than once, so its writer cannot be told"
+    if problem:
+        sentence = f"{show(value)} was written to {show(name)} {problem}"
+        anomalies.add("duplicate-writes", sentence, (number, key.writer.get(value, number)), key=name)
+    key.writer[value] = number
+
+
+def _report_uncommitted_reads(
+    name: Any, key: _RegisterHistory, transactions: Transactions, anomalies: Anomalies
+) -> None:
+    """Compare the readers of each value of a key with its writer, and report the anomalies that need no cycle.
+
+    Readers and writers are numbers of transactions. G1a and G1b are Adya's names for aborted and intermediate reads.
+    """
+    writers = {number for number in key.writer.values() if transactions.live[number].acknowledged}
     for value, readers in key.readers.items():
         read = f"read {show(name)} as {show(value)}"
         writer = key.writer.get(value)
@@ -154,7 +178,7 @@ def _report_uncommitted_reads(name: Any, key: _Key, transactions: Transactions, 
         if writer in readers and writer is not None:
             anomalies.add("future-read", f"{read}, which it wrote only afterwards", (writer,), key=name)
 
-        if writer is not None or value == key.first:
+        if writer is not None or value == key.initial:
             continue
         if value not in key.aborted:
             anomalies.add("garbage-read", f"{read}, which no client wrote", (readers[0],), key=name)
@@ -166,41 +190,51 @@ def _report_uncommitted_reads(name: Any, key: _Key, transactions: Transactions, 
             anomalies.add("dirty-update", sentence, (updaters[0],), aborted=aborted, key=name)
 
 
-def _order_by(key: _Key, pairs: Iterable[tuple[int, int]]) -> None:
-    """Order the versions of this key as the transactions in ``pairs``."""
+def _order_versions_by(key: _RegisterHistory, pairs: Iterable[tuple[int, int]]) -> None:
+    """For each pair of ordered transactions, put the first one's last value before the second one's first value."""
     for source, target in pairs:
-        earlier = key.touched[source][1]
-        later = key.touched[target][0]
+        _, earlier = key.touched[source]
+        later, _ = key.touched[target]
         if earlier != later:
             key.order.setdefault(earlier, set()).add(later)
-            if later == key.first:  # the initial value came back: this adds a cycle, which is reported
+            if later == key.initial:  # the initial value came back: this adds a cycle, which is reported
                 key.order.setdefault(later, set()).add(earlier)
 
 
-def _add_dependencies(name: Any, key: _Key, transactions: Transactions, edges: Edges) -> None:
-    """Add the wr, ww and rw edges that follow from the version order of one key."""
+def _add_dependencies(name: Any, key: _RegisterHistory, transactions: Transactions, edges: Edges) -> None:
+    """Add the write-read, write-write and read-write edges that follow from the order of one key's values."""
+    # The writer of a value precedes its readers.
     for value, readers in key.readers.items():
-        for number in readers if value in key.writer else ():
-            edges.add(key.writer[value], number, Kind.WR, name, value, None)
+        if value in key.writer:
+            for number in readers:
+                edges.add(key.writer[value], number, Kind.WR, name, value, None)
 
-    order = without_implied(key.order, key.first)
-    followed = {value for later in order.values() for value in later}
-    for earlier, later in ((earlier, later) for earlier, laters in order.items() for later in laters):
-        target = key.writer.get(later)
-        if target is None or earlier == key.first:
-            continue
-        if earlier in key.writer:
-            edges.add(key.writer[earlier], target, Kind.WW, name, earlier, later)
-        for number in key.readers.get(earlier, ()):
-            edges.add(number, target, Kind.RW, name, earlier, later)
+    # The writer and the readers of a value precede the writer of a later one.
+    order = without_implied(key.order, key.initial)
+    for earlier, laters in order.items():
+        for later in laters:
+            target = key.writer.get(later)
+            if target is None or earlier == key.initial:
+                continue
+            if earlier in key.writer:
+                edges.add(key.writer[earlier], target, Kind.WW, name, earlier, later)
+            for number in key.readers.get(earlier, ()):
+                edges.add(number, target, Kind.RW, name, earlier, later)
 
-    # Readers of the initial value come before the writers of all versions that may have been the first.
-    observed = key.readers.keys() | followed
-    first_writes = [
-        (number, value)
-        for value, number in key.writer.items()
-        if (value not in followed or value in order.get(key.first, ()))
-        and (transactions.live[number].known_reads or value in observed)
-    ]
-    for reader, writer, value in transactions.pairs(key.readers.get(key.first, ()), first_writes):
-        edges.add(reader, writer, Kind.RW, name, key.first, value)
+    _add_initial_dependencies(name, key, order, transactions, edges)
+
+
+def _add_initial_dependencies(
+    name: Any, key: _RegisterHistory, order: Order, transactions: Transactions, edges: Edges
+) -> None:
+    """Put the readers of a key's initial value before the writers of all values that may have been the first."""
+    has_predecessor: set[Any] = set().union(*order.values())
+    first_writes = []
+    for value, number in key.writer.items():
+        may_be_first = value not in has_predecessor or value in order.get(key.initial, ())
+        took_effect = transactions.live[number].acknowledged or value in key.readers or value in has_predecessor
+        if may_be_first and took_effect:
+            first_writes.append((number, value))
+
+    for reader, writer, value in transactions.pairs(key.readers.get(key.initial, ()), first_writes):
+        edges.add(reader, writer, Kind.RW, name, key.initial, value)

@@ -52,11 +52,11 @@ Micro = tuple[str, Any, Any]
 
 @dataclass(slots=True, eq=False)
 class Transaction:
-    """Micro-operations with frozen keys and values. An indefinite one has no ``known_reads``."""
+    """Micro-operations with frozen keys and values. Reads have results only if it is ``acknowledged``."""
 
     operation: Operation
     micro: list[Micro]
-    known_reads: bool
+    acknowledged: bool
 
 
 @dataclass(slots=True)
@@ -74,25 +74,30 @@ class Transactions:
         Of too many, only the pairs most likely to contradict others are used: the writes that returned first, and the
         readers that were called last.
         """
-        first = sorted(writes, key=lambda pair: self.live[pair[0]].operation.return_ns or 0)
-        last = sorted(readers, key=lambda number: -self.live[number].operation.call_ns)
-        if len(first) * len(last) > MAX_PAIRED**2:
-            first = first[:MAX_PAIRED]
-            last = last[:MAX_PAIRED]
-        return ((reader, writer, value) for writer, value in first for reader in last)
+        earliest_writes = sorted(writes, key=lambda pair: self.live[pair[0]].operation.return_ns or 0)
+        latest_readers = sorted(readers, key=lambda number: -self.live[number].operation.call_ns)
+        if len(earliest_writes) * len(latest_readers) > MAX_PAIRED**2:
+            earliest_writes = earliest_writes[:MAX_PAIRED]
+            latest_readers = latest_readers[:MAX_PAIRED]
+        return ((reader, writer, value) for writer, value in earliest_writes for reader in latest_readers)
 
 
 def show(value: Any) -> str:
-    """Format a frozen key, element or list as the history has it."""
-    if isinstance(value, list) or (isinstance(value, tuple) and value[:1] == ("[]",)):
-        return "[" + " ".join(map(show, value if isinstance(value, list) else value[1:])) + "]"
+    """Format a value for messages. It may be frozen: ``("[]", 1, 2)`` is a list, and ``("float", 1.5)`` a float."""
+    if isinstance(value, tuple) and value[:1] == ("[]",):
+        value = list(value[1:])
+    if isinstance(value, list):
+        return "[" + " ".join(map(show, value)) + "]"
     if isinstance(value, tuple) and len(value) == 2 and isinstance(value[0], str):
         return repr(value[1])
     return "nil" if value is None else str(value)
 
 
 def parse_transactions(operations: Iterable[Operation], writer: str) -> Transactions:
-    """Return the transactions that write by ``writer`` (APPEND or WRITE). ``problems`` has the first 20 others."""
+    """Parse the ``txn`` operations, and sort them into aborted ones and those that may have committed (``live``).
+
+    ``writer`` is the micro-operation that writes: APPEND or WRITE. Malformed transactions are counted and skipped.
+    """
     transactions = Transactions()
     for operation in operations:
         if operation.f != "txn":
@@ -106,11 +111,18 @@ def parse_transactions(operations: Iterable[Operation], writer: str) -> Transact
                 transactions.problems.append(f"operation {operation.index} is left out: {error}")
             continue
         transaction = Transaction(operation, micro, has_results)
-        (transactions.aborted if operation.failed else transactions.live).append(transaction)
+        if operation.failed:
+            transactions.aborted.append(transaction)
+        else:
+            transactions.live.append(transaction)
     return transactions
 
 
 def _parse_micro_operation(item: Any, writer: str, has_results: bool) -> Micro:
+    """Validate ``[f, key, value]``, and make its key and elements hashable. Raises ValueError if it is malformed.
+
+    ``writer`` is APPEND for lists and WRITE for registers.
+    """
     if not isinstance(item, list | tuple) or len(item) != 3:
         raise ValueError(f"{item!r} is not a micro-operation [f, key, value]")
     name, key, value = item
@@ -119,11 +131,14 @@ def _parse_micro_operation(item: Any, writer: str, has_results: bool) -> Micro:
         raise ValueError(f"{name!r} is not one of {writer}, r")
 
     key = key if type(key) in _PLAIN else freeze(key)
-    if f == writer or writer == WRITE:
+    reads_list = f == READ and writer == APPEND
+    if not reads_list:
         return f, key, value if type(value) in _PLAIN else freeze(value)
 
-    if not has_results or value is None:
-        return f, key, [] if has_results else None
+    if not has_results:
+        return f, key, None
+    if value is None:
+        return f, key, []
     if not isinstance(value, list | tuple):
         raise ValueError(f"a read of a list gave {value!r}, which is no list")
     if not _PLAIN.issuperset(map(type, value)):

@@ -10,22 +10,25 @@ from raftmon.driver.histories.operation import Operation
 
 
 def is_inference_complete(level: str, operations: Iterable[Operation]) -> bool:
-    """Whether a level holds if no anomaly was inferred.
+    """Whether finding no anomaly already proves an isolation level, so that no search for an order is needed.
 
-    Read-uncommitted and read-committed forbid no cycle through an anti-dependency. If the known dependencies have no
-    cycle, blind writes can be ordered as a topological order of the transactions, which adds none.
+    That is so for the two weakest levels, provided that every transaction reads its own writes. These levels ignore
+    which writes a read missed, so writes whose order is unknown can be put in any order that fits the known
+    dependencies.
     """
     if level not in ("read-uncommitted", "read-committed"):
         return False
-    return all(map(_reads_own_writes, parse_transactions(operations, WRITE).live))
+    transactions = parse_transactions(operations, WRITE).live
+    return all(_reads_own_writes(transaction) for transaction in transactions)
 
 
 def _reads_own_writes(transaction: Transaction) -> bool:
+    """Whether each read of a key that the transaction has already written returns the value written last."""
     written = {}
     for function, key, value in transaction.micro:
         if function == WRITE:
             written[key] = value
-        elif transaction.known_reads and written.get(key, value) != value:
+        elif transaction.acknowledged and written.get(key, value) != value:
             return False
     return True
 
@@ -39,29 +42,32 @@ def is_serial(operations: Iterable[Operation], initial_value: Callable[[Any], An
     if transactions.skipped:
         return False
 
-    read = {
-        (key, value)
-        for transaction in transactions.live
-        for function, key, value in transaction.micro
-        if transaction.known_reads and function != WRITE
-    }
-    committed = [
-        transaction
-        for transaction in transactions.live
-        if transaction.known_reads
-        or any(function == WRITE and (key, value) in read for function, key, value in transaction.micro)
-    ]
+    committed = _find_committed(transactions.live)
     by_call = sorted(committed, key=lambda transaction: transaction.operation.call_ns)
     by_return = sorted(by_call, key=lambda transaction: transaction.operation.last_ns)
     return _explains_reads(by_call, initial_value) or _explains_reads(by_return, initial_value)
 
 
+def _find_committed(transactions: list[Transaction]) -> list[Transaction]:
+    """Return the acknowledged transactions, and those of unknown outcome whose writes were read."""
+    read: set[tuple[Any, Any]] = set()
+    for transaction in transactions:
+        if transaction.acknowledged:
+            read.update((key, value) for function, key, value in transaction.micro if function != WRITE)
+
+    def was_read(transaction: Transaction) -> bool:
+        return any(function == WRITE and (key, value) in read for function, key, value in transaction.micro)
+
+    return [transaction for transaction in transactions if transaction.acknowledged or was_read(transaction)]
+
+
 def _explains_reads(order: Iterable[Transaction], initial_value: Callable[[Any], Any]) -> bool:
+    """Whether running the transactions one after the other, in this order, gives every read its recorded result."""
     registers = {}
     for transaction in order:
         for function, key, value in transaction.micro:
             if function == WRITE:
                 registers[key] = value
-            elif transaction.known_reads and registers.get(key, initial_value(key)) != value:
+            elif transaction.acknowledged and registers.get(key, initial_value(key)) != value:
                 return False
     return True

@@ -35,13 +35,18 @@ def on_key(key: Any) -> str:
 def _describe(
     operations: Sequence[Operation], model: Model, scale: Scale, key: Any, beside: Sequence[Operation]
 ) -> tuple[str, str]:
-    """Return a sentence on invalid operations, and the anomaly's name or "". ``beside`` may have happened too."""
+    """Return a sentence on why ``operations`` are not linearizable, and the anomaly's name or "".
+
+    A register with unique values gets a specific explanation. Otherwise the operations are only listed. ``beside`` are
+    further operations that may have happened.
+    """
     if isinstance(model, CasRegister):
         columns = Columns.of(sorted((*operations, *beside), key=lambda operation: operation.call_ns))
         seen = observe(columns, model.initial_value)
         wrote = seen.wrote[seen.wrote >= 0].tolist()
-        unique = len({*wrote, seen.initial}) == len(wrote) + 1
-        violations = find_violations(seen) if unique else []
+        values = [*wrote, seen.initial]
+        are_unique = len(set(values)) == len(values)
+        violations = find_violations(seen) if are_unique else []
         if violations:
             return describe_violation(violations[0], columns, scale, key), name_violation(violations[0], columns)
     return _list_operations(operations, scale, key), ""
@@ -65,7 +70,8 @@ def name_violation(violation: ZoneConflict, columns: Columns) -> str:
     if violation.conflict is Conflict.CHAIN_ORDER and _replaced_value_of(*operations):
         return "stale-read"
     if violation.conflict is Conflict.ZONES:
-        a1, b2, b1, a2 = operations  # see ZoneConflict
+        # Two operations on the value a, and between them a single operation on the value b, make a stale read.
+        a1, b2, b1, a2 = operations
         return "stale-read" if b1 == b2 and a1 != a2 else ""
     return ""
 
@@ -78,7 +84,7 @@ def _replaced_value_of(cas: Operation, observer: Operation) -> bool:
 
 
 def describe_violation(violation: ZoneConflict, columns: Columns, scale: Scale, key: Any) -> str:
-    """Return a sentence on a violation that the zones show."""
+    """Return a sentence that explains a contradiction among the operations on one register."""
     operations = [columns.operation(row) for row in violation.rows]
     labels = list(map(scale.words, operations))
     first = labels[0]
@@ -102,39 +108,48 @@ def describe_violation(violation: ZoneConflict, columns: Columns, scale: Scale, 
     return on_key(key) + text
 
 
-def _seen_by(operation: Operation, after: int = 0) -> Any:
-    """Return the value that the register held at this operation, or because of it (``after`` is 1)."""
+def _seen_by(operation: Operation, *, after: bool = False) -> Any:
+    """Return the register's value at this operation. For a cas it is the old one, or with ``after`` the new one."""
     if operation.failed and operation.has_seen:
         return operation.seen
-    return operation.value[after] if operation.f in SWAPPING else operation.value
+    if operation.f in SWAPPING:
+        old, new = operation.value
+        return new if after else old
+    return operation.value
 
 
 def _describe_unwritten_value(observer: Operation, scale: Scale, columns: Columns) -> str:
+    """Explain a value that no successful write produced: name a failed write of it, or else suggest ``--initial``."""
     value = _seen_by(observer)
     for row in range(len(columns)):
         candidate = columns.value[row]
-        hit = candidate == value or (is_pair(candidate) and candidate[1] == value)
-        if hit and columns.outcome[row] == OUTCOME_FAIL:
+        has_value = candidate == value or (is_pair(candidate) and candidate[1] == value)
+        if has_value and columns.outcome[row] == OUTCOME_FAIL:
             operation = columns.operation(row)
             if operation.key == observer.key and operation.f not in ("read", "get", "r"):
                 failed = f"{scale.words(operation)}, which certainly failed"
                 return f"{scale.words(observer)} saw {value_text(value)}, which only came from {failed}"
 
     hint = f" (if registers hold it at first, say so: {initial_option(value)})"
-    plain = isinstance(value, int | str) and not isinstance(value, bool)
-    return f"{scale.words(observer)} saw {value_text(value)}, which was never written{hint if plain else ''}"
+    fits_in_option = isinstance(value, int | str) and not isinstance(value, bool)
+    return f"{scale.words(observer)} saw {value_text(value)}, which was never written{hint if fits_in_option else ''}"
 
 
 def _describe_chain_order(operations: list[Operation], labels: list[str]) -> str:
-    later, earlier = operations
-    if _replaced_value_of(later, earlier):
-        return f"{labels[1]} was stale: {labels[0]}, which replaced that value, had ended before it began"
-    order = f"put {value_text(_seen_by(later, 1))} after {value_text(_seen_by(earlier, 1))}"
-    return f"{labels[0]} ended before {labels[1]} began, though the cas between them {order}"
+    """Explain two operations whose order in time contradicts the order that compare-and-sets gave their values."""
+    first, second = operations
+    first_label, second_label = labels
+    if _replaced_value_of(first, second):
+        return f"{second_label} was stale: {first_label}, which replaced that value, had ended before it began"
+    order = f"put {value_text(_seen_by(first, after=True))} after {value_text(_seen_by(second, after=True))}"
+    return f"{first_label} ended before {second_label} began, though the cas between them {order}"
 
 
 def _describe_zone_conflict(operations: list[Operation], labels: list[str]) -> str:
-    # a1 and a2 belong to one value, b1 and b2 to another (see ZoneConflict).
+    """Explain why each of two values, a and b, must have been in the register before the other.
+
+    The operation a1 ended before b2 began, and b1 ended before a2 began. ``labels`` has their texts, in this order.
+    """
     a1, b2, b1, a2 = operations
     first, second, third, fourth = labels
     if b1 == b2 and a1 == a2:
@@ -142,8 +157,8 @@ def _describe_zone_conflict(operations: list[Operation], labels: list[str]) -> s
     if b1 == b2:
         return f"{fourth} was stale: {third} had ended before it began, and itself began after {first} had ended"
     return (
-        f"{first} ended before {second} began, so {value_text(_seen_by(a1, 1))} was there before "
-        f"{value_text(_seen_by(b2, 1))}; yet {third} ended before {fourth} began, so it was there after"
+        f"{first} ended before {second} began, so {value_text(_seen_by(a1, after=True))} was there before "
+        f"{value_text(_seen_by(b2, after=True))}; yet {third} ended before {fourth} began, so it was there after"
     )
 
 
@@ -201,9 +216,8 @@ class _Shrinker:
         trial counts as valid, and the result is then not proved minimal.
         """
         left_s = max(0.0, self.deadline - time.perf_counter())
-        result = search(
-            [*operations, *self.beside], self.model, Limits(min(left_s, self.trial_s) if trial else left_s, 1000)
-        )
+        timeout_s = min(left_s, self.trial_s) if trial else left_s
+        result = search([*operations, *self.beside], self.model, Limits(timeout_s, memory_mb=1000))
         if result.valid is Valid.UNKNOWN:
             if not trial or left_s <= self.trial_s:
                 raise _OutOfTime
@@ -211,10 +225,14 @@ class _Shrinker:
         return result.valid is Valid.NO
 
     def shortest_invalid_prefix(self, operations: list[Operation]) -> list[Operation]:
+        """Return the history as it was known at the first return after which it is invalid, by binary search."""
         ends = sorted({operation.return_ns for operation in operations if operation.return_ns is not None})
-        position = bisect_left(
-            ends, True, hi=len(ends) - 1, key=lambda end_ns: self.is_invalid(_known_at(operations, end_ns))
-        )
+
+        def is_invalid_at(end_ns: int) -> bool:
+            return self.is_invalid(_known_at(operations, end_ns))
+
+        # Find the first True. The last prefix is known to be invalid, so it is not tested.
+        position = bisect_left(ends, True, hi=len(ends) - 1, key=is_invalid_at)
         return _known_at(operations, ends[position])
 
     def leave_out(self, operations: list[Operation]) -> list[Operation]:
@@ -234,17 +252,23 @@ class _Shrinker:
             chunk = max(1, chunk // 2)
 
     def _without(self, operations: list[Operation], positions: range) -> list[Operation]:
-        """Return ``operations`` without those at ``positions`` that can be removed."""
+        """Return ``operations`` without those at ``positions`` whose absence cannot make a history invalid.
+
+        These are irrelevant operations, reads, and changes that no remaining operation saw.
+        """
         everything = [*operations, *self.beside]
         prepared: list[Any] = list(map(self.model.prepare, everything))
         removed = {
             position for position in positions if prepared[position] is None or self.model.observes(prepared[position])
         }
-        for position in (position for position in positions if position not in removed):
+        for position in positions:
+            if position in removed:
+                continue
             rest = [n for n, step in enumerate(prepared) if n != position and n not in removed and step is not None]
-            if self.model.unnoticed(prepared[position], [prepared[n] for n in rest]) or (
-                isinstance(self.model, CasRegister) and _is_superseded(everything, prepared, position, rest)
-            ):
+            is_unseen = self.model.unnoticed(prepared[position], [prepared[n] for n in rest])
+            if not is_unseen and isinstance(self.model, CasRegister):
+                is_unseen = _is_superseded(everything, prepared, position, rest)
+            if is_unseen:
                 removed.add(position)
         return [operation for position, operation in enumerate(operations) if position not in removed]
 
@@ -255,15 +279,20 @@ def _is_superseded(operations: list[Operation], prepared: list[Any], position: i
     That is the case if another operation wrote the same value and began after this one had ended, and if every
     operation that saw the value began after the end of the other one. The value of this operation was then never seen.
     """
-    end = operations[position].end_ns
-    wrote = prepared[position][2]
-    if any(prepared[n][0] == MISMATCH for n in rest):
-        return False
+    _, _, value = prepared[position]
+    first_read_ns = NEVER
+    rewrites = []
+    for other in rest:
+        kind, saw, wrote = prepared[other]
+        if kind == MISMATCH:
+            return False  # a failed cas may have seen any value
+        if kind != WRITE and saw == value:
+            first_read_ns = min(first_read_ns, operations[other].call_ns)
+        if kind in (WRITE, CAS) and wrote == value:
+            rewrites.append(operations[other])
 
-    read_calls = (operations[n].call_ns for n in rest if prepared[n][0] != WRITE and prepared[n][1] == wrote)
-    first_read_ns = min(read_calls, default=NEVER)
-    rewrites = (operations[n] for n in rest if prepared[n][0] in (WRITE, CAS) and prepared[n][2] == wrote)
-    return any(end < operation.call_ns and operation.end_ns < first_read_ns for operation in rewrites)
+    end_ns = operations[position].end_ns
+    return any(end_ns < rewrite.call_ns and rewrite.end_ns < first_read_ns for rewrite in rewrites)
 
 
 def _known_at(operations: Sequence[Operation], end_ns: int) -> list[Operation]:
@@ -288,7 +317,10 @@ def _identity(operation: Operation) -> tuple[int, int, str, int]:
 
 
 def shrink(operations: Sequence[Operation], model: Model, timeout_s: float = EXPLAIN_S) -> tuple[list[Operation], bool]:
-    """Return a small invalid part of a partition, and whether it is minimal. It is the smallest found in time."""
+    """Reduce invalid operations to a few that are still invalid. Return them, and whether they are proved minimal.
+
+    If the time runs out, the smallest set found so far is returned.
+    """
     shrinker = _Shrinker(model, timeout_s)
     originals = {_identity(operation): operation for operation in operations}
     best = list(operations)
@@ -299,11 +331,12 @@ def shrink(operations: Sequence[Operation], model: Model, timeout_s: float = EXP
         # the largest step first: it makes every later search short
         best = shrinker.smallest = shrinker.shortest_invalid_prefix(best)
         best = shrinker.leave_out(best)
+
+        # Cutting the history off has removed later responses. With them, even fewer operations may suffice.
         with_responses = [originals[_identity(operation)] for operation in best]
-        if any(operation is not other for operation, other in zip(best, with_responses, strict=True)):
-            # Fewer operations may suffice with the responses that came after that prefix. But the operations that
-            # waited for these may have seen the effects of others that began until then. So all that may have changed
-            # something are kept in ``beside``, as indefinite ones.
+        lost_responses = any(operation is not other for operation, other in zip(best, with_responses, strict=True))
+        if lost_responses:
+            # These responses may reflect changes that were left out, so the searches allow for those.
             shrinker.beside = may_have_happened(with_responses, operations, model)
             if shrinker.is_invalid(with_responses, trial=True):
                 shrinker.all_decided = True
@@ -318,8 +351,11 @@ def may_have_happened(kept: Sequence[Operation], operations: Sequence[Operation]
     """Return all other operations that may have changed something before ``kept`` ended, as indefinite ones."""
     kept_identities = {_identity(operation) for operation in kept}
     possible = []
-    for operation in _known_at(operations, max((operation.last_ns for operation in kept), default=0)):
-        prepared = None if _identity(operation) in kept_identities else model.prepare(_unanswered(operation))
+    end_ns = max((operation.last_ns for operation in kept), default=0)
+    for operation in _known_at(operations, end_ns):
+        if _identity(operation) in kept_identities:
+            continue
+        prepared = model.prepare(_unanswered(operation))
         if prepared is not None and not model.observes(prepared):
             possible.append(_unanswered(operation))
     return possible

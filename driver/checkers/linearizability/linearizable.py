@@ -30,8 +30,8 @@ def describe_unsupported(model: Model, history: History) -> str:
     return f"unknown: a {model.name} knows none of this history's functions ({present}), only {known}"
 
 
-_FIRST_S, _GROWTH = 0.05, 5  # initial time limit per partition, and its growth each time that it was not enough
-_MORE_S = 1.0  # maximum for the other partitions after one was found to be invalid
+_FIRST_ROUND_S, _GROWTH = 0.05, 5  # initial time limit per partition, and its growth each time that it was not enough
+_AFTER_FAILURE_S = 1.0  # maximum for the other partitions after one was found to be invalid
 _ANOTHER_KEY_FAILED = "another key was found to be wrong, so the search ended"
 
 
@@ -47,25 +47,27 @@ def search_partitions(
     results: dict[Hashable, Search] = {}
     waiting = sorted(groups, key=lambda name: len(groups[name]))
     began = limits.clock()
-    seconds = _FIRST_S
+    seconds = _FIRST_ROUND_S
     has_failure = False
     while waiting:
         undecided = []
         for position, name in enumerate(waiting):
             reason = limits.out_of_time() or limits.out_of_memory()
             if reason is not None:
-                before = results.get(name) or Search(Valid.UNKNOWN, [], list(groups[name][:1]))
+                before = results.get(name) or Search(Valid.UNKNOWN, order=[], stuck=groups[name][:1])
                 results[name] = replace(before, reason=_ANOTHER_KEY_FAILED if has_failure else reason)
                 continue
 
-            share = limits.left_s() / (len(waiting) - position)  # of the remaining time
-            result = search(groups[name], model, limits if len(waiting) == 1 else limits.part(min(share, seconds)))
+            fair_share_s = limits.left_s() / (len(waiting) - position)
+            own_limits = limits if len(waiting) == 1 else limits.part(min(fair_share_s, seconds))
+            result = search(groups[name], model, own_limits)
             results[name] = result
             if result.valid is Valid.UNKNOWN and limits.out_of_memory() is None:
                 undecided.append(name)
             if result.valid is Valid.NO and not has_failure:
                 has_failure = True
-                limits = limits.part(min(_MORE_S, explain_s, max(_FIRST_S, limits.clock() - began)))
+                spent_s = max(_FIRST_ROUND_S, limits.clock() - began)
+                limits = limits.part(min(_AFTER_FAILURE_S, explain_s, spent_s))
         waiting = undecided
         seconds = seconds * _GROWTH
     return results

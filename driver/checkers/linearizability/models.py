@@ -36,35 +36,47 @@ APPEND_TO = "append to"
 """An append that reports the previous text. Its value is (text found, text appended)."""
 
 _MAX_RESULT_CHARACTERS = 50_000_000  # the maximum total length of the results, in characters
-_GONE = ("what is no beginning of any answer",)
-_LIST = "[]"  # how ``freeze`` begins a list
+_NEVER_READ = ("what is no beginning of any answer",)
+_LIST_TAG = "[]"  # how ``freeze`` begins a list
 
 
 def text_effects(operations: Sequence[tuple[str, Any]], initial: Any = "") -> list[Effect] | None:
-    """Return the effect of each (function, value). None if values are neither texts nor lists, or far too long."""
-    reporting_appends = [value for f, value in operations if f == APPEND_TO]
-    answers = {value for f, value in operations if f == "get"}.union(
-        *((previous, previous + part) for previous, part in reporting_appends)
-    )
-    puts = {value for f, value in operations if f not in ("get", "append", APPEND_TO)} | {"", initial}
-    appended = collections.Counter(
-        [*(value for f, value in operations if f == "append"), *(part for _, part in reporting_appends)]
-    )
+    """Translate gets, puts and appends, given as (function, value), to effects on a register.
 
-    texts = all(isinstance(value, str) for value in (*answers, *puts, *appended))
-    lists = all(value == "" or (isinstance(value, tuple) and value[:1] == (_LIST,)) for value in answers | puts)
-    if not (texts or lists) or sum(map(len, answers)) > _MAX_RESULT_CHARACTERS:
+    The results of gets show to which text each part was appended, so an append becomes a compare-and-set. Return None
+    if the values are neither all texts nor all lists, or far too long.
+    """
+    answers = set()  # texts that were certainly there
+    puts = {"", initial}
+    appended: collections.Counter[Any] = collections.Counter()
+    for f, value in operations:
+        if f == "get":
+            answers.add(value)
+        elif f == APPEND_TO:  # an append that reports the previous text
+            previous, part = value
+            answers |= {previous, previous + part}
+            appended[part] += 1
+        elif f == "append":
+            appended[value] += 1
+        else:
+            puts.add(value)
+
+    are_texts = all(isinstance(value, str) for value in (*answers, *puts, *appended))
+    are_lists = all(value == "" or (isinstance(value, tuple) and value[:1] == (_LIST_TAG,)) for value in answers | puts)
+    if not (are_texts or are_lists) or sum(map(len, answers)) > _MAX_RESULT_CHARACTERS:
         return None
-    parts = _AppendParser(answers, puts, appended, texts=texts)
+    parser = _AppendParser(answers, puts, appended, texts=are_texts)
 
     def effect(f: str, value: Any) -> Effect:
+        """Return what one operation requires of the register, and what it leaves there."""
         if f == "get":
             return look(value)
         if f == APPEND_TO:
-            return compare(value[0], value[0] + value[1])
+            previous, part = value
+            return compare(previous, previous + part)
         if f != "append":
             return put(value)
-        return Effect({}, SAME) if value == "" and texts else parts.effect(value)
+        return Effect({}, SAME) if value == "" and are_texts else parser.effect(value)
 
     return [effect(f, value) for f, value in operations]
 
@@ -77,10 +89,14 @@ class _AppendParser:
     """
 
     def __init__(self, answers: set[Any], puts: set[Any], appended: collections.Counter[Any], *, texts: bool) -> None:
+        """Split each result in ``answers`` into a value of ``puts`` followed by ``appended`` parts.
+
+        The values are all ``texts``, or else frozen lists, to which single elements are appended.
+        """
         self._puts = puts
         self._appended = appended
-        self._texts = texts
-        self._empty = [""] if texts else [text for text in ("", (_LIST,)) if text in puts]
+        self._are_texts = texts
+        self._empty = [""] if texts else [text for text in ("", (_LIST_TAG,)) if text in puts]
         self._lengths = sorted({len(part) for part in appended if part != ""}) if texts else [1]
         self._put_lengths = sorted({len(value) for value in puts})
         self.after: dict[Any, dict[Hashable, Hashable]] = defaultdict(dict)
@@ -89,18 +105,23 @@ class _AppendParser:
         taken_apart: list[tuple[Any, set[int]]] = []  # results that can have been built in only one way
         for answer in sorted(answers, key=len, reverse=True):
             if any(len(answer) in ends and longer[: len(answer)] == answer for longer, ends in taken_apart):
-                continue
-            ends = self._take_apart(answer)
+                continue  # it is a prefix of a longer result, and was split with that
+            ends = self._split_result(answer)
             if ends:
                 taken_apart.append((answer, ends))
 
     def effect(self, part: Any) -> Effect:
         """Return the effect of appending ``part``. If results need all such appends, none can go unseen."""
         unseen = self._appended[part] > len(self.sure[part])
-        return Effect(self.after[part], _GONE if unseen else NOT)
+        return Effect(self.after[part], _NEVER_READ if unseen else NOT)
 
-    def _take_apart(self, answer: Any) -> set[int]:
-        """Record every way to build ``answer``. If there is only one, return the offsets at which its parts end."""
+    def _split_result(self, answer: Any) -> set[int]:
+        """Record every way to build ``answer``. If there is only one, return the offsets at which its parts end.
+
+        For example, "ab" with the appended parts "a" and "b" records that "a" turns "" into "a", and "b" turns that
+        into "ab".
+        """
+        # Walk forward, and count the ways to reach each offset.
         ways: dict[int, int] = dict.fromkeys(self._begins(answer), 1)
         steps: dict[int, list[int]] = defaultdict(list)  # end of a part -> its possible starts
         waiting = sorted(ways)
@@ -123,8 +144,8 @@ class _AppendParser:
         while pending:
             end = pending.pop()
             for offset in steps[end]:
-                part = answer[offset:end] if self._texts else answer[offset]
-                texts = [answer[:offset]] if self._texts or offset > 1 else self._empty
+                part = answer[offset:end] if self._are_texts else answer[offset]
+                texts = [answer[:offset]] if self._are_texts or offset > 1 else self._empty
                 self.after[part].update(dict.fromkeys(texts, answer[:end]))
                 if is_unambiguous and len(texts) == 1:
                     self.sure[part].add(texts[0])
@@ -135,15 +156,17 @@ class _AppendParser:
 
     def _begins(self, answer: Any) -> Iterator[int]:
         """Yield the offsets at which the text of the last put, or the empty text, can have ended."""
-        if not self._texts and answer != "":
-            yield 1
+        if not self._are_texts and answer != "":
+            yield 1  # behind the tag with which a frozen list begins
         for length in self._put_lengths:
-            if answer[:length] in self._puts and (self._texts or length > 1 or answer == ""):
+            is_empty_list = not self._are_texts and length <= 1 and answer != ""  # yielded above
+            if answer[:length] in self._puts and not is_empty_list:
                 yield length
 
     def _ends(self, answer: Any, offset: int) -> Iterator[int]:
-        """Yield the offsets at which a part that was appended at ``place`` can end."""
-        if not self._texts:
+        """Yield the offsets in ``answer`` at which an appended part that begins at ``offset`` can end."""
+        if not self._are_texts:
+            # Lists grow by one element. Offset 0 is the tag of the frozen list.
             if offset and offset < len(answer) and answer[offset] in self._appended:
                 yield offset + 1
             return
@@ -157,14 +180,17 @@ class _Container(Model):
 
     _put: str
     _take: str
-    _next = -1
+    _take_index = -1
     """The index of the value that is removed next."""
 
     def initial(self) -> Hashable:
         return ()
 
     def prepare(self, operation: Operation) -> tuple[str, Any] | None:
-        """Return (what happened, value), or None if the operation proves nothing."""
+        """Return (what happened, value), or None if the operation proves nothing.
+
+        A removal is "taken" if it returned a value, "empty" if it returned none, and "take" if its outcome is unknown.
+        """
         f = operation.f
         value = freeze(operation.value)
         if operation.failed or f not in (self._put, self._take):
@@ -187,15 +213,16 @@ class _Container(Model):
         return (*state, value)
 
     def step(self, state: tuple[Any, ...], operation: tuple[str, Any]) -> Any:
-        """See Model."""
+        """Return the content after an operation, or ILLEGAL if its result does not fit the content."""
         action, value = operation
         if action == "put":
             return self.with_value(state, value)
         if action == "empty":
             return ILLEGAL if state else state
-        if not state or (action == "taken" and state[self._next] != value):
+        # A removal. Only "taken" has a known result.
+        if not state or (action == "taken" and state[self._take_index] != value):
             return ILLEGAL
-        return state[:-1] if self._next else state[1:]
+        return state[1:] if self._take_index == 0 else state[:-1]
 
 
 class FifoQueue(_Container):
@@ -206,7 +233,7 @@ class FifoQueue(_Container):
     _put = "enqueue"
     _take = "dequeue"
 
-    _next = 0
+    _take_index = 0
 
 
 class Stack(_Container):
@@ -270,7 +297,10 @@ class KeyValue(ModelOfValue):
     def barren(
         self, definite: Sequence[tuple[str, Any]], optional: Sequence[tuple[str, Any]]
     ) -> Callable[[Any], bool] | None:
-        """Return a test for texts that are no prefix of any get's result, None if texts are not only appended."""
+        """Return a test for dead ends: if a text only grows, no get can succeed once it is not a prefix of any result.
+
+        Return None if there are other operations than gets and appends of texts.
+        """
         if any(f not in ("get", "append") or not isinstance(value, str) for f, value in (*definite, *optional)):
             return None
         seen = sorted({value for f, value in definite if f == "get"}, key=len, reverse=True)
@@ -284,15 +314,15 @@ class KeyValue(ModelOfValue):
         return text_effects((*definite, *optional), self.initial_value)
 
     def step(self, state: Any, operation: tuple[str, Any]) -> Any:
-        """See Model."""
+        """Return the key's value after an operation, or ILLEGAL if the operation reported another value."""
         f, value = operation
         if f == "get":
             return state if value == state else ILLEGAL
-        if f == APPEND_TO:
+        if f == APPEND_TO:  # an append that reports the previous text
             previous, value = value
             if previous != state:
                 return ILLEGAL
-        elif f != "append":
+        elif f != "append":  # a put or a delete
             return value
         if isinstance(value, str) and isinstance(state, str):
             return state + value
@@ -330,7 +360,9 @@ class SetModel(Model):
             return None
         if f != "read":
             was_present = was_there(operation.extra) if answered else None
-            return None if f in _SET_READS and was_present is None else (f, freeze(operation.value), was_present)
+            if f == "contains" and was_present is None:
+                return None
+            return (f, freeze(operation.value), was_present)
 
         elements = operation.value or ()
         plain = set(map(type, elements)) <= {int, str}  # ``freeze`` returns these unchanged
@@ -343,21 +375,26 @@ class SetModel(Model):
     def unnoticed(self, operation: _SetStep, others: Sequence[_SetStep]) -> bool:
         """Whether it adds an element that no read has and no other operation uses: it came after every read."""
         f, value, _ = operation
-        touched = any(
-            (other_f == "read" and value in other_value) or (other_f != "read" and other_value == value)
-            for other_f, other_value, _ in others
-        )
-        return f == "add" and not touched
+        if f != "add":
+            return False
+        for other_f, other_value, _ in others:
+            involves_element = value in other_value if other_f == "read" else other_value == value
+            if involves_element:
+                return False
+        return True
 
     def barren(self, definite: Sequence[_SetStep], optional: Sequence[_SetStep]) -> Callable[[Any], bool] | None:
-        """Return a test for sets that are no subset of any read, None if elements are not only added."""
+        """Return a test for dead ends: if a set only grows, no read can succeed once it is not a subset of any result.
+
+        Return None if there are other operations than reads and plain adds.
+        """
         if any(f not in ("add", "read") or was_present is not None for f, _, was_present in (*definite, *optional)):
             return None
         reads = sorted({value for f, value, _ in definite if f == "read"}, key=len, reverse=True)
         return lambda state: not any(state <= read for read in reads)
 
     def step(self, state: frozenset[Any], operation: _SetStep) -> Any:
-        """See Model."""
+        """Return the set after an operation, or ILLEGAL if its result, or the reported presence, does not fit."""
         f, value, reported = operation
         if f == "read":
             return state if value == state else ILLEGAL
@@ -369,7 +406,7 @@ class SetModel(Model):
         return state - {value} if f == "remove" and is_present else state
 
 
-_ADDS = {"add": 1, **COUNTING}
+_SIGN_BY_FUNCTION = {"add": 1, **COUNTING}
 _PUT = "put"
 
 
@@ -380,7 +417,9 @@ class Counter(ModelOfValue):
     """
 
     name = "counter"
-    functions = frozenset(("add", "inc", "dec", "read", "write", "delete", *(f"{name}{AND_GET}" for name in _ADDS)))
+    functions = frozenset(
+        ("add", "inc", "dec", "read", "write", "delete", *(f"{name}{AND_GET}" for name in _SIGN_BY_FUNCTION))
+    )
 
     def __init__(self, initial_value: Any = 0) -> None:
         if isinstance(initial_value, bool) or not isinstance(initial_value, int | float):
@@ -398,10 +437,11 @@ class Counter(ModelOfValue):
         if f == "read":
             return (None, value) if operation.ok else None
 
-        sign = _ADDS.get(f.removesuffix(AND_GET))
+        sign = _SIGN_BY_FUNCTION.get(f.removesuffix(AND_GET))
         answer = None
         if f.endswith(AND_GET) and is_pair(value):
-            value, answer = value[0], value[1] if operation.ok else None
+            value, result = value
+            answer = result if operation.ok else None
         number = 1 if value is None else value
         if sign is None or isinstance(number, bool) or not isinstance(number, int | float):
             return None
@@ -412,7 +452,10 @@ class Counter(ModelOfValue):
         return operation[0] is None
 
     def step(self, state: Any, operation: tuple[Any, Any]) -> Any:
-        """See Model."""
+        """Return the counter after an operation, or ILLEGAL if the operation reported another value.
+
+        The operation is (amount added or None, value reported or None), or ``(_PUT, new value)`` for a write.
+        """
         number, answer = operation
         if number == _PUT:
             return answer
@@ -434,6 +477,7 @@ class Lock(Model):
         """Return (function, owner), or None if the operation proves nothing."""
         f = {"lock": "acquire", "unlock": "release"}.get(operation.f, operation.f)
         if operation.failed:
+            # An acquire that was refused proves that the lock was held.
             return ("held", None) if f == "acquire" and is_mismatch(operation) else None
         return (f, self._owner(operation)) if f in ("acquire", "release") else None
 
@@ -453,7 +497,7 @@ class Lock(Model):
         effects = []
         for f, owner in (*definite, *optional):
             if f == "held":
-                effects.append(other(None))
+                effects.append(other(None))  # it saw any owner except None
             elif f == "acquire":
                 effects.append(compare(None, owner))
             else:
@@ -461,7 +505,7 @@ class Lock(Model):
         return effects
 
     def step(self, state: Any, operation: tuple[str, Any]) -> Any:
-        """See Model."""
+        """Return the lock's owner (None: free) after an operation, or ILLEGAL. "held" is a refused acquire."""
         f, owner = operation
         if f == "held":
             return ILLEGAL if state is None else state

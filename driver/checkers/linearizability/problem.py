@@ -17,6 +17,10 @@ class Steps:
     """
 
     def __init__(self, model: Model, prepared: Sequence[Any], barren: Callable[[Any], bool] | None) -> None:
+        """Number the distinct operations and the initial state, so that the search can work with small integers.
+
+        ``barren`` tests whether a state is a dead end.
+        """
         self._step = model.step
         self._is_barren = barren
         self.operations: list[Any] = []  # one of each kind
@@ -29,12 +33,12 @@ class Steps:
         self._number(model.initial())
 
     def _kind(self, prepared: Any, kinds: dict[Hashable, int]) -> int:
-        """Return the number of an operation's kind. A new kind is added to ``kinds``."""
+        """Return a number that all equal operations share. The first is added to ``kinds`` and ``operations``."""
         next_number = len(self.operations)
         if isinstance(prepared, tuple):  # anything else is a kind of its own
             try:
                 number = kinds.setdefault((prepared, repr(prepared)), next_number)  # 1 and True are equal, not the same
-            except TypeError:
+            except TypeError:  # it is not hashable
                 number = next_number
             if number != next_number:
                 return number
@@ -77,7 +81,11 @@ class SearchProblem:
 
 
 def lay_out(operations: Sequence[Operation], model: Model) -> SearchProblem:
-    """Return the search problem for ``operations`` under ``model``."""
+    """Return the search problem for ``operations`` under ``model``.
+
+    Definite operations come first, in order of call. Those of unknown outcome are optional, and follow in classes of
+    equal effect.
+    """
     definite: list[tuple[Operation, Any]] = []
     optional: dict[Hashable, list[tuple[Operation, Any]]] = {}
     for operation in sorted(operations, key=lambda operation: operation.call_ns):
@@ -100,13 +108,13 @@ def lay_out(operations: Sequence[Operation], model: Model) -> SearchProblem:
     prepared_all = [prepared for _, prepared in ordered]
     barren = model.barren(prepared_all[: len(definite)], prepared_all[len(definite) :])
     return SearchProblem(
-        [operation for operation, _ in ordered],
-        Steps(model, prepared_all, barren),
-        len(definite),
-        [operation.call_ns for operation, _ in ordered],
-        [operation.end_ns for operation, _ in definite],
-        [model.observes(prepared) for _, prepared in definite],
-        classes,
+        operations=[operation for operation, _ in ordered],
+        steps=Steps(model, prepared_all, barren),
+        definite=len(definite),
+        calls=[operation.call_ns for operation, _ in ordered],
+        returns=[operation.end_ns for operation, _ in definite],
+        observes=[model.observes(prepared) for _, prepared in definite],
+        classes=classes,
     )
 
 
@@ -115,6 +123,7 @@ def _prune(
 ) -> None:
     """Remove the optional operations that cannot help any other, according to the model."""
     pairs = [pair for group in optional.values() for pair in group]
+    # The model returns one flag per optional operation, in the order in which the loop below visits them.
     keep = iter(model.prune([prepared for _, prepared in definite], [prepared for _, prepared in pairs]))
     for signature, group in list(optional.items()):
         optional[signature] = [pair for pair in group if next(keep)]

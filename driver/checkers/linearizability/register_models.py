@@ -38,7 +38,10 @@ class CasRegister(ModelOfValue):
     functions = frozenset(FUNCTIONS)
 
     def prepare(self, operation: Operation) -> tuple[int, Any, Any] | None:
-        """Return (kind, value seen, value written), or None if the operation proves nothing."""
+        """Return (kind, value seen, value written), or None if the operation proves nothing.
+
+        The kind MISMATCH means that the register had any value except the one given as seen.
+        """
         kind = FUNCTIONS.get(operation.f)
         if kind not in self.kinds:
             return None
@@ -52,15 +55,17 @@ class CasRegister(ModelOfValue):
                 return (READ, freeze(operation.seen), None)
             if not isinstance(value, list | tuple) or len(value) != 2:
                 return None
+            expected, new = value
             if failed:
-                return (MISMATCH, freeze(value[0]), None) if is_mismatch(operation) else None
-            return (CAS, freeze(value[0]), freeze(value[1]))
+                return (MISMATCH, freeze(expected), None) if is_mismatch(operation) else None
+            return (CAS, freeze(expected), freeze(new))
 
         if failed:
             return None
         if kind == WRITE:
             return (WRITE, None, freeze(value))
 
+        # What remains are delete and exists. A missing key has the initial value.
         was_present = was_there(operation.extra) if operation.ok else None
         if was_present is False:
             return (READ, self.initial_value, None)
@@ -81,8 +86,9 @@ class CasRegister(ModelOfValue):
         return all(kind not in _NEEDING_ANOTHER_VALUE and (kind == WRITE or saw != wrote) for kind, saw, _ in others)
 
     def prune(self, definite: Sequence[tuple[int, Any, Any]], optional: Sequence[tuple[int, Any, Any]]) -> list[bool]:
-        """Return for each optional operation whether it can help another one."""
+        """Return for each operation of unknown outcome whether to keep it: another one may have seen what it wrote."""
         if any(kind in _NEEDING_ANOTHER_VALUE for kind, _, _ in definite):
+            # An operation such as a failed cas may have seen any value.
             return [True] * len(optional)
 
         seen = {saw for kind, saw, _ in definite if kind != WRITE}
@@ -99,11 +105,12 @@ class CasRegister(ModelOfValue):
         return [_EFFECTS[kind](saw, wrote) for kind, saw, wrote in (*definite, *optional)]
 
     def step(self, state: Any, operation: tuple[int, Any, Any]) -> Any:
-        """See Model."""
+        """Return the register's value after an operation, or ILLEGAL if the operation cannot have found ``state``."""
         kind, saw, wrote = operation
         if kind == WRITE:
             return wrote
         if kind in _NEEDING_ANOTHER_VALUE:
+            # A failed cas, or a delete that removed something. Here ``saw`` is the value that was not there.
             if saw == state:
                 return ILLEGAL
             return state if kind == MISMATCH else wrote
@@ -132,7 +139,7 @@ class Register(CasRegister):
 
 
 _Parts = tuple[tuple[tuple[int, Any], ...], tuple[tuple[int, Any], ...]]
-_NEVER = ("never",)
+_IMPOSSIBLE_VALUE = ("never",)
 """A value that no register ever holds. It marks a transaction that did not read its own write."""
 
 
@@ -145,7 +152,7 @@ class MultiRegister(Model):
     name = "multi-register"
 
     def __init__(self, initial_values: Any = None) -> None:
-        """``initial_values``: a dict with the initial value of each register, or one value for all registers."""
+        """Start with a dict of each register's value, or one value for all. Registers are numbered as they occur."""
         is_per_key = isinstance(initial_values, dict)
         self._initial_by_key = {freeze(k): freeze(v) for k, v in initial_values.items()} if is_per_key else {}
         self._default_initial = None if is_per_key else freeze(initial_values)
@@ -155,6 +162,7 @@ class MultiRegister(Model):
     def starting_at(self, value: Any) -> MultiRegister:
         """Return the same registers with other initial values: a dict by register, or one for all."""
         if isinstance(value, dict):
+            # The keys of JSON are texts, but the registers may be named by numbers.
             numbers = {int(key): held for key, held in value.items() if isinstance(key, str) and key.isdecimal()}
             return MultiRegister({**value, **numbers})
         return MultiRegister(value)
@@ -172,7 +180,10 @@ class MultiRegister(Model):
         return None
 
     def prepare(self, operation: Operation) -> _Parts | None:
-        """Return (values seen from others, values written), as tuples of (place, value), or None."""
+        """Reduce a transaction to what it read from others and what it wrote, each as pairs (register's index, value).
+
+        Return None if it failed, is malformed, or did neither.
+        """
         parts = operation.value
         if operation.failed or not isinstance(parts, list | tuple):
             return None
@@ -184,13 +195,17 @@ class MultiRegister(Model):
         for f, name, value in parts:
             key = freeze(name)
             value = freeze(value)
-            place = self._positions.setdefault(key, len(self._initial_state))
-            if place == len(self._initial_state):
+            if key not in self._positions:
+                self._positions[key] = len(self._initial_state)
                 self._initial_state.append(self.at_first(key))
+            index = self._positions[key]
+
             if FUNCTIONS.get(f) != READ:
-                wrote[place] = value
-            elif operation.ok and (place not in wrote or wrote[place] != value):
-                saw.append((place, _NEVER if place in wrote else value))
+                wrote[index] = value
+            elif operation.ok and index not in wrote:
+                saw.append((index, value))
+            elif operation.ok and wrote[index] != value:
+                saw.append((index, _IMPOSSIBLE_VALUE))  # it missed its own write, so no state may accept it
         return (tuple(saw), tuple(wrote.items())) if saw or wrote else None
 
     def observes(self, operation: _Parts) -> bool:
@@ -198,17 +213,18 @@ class MultiRegister(Model):
         return not operation[1]
 
     def step(self, state: tuple[Any, ...], operation: _Parts) -> Any:
-        """See Model."""
+        """Return all registers' values after a transaction, or ILLEGAL if it read other values than ``state`` has."""
         if len(state) < len(self._initial_state):
+            # Further registers have become known since this state was made.
             state = (*state, *self._initial_state[len(state) :])
         saw, wrote = operation
-        for place, value in saw:
-            if state[place] != value:
+        for index, value in saw:
+            if state[index] != value:
                 return ILLEGAL
 
         if not wrote:
             return state
         values = list(state)
-        for place, value in wrote:
-            values[place] = value
+        for index, value in wrote:
+            values[index] = value
         return tuple(values)

@@ -35,7 +35,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from itertools import count
 from random import Random
 
 from raftmon.driver.checkers.base import Valid
@@ -50,21 +49,26 @@ from raftmon.driver.histories.history import NEVER
 from raftmon.driver.histories.operation import Operation
 from raftmon.setup.speedups.loader import fastest
 
-_GUESS = 500  # configurations per guess
-_GUESSES = 12  # guesses before the number of configurations doubles with each one
+_CONFIGURATIONS_PER_ATTEMPT = 500  # configurations per guess
+_SHORT_ATTEMPTS = 12  # guesses before the number of configurations doubles with each one
 _LUCK = 0.1  # the probability that a push is tried before better ones
-_POP, _WAITED, _PUSH = range(3)
+_POP, _AWAITED_PUSH, _PUSH = range(3)
 _REASON = 3  # the position, in a walk's result, of the reason why it was given up
 
 
 def stack_walk(problem: SearchProblem, limits: Limits) -> WalkResult:
-    """See ``walk``. The prepared operations are (put, taken, take or empty; value)."""
+    """Search for a linearization of a stack by short attempts, which become random and then longer until one ends."""
     random = Random(1)
-    guesses = (
-        _StackWalker(problem, limits, _GUESS << max(0, number - _GUESSES + 1), random, _LUCK if number else 0.0).run()
-        for number in count()
-    )
-    return next(result for result in guesses if result[_REASON] != LOST)
+    attempt = 0
+    while True:
+        doublings = max(0, attempt - _SHORT_ATTEMPTS + 1)
+        luck = _LUCK if attempt else 0.0
+        result = _StackWalker(
+            problem, limits, patience=_CONFIGURATIONS_PER_ATTEMPT * 2**doublings, random=random, luck=luck
+        ).run()
+        if result[_REASON] != LOST:  # LOST: the attempt has used up its configurations
+            return result
+        attempt += 1
 
 
 class _StackWalker(Walker):
@@ -72,49 +76,55 @@ class _StackWalker(Walker):
 
     def __init__(self, problem: SearchProblem, limits: Limits, patience: int, random: Random, luck: float) -> None:
         super().__init__(problem, limits, patience)
-        self.does = [problem.steps.operations[kind] for kind in problem.steps.kinds]
+        self.actions = [problem.steps.operations[kind] for kind in problem.steps.kinds]
         self.random = random
         self.luck = luck
 
     def _best_last(self, branches: list[tuple[int, int]]) -> list[tuple[int, int]]:
+        """Sort the possible steps, given as (operation, next state), so that the most promising one is last.
+
+        Pops are best, then pushes for which a pop is waiting, then other pushes. Within a group, the earliest deadline
+        wins.
+        """
         returns = self.problem.returns
         pop_deadlines = dict[object, int]()
-        for number in self.missing:
-            action, value = self.does[number]
+        for number in self.candidates:
+            action, value = self.actions[number]
             if action == "taken" and returns[number] < pop_deadlines.get(value, NEVER):
                 pop_deadlines[value] = returns[number]
 
         ranked = []
         for number, after in branches:
-            action, value = self.does[number]
+            action, value = self.actions[number]
             group = _POP
             deadline = returns[number]
             if action == "put":
-                group, deadline = (_WAITED, pop_deadlines[value]) if value in pop_deadlines else (_PUSH, deadline)
-                deadline = -1 if self.random.random() < self.luck else deadline
+                group = _AWAITED_PUSH if value in pop_deadlines else _PUSH
+                deadline = pop_deadlines.get(value, deadline)
+                if self.random.random() < self.luck:
+                    deadline = -1  # by chance, it becomes the best of its group
             ranked.append((group, deadline, number, after))
         return [(number, after) for _, _, number, after in sorted(ranked, reverse=True)]
 
     def _is_dead_end(self, used: int, state: int, unseen: int) -> bool:
-        """Whether the operation that must return first is impossible. Later calls cannot help it."""
+        """Whether the pop that must return first can no longer get its result from this stack."""
         problem = self.problem
-        steps = self.does
-        action, value = steps[min(self.missing, key=problem.returns.__getitem__)]
+        steps = self.actions
+        action, value = steps[min(self.candidates, key=problem.returns.__getitem__)]
         if action == "put":
             return False
 
-        for group in problem.classes:  # the next indefinite operation of each class
-            number = next((member for member in group if not used >> (member - problem.definite) & 1), None)
-            if (
-                number is not None
-                and problem.calls[number] <= self.end
-                and steps[number] in (("take", None), ("put", value))
-            ):
+        # An unused operation of unknown outcome may pop what is in the way, or push the value.
+        helpful_steps = (("take", None), ("put", value))
+        for group in problem.classes:
+            unused = next((member for member in group if not used >> (member - problem.definite) & 1), None)
+            if unused is not None and problem.calls[unused] <= self.end and steps[unused] in helpful_steps:
                 return False
-        if action == "taken" and any(steps[number] == ("put", value) for number in self.missing):
+        if action == "taken" and any(steps[number] == ("put", value) for number in self.candidates):
             return False
 
-        pops = Counter(steps[number][1] for number in self.missing if steps[number][0] == "taken")
+        # Otherwise the open pops must remove everything above the value, or everything for an empty result.
+        pops = Counter(steps[number][1] for number in self.candidates if steps[number][0] == "taken")
         for stacked in reversed(problem.steps.states[state]):
             if action == "taken" and stacked == value:
                 return False
@@ -155,6 +165,7 @@ def suited_walk(model: Model) -> SuitedWalk | None:
     if isinstance(model, Stack) and _inherits_unchanged(model, Stack, "with_value"):
         return stack_walk
 
+    # A model's effects are valid only if no subclass has changed what the operations mean.
     base = next(owner for owner in type(model).__mro__ if "effects" in vars(owner))
     if base is Model or not _inherits_unchanged(model, base):
         return None
@@ -173,13 +184,14 @@ def _inherits_unchanged(model: Model, base: type, *more: str) -> bool:
 
 
 def _run_best_walk(problem: SearchProblem, model: Model, limits: Limits) -> WalkResult:
-    """Run the plain walk, which costs the least. If it gets lost, run the one that suits the model."""
+    """Try the general search briefly, as it is the cheapest. If it gives up, use the model's special search."""
     suited = suited_walk(model)
     if suited is None:
         return _walk(problem, limits)
     plain = _walk(problem, limits, _PATIENCE)
     if plain[_REASON] != LOST:
         return plain
+    # The special search returns None if it does not support this history.
     return suited(problem, limits) or _walk(problem, limits)
 
 

@@ -35,7 +35,11 @@ def from_missing(low: int, window: int) -> tuple[int, int]:
 
 
 def open_operations(calls: Sequence[int], returns: Sequence[int], low: int, window: int) -> tuple[list[int], int]:
-    """Return the operations with a return that may come next, and the earliest return among the missing ones."""
+    """Return the unplaced operations that may come next, and the earliest return of any unplaced one.
+
+    An operation may come next if it was called by that return. Operations are numbered in order of call. All before
+    ``low`` are placed, and ``low + i`` if bit i of ``window`` is set.
+    """
     earliest = NEVER
     candidates = []
     number = low
@@ -61,12 +65,15 @@ class VisitedSet:
         self._known: dict[tuple[int, int, int], list[tuple[int, int]]] = {}
 
     def before(self, configuration: tuple[int, int, int], used: int, since: int = 0) -> bool:
-        """Whether the configuration was entered under conditions at least as good. Stores it if not."""
+        """Whether the configuration was entered under conditions at least as good. Stores it if not.
+
+        That means with a subset of the optional operations in the bit set ``used``, and with no earlier ``since``.
+        """
         known = self._known.get(configuration)
         if known is None:
             self._known[configuration] = [(used, since)]
             return False
-        if any(fewer & used == fewer and since <= further for fewer, further in known):
+        if any(old_used & used == old_used and since <= old_since for old_used, old_since in known):
             return True
         known.append((used, since))
         return False
@@ -89,22 +96,34 @@ class Walker:
         self.limits = limits
         self.patience = patience
         self.seen = VisitedSet()
-        self.entered = 0
-        self.best: tuple[int, Path] = (-1, None)
+        self.entered = 0  # the number of configurations
+
+        # The longest order so far, and the operations that could have followed it.
+        self.best_length = -1
+        self.best_path: Path = None
         self.best_next: list[int] = []
-        self.missing, self.end = open_operations(problem.calls, problem.returns, 0, 0)  # of the configuration at hand
+
+        # The operations that may come next in the current configuration, and their earliest return.
+        self.candidates, self.end = open_operations(problem.calls, problem.returns, low=0, window=0)
 
     def run(self) -> WalkResult:
-        """Return the result of the search."""
+        """Search depth-first for an order of all definite operations that the model accepts.
+
+        Return (whether there is one, the longest order found, the operations that could not follow it, why the search
+        was given up or "", the number of configurations entered).
+        """
         problem = self.problem
         stack: list[tuple[int, int, int, int, Path, int]] = [(0, 0, 0, 0, None, sum(problem.observes))]
         while stack:
+            # Placed are all operations before ``low``, later ones with a bit in ``window``, and the indefinite ones in
+            # ``used``. ``unseen`` counts the reads that are not placed yet.
             low, window, used, state, path, unseen = stack.pop()
             low, window, path, unseen, branches = self._place_observations(low, window, state, path, unseen)
             taken = low + window.bit_count()
-            if taken > self.best[0]:
-                self.best = (taken, path)
-                self.best_next = self.missing
+            if taken > self.best_length:
+                self.best_length = taken
+                self.best_path = path
+                self.best_next = self.candidates
             if low == problem.definite:
                 return True, order_of(path), [], "", self.entered
             if self.seen.before((low, window, state), used) or self._is_dead_end(used, state, unseen):
@@ -112,17 +131,17 @@ class Walker:
 
             self.entered += 1
             reason = self.limits.reached(self.entered)
-            if self.patience and self.entered % LOOK_EVERY == 0 and self.entered > self.patience + 2 * self.best[0]:
-                reason = LOST
+            if self.patience and self.entered % LOOK_EVERY == 0 and self.entered > self.patience + 2 * self.best_length:
+                reason = LOST  # too much backtracking for the progress made
             if reason is not None:
-                return False, order_of(self.best[1]), self.best_next, reason, self.entered
+                return False, order_of(self.best_path), self.best_next, reason, self.entered
 
             for number, after in self._indefinite_steps(used, state, branches):
                 now_used = used | 1 << (number - problem.definite)
                 stack.append((low, window, now_used, after, (number, path), unseen))
             for number, after in self._best_last(branches):
                 stack.append((*from_missing(low, window | 1 << (number - low)), used, after, (number, path), unseen))
-        return False, order_of(self.best[1]), self.best_next, "", self.entered
+        return False, order_of(self.best_path), self.best_next, "", self.entered
 
     def _is_dead_end(self, used: int, state: int, unseen: int) -> bool:
         """Whether a missing operation, or one of ``unseen`` observations, has become impossible."""
@@ -131,28 +150,32 @@ class Walker:
     def _place_observations(
         self, low: int, window: int, state: int, path: Path, unseen: int
     ) -> tuple[int, int, Path, int, list[tuple[int, int]]]:
-        """Place every legal observation. Also return the steps that remain."""
+        """Append every read that can come next and is legal in ``state``. Reads change nothing, so none is a branch.
+
+        All operations before ``low`` are placed, and ``low + i`` if bit i of ``window`` is set. ``unseen`` counts the
+        unplaced reads. Return these updated, and the legal changes as (operation, next state).
+        """
         step = self.problem.steps.step
         kinds = self.problem.steps.kinds
         returns = self.problem.returns
         while True:
             branches: dict[int, tuple[int, int]] = {}  # the first to return of each kind
-            absorbed = False
-            self.missing, self.end = open_operations(self.problem.calls, returns, low, window)
-            for number in self.missing:
+            placed_any = False
+            self.candidates, self.end = open_operations(self.problem.calls, returns, low, window)
+            for number in self.candidates:
                 after = step(state, kinds[number])
-                if after < 0:
+                if after < 0:  # illegal
                     continue
                 if self.problem.observes[number]:
                     window |= 1 << (number - low)
                     path = (number, path)
                     unseen = unseen - 1
-                    absorbed = True
+                    placed_any = True
                     continue
                 known = branches.get(kinds[number])
                 if known is None or returns[number] < returns[known[0]]:
                     branches[kinds[number]] = number, after
-            if not absorbed:
+            if not placed_any:
                 return low, window, path, unseen, [*branches.values()]
             low, window = from_missing(low, window)
 
@@ -174,19 +197,19 @@ class Walker:
         for group in problem.classes:
             for number in group:
                 if used >> (number - problem.definite) & 1:
-                    continue
+                    continue  # it is in the order already
                 if problem.calls[number] <= self.end and kinds[number] not in definite_kinds:
                     after = problem.steps.step(state, kinds[number])
-                    if after >= 0 and after != state:
+                    if after >= 0 and after != state:  # legal, and not useless
                         steps.append((number, after))
-                break
+                break  # the others of the class have the same effect, and are called later
         return steps
 
 
 def order_of(path: Path) -> list[int]:
-    """Return the operations of a path, the first one first."""
+    """Convert a linked list ``(last operation, path before it)`` to a list in forward order."""
     numbers = []
     while path is not None:
-        numbers.append(path[0])
-        path = path[1]
+        number, path = path
+        numbers.append(number)
     return numbers[::-1]

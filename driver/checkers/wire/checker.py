@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from heapq import heappop, heappush
 from itertools import accumulate
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.driver.checkers.base import Result, Valid
@@ -74,6 +74,47 @@ def written_value(operation: Operation) -> Any:
 END = 2**90
 
 
+class _Located(NamedTuple):
+    """An operation with the first and the last place in the log at which its key has its value."""
+
+    operation: Operation
+    first: int
+    last: int
+
+
+def _locate(
+    operations: Iterable[Operation], entries: Mapping[int, Committed], repeated: set[tuple[Any, Any]], initial: Any
+) -> list[_Located]:
+    """Find each operation's value in the log, in order of call. Failed ones and ``repeated`` values are left out."""
+    spans = _spans(entries, initial)
+    changed_keys = {key for key, _ in spans}
+    located = []
+    for operation in operations:
+        key, value = _key_and_value(operation)
+        span = spans.get((key, value))
+        if operation.f == "read" and value == initial and key not in changed_keys:
+            span = (0, END)
+        if span is not None and (key, value) not in repeated and not operation.failed:
+            located.append(_Located(operation, *span))
+    return sorted(located, key=lambda row: row.operation.call_ns)
+
+
+class _LaterWrites:
+    """Finds, among the writes that were called after some time, the one that is first in the log."""
+
+    def __init__(self, located: list[_Located]) -> None:
+        writes = [row for row in located if row.operation.f != "read"]
+        self._calls_ns = [write.operation.call_ns for write in writes]
+
+        # _lowest[i] is the write in writes[i:] with the lowest place in the log.
+        backwards = accumulate(reversed(writes), lambda lowest, write: write if write.first < lowest.first else lowest)
+        self._lowest = list(backwards)[::-1]
+
+    def lowest_after(self, time_ns: int) -> _Located | None:
+        position = bisect_right(self._calls_ns, time_ns)
+        return self._lowest[position] if position < len(self._lowest) else None
+
+
 def check_order(
     entries: Mapping[int, Committed],
     writes: Iterable[Operation],
@@ -82,60 +123,53 @@ def check_order(
     initial: Any,
     findings: Findings,
 ) -> None:
-    """Report operations that contradict the log's order. Pairs in ``repeated`` are skipped: their entry is unclear."""
-    spans = _spans(entries, initial)
-    changed = {key for key, _ in spans}
-    known: list[tuple[Operation, int, int]] = []  # with the first and the last place at which it may take effect
-    for operation in (*writes, *reads):
-        pair = _pair(operation)
-        span = spans.get(pair)
-        if span is None and operation.f == "read" and pair[1] == initial and pair[0] not in changed:
-            span = (0, END)  # the log never changes the key
-        if span is not None and pair not in repeated and not operation.failed:
-            known.append((operation, span[0], span[1]))
-    known.sort(key=lambda row: row[0].call_ns)
+    """Report operations whose order in real time contradicts the order of the log.
 
-    written = [(operation, first) for operation, first, _ in known if operation.f != "read"]
-    calls = [operation.call_ns for operation, _ in written]
-    # per write: the one with the lowest place, of it and all later ones
-    lowest = [*accumulate(reversed(written), lambda *pair: min(*pair, key=lambda row: row[1]))][::-1]
+    A write takes effect at the place of its entry. A read takes effect at the lowest place that has its value and is
+    not below any operation that had returned before. Pairs in ``repeated`` are skipped, as their entry is unclear.
+    """
+    located = _locate((*writes, *reads), entries, repeated, initial)
+    later_writes = _LaterWrites(located)
 
-    low, cause = 0, None  # the highest place of all operations that had returned before this one was called
-    returned: list[tuple[int, int, int, Operation]] = []
-    for number, (operation, first, last) in enumerate(known):
-        while returned and returned[0][0] < operation.call_ns:
-            _, _, place, other = heappop(returned)
-            low, cause = (place, other) if place > low else (low, cause)
-        name = _describe(operation)
+    floor = 0  # the highest place of all operations that had returned before the current one was called
+    cause = None  # the operation at that place
+    in_flight: list[tuple[int, int, int, Operation]] = []  # a heap of (return time, number, place, operation)
+    for number, (operation, first, last) in enumerate(located):
+        while in_flight and in_flight[0][0] < operation.call_ns:
+            _, _, place, other = heappop(in_flight)
+            if place > floor:
+                floor = place
+                cause = other
+
         key = operation.key
         effect_place = first
         if operation.f == "read":
-            effect_place = max(first, low)
-            next_write = bisect_right(calls, operation.end_ns)
-            later, place = lowest[next_write] if next_write < len(lowest) else (operation, END + 1)
+            effect_place = max(first, floor)
             value = f"{key} was read as {operation.value!r}"
             if cause is not None and effect_place > last:
-                ended = f"after {_describe(cause)} (at least index {_index(low)}) had returned"
+                ended = f"after {_describe(cause)} (at least index {_index(floor)}) had returned"
                 sentence = f"{value}, which index {_index(last + 1)} overwrote, {ended}"
                 findings.add("stale-read", sentence, [cause, operation], key=key)
                 continue
-            if effect_place >= place:
-                ahead = f"{_describe(later)}, which stands at {_index(place)}, was called"
+
+            later = later_writes.lowest_after(operation.end_ns)
+            if later is not None and effect_place >= later.first:
+                ahead = f"{_describe(later.operation)}, which stands at {_index(later.first)}, was called"
                 sentence = f"{value} (at least index {_index(effect_place)}) before {ahead}"
-                findings.add("future-read", sentence, [operation, later], key=key)
+                findings.add("future-read", sentence, [operation, later.operation], key=key)
                 continue
-        elif cause is not None and first < low:
+        elif cause is not None and first < floor:
             sentence = (
-                f"{name} stands at index {_index(first)}, though {_describe(cause)}, "
-                f"which stands at {_index(low)}, had "
-                "returned before it was called"
+                f"{_describe(operation)} stands at index {_index(first)}, though {_describe(cause)}, "
+                f"which stands at {_index(floor)}, had returned before it was called"
             )
             findings.add("order-contradicted", sentence, [cause, operation], key=key)
+
         if operation.ok and operation.return_ns is not None:
-            heappush(returned, (operation.return_ns, number, effect_place, operation))
+            heappush(in_flight, (operation.return_ns, number, effect_place, operation))
 
 
-def _pair(operation: Operation) -> tuple[Any, Any]:
+def _key_and_value(operation: Operation) -> tuple[Any, Any]:
     """Return the key and the value of a read, write or cas, as in the log."""
     return same_text(operation.key), same_text(written_value(operation))
 
@@ -147,13 +181,17 @@ def _describe(operation: Operation) -> str:
 def _spans(entries: Mapping[int, Committed], initial: Any) -> dict[tuple[Any, Any], tuple[int, int]]:
     """Return the first and the last place at which the log has each (key, value). ``initial`` begins at 0."""
     spans: dict[tuple[Any, Any], tuple[int, int]] = {}
-    current: dict[Any, tuple[Any, Any]] = {}
+    current_value: dict[Any, Any] = {}
     for place in sorted(entries):
         entry = entries[place]
-        before = current.get(entry.key, (entry.key, initial))
-        spans[before] = (spans.get(before, (0, 0))[0], place - 1)
-        current[entry.key] = pair = (entry.key, entry.value)
-        spans[pair] = (spans.get(pair, (place, 0))[0], END)
+        old = (entry.key, current_value.get(entry.key, initial))
+        old_since, _ = spans.get(old, (0, END))
+        spans[old] = (old_since, place - 1)
+
+        new = (entry.key, entry.value)
+        new_since, _ = spans.get(new, (place, END))  # a repeated value keeps its first place
+        spans[new] = (new_since, END)
+        current_value[entry.key] = entry.value
     return spans
 
 
@@ -197,11 +235,15 @@ class Wire:
         unsaid: Sequence[str] = (),
         not_understood: str = "",
     ) -> None:
+        """Keep the recorded log, and prepare the reason to give if gaps in it make the verdict unknown.
+
+        ``foreign``: no codec reads some connections. ``unsaid``: the kinds of entries whose effect is not defined.
+        """
         self._committed = committed
         self._complete = complete
         self._fully_decoded = complete and not foreign
         self._initial = same_text(initial)
-        self._unsaid = sorted(unsaid)
+        self._unknown_effects = sorted(unsaid)
         self._gap_reason = "the wire was not seen completely"
         if complete and foreign:
             self._gap_reason = "no codec reads all connections between the nodes"
@@ -214,23 +256,37 @@ class Wire:
         """Compare every read and write of the history with the log."""
         findings = Findings()
         logs = _build_logs(self._committed, findings)
-        kinds = ("write",) if self._unsaid else ("write", "cas")
+        # Entries of unknown effect may have changed any key, so reads and cas cannot be compared then.
+        kinds = ("write",) if self._unknown_effects else ("write", "cas")
         writes = [operation for operation in history.operations if operation.f in kinds]
         reads = [
-            operation for operation in history.operations if operation.f == "read" and operation.ok and not self._unsaid
+            operation
+            for operation in history.operations
+            if operation.f == "read" and operation.ok and not self._unknown_effects
         ]
 
-        longest = max(logs, key=lambda log: len(log.entries))  # keys that no log has belong to it
+        # Each Raft group has its own log. Keys that are in none are checked against the longest.
+        longest = max(logs, key=lambda log: len(log.entries))
         log_of_key = {key: log for log in logs for key in log.of_key}
-        by_log: dict[int, tuple[list[Operation], list[Operation]]] = {id(log): ([], []) for log in logs}
+        by_log: dict[int, list[Operation]] = {id(log): [] for log in logs}
         for operation in (*writes, *reads):
-            log_writes, log_reads = by_log[id(log_of_key.get(same_text(operation.key), longest))]
-            (log_reads if operation.f == "read" else log_writes).append(operation)
+            log = log_of_key.get(same_text(operation.key), longest)
+            by_log[id(log)].append(operation)
 
         local_reads = (history.meta.config.get("promises") or {}).get("register") == LOCAL_READS
-        repeated = sum(self._compare(log, *by_log[id(log)], findings, local_reads=local_reads) for log in logs)
+        repeated = 0
+        for log in logs:
+            log_writes = [operation for operation in by_log[id(log)] if operation.f != "read"]
+            log_reads = [operation for operation in by_log[id(log)] if operation.f == "read"]
+            repeated += self._compare(log, log_writes, log_reads, findings, local_reads=local_reads)
 
         entries = sum(len(log.entries) for log in logs)
+        return self._build_result(findings, entries, writes, reads, repeated)
+
+    def _build_result(
+        self, findings: Findings, entries: int, writes: list[Operation], reads: list[Operation], repeated: int
+    ) -> Result:
+        """Return the verdict. If the recording has gaps, a missing entry makes it only unknown."""
         missing = ("acked-not-committed", "read-never-committed")
         doubtful = [] if self._fully_decoded else [name for name in missing if name in findings.counts]
         unknown = None
@@ -244,8 +300,8 @@ class Wire:
         sizes = {"entries": entries, "writes": len(writes), "reads": len(reads), "repeated": repeated}
         result = findings.result(
             self.name,
-            good=_describe_agreement(entries, writes, len(reads), self._unsaid),
-            details={**sizes, "unsaid": self._unsaid},
+            good=_describe_agreement(entries, writes, len(reads), self._unknown_effects),
+            details={**sizes, "unsaid": self._unknown_effects},
             harmless=doubtful,
             unknown=unknown,
         )
@@ -256,23 +312,26 @@ class Wire:
     def _compare(
         self, log: Log, writes: list[Operation], reads: list[Operation], findings: Findings, *, local_reads: bool
     ) -> int:
-        """Check the operations on the keys of one log. Return the number of (key, value) pairs that were left out."""
+        """Check the operations on the keys of one log. Return the number of (key, value) pairs that were left out.
+
+        A pair that was written or committed more than once is left out, because its entry is unclear.
+        """
         writers: dict[tuple[Any, Any], list[Operation]] = {}
         for operation in writes:
-            writers.setdefault(_pair(operation), []).append(operation)
+            writers.setdefault(_key_and_value(operation), []).append(operation)
         repeated = {pair for pair, attempts in writers.items() if len(attempts) > 1}
         repeated |= {pair for pair, places in log.places.items() if len(places) > 1}
         _check_writes(writers, log, repeated, findings, complete=self._fully_decoded)
-        if self._unsaid:
+        if self._unknown_effects:
             return len(repeated)
 
         for read in reads:
-            pair = _pair(read)
-            if pair[1] != self._initial and pair not in log.places:
+            key, value = _key_and_value(read)
+            if value != self._initial and (key, value) not in log.places:
                 sentence = f"{read.key} was read as {read.value!r}, and no such entry was ever seen committed"
                 findings.add("read-never-committed", sentence, [read], key=read.key)
 
-        keys = {key for key, _ in (*writers, *map(_pair, reads))}
+        keys = {key for key, _ in (*writers, *map(_key_and_value, reads))}
         for (key, value), places in log.places.items():
             if key in keys and value is not None and (key, value) not in writers:
                 entry = log.entries[places[0]]
@@ -280,6 +339,7 @@ class Wire:
                 findings.add("phantom-commit", sentence, key=key, at_ns=entry.time_ns)
 
         if local_reads:
+            # The system allows stale reads, so only the run's final reads must be up to date.
             reads = [read for read in reads if int(read.process) in LAST_READS]
         if self._fully_decoded:
             check_order(log.entries, writes, reads, repeated, self._initial, findings)
@@ -301,7 +361,7 @@ def _describe_agreement(entries: int, writes: list[Operation], reads: int, unsai
 
 
 def _build_logs(committed: Iterable[Committed], findings: Findings) -> list[Log]:
-    """Return one log per Raft group, and at least one."""
+    """Return one log per Raft group, and at least one. Report different entries that were committed at one index."""
     logs: dict[str, Log] = {}
     for given in committed:
         log = logs.setdefault(given.group, Log())
@@ -314,7 +374,7 @@ def _build_logs(committed: Iterable[Committed], findings: Findings) -> list[Log]
             )
             findings.add("index-contradicted", sentence, key=entry.key, at_ns=max(entry.time_ns, other.time_ns))
         elif entry.time_ns < other.time_ns:
-            log.entries[entry.place] = entry
+            log.entries[entry.place] = entry  # keep the earliest report
 
     for log in logs.values():
         for place, entry in sorted(log.entries.items()):
@@ -331,6 +391,10 @@ def _check_writes(
     *,
     complete: bool,
 ) -> None:
+    """Check that acknowledged writes are in the log, that failed ones are not, and that none is there before its call.
+
+    ``writers`` has the operations that wrote each (key, value). ``repeated`` are the pairs whose entry is unclear.
+    """
     for pair, operations in writers.items():
         key, value = pair
         places = log.places.get(pair, [])
@@ -351,14 +415,22 @@ def _check_writes(
         if entry.time_ns < write.call_ns:
             sentence = f"{key} = {value} was committed at index {entry.index} before its {write.f} was called"
             findings.add("committed-before-call", sentence, [write], key=write.key, at_ns=entry.time_ns)
+        if write.f == "cas" and write.ok:
+            _check_cas(write, entry, log, findings)
 
-        position = log.of_key[key].index(entry.place) if write.f == "cas" and write.ok else 0
-        if position:  # the value before the first entry is unknown
-            before = log.entries[log.of_key[key][position - 1]]
-            expected = same_text(write.value[0])
-            if before.value != expected:
-                sentence = (
-                    f"cas of {write.key} from {expected} to {value} was acknowledged, but index {before.index} had set "
-                    f"it to {before.value}, and index {entry.index} follows"
-                )
-                findings.add("cas-contradicted", sentence, [write], key=write.key)
+
+def _check_cas(cas: Operation, entry: Committed, log: Log, findings: Findings) -> None:
+    """Check that the key's entry before that of an acknowledged cas has the value that the cas expected."""
+    places_of_key = log.of_key[entry.key]
+    position = places_of_key.index(entry.place)
+    if position == 0:
+        return  # the value before the first entry is unknown
+
+    before = log.entries[places_of_key[position - 1]]
+    expected = same_text(cas.value[0])
+    if before.value != expected:
+        sentence = (
+            f"cas of {cas.key} from {expected} to {entry.value} was acknowledged, but index {before.index} had set "
+            f"it to {before.value}, and index {entry.index} follows"
+        )
+        findings.add("cas-contradicted", sentence, [cas], key=cas.key)

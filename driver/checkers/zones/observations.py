@@ -18,7 +18,7 @@ polynomial check applies.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -39,6 +39,8 @@ from raftmon.driver.histories.history import (
 from raftmon.driver.histories.operation import Operation, was_there
 
 SKIP, READ, WRITE, CAS, DELETE, MISMATCH, EXISTS = range(7)
+NO_VALUE = -1
+"""The code in ``saw`` and ``wrote`` of an operation that saw, or wrote, nothing."""
 
 _KINDS = {"read": READ, "write": WRITE, "swap": CAS, "delete": DELETE, "exists": EXISTS}
 FUNCTIONS = {name: _KINDS[function.does] for name, function in VOCABULARY.items() if function.does in _KINDS}
@@ -73,78 +75,90 @@ def is_mismatch(operation: Operation) -> bool:
 
 
 def observe(columns: Columns, initial: Any = None) -> Observations:
-    """Return the observations in ``columns``. Values are compared as JSON values: 1, 1.0 and true differ."""
+    """Return what each operation on a register saw and wrote, as arrays of codes.
+
+    Values are compared as JSON values: 1, 1.0 and true differ. Operations that prove nothing get the kind SKIP.
+    """
     kind = np.array([FUNCTIONS.get(name, SKIP) for name in columns.f_names] or [SKIP], np.int8)[columns.f]
-    strange = ~np.array([name in FUNCTIONS for name in columns.f_names] or [False])[columns.f]
+    not_understood = ~columns.are_of(FUNCTIONS)
     kind[((kind == READ) | (kind == EXISTS)) & (columns.outcome != OUTCOME_OK)] = SKIP
     kind[(kind != CAS) & (columns.outcome == OUTCOME_FAIL)] = SKIP
+
     size = len(columns)
-    saw = np.full(size, -1, np.int64)
-    wrote = np.full(size, -1, np.int64)
     values = columns.value
     simple_rows = np.flatnonzero((kind == READ) | (kind == WRITE))
-    cas_rows = np.flatnonzero(kind == CAS)
     simple = values if len(simple_rows) == size else [values[row] for row in simple_rows.tolist()]
+    cas_rows, expected, new = _classify_cas(columns, kind, not_understood)
 
+    codebook = Values()
+
+    def encode(items: list[Any]) -> Integers:
+        return np.fromiter(codebook.codes(items), np.int64, len(items))
+
+    # Fill in both arrays, and then clear what does not apply to an operation's kind.
+    saw = np.full(size, NO_VALUE, np.int64)
+    wrote = np.full(size, NO_VALUE, np.int64)
+    saw[simple_rows] = wrote[simple_rows] = encode(simple)
+    saw[cas_rows] = encode(expected)
+    wrote[cas_rows] = encode(new)
+    initial_code = codebook.code(initial)
+    saw[(kind == WRITE) | (kind == SKIP)] = NO_VALUE
+    wrote[(kind == READ) | (kind == MISMATCH) | (kind == SKIP)] = NO_VALUE
+    wrote[kind == DELETE] = initial_code
+
+    # Finding a key absent is a read of the initial value. An exists that finds it present saw any other value.
+    for row in np.flatnonzero((kind == EXISTS) | ((kind == DELETE) & (columns.outcome == OUTCOME_OK))).tolist():
+        was_present = was_there(columns.rare.get(row, {}).get("extra"))
+        if was_present is False or (was_present and kind[row] == EXISTS):
+            kind[row] = MISMATCH if was_present else READ
+            saw[row] = initial_code
+            wrote[row] = NO_VALUE
+        elif kind[row] == EXISTS:
+            kind[row] = SKIP
+            not_understood[row] = True
+
+    indefinite = columns.outcome == OUTCOME_INFO
+    return Observations(
+        kind=kind,
+        key=columns.key,
+        saw=saw,
+        wrote=wrote,
+        call_ns=columns.call_ns,
+        return_ns=np.where(indefinite, NEVER, columns.return_ns),
+        indefinite=indefinite,
+        values=codebook.objects,
+        initial=initial_code,
+        strange=np.flatnonzero(not_understood),
+    )
+
+
+def _classify_cas(columns: Columns, kind: Bytes, malformed: NDArray[np.bool_]) -> tuple[Integers, list[Any], list[Any]]:
+    """Return the rows of the compare-and-sets, their expected values, and their new values.
+
+    ``kind`` and ``malformed`` are updated in place. A failed cas is a READ if it reports the value that it found, a
+    MISMATCH if it only reports that the value differed, and is otherwise skipped.
+    """
+    cas_rows = np.flatnonzero(kind == CAS)
     expected: list[Any] = []
     new: list[Any] = []
     kept: list[int] = []
-    special = columns.rare
     for row, outcome in zip(cas_rows.tolist(), columns.outcome[cas_rows].tolist(), strict=True):
-        rare = special.get(row)
-        value = values[row]
+        rare = columns.rare.get(row)
+        value = columns.value[row]
         pair = value if is_pair(value) else None
         if outcome == OUTCOME_FAIL and rare is not None and rare.get("has_seen"):
             kind[row] = READ
             pair = (rare.get("seen"), None)
         elif pair is None:
             kind[row] = SKIP
-            strange[row] = True
+            malformed[row] = True
             continue
         elif outcome == OUTCOME_FAIL:
             kind[row] = MISMATCH if is_mismatch(columns.operation(row)) else SKIP
         expected.append(pair[0])
         new.append(pair[1])
         kept.append(row)
-
-    codebook = Values()
-    simple_codes, expected_codes, new_codes, initial_codes = (
-        np.fromiter(codebook.codes(items), np.int64, len(items)) for items in (simple, expected, new, [initial])
-    )
-    is_read = kind[simple_rows] == READ
-    saw[simple_rows[is_read]] = simple_codes[is_read]
-    wrote[simple_rows[~is_read]] = simple_codes[~is_read]
-    kept_rows = np.array(kept, np.int64)
-    saw[kept_rows] = expected_codes
-    wrote[kept_rows] = new_codes
-    wrote[(kind == READ) | (kind == MISMATCH)] = -1
-    saw[kind == SKIP] = -1
-    wrote[kind == SKIP] = -1
-    wrote[kind == DELETE] = initial_codes[0]
-
-    for row in np.flatnonzero((kind == EXISTS) | ((kind == DELETE) & (columns.outcome == OUTCOME_OK))).tolist():
-        was_present = was_there(columns.rare.get(row, {}).get("extra"))
-        if was_present is False or (was_present and kind[row] == EXISTS):
-            kind[row] = MISMATCH if was_present else READ
-            saw[row] = initial_codes[0]
-            wrote[row] = -1
-        elif kind[row] == EXISTS:
-            kind[row] = SKIP
-            strange[row] = True
-    indefinite = columns.outcome == OUTCOME_INFO
-    return_ns = np.where(indefinite, NEVER, columns.return_ns)
-    return Observations(
-        kind,
-        columns.key,
-        saw,
-        wrote,
-        columns.call_ns,
-        return_ns,
-        indefinite,
-        codebook.objects,
-        int(initial_codes[0]),
-        np.flatnonzero(strange),
-    )
+    return np.array(kept, np.int64), expected, new
 
 
 def distinguish_deletes(seen: Observations, columns: Columns) -> tuple[Observations, set[int]]:
@@ -163,7 +177,7 @@ def distinguish_deletes(seen: Observations, columns: Columns) -> tuple[Observati
         of_key = deletes[seen.key[deletes] == key]
         if not _distinguish_deletes_of_key(seen, columns, key, of_key):
             seen.kind[of_key] = DELETE
-            seen.saw[of_key] = -1
+            seen.saw[of_key] = NO_VALUE
             seen.wrote[of_key] = seen.initial
             ambiguous_keys.add(key)
     return seen, ambiguous_keys
@@ -175,8 +189,11 @@ def _integer_field(columns: Columns, row: int, name: str) -> int | None:
 
 
 def _distinguish_deletes_of_key(seen: Observations, columns: Columns, key: int, deletes: Integers) -> bool:
-    """Give each delete of a key its own value in ``seen``. Return False if the revisions do not suffice for that."""
-    removed = [was_there(columns.rare.get(row, {}).get("extra")) for row in deletes.tolist()]  # else it is a read
+    """Give each delete of a key its own value in ``seen``. Return False if the revisions do not suffice for that.
+
+    A read of the missing key is then a read of the value of the last delete up to the read's revision.
+    """
+    removed = [was_there(columns.rare.get(row, {}).get("extra")) for row in deletes.tolist()]
     if seen.indefinite[deletes].any() or None in removed:
         return False
     reported = [(_integer_field(columns, row, "revision"), row) for row in deletes.tolist()]
@@ -186,14 +203,15 @@ def _distinguish_deletes_of_key(seen: Observations, columns: Columns, key: int, 
         return False
 
     empty_reads = np.flatnonzero((seen.key == key) & (seen.saw == seen.initial) & np.isin(seen.kind, (READ, CAS)))
-    first_code = len(seen.values)
+    first_code = len(seen.values)  # the deletes get the next free codes, in the order of their revisions
     changes = []
     for row in empty_reads.tolist():
         revision = _integer_field(columns, row, "revision")
         if revision is None or seen.indefinite[row]:
             return False
         # A successful cas created a revision itself. What it saw is older.
-        deletes_before = (bisect_left if seen.kind[row] == CAS else bisect_right)(revisions, revision)
+        seen_revision = revision - 1 if seen.kind[row] == CAS else revision
+        deletes_before = bisect_right(revisions, seen_revision)
         if deletes_before:
             changes.append((row, first_code + deletes_before - 1))
 

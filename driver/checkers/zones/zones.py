@@ -88,7 +88,10 @@ class Zones:
         return result
 
     def bounds(self) -> tuple[Integers, Integers]:
-        """Return the earliest return (finish) and the latest call (start) of each block, by its root."""
+        """Return the earliest return (finish) and the latest call (start) of each block, by its root.
+
+        A block is a chain of values that compare-and-sets link, and its root is the first of them.
+        """
         finish = np.full(len(self.root), NEVER, np.int64)
         start = np.full(len(self.root), LONG_AGO, np.int64)
         np.minimum.at(finish, self.root, self.earliest_return())
@@ -97,26 +100,40 @@ class Zones:
         return finish, start
 
 
-def group_by_value(seen: Observations, rows: Integers) -> Zones | list[ZoneConflict]:
-    """Group operations by value. If that is impossible, return the violations instead."""
+def _number_groups(seen: Observations, rows: Integers) -> tuple[Integers, Integers, Integers, Integers]:
+    """Number the distinct pairs of key and value ("groups").
+
+    Return the group that each row saw, the one that it wrote (-1: none), and the key and the value of each group.
+    """
     saw = seen.saw[rows]
     wrote = seen.wrote[rows]
     keys = seen.key[rows]
     count = len(seen.values)
-    # A group is a pair of key and value, encoded as one number.
+    # A pair is encoded as one number. It is shifted by 1 meanwhile, because the code for "no value" is -1.
     pairs, inverse = _distinct(np.concatenate((keys * count + saw, keys * count + wrote)) + 1)
-    pairs -= 1  # nothing seen, or written, on the first key is -1
+    pairs -= 1
     saw_group = inverse[: len(rows)]
     wrote_group = inverse[len(rows) :]
     saw_group[saw < 0] = -1
     wrote_group[wrote < 0] = -1
     group_key, group_value = np.divmod(pairs, count)
+    return saw_group, wrote_group, group_key, group_value
 
-    effective = _effective(seen, rows, saw_group, wrote_group, len(pairs))
+
+def group_by_value(seen: Observations, rows: Integers) -> Zones | list[ZoneConflict]:
+    """Group operations by key and value, and link the groups into chains by their compare-and-sets.
+
+    Return violations instead if a value was never written, was replaced by two cas, or if cas form a cycle.
+    """
+    saw_group, wrote_group, group_key, group_value = _number_groups(seen, rows)
+    group_count = len(group_key)
+    effective = _find_effective(seen, rows, saw_group, wrote_group, group_count)
     rows = rows[effective]
     saw_group = saw_group[effective]
     wrote_group = wrote_group[effective]
-    producer = np.full(len(pairs), -1, np.int64)
+
+    # Each value that was seen needs a writer ("producer"), unless it is the initial one.
+    producer = np.full(group_count, -1, np.int64)
     writes = wrote_group >= 0
     producer[wrote_group[writes]] = rows[writes]
     initial = group_value == seen.initial
@@ -124,8 +141,9 @@ def group_by_value(seen: Observations, rows: Integers) -> Zones | list[ZoneConfl
     orphan = reads & (producer[saw_group] < 0) & ~initial[saw_group]
     conflicts = _first_conflict(Conflict.NEVER_WRITTEN, seen, orphan, seen.return_ns[rows], rows)
 
+    # The parent of a value is the one that its cas replaced. Sorting makes two cas of one parent neighbours.
     cas = reads & writes
-    parent = np.full(len(pairs), -1, np.int64)
+    parent = np.full(group_count, -1, np.int64)
     parent[wrote_group[cas]] = saw_group[cas]
     order = np.lexsort((seen.call_ns[rows[cas]], saw_group[cas]))
     earlier_cas = rows[cas][order][:-1]
@@ -133,7 +151,7 @@ def group_by_value(seen: Observations, rows: Integers) -> Zones | list[ZoneConfl
     same = np.diff(saw_group[cas][order]) == 0
     conflicts += _first_conflict(Conflict.DOUBLE_CAS, seen, same, seen.call_ns[later_cas], earlier_cas, later_cas)
 
-    root, depth, cyclic = _chains(parent)
+    root, depth, cyclic = _resolve_chains(parent)
     if len(cyclic):
         conflicts.append(_report_cas_cycle(seen, parent, producer, int(cyclic[0]), group_key))
     if conflicts:
@@ -145,17 +163,22 @@ def group_by_value(seen: Observations, rows: Integers) -> Zones | list[ZoneConfl
 def _distinct(numbers: Integers) -> tuple[Integers, Integers]:
     """Like numpy.unique with the inverse, for numbers >= 0. Dense ones are looked up in a table, not sorted."""
     largest = int(numbers.max(initial=0))
-    if largest > 4 * len(numbers) + 1024:
+    is_sparse = largest > 4 * len(numbers) + 1024  # the table would be much larger than the input
+    if is_sparse:
         distinct, inverse = np.unique(numbers, return_inverse=True)
         return distinct, inverse
 
     is_present = np.zeros(largest + 1, np.bool_)
     is_present[numbers] = True
-    return np.flatnonzero(is_present), (np.cumsum(is_present) - 1)[numbers]
+    rank = np.cumsum(is_present) - 1
+    return np.flatnonzero(is_present), rank[numbers]
 
 
-def _effective(seen: Observations, rows: Integers, saw: Integers, wrote: Integers, groups: int) -> Flags:
-    """Return which operations count: all definite ones, and the indefinite ones whose value was seen."""
+def _find_effective(seen: Observations, rows: Integers, saw: Integers, wrote: Integers, groups: int) -> Flags:
+    """Return which operations count: all definite ones, and the indefinite ones whose value was seen.
+
+    ``saw`` and ``wrote`` have a number below ``groups`` for each row's value, or -1 for none.
+    """
     indefinite = seen.indefinite[rows]
     if not indefinite.any():
         return np.ones(len(rows), np.bool_)
@@ -164,7 +187,8 @@ def _effective(seen: Observations, rows: Integers, saw: Integers, wrote: Integer
     definite_saw = saw[~indefinite]
     observed[definite_saw[definite_saw >= 0]] = True
 
-    chained = np.flatnonzero(indefinite & (saw >= 0))  # indefinite cas: an effective one has itself seen a value
+    # If the value of an indefinite cas was seen, the cas happened, so the value that it expected was seen, too.
+    chained = np.flatnonzero(indefinite & (saw >= 0))
     expected_of = dict(zip(wrote[chained].tolist(), saw[chained].tolist(), strict=True))
     waiting = [group for group in expected_of if observed[group]]
     while waiting:
@@ -185,15 +209,23 @@ def _earliest(mask: Flags, times: Integers) -> list[int]:
 def _first_conflict(
     conflict: Conflict, seen: Observations, mask: Flags, times: Integers, *rows: Integers
 ) -> list[ZoneConflict]:
-    """Return a list of the earliest conflict in ``mask``, between the operations in ``rows``. It may be empty."""
-    return [
-        ZoneConflict(conflict, tuple(int(column[n]) for column in rows), int(seen.key[rows[0][n]]), int(times[n]))
-        for n in _earliest(mask, times)
-    ]
+    """Return the earliest of the conflicts that ``mask`` selects, as a list of one item or none.
+
+    All arrays are parallel. Each array in ``rows`` has one of the operations that take part in a conflict.
+    """
+    if not mask.any():
+        return []
+    (position,) = _earliest(mask, times)
+    involved = tuple(int(column[position]) for column in rows)
+    return [ZoneConflict(conflict, involved, key=int(seen.key[involved[0]]), at_ns=int(times[position]))]
 
 
-def _chains(parent: Integers) -> tuple[Integers, Integers, Integers]:
-    """Return the root and depth of each group, by pointer doubling, and the groups that lead into a cycle."""
+def _resolve_chains(parent: Integers) -> tuple[Integers, Integers, Integers]:
+    """Follow the links in ``parent`` (-1: none). Return each item's root, its depth, and the items without a root.
+
+    Each round doubles the distance that is covered. An item whose "root" still has a parent at the end leads into a
+    cycle.
+    """
     size = len(parent)
     root = np.where(parent >= 0, parent, np.arange(size))
     depth = (parent >= 0).astype(np.int64)
@@ -211,11 +243,17 @@ def _chains(parent: Integers) -> tuple[Integers, Integers, Integers]:
 def _report_cas_cycle(
     seen: Observations, parent: Integers, producer: Integers, group: int, group_key: Integers
 ) -> ZoneConflict:
+    """Return the conflict for compare-and-sets that replaced each other's values in a circle.
+
+    ``parent`` maps each value (group) to the one that it replaced, and ``producer`` to its cas. ``group`` leads into
+    the cycle.
+    """
     visited: dict[int, None] = {}
     while group not in visited:
         visited[group] = None
         group = int(parent[group])
-    cycle = [*visited][[*visited].index(group) :]
+    path = list(visited)
+    cycle = path[path.index(group) :]
     rows = tuple(int(producer[member]) for member in reversed(cycle))  # each saw what the one before it wrote
     return ZoneConflict(Conflict.CAS_CYCLE, rows, int(group_key[group]), int(seen.call_ns[list(rows)].max()))
 
@@ -233,51 +271,68 @@ def find_violations(seen: Observations, rows: Integers | None = None) -> list[Zo
 
     zones = group_by_value(seen, rows)
     if isinstance(zones, Zones):
-        producer = zones.producer[zones.group]
-        early = (producer >= 0) & (seen.return_ns[zones.rows] < seen.call_ns[producer])
-        future = _first_conflict(Conflict.FUTURE_READ, seen, early, seen.call_ns[producer], zones.rows, producer)
-        violations = [*future, *_find_chain_conflicts(zones), *_zone_conflicts(zones)]
+        writer = zones.producer[zones.group]
+        ended_before_writer = (writer >= 0) & (seen.return_ns[zones.rows] < seen.call_ns[writer])
+        future_reads = _first_conflict(
+            Conflict.FUTURE_READ, seen, ended_before_writer, seen.call_ns[writer], zones.rows, writer
+        )
+        violations = [*future_reads, *_find_chain_conflicts(zones), *_zone_conflicts(zones)]
     else:
-        violations = zones
+        violations = zones  # grouping has failed already
     return sorted(violations, key=lambda violation: violation.at_ns)
 
 
 def _find_chain_conflicts(zones: Zones) -> list[ZoneConflict]:
-    """Report an operation that ended before one on an earlier value of the same block began."""
-    earliest = zones.earliest_return()
-    latest = zones.latest_call()
-    chained = np.zeros(len(zones.root), np.bool_)
-    chained[zones.root[zones.depth > 0]] = True
-    groups = np.flatnonzero(chained[zones.root])
+    """Report the first operation that ended before an operation on an older value of the same chain began.
+
+    Compare-and-sets link values (groups) into chains, in which ``depth`` gives their order.
+    """
+    earliest_return = zones.earliest_return()
+    latest_call = zones.latest_call()
+    has_chain = np.zeros(len(zones.root), np.bool_)
+    has_chain[zones.root[zones.depth > 0]] = True
+    groups = np.flatnonzero(has_chain[zones.root])
     if not len(groups):
         return []
     groups = groups[np.lexsort((zones.depth[groups], zones.root[groups]))]
 
-    # A running maximum that restarts with each block: ranks are offset by the block's number, so they never decrease.
-    rank = np.empty(len(groups), np.int64)
-    by_call = np.argsort(latest[groups], kind="stable")
-    rank[by_call] = np.arange(len(groups))
-    new_block = zones.depth[groups] == 0
-    lifted = rank + (np.cumsum(new_block) - 1) * len(groups)
-    before = np.maximum.accumulate(lifted)[:-1] % len(groups)
-    bad = np.flatnonzero(~new_block[1:] & (earliest[groups[1:]] < latest[groups][by_call][before]))
-    if not len(bad):
+    # Compare each value with the older one of its chain that has the latest call.
+    starts_chain = zones.depth[groups] == 0
+    older = groups[_running_argmax(latest_call[groups], restarts=starts_chain)][:-1]
+    newer = groups[1:]
+    is_conflict = ~starts_chain[1:] & (earliest_return[newer] < latest_call[older])
+    if not is_conflict.any():
         return []
 
-    first = bad[np.argmin(earliest[groups[bad + 1]])]
-    later = int(groups[first + 1])
-    earlier = int(groups[by_call[before[first]]])
+    (first,) = _earliest(is_conflict, earliest_return[newer])
+    later = int(newer[first])
+    earlier = int(older[first])
     seen = zones.seen
     ended = _earliest_member(zones, np.array([later]), seen.return_ns)
     began = _earliest_member(zones, np.array([earlier]), seen.call_ns, int(seen.return_ns[ended]))
     return [ZoneConflict(Conflict.CHAIN_ORDER, (ended, began), int(zones.group_key[later]), int(seen.call_ns[began]))]
 
 
-def _zone_conflicts(zones: Zones) -> list[ZoneConflict]:
-    """Report the earliest forward zones that overlap, and the earliest backward zone inside a forward one.
+def _running_argmax(values: Integers, restarts: Flags) -> Integers:
+    """Return for each position that of the largest value so far, counting from the last True in ``restarts``."""
+    size = len(values)
+    ascending = np.argsort(values, kind="stable")
+    rank = np.empty(size, np.int64)
+    rank[ascending] = np.arange(size)
 
-    If any two forward zones overlap, two neighbours do. A backward zone can only be inside the last forward zone that
-    begins before it.
+    # Each segment is lifted above all earlier ones, so that one running maximum serves for all.
+    segment = np.cumsum(restarts) - 1
+    highest_rank = np.maximum.accumulate(rank + segment * size) % size
+    positions: Integers = ascending[highest_rank]
+    return positions
+
+
+def _zone_conflicts(zones: Zones) -> list[ZoneConflict]:
+    """Report values that must have been in the register at the same time.
+
+    A value's zone is between the earliest return (finish) and the latest call (start) of its operations. If the return
+    comes first, the zone is *forward*: the value was there all that time. Otherwise it is *backward*: the value was
+    there at some time in it. So forward zones must not overlap, nor contain a backward zone.
     """
     finish, start = zones.bounds()
     key = zones.group_key
@@ -287,26 +342,32 @@ def _zone_conflicts(zones: Zones) -> list[ZoneConflict]:
     backward = roots[finish[roots] >= start[roots]]
     forward = forward[np.lexsort((finish[forward], key[forward]))]
 
+    # If any two forward zones overlap, two neighbours do.
     earlier = forward[:-1]
     later = forward[1:]
     overlap = (key[earlier] == key[later]) & (finish[later] < start[earlier])
     pairs = [(int(earlier[n]), int(later[n])) for n in _earliest(overlap, finish[later])]
 
+    # A backward zone can only be inside the last forward zone that begins before it.
     both = np.concatenate((forward, backward))
     is_forward = np.arange(len(both)) < len(forward)
     time = np.concatenate((finish[forward], start[backward]))
     order = np.lexsort((is_forward, time, key[both]))  # at equal times the backward zone is first
-    number = np.cumsum(is_forward[order]) - 1
-    inside = ~is_forward[order] & (number >= 0)
-    inner = both[order[inside]]
-    outer = forward[number[inside]]
+    last_forward = np.cumsum(is_forward[order]) - 1
+    is_candidate = ~is_forward[order] & (last_forward >= 0)
+    inner = both[order[is_candidate]]
+    outer = forward[last_forward[is_candidate]]
     enclosed = (key[inner] == key[outer]) & (finish[inner] < start[outer])
     pairs += [(int(outer[n]), int(inner[n])) for n in _earliest(enclosed, finish[inner])]
     return [_zone_violation(zones, *pair, finish) for pair in pairs]
 
 
 def _zone_violation(zones: Zones, root_a: int, root_b: int, finish: Integers) -> ZoneConflict:
-    """Return the violation with the earliest operations by which two blocks must each come before the other."""
+    """Find operations which show that each of two chains of values, a and b, must come before the other.
+
+    The operation a1 ended before b2 began, and b1 ended before a2 began. If a chain has the initial value (its
+    ``finish`` is LONG_AGO), it becomes a, and b1 and a2 suffice.
+    """
     seen = zones.seen
     groups_a, groups_b = (np.flatnonzero(zones.root == root) for root in (root_a, root_b))
     if finish[root_b] == LONG_AGO:
@@ -344,18 +405,18 @@ def binding_mismatches(seen: Observations, rows: Integers) -> Integers:
         return mismatches
 
     times, values = _value_changes(zones)
-    before = np.searchsorted(times, seen.call_ns[mismatches], "left")
-    unchanged = before == np.searchsorted(times, seen.return_ns[mismatches], "right")
-    held = np.concatenate(([seen.initial], values))[before]
-    unexplained: Integers = mismatches[unchanged & (held == seen.saw[mismatches])]
+    changes_before_call = np.searchsorted(times, seen.call_ns[mismatches], "left")
+    unchanged = changes_before_call == np.searchsorted(times, seen.return_ns[mismatches], "right")
+    value_at_call = np.concatenate(([seen.initial], values))[changes_before_call]
+    unexplained: Integers = mismatches[unchanged & (value_at_call == seen.saw[mismatches])]
     return unexplained
 
 
 def _value_changes(zones: Zones) -> tuple[Integers, Integers]:
     """Return the times at which the value changes in one linearization, and the new values.
 
-    A forward zone begins at its finish, and a backward one as soon as possible: at its start, or after the forward zone
-    around that. In a block, a value is replaced when the last operation on it has been called.
+    A chain of values has a zone between its earliest return (finish) and its latest call (start). If the return comes
+    first (*forward*), the chain begins then. Otherwise it begins at its start, or after the forward zone around that.
     """
     finish, start = zones.bounds()
     latest = zones.latest_call()
@@ -363,11 +424,11 @@ def _value_changes(zones: Zones) -> tuple[Integers, Integers]:
     forward = finish < start
     forward_roots = np.unique(zones.root[groups][forward[zones.root[groups]]])
     forward_roots = forward_roots[np.argsort(finish[forward_roots])]
-    enclosing_end = np.concatenate(([LONG_AGO], start[forward_roots]))[
-        np.searchsorted(finish[forward_roots], start, "left")
-    ]
+    forward_zones_begun = np.searchsorted(finish[forward_roots], start, "left")
+    enclosing_end = np.concatenate(([LONG_AGO], start[forward_roots]))[forward_zones_begun]
     begin = np.where(forward, finish, np.maximum(start, enclosing_end))[zones.root]
 
+    # A value appears once its chain has begun, its write was called, and all operations on the previous value were.
     root = zones.root[groups]
     order = groups[np.lexsort((zones.depth[groups], root, forward[root], begin[groups]))]
     written = np.where(zones.producer >= 0, zones.seen.call_ns[zones.producer], LONG_AGO)
