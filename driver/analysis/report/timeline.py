@@ -158,7 +158,7 @@ def _read_messages(record: sqlite3.Connection, began_ns: int, around: list[float
     columns = _COLUMNS.split(", ")
     for number, time_ns, *values in record.execute(f"SELECT {_COLUMNS} FROM messages ORDER BY id"):
         if chosen is None or number in chosen:
-            message = dict(zip(columns, (number, _to_seconds(time_ns, began_ns), *values), strict=True))
+            message: dict[str, Any] = dict(zip(columns, (number, _to_seconds(time_ns, began_ns), *values), strict=True))
             # To keep the page small, texts become positions in ``names``.
             for column in ("kind", "source", "target", "verdict"):
                 message[column] = names.setdefault(message[column] or "", len(names))
