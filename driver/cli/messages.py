@@ -12,33 +12,24 @@ from __future__ import annotations
 
 import argparse
 import csv
-import dataclasses
-import sqlite3
 import sys
-import time
-from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import islice
 from typing import Any
 
 import orjson
 
-from raftmon.driver.analysis.messages.arrivals import Arrivals, Fate
 from raftmon.driver.analysis.messages.formatting import format_detail, format_operations
-from raftmon.driver.analysis.messages.lag import measure_lag
 from raftmon.driver.analysis.messages.mermaid import format_diagram
-from raftmon.driver.analysis.messages.reader import MessageReader
+from raftmon.driver.analysis.messages.rule_preview import PreviewConfig
+from raftmon.driver.analysis.messages.selection import MessageQuery, compute_statistics, list_messages, trace_write
 from raftmon.driver.analysis.messages.source import MessageSource
-from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.message_source import add_message_source, message_source, print_zero
 from raftmon.driver.cli.message_statistics import print_statistics
-from raftmon.driver.cli.message_trace import find_write, print_outcome, read_operation
-from raftmon.driver.cli.rule_preview import RulePreview
-from raftmon.monitor.raft.database.query import Filter, read_meta, select_messages, statistics
+from raftmon.driver.cli.message_trace import print_outcome
 from raftmon.monitor.raft.database.where import FIELDS
-from raftmon.monitor.raft.message import kinds_asked
 from raftmon.setup.errors import InputError
 
 _DIAGRAM_MESSAGES = 200  # more are not readable, and come near the size of text that Mermaid accepts
@@ -113,12 +104,11 @@ def _print_mermaid(messages: Iterable[dict[str, Any]], arguments: argparse.Names
 
 
 def _print_note(text: str) -> None:
+    sys.stdout.flush()  # the note follows the messages, also if both go into one pipe
     print(f"raftmon messages: {text}", file=sys.stderr)
 
 
 _PRINTERS = {"table": _print_table, "json": _print_json, "csv": _print_csv, "mermaid": _print_mermaid}
-_AROUND_NS = 5_000_000
-_POLL_S = 0.2
 
 
 @command(__doc__)
@@ -157,41 +147,16 @@ def parser(options: CommandParser) -> None:
     options.add("--format", "mermaid is a sequence diagram", choices=tuple(_PRINTERS), default="table")
 
 
-def _check_node_names(connection: sqlite3.Connection, *names: str | None) -> None:
-    """Raise InputError for a node that a finished recording does not have."""
-    if not any(names) or not read_meta(connection).get("finished"):
-        return
-    query = "SELECT source AS name FROM channels UNION SELECT target FROM channels ORDER BY 1"
-    known = [row["name"] for row in connection.execute(query) if row["name"] is not None]
-    for name in names:
-        if name is not None and known and name not in known:
-            raise InputError(f"unknown node {name!r} in this record (available: {', '.join(known)})")
-
-
 def main(arguments: argparse.Namespace) -> int:
     """Print the messages, their statistics, or the trace of a write."""
     _check_options(arguments)
     with message_source(arguments) as source:
         if arguments.stats:
             _print_statistics(source, arguments)
-            return 0
-
-        _check_node_names(source.connection, arguments.sender, arguments.to)
-        wanted = _make_filter(arguments, source, source.zero_ns)
-        wanted.condition(source.zero_ns)  # what is wrong with it is said before the first line
-        if arguments.lost and read_meta(source.connection).get("capture"):
-            raise InputError("--lost needs the monitor's own recording: name a run's folder, without --port")
-
-        arrivals = Arrivals(source.connection, None if arguments.follow else source.capture)
-        reader = MessageReader(source.connection, source.zero_ns, arrivals)
-        if arguments.trace is not None:
-            _print_trace(source, reader, wanted, arguments)
+        elif arguments.trace is not None:
+            _print_trace(source, arguments)
         else:
-            preview = RulePreview(arguments, source) if _is_dry_run(arguments) else None
-            print_zero("messages", source)
-            _PRINTERS[arguments.format](_read_messages(source, reader, wanted, arguments, preview), arguments)
-            if preview is not None:
-                preview.print_summary()
+            _print_messages(source, arguments)
     return 0
 
 
@@ -229,97 +194,44 @@ def _check_options(arguments: argparse.Namespace) -> None:
 
 
 def _print_statistics(source: MessageSource, arguments: argparse.Namespace) -> None:
-    results = statistics(source.connection, source.began_ns) | {
-        "lag": measure_lag(source.connection, source.zero_ns),
-        "systems": [name for (name,) in source.connection.execute("SELECT DISTINCT system FROM channels ORDER BY 1")],
-        "zero_ns": source.zero_ns,
-        "zero": source.zero,
-    }
+    results = compute_statistics(source)
     if arguments.format == "json":
         print_json(results)
     else:
         print_statistics(results)
 
 
-def _print_trace(source: MessageSource, reader: MessageReader, wanted: Filter, arguments: argparse.Namespace) -> None:
-    write = find_write(source, arguments.trace, wanted)
-    trace = WriteTrace(source.connection, write, reader.arrivals)
-
+def _print_trace(source: MessageSource, arguments: argparse.Namespace) -> None:
+    traced = trace_write(source, arguments.trace, _make_query(arguments), _print_note)
     print_zero("messages", source)
-    messages = [reader.read(step.message) | {"step": step.meaning} for step in trace.steps]
-    _PRINTERS[arguments.format](messages, arguments)
+    _PRINTERS[arguments.format](traced.messages, arguments)
     if arguments.format == "table":
-        operations = reader.read_operations(write.message, write.position)
-        print_outcome(trace, format_operations(operations, complete=True))
+        print_outcome(traced.trace, format_operations(traced.operations, complete=True))
 
 
-def _make_filter(arguments: argparse.Namespace, source: MessageSource, start_ns: int) -> Filter:
-    since_ns = None if arguments.since is None else start_ns + int(arguments.since * 1e9)
-    until_ns = None if arguments.until is None else start_ns + int(arguments.until * 1e9)
-    if arguments.around is not None:
-        operation, end_ns = read_operation(source, arguments.around, "--around")
-        since_ns = max(operation.call_ns - _AROUND_NS, since_ns or 0)
-        until_ns = min(end_ns + _AROUND_NS, until_ns if until_ns is not None else end_ns + _AROUND_NS)
-    kinds = kinds_asked(arguments.kind)
-    return Filter(arguments.where, kinds, arguments.sender, arguments.to, arguments.term, since_ns, until_ns)
+def _print_messages(source: MessageSource, arguments: argparse.Namespace) -> None:
+    listing = list_messages(source, _make_query(arguments), _print_note, before_wait=sys.stdout.flush)
+    print_zero("messages", source)
+    _PRINTERS[arguments.format](listing.messages, arguments)
+    for line in listing.rule_summary:
+        _print_note(line)
 
 
-def _read_messages(
-    source: MessageSource,
-    reader: MessageReader,
-    wanted: Filter,
-    arguments: argparse.Namespace,
-    preview: RulePreview | None,
-) -> Iterator[dict[str, Any]]:
-    """Yield the selected messages as objects. If there are none, say so."""
-    rows = _select_rows(source, wanted, follow=arguments.follow)
-    if preview is not None:
-        rows = (row for row in rows if preview.get_actions(row["id"]))
-    if arguments.lost:
-        rows = _keep_lost(rows, reader.arrivals)
-    if arguments.limit is not None and arguments.limit >= 0:
-        rows = islice(rows, arguments.limit)
-
-    is_empty = True
-    for row in rows:
-        is_empty = False
-        message = reader.read(row)
-        if preview is not None:
-            message["would"] = preview.get_actions(row["id"])
-        yield message
-    if is_empty:
-        _print_note("no message of this record is like that")
-
-
-def _select_rows(source: MessageSource, wanted: Filter, *, follow: bool) -> Iterator[sqlite3.Row]:
-    """Yield the rows that match. With ``follow``, wait for new ones until the recording is finished."""
-    while True:
-        finished = bool(read_meta(source.connection).get("finished"))
-        last_id = wanted.after_id
-        for row in select_messages(source.connection, wanted, zero_ns=source.zero_ns or None):
-            last_id = row["id"]
-            yield row
-        if finished or not follow:
-            return
-
-        sys.stdout.flush()
-        wanted = dataclasses.replace(wanted, after_id=last_id)
-        time.sleep(_POLL_S)
-
-
-def _keep_lost(rows: Iterable[sqlite3.Row], arrivals: Arrivals) -> Iterator[sqlite3.Row]:
-    """Yield the rows of lost messages, then print how many others were held up."""
-    fates: Counter[Fate] = Counter()
-    for row in rows:
-        if arrival := arrivals.find(row):
-            fates[arrival.fate] += 1
-            if arrival.fate is Fate.LOST:
-                yield row
-
-    sys.stdout.flush()
-    _print_note(f"{fates[Fate.LOST]:,} lost, {fates[Fate.LATE]:,} delivered later by TCP")
-    if fates[Fate.UNKNOWN]:
-        _print_note(
-            f"the recording does not show whether {fates[Fate.UNKNOWN]:,} more arrived: a message rule acted on them "
-            "or their connection, or the run's packets are incomplete"
-        )
+def _make_query(arguments: argparse.Namespace) -> MessageQuery:
+    preview = PreviewConfig(
+        rules=arguments.rule, rule_files=arguments.rules, rule_options=arguments.rule_option, codecs=arguments.codec
+    )
+    return MessageQuery(
+        where=arguments.where,
+        kinds=arguments.kind,
+        sender=arguments.sender,
+        receiver=arguments.to,
+        term=arguments.term,
+        since_s=arguments.since,
+        until_s=arguments.until,
+        around=arguments.around,
+        lost=arguments.lost,
+        limit=arguments.limit,
+        follow=arguments.follow,
+        preview=preview if _is_dry_run(arguments) else None,
+    )

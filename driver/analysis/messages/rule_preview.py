@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import argparse
 import sys
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import redirect_stdout
+from dataclasses import dataclass
 from operator import itemgetter
 
 from raftmon.driver.analysis.messages.source import MessageSource, codecs_of_run
@@ -23,42 +24,48 @@ from raftmon.setup.errors import InputError
 _SEED = "dry run"
 
 
-def _note(text: str) -> None:
-    print(f"raftmon messages: {text}", file=sys.stderr)
+@dataclass(frozen=True, kw_only=True)
+class PreviewConfig:
+    """The rules of a dry run, and the codecs that decode their messages."""
+
+    rules: Sequence[str] = ()
+    rule_files: Sequence[str] = ()
+    rule_options: Sequence[str] = ()  # K=V
+    codecs: Sequence[str] = ()
 
 
 class RulePreview:
-    """Evaluates the rules of the command line on a whole recording. Raises InputError if one is invalid, or raises."""
+    """Evaluates rules on a whole recording. Raises InputError if one is invalid, or raises."""
 
-    def __init__(self, arguments: argparse.Namespace, source: MessageSource) -> None:
+    def __init__(self, config: PreviewConfig, source: MessageSource, note: Callable[[str], None]) -> None:
         self._message_actions: defaultdict[int | None, list[str]] = defaultdict(list)  # by id
         self._packet_actions: defaultdict[tuple[str, str], list[tuple[int, str]]] = defaultdict(list)  # by both ends
         self._hits: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by rule, then "packet" or "message"
 
-        codecs = codecs_of_run(source.folder, arguments.codec) if source.folder else all_codecs(arguments.codec)
+        codecs = codecs_of_run(source.folder, config.codecs) if source.folder else all_codecs(config.codecs)
         self._traffic = RecordedTraffic(source.connection, source.capture, codecs)
         zero_ns = source.zero_ns - self._traffic.start_ns
         self._dry_run = DryRun(self._traffic.links, _SEED, codec=self._traffic.codec, zero_ns=zero_ns)
 
         try:
             with redirect_stdout(sys.stderr):  # a print() in a rule must not end up inside JSON or CSV
-                self._evaluate(arguments)
+                self._evaluate(config, note)
         except UserCodeError as error:
             raise InputError(str(error)) from error
         self._assign_packet_actions(source)
 
-    def _evaluate(self, arguments: argparse.Namespace) -> None:
+    def _evaluate(self, config: PreviewConfig, note: Callable[[str], None]) -> None:
         traffic = self._traffic
         scripts = Scripts(
-            arguments.rules,
+            config.rule_files,
             names=traffic.names,
             links=traffic.links,
             seed=_SEED,
-            options=parse_rule_options(arguments.rule_option, arguments.rules),
-            note=_note,
+            options=parse_rule_options(config.rule_options, config.rule_files),
+            note=note,
             strict=True,
         )
-        self._dry_run.load(arguments.rule, traffic.names, scripts)
+        self._dry_run.load(config.rules, traffic.names, scripts)
 
         for result in self._dry_run.evaluate(traffic.read_samples(with_packets="packet" in self._dry_run.stages)):
             if isinstance(result, MessageResult):
@@ -106,23 +113,22 @@ class RulePreview:
         """Return a text for each action that a rule would take on the message or on its packets."""
         return self._message_actions.get(message_id, [])
 
-    def print_summary(self) -> None:
-        """Print to stderr how often each rule would act, and what the rules could not see."""
-        sys.stdout.flush()
+    def summarize(self) -> Iterator[str]:
+        """Yield lines that say how often each rule would act, and what the rules could not see."""
         stats = self._dry_run.get_stats()
         for name in self._dry_run.rule_names:
             counts = stats.get(name)
             if hits := self._hits.get(name):
                 ((unit, count),) = hits.items()
                 matched = f" of {counts['packets']:,} that matched" if counts else ""
-                _note(f"rule {name} would act on {counted(count, unit)}{matched}")
+                yield f"rule {name} would act on {counted(count, unit)}{matched}"
             elif counts is None:
-                _note(f"rule {name} would never come into force: its trigger does not fire, or there is no leader")
+                yield f"rule {name} would never come into force: its trigger does not fire, or there is no leader"
             else:
-                _note(f"rule {name} would never act; it matched {counted(counts['packets'], 'time')}")
+                yield f"rule {name} would never act; it matched {counted(counts['packets'], 'time')}"
 
             if counts and counts.get("resized"):
-                _note(f"rule {name} {RESIZED_ADVICE}")
+                yield f"rule {name} {RESIZED_ADVICE}"
 
         for description, count in self._traffic.gaps.items():
-            _note(f"{description}: {count:,}")
+            yield f"{description}: {count:,}"

@@ -1,0 +1,198 @@
+"""Selects recorded messages for ``raftmon messages``: a list, the trace of one write, or statistics."""
+
+from __future__ import annotations
+
+import dataclasses
+import sqlite3
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import Any
+
+from raftmon.driver.analysis.messages.arrivals import Arrivals, Fate
+from raftmon.driver.analysis.messages.lag import measure_lag
+from raftmon.driver.analysis.messages.lookup import find_write, read_operation
+from raftmon.driver.analysis.messages.reader import MessageReader
+from raftmon.driver.analysis.messages.rule_preview import PreviewConfig, RulePreview
+from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.analysis.messages.trace import WriteTrace
+from raftmon.monitor.raft.database.query import Filter, read_meta, select_messages, statistics
+from raftmon.monitor.raft.message import kinds_asked
+from raftmon.setup.errors import InputError
+
+_AROUND_NS = 5_000_000
+_POLL_S = 0.2
+
+
+@dataclass(frozen=True, kw_only=True)
+class MessageQuery:
+    """Which messages to select. Seconds count from the source's ``zero_ns``."""
+
+    where: str | None = None  # in the language of docs/filters.md
+    kinds: Sequence[str] = ()
+    sender: str | None = None
+    receiver: str | None = None
+    term: int | None = None
+    since_s: float | None = None
+    until_s: float | None = None
+    around: int | None = None  # the index of an invocation in the history
+    lost: bool = False  # only messages that never arrived
+    limit: int | None = None
+    follow: bool = False  # wait for new messages until the recording is finished
+    preview: PreviewConfig | None = None  # only messages on which these rules would act
+
+
+@dataclass(frozen=True)
+class MessageListing:
+    """The selected messages, which are read on demand, and lines about the rules of a dry run."""
+
+    messages: Iterator[dict[str, Any]]
+    rule_summary: list[str]
+
+
+@dataclass(frozen=True)
+class TracedWrite:
+    """The trace of a write, the message of each step, and the operations of the write's entry."""
+
+    trace: WriteTrace
+    messages: list[dict[str, Any]]
+    operations: list[dict[str, Any]]
+
+
+def list_messages(
+    source: MessageSource,
+    query: MessageQuery,
+    note: Callable[[str], None],
+    before_wait: Callable[[], object] = lambda: None,
+) -> MessageListing:
+    """Return the messages that a query selects. Raises InputError for an invalid query, before any message is read.
+
+    ``note`` receives remarks for the user. ``before_wait`` is called whenever ``follow`` has to wait for messages.
+    """
+    wanted = _validate_query(query, source)
+    reader = _make_reader(query, source)
+    preview = None if query.preview is None else RulePreview(query.preview, source, note)
+
+    rows = _select_rows(source, wanted, before_wait, follow=query.follow)
+    if preview is not None:
+        rows = (row for row in rows if preview.get_actions(row["id"]))
+    if query.lost:
+        rows = _keep_lost(rows, reader.arrivals, note)
+    if query.limit is not None and query.limit >= 0:
+        rows = islice(rows, query.limit)
+
+    rule_summary = [] if preview is None else list(preview.summarize())
+    return MessageListing(_read_messages(rows, reader, preview, note), rule_summary)
+
+
+def trace_write(source: MessageSource, name: str, query: MessageQuery, note: Callable[[str], None]) -> TracedWrite:
+    """Follow the first write with this name within the query's times and term. Raises InputError if there is none.
+
+    ``name`` is KEY, KEY=VALUE, index:N of the log, or op:N of the history.
+    """
+    wanted = _validate_query(query, source)
+    reader = _make_reader(query, source)
+    write = find_write(source, name, wanted, note)
+
+    trace = WriteTrace(source.connection, write, reader.arrivals)
+    messages = [reader.read(step.message) | {"step": step.meaning} for step in trace.steps]
+    return TracedWrite(trace, messages, reader.read_operations(write.message, write.position))
+
+
+def compute_statistics(source: MessageSource) -> dict[str, Any]:
+    """Return the statistics of the complete recording, as ``--stats --format json`` prints them."""
+    return statistics(source.connection, source.began_ns) | {
+        "lag": measure_lag(source.connection, source.zero_ns),
+        "systems": [name for (name,) in source.connection.execute("SELECT DISTINCT system FROM channels ORDER BY 1")],
+        "zero_ns": source.zero_ns,
+        "zero": source.zero,
+    }
+
+
+def _validate_query(query: MessageQuery, source: MessageSource) -> Filter:
+    """Return the database filter of a query. Raises InputError if the query does not suit the recording."""
+    _check_node_names(source.connection, query.sender, query.receiver)
+    wanted = _make_filter(query, source)
+    wanted.condition(source.zero_ns)  # raises if the expression is invalid
+    if query.lost and read_meta(source.connection).get("capture"):
+        raise InputError("--lost needs the monitor's own recording: name a run's folder, without --port")
+    return wanted
+
+
+def _check_node_names(connection: sqlite3.Connection, *names: str | None) -> None:
+    """Raise InputError for a node that a finished recording does not have."""
+    if not any(names) or not read_meta(connection).get("finished"):
+        return
+    query = "SELECT source AS name FROM channels UNION SELECT target FROM channels ORDER BY 1"
+    known = [row["name"] for row in connection.execute(query) if row["name"] is not None]
+    for name in names:
+        if name is not None and known and name not in known:
+            raise InputError(f"unknown node {name!r} in this record (available: {', '.join(known)})")
+
+
+def _make_filter(query: MessageQuery, source: MessageSource) -> Filter:
+    since_ns = None if query.since_s is None else source.zero_ns + int(query.since_s * 1e9)
+    until_ns = None if query.until_s is None else source.zero_ns + int(query.until_s * 1e9)
+    if query.around is not None:
+        operation, end_ns = read_operation(source, query.around, "--around")
+        since_ns = max(operation.call_ns - _AROUND_NS, since_ns or 0)
+        until_ns = min(end_ns + _AROUND_NS, until_ns if until_ns is not None else end_ns + _AROUND_NS)
+    kinds = kinds_asked(query.kinds)
+    return Filter(query.where, kinds, query.sender, query.receiver, query.term, since_ns, until_ns)
+
+
+def _make_reader(query: MessageQuery, source: MessageSource) -> MessageReader:
+    arrivals = Arrivals(source.connection, None if query.follow else source.capture)
+    return MessageReader(source.connection, source.zero_ns, arrivals)
+
+
+def _read_messages(
+    rows: Iterable[sqlite3.Row], reader: MessageReader, preview: RulePreview | None, note: Callable[[str], None]
+) -> Iterator[dict[str, Any]]:
+    """Yield the rows as objects. If there are none, say so."""
+    is_empty = True
+    for row in rows:
+        is_empty = False
+        message = reader.read(row)
+        if preview is not None:
+            message["would"] = preview.get_actions(row["id"])
+        yield message
+    if is_empty:
+        note("no message of this record is like that")
+
+
+def _select_rows(
+    source: MessageSource, wanted: Filter, before_wait: Callable[[], object], *, follow: bool
+) -> Iterator[sqlite3.Row]:
+    """Yield the rows that match. With ``follow``, wait for new ones until the recording is finished."""
+    while True:
+        finished = bool(read_meta(source.connection).get("finished"))
+        last_id = wanted.after_id
+        for row in select_messages(source.connection, wanted, zero_ns=source.zero_ns or None):
+            last_id = row["id"]
+            yield row
+        if finished or not follow:
+            return
+
+        before_wait()
+        wanted = dataclasses.replace(wanted, after_id=last_id)
+        time.sleep(_POLL_S)
+
+
+def _keep_lost(rows: Iterable[sqlite3.Row], arrivals: Arrivals, note: Callable[[str], None]) -> Iterator[sqlite3.Row]:
+    """Yield the rows of lost messages, then note how many others were held up."""
+    fates: Counter[Fate] = Counter()
+    for row in rows:
+        if arrival := arrivals.find(row):
+            fates[arrival.fate] += 1
+            if arrival.fate is Fate.LOST:
+                yield row
+
+    note(f"{fates[Fate.LOST]:,} lost, {fates[Fate.LATE]:,} delivered later by TCP")
+    if fates[Fate.UNKNOWN]:
+        note(
+            f"the recording does not show whether {fates[Fate.UNKNOWN]:,} more arrived: a message rule acted on them "
+            "or their connection, or the run's packets are incomplete"
+        )

@@ -1,0 +1,228 @@
+"""Monitors a cluster that raftmon did not start: the traffic between its nodes, or that of its clients."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+import signal
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Literal
+
+from raftmon.driver.analysis.results.live_warnings import LiveWarnings
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.attach.chains import (
+    bridges,
+    find_largest_mtu,
+    local_addresses,
+    plan,
+    unreached,
+    unseen,
+)
+from raftmon.monitor.attach.guardian import installed
+from raftmon.monitor.config import MonitorConfig, MonitoredHost
+from raftmon.monitor.process import Monitor
+from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.network.nfqueue import MOST_BYTES
+from raftmon.setup.plugins.registry import whole_path
+from raftmon.setup.util.temporary_folder import temporary_folder
+
+if TYPE_CHECKING:
+    from raftmon.driver.analysis.results.results import Results
+
+_CAPTURE = "clients.pcapng"
+_RECORDED = (_CAPTURE, "packets.pcapng", "messages.sqlite", "monitor.json")
+_WARN_EVERY_S = 1.0
+
+
+@dataclass(frozen=True, kw_only=True)
+class AttachConfig:
+    """The nodes to monitor, and the rules. Texts have the syntax of the options of ``raftmon monitor``."""
+
+    hosts: tuple[MonitoredHost, ...]
+    queue: int
+    install: bool = False  # add the iptables rules, instead of listing them for the user
+    record: Path | None = None
+    store: Path = Path("store")
+    system: str | None = None
+    codecs: Sequence[str] = ()
+    rules: Sequence[str] = ()
+    rule_files: Sequence[str] = ()
+    rule_options: Sequence[str] = ()
+    strict: bool = False
+    malformed: Literal["accept", "drop"] = "accept"
+    seed: str = "0"
+
+
+@dataclass(frozen=True)
+class AttachOutcome:
+    """The results of a monitor that has ended, and its run in the store, if it has one."""
+
+    results: Results
+    stored_run: Path | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class ClientWatchConfig:
+    """Which traffic of clients to check."""
+
+    ports: Sequence[int] = ()  # empty: all
+    interface: str | None = None
+    record: Path | None = None
+    closed: bool = False  # no client elsewhere writes
+    tls_keys: Path | None = None
+
+
+def attach(config: AttachConfig, say: Callable[[str], None], warn: Callable[[str], None]) -> AttachOutcome:
+    """Serve the queue until the monitor is stopped, then check and store the recording.
+
+    It handles SIGINT, SIGTERM and SIGHUP, so it must run in the main thread. ``say`` receives instructions for the
+    user. ``warn`` is also called from another thread.
+    """
+    with _open_recording_folder(config.record) as folder:
+        _serve(config, folder, say, warn)
+        return _conclude(config, RunFolder(folder), warn)
+
+
+def watch_clients(config: ClientWatchConfig) -> int:
+    """Print verdicts on the clients' traffic until interrupted, and return the exit status of ``raftmon check``."""
+    from raftmon.driver.analysis.captures.live import ClientWatch  # it imports the checkers
+
+    with contextlib.ExitStack() as stack:
+        capture = None
+        if config.record is not None:
+            capture = stack.enter_context(_open_recording_folder(config.record)) / _CAPTURE
+        ports = list(dict.fromkeys(config.ports))
+        return ClientWatch(ports, config.interface, capture, closed=config.closed, tls_keys=config.tls_keys).run()
+
+
+def _make_monitor_config(config: AttachConfig, folder: Path, mtu: int) -> MonitorConfig:
+    codecs = all_codecs(config.codecs)
+    system = config.system
+    if system is None and config.codecs:
+        system = codecs[0].name  # a codec of one's own says what it is for
+    elif system is not None and codec_of(system, codecs) is None:
+        names = sorted({name.rstrip("*") for codec in codecs for name in (codec.name, *codec.systems)})
+        raise InputError(f"--system {system}: no codec reads its messages; there are codecs for {', '.join(names)}")
+
+    return MonitorConfig(
+        config.queue,
+        config.hosts,
+        str(folder),
+        str(folder / "monitor.sock"),
+        monotonic_ns=time.monotonic_ns(),
+        wall_ns=time.time_ns(),
+        mode="attach",
+        seed=config.seed,
+        rules=tuple(config.rules),
+        scripts=tuple(str(Path(script).absolute()) for script in config.rule_files),
+        rule_options=tuple(config.rule_options),
+        strict=config.strict,
+        record=config.record is not None,
+        malformed=config.malformed,
+        decode=system,
+        mtu=mtu,
+        codecs=tuple(map(whole_path, config.codecs)),
+    )
+
+
+def _serve(config: AttachConfig, folder: Path, say: Callable[[str], None], warn: Callable[[str], None]) -> None:
+    """Run the monitor in this process until a signal or its control socket ends it."""
+    interface, mtu = find_largest_mtu(config.hosts, local_addresses())
+    monitor_config = _make_monitor_config(config, folder, mtu)
+    path = folder / "monitor-config.json"
+    path.write_bytes(monitor_config.to_json())
+
+    commands = plan(config.hosts, config.queue, local_addresses(), several_bridges=len(bridges()) > 1)
+    process = Monitor(monitor_config, path)
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, lambda *_: process.stop())
+
+    if mtu > MOST_BYTES:
+        warn(
+            f"the MTU of {interface} is {mtu}, and the kernel truncates queued packets over {MOST_BYTES} bytes: run "
+            f"`ip link set {interface} mtu 65000` first"
+        )
+    if any("FORWARD" in line for line in commands.lines()):
+        for why in filter(None, (unseen(), unreached({host.name: host.address for host in config.hosts}))):
+            warn(why)
+
+    with contextlib.ExitStack() as chains:
+        ended = threading.Event()
+        chains.callback(ended.set)
+
+        def on_ready() -> None:
+            """Install the chains only now: packets queued during the start could wait beyond an election timeout."""
+            if config.install:
+                chains.enter_context(installed(commands))
+                say(f"chains of queue {config.queue} are installed; they go when this ends")
+            else:
+                say("add these lines, and take them away afterwards (or let --install do both):")
+                for line in commands.lines():
+                    say(f"  {line}")
+            if config.record is not None and config.system is not None:
+                say(f"raftmon messages {folder} --follow, raftmon timeline {folder} show what is decoded")
+            say(f"raftmon ctl --socket {folder / 'monitor.sock'} talks to this monitor; Ctrl-C ends it")
+            threading.Thread(target=_keep_warning, args=(process, ended, warn), name="warnings", daemon=True).start()
+
+        process.run(on_ready)
+
+
+def _keep_warning(process: Monitor, ended: threading.Event, warn: Callable[[str], None]) -> None:
+    """Report each problem of the live monitor once, until it has ended."""
+    warnings = LiveWarnings()
+    while not ended.wait(_WARN_EVERY_S):
+        with contextlib.suppress(TimeoutError, OSError):  # the loop is busy or has ended, or the terminal is gone
+            counters = process.loop.post(process.counters).result(_WARN_EVERY_S)
+            for warning in warnings.find_new(counters, time.monotonic()):
+                warn(f"warning: {warning}")
+
+
+def _conclude(config: AttachConfig, recording: RunFolder, warn: Callable[[str], None]) -> AttachOutcome:
+    """Check a recording. If it is to be kept, write its report and add it to the store."""
+    # The checkers are imported late, so that they do not delay the monitor's start.
+    from raftmon.driver.analysis.report.attached import store_recording
+    from raftmon.driver.analysis.results.attached import judge_recording
+
+    results = judge_recording(recording)
+    if config.record is None:
+        return AttachOutcome(results)
+
+    try:
+        return AttachOutcome(results, store_recording(recording, results, config.store).path)
+    except (RaftmonError, OSError) as error:
+        warn(f"the recording is complete, but it has no report: {error}")
+        return AttachOutcome(results)
+
+
+@contextlib.contextmanager
+def _open_recording_folder(given: Path | None) -> Iterator[Path]:
+    """The folder to record into; without one, a temporary folder for the socket, which goes with the monitor.
+
+    Raises InputError for a folder that holds a record, or that another monitor uses now.
+    """
+    if given is None:
+        with temporary_folder("raftmon-monitor-") as folder:
+            yield folder
+        return
+
+    try:
+        given.mkdir(mode=0o700, parents=True, exist_ok=True)
+        lock_fd = os.open(given, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    except OSError as error:
+        raise InputError(f"cannot write to {given}: {error.strerror}; give --record another folder") from error
+    try:
+        fcntl.flock(lock_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)  # released by the kernel, however this ends
+        recorded = next((name for name in _RECORDED if (given / name).exists()), None)
+        if recorded is not None:
+            raise InputError(f"{given} holds a record already ({recorded}): give --record a new folder")
+        yield given.absolute()
+    except BlockingIOError as error:
+        raise InputError(f"another monitor records into {given}: give --record a new folder") from error
+    finally:
+        os.close(lock_fd)
