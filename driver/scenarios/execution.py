@@ -77,6 +77,7 @@ class ScenarioExecution:
         return result
 
     def _play(self, folder: RunFolder) -> PlayResult:
+        """Start the scenario's cluster, run its ``play`` function on it, and stop the cluster."""
         request = self.request
         with Cluster.create(self._plan_cluster(), folder) as cluster:
             stage = Stage(self.scenario, cluster, request.seed, self._loaded.folder, on_control=request.is_control)
@@ -84,6 +85,7 @@ class ScenarioExecution:
                 return call_play(self._loaded.play, stage)
 
     def _plan_cluster(self) -> ClusterPlan:
+        """Return the cluster that the scenario declares, with the server version and seed of this attempt."""
         scenario = self.scenario
         adapter_options = dict(scenario.options)
         if self.request.is_control:
@@ -130,7 +132,7 @@ class ScenarioExecution:
         return folder
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
-        """Complete ``result`` from the files of the stopped cluster, and save ``results.json``."""
+        """Add the explanations of a reproduced bug to ``result``, save ``results.json``, and clean up the folder."""
         explanations: list[dict[str, Any]] = []
         if result["outcome"] == AttemptOutcome.SHOWN:
             with contextlib.suppress(RaftmonError):  # its anomalies may be neither in the history nor on the wire
@@ -146,5 +148,5 @@ class ScenarioExecution:
             **result,
         }
         folder.save(RESULTS, {"valid": "unknown", "scenario": summary, "explanations": explanations})
-        # Three nodes of etcd leave 370 MB, most of it zeros.
+        # Remove the nodes' data unless it is evidence. Three nodes of etcd leave 370 MB, most of it zeros.
         tidy(folder, valid=result["outcome"] == AttemptOutcome.NOT_SHOWN, keep=False)

@@ -65,7 +65,10 @@ def _plain_name(system: str) -> str:
 
 
 def _read_module(module: ModuleType, where: str, name: str, system: str = "") -> LoadedScenario:
-    """Return the scenario of a module. ``name`` and ``system`` are those of a scenario that has none itself."""
+    """Return the ``SCENARIO`` and ``play`` of a module. Raises InputError if they are missing or inconsistent.
+
+    ``where`` is the module's name or path. ``name`` and ``system`` are defaults for the scenario's fields.
+    """
     data = vars(module)
     scenario = data.get("SCENARIO")
     default_play = _make_default_play(data) if "PROGRAM" in data else None
@@ -81,26 +84,35 @@ def _read_module(module: ModuleType, where: str, name: str, system: str = "") ->
     if not (scenario.system or system):
         raise InputError(f"{where} names no system: write Scenario(system=...)")
 
+    return LoadedScenario(_fill_in_defaults(scenario, name, system), play, where, data)
+
+
+def _fill_in_defaults(scenario: Scenario, name: str, system: str) -> Scenario:
+    """Return the scenario with defaults for its empty fields, and with all its links collected in ``sources``."""
     kind = SYSTEMS.get(scenario.system or system)
-    promises_page = kind.promised.source if scenario.promise and kind and kind.promised else ""
-    addresses = (scenario.report, scenario.related_report, scenario.proposed_fix, *scenario.sources)
-    scenario = replace(
+    promises_page = ""  # where the system documents its guarantees
+    if scenario.promise and kind and kind.promised:
+        promises_page = kind.promised.source
+
+    links = (scenario.report, scenario.related_report, scenario.proposed_fix, *scenario.sources)
+    unique_links = tuple(dict.fromkeys(link for link in links if link))
+    return replace(
         scenario,
-        sources=tuple(dict.fromkeys(filter(None, addresses))),
+        sources=unique_links,
         name=scenario.name or as_name(name),
         system=scenario.system or system,
         promise_source=scenario.promise_source or promises_page,
     )
-    return LoadedScenario(scenario, play, where, data)
 
 
 def _make_default_play(data: Mapping[str, Any]) -> Play:
     """Return ``play`` for a module that has none, but a program over the server's API (docs/search.md)."""
 
     def play(stage: Stage) -> str | None:
-        """Play ``PROGRAM``, or on the control ``CONTROL`` if that has other steps (``control_without``)."""
-        control = data["CONTROL"] if stage.scenario.control_without else None
-        anomaly: str | None = by_name("raftmon.scenario:play_program")(stage, data["PROGRAM"], control)
+        """Execute the module's ``PROGRAM``. A control that differs by its steps has those in ``CONTROL``."""
+        control_program = data["CONTROL"] if stage.scenario.control_without else None
+        play_program = by_name("raftmon.scenario:play_program")
+        anomaly: str | None = play_program(stage, data["PROGRAM"], control_program)
         return anomaly
 
     return play
@@ -111,17 +123,16 @@ def _list_bug_modules() -> Iterator[str]:
     for system in pkgutil.iter_modules(adapters.__path__, f"{adapters.__name__}."):
         spec = importlib.util.find_spec(f"{system.name}.bugs") if system.ispkg else None
         if spec is not None:
-            yield from (
-                module.name for module in pkgutil.iter_modules(spec.submodule_search_locations, f"{spec.name}.")
-            )
+            for module in pkgutil.iter_modules(spec.submodule_search_locations, prefix=f"{spec.name}."):
+                yield module.name
 
 
 def scenarios() -> dict[str, LoadedScenario]:
     """Return the scenarios of raftmon by name."""
     by_scenario_name = {}
     for name in sorted(_list_bug_modules(), key=lambda dotted_name: dotted_name.rpartition(".")[2]):
-        *_, system, _, module = name.split(".")
-        loaded = _read_module(importlib.import_module(name), name, module, system)
+        *_, system, _bugs, module = name.split(".")  # raftmon.adapters.SYSTEM.bugs.MODULE
+        loaded = _read_module(importlib.import_module(name), where=name, name=module, system=system)
         by_scenario_name[loaded.scenario.name] = replace(loaded, where=loaded.scenario.name)
     return by_scenario_name
 

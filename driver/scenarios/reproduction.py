@@ -51,17 +51,23 @@ def reproduce_scenarios(
     """Run the missing attempts, and return each scenario with its result. ``say`` gets the progress."""
     results = [(loaded, to_reproduce(loaded, config.affected, config.control)) for loaded in config.scenarios]
     wanted = attempts(results, config.repeat, config.seed, config.only)
-    call = (call_to_resume(config.store, results) if config.resume else None) or new_call(results)
     progress = _Progress(results, len(wanted), config.jobs, say)
 
-    earlier = read_call_results(call, config.store) if config.resume else {}
+    # Each attempt is stored with an ID of the command's call, by which --resume finds the finished ones.
+    interrupted_call = call_to_resume(config.store, results) if config.resume else None
+    call = interrupted_call or new_call(results)
+    finished = read_call_results(call, config.store) if config.resume else {}
+    missing = []
     for attempt in wanted:
-        if (outcome := earlier.get((*attempt.of, attempt.seed))) is not None:
-            progress.count(attempt, outcome)
-    missing = [attempt for attempt in wanted if (*attempt.of, attempt.seed) not in earlier]
+        earlier_outcome = finished.get((*attempt.scenario_and_side, attempt.seed))
+        if earlier_outcome is None:
+            missing.append(attempt)
+        else:
+            progress.count(attempt, earlier_outcome)
     progress.begin(missing)
 
     def play(attempt: Attempt) -> AttemptResult:
+        """Make one attempt. If there are several scenarios, an error fails only this attempt."""
         began_s = time.time()
         try:
             return play_once(attempt, config.store, call)
@@ -76,10 +82,19 @@ def reproduce_scenarios(
     except KeyboardInterrupt:
         raise KeyboardInterrupt("the same command with --resume goes on with it") from None
 
-    for _, result in results:  # the control may have started or ended later
-        if (run := result.affected.folders.get(AttemptOutcome.SHOWN)) and (folder := RunFolder(Path(run))).is_run:
-            folder.make_latest()
+    for _, result in results:
+        _make_reproduction_latest(result)
     return results
+
+
+def _make_reproduction_latest(result: ScenarioResult) -> None:
+    """Make a run that showed the bug the store's latest one, even if a control ran after it."""
+    run = result.affected.folders.get(AttemptOutcome.SHOWN)
+    if not run:
+        return
+    folder = RunFolder(Path(run))
+    if folder.is_run:
+        folder.make_latest()
 
 
 class _Progress:
@@ -94,7 +109,7 @@ class _Progress:
         self._jobs = jobs
         self._done_count = 0
         self._pending: list[Attempt] = []
-        self._spent_s: dict[tuple[str, str], list[float]] = {}
+        self._spent_s: dict[tuple[str, str], list[float]] = {}  # the attempts' durations, by scenario and side
 
     def begin(self, missing: list[Attempt]) -> None:
         """Announce the scenarios and the number of attempts."""
@@ -107,7 +122,8 @@ class _Progress:
                 self._say(f"  no control: {scenario.why_no_control or reason}")
 
         resumed = f", {self._done_count} of them there already" if self._done_count else ""
-        self._say(f"{counted(self._total, 'attempt')}{resumed}, {min(self._jobs, max(len(missing), 1))} at a time")
+        parallel_count = min(self._jobs, max(len(missing), 1))
+        self._say(f"{counted(self._total, 'attempt')}{resumed}, {parallel_count} at a time")
 
     def count(self, attempt: Attempt, outcome: AttemptResult) -> VersionResult:
         """Add an attempt to the affected version or the control, and return that side."""
@@ -117,7 +133,7 @@ class _Progress:
 
         side.add(outcome)
         self._done_count += 1
-        self._spent_s.setdefault(attempt.of, []).append(outcome["ended_s"] - outcome["began_s"])
+        self._spent_s.setdefault(attempt.scenario_and_side, []).append(outcome["ended_s"] - outcome["began_s"])
         return side
 
     def ended(self, attempt: Attempt, outcome: AttemptResult) -> None:
@@ -134,7 +150,8 @@ class _Progress:
         self._say(f"{title}: {outcome['outcome']} ({outcome['seconds']:.1f} s){estimate}")
 
         shown = outcome["outcome"] == AttemptOutcome.SHOWN
-        if outcome["sentence"] and (not shown or side.shown == 1):
+        was_reported_before = shown and side.shown != 1
+        if outcome["sentence"] and not was_reported_before:
             lines = [outcome["sentence"]]
             if shown and scenario.promise:
                 lines.append(f"promised: {scenario.promise} {scenario.promise_source}".strip())

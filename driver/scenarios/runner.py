@@ -67,24 +67,37 @@ class VersionResult:
         return Policy.AT_LEAST_ONCE.accepts(self.repeats)
 
     @property
+    def was_never_set_up(self) -> bool:
+        """Whether there were attempts, and none of them could be set up."""
+        return self.of > 0 and self.not_set_up == self.of
+
+    @property
     def broken_status(self) -> int:
         """Return the exit status if no attempt could be set up."""
         return EXIT_USAGE if self.mistakes else EXIT_UNKNOWN
 
     def add(self, result: AttemptResult) -> None:
-        """Count one attempt."""
-        self.of += 1
-        self.shown += result["outcome"] == AttemptOutcome.SHOWN
-        self.not_set_up += result["outcome"] == AttemptOutcome.NOT_SET_UP
-        self.mistakes += bool(result.get("mistake"))
+        """Count an attempt to reproduce the bug, and keep its description and its run's folder."""
+        outcome = result["outcome"]
+        self.of += 1  # the total, as in "shown 3 of 5"
         self.seconds += result["seconds"]
+        if outcome == AttemptOutcome.SHOWN:
+            self.shown += 1
+        elif outcome == AttemptOutcome.NOT_SET_UP:
+            self.not_set_up += 1
+        if result.get("mistake"):  # an exception in the scenario's own file
+            self.mistakes += 1
 
-        if result["sentence"]:
-            self.sentences.append(result["sentence"])
-            self.said[result["outcome"]] = self.said[result["outcome"]] or result["sentence"]
+        description = result["sentence"]
+        if description:
+            self.sentences.append(description)
         self.runs.append(result["run"])
+
+        # The first description and the first folder of each outcome serve as its example.
+        if description and not self.said[outcome]:
+            self.said[outcome] = description
         if result["run"]:
-            self.folders.setdefault(result["outcome"], result["run"])
+            self.folders.setdefault(outcome, result["run"])
 
     def to_json(self) -> dict[str, Any]:
         """Return the counts for ``--json``. ``seconds`` is the mean duration of an attempt."""
@@ -116,10 +129,10 @@ class ScenarioResult:
         if control is not None and control.has_bug:
             return EXIT_INVALID
 
-        # The affected version has no attempts if only the control was requested.
-        if affected.of and not affected.has_bug:
-            return affected.broken_status if affected.not_set_up == affected.of else EXIT_INVALID
-        if control is not None and control.of and control.not_set_up == control.of:
+        was_affected_tried = affected.of > 0  # the user may request only the control
+        if was_affected_tried and not affected.has_bug:
+            return affected.broken_status if affected.was_never_set_up else EXIT_INVALID
+        if control is not None and control.was_never_set_up:
             return control.broken_status
         return EXIT_VALID
 
@@ -145,7 +158,11 @@ class ScenarioResult:
 
 
 def to_reproduce(loaded: LoadedScenario, affected: str | None = None, control: str | None = None) -> ScenarioResult:
-    """Return a scenario without attempts, on these or its default versions. ``control`` may be ``none``."""
+    """Choose the two versions on which a scenario runs, and return an empty result for them.
+
+    The ``affected`` version should show the bug, and the ``control`` should not. Both default to those that the
+    scenario declares. With ``control="none"`` there is no control.
+    """
     scenario = loaded.scenario
     affected_version = affected or loaded.affected
     control_options = dict(scenario.control_options)
@@ -180,7 +197,10 @@ def call_to_resume(store: Path, reproductions: Reproductions) -> str | None:
 
 
 def read_call_results(call: str, store: Path) -> dict[tuple[str, str, int], AttemptResult]:
-    """Return the results of a call by scenario, side and seed, without those that could not be set up."""
+    """Return the stored attempts of one call of the command, without those that could not be set up.
+
+    The keys are (name of the scenario, AFFECTED or CONTROL, seed).
+    """
     results = {}
     for config, attempt in _read_attempts(store):
         if config.get("call") == call and attempt["outcome"] != AttemptOutcome.NOT_SET_UP:
@@ -202,8 +222,8 @@ def read_recorded_results(
         if side is not None and side.version == config.get("server"):
             side.add(attempt)
 
-    pairs = [(loaded, results[loaded.scenario.name]) for loaded in scenarios]
-    return [(loaded, result) for loaded, result in pairs if result.affected.of]
+    attempted = [loaded for loaded in scenarios if results[loaded.scenario.name].affected.of > 0]
+    return [(loaded, results[loaded.scenario.name]) for loaded in attempted]
 
 
 def _read_attempts(store: Path) -> Iterator[tuple[dict[str, Any], AttemptResult]]:
@@ -213,6 +233,7 @@ def _read_attempts(store: Path) -> Iterator[tuple[dict[str, Any], AttemptResult]
         attempt = (folder.load(RESULTS) or {}).get("scenario")
         if isinstance(attempt, dict):
             config = folder.load(CONFIG) or {}
+            # The scenario may have been renamed since the attempt was stored.
             name = str(config.get("scenario"))
             present_name = known[name].scenario.name if name in known else name
             yield {**config, "scenario": present_name}, cast(AttemptResult, attempt)
@@ -223,7 +244,8 @@ def _digest(reproductions: Reproductions) -> str:
     versions = []
     for loaded, result in reproductions:
         # The oldest name is used, so that a call can be resumed after a scenario was renamed.
-        oldest_name = (*loaded.scenario.formerly, loaded.scenario.name)[0]
+        former_names = loaded.scenario.formerly
+        oldest_name = former_names[0] if former_names else loaded.scenario.name
         control_label = result.control.label if result.control else None
         versions.append((oldest_name, result.affected.version, control_label))
     return hashlib.sha256(repr(sorted(versions, key=str)).encode()).hexdigest()[:12]
@@ -254,13 +276,14 @@ class Attempt:
     @property
     def time_limit_s(self) -> float:
         """Return how long the attempt may take, including a slow start and the length of an experiment."""
-        limit_s = ATTEMPT_S + max(0.0, self.loaded.scenario.start_timeout_s - START_S)
+        extra_start_s = max(0.0, self.loaded.scenario.start_timeout_s - START_S)
+        limit_s = ATTEMPT_S + extra_start_s
         if self.experiment is not None:
             limit_s += self.experiment.cut_s + self.experiment.after_s
         return limit_s
 
     @property
-    def of(self) -> tuple[str, str]:
+    def scenario_and_side(self) -> tuple[str, str]:
         """Return the scenario's name and the side. Attempts with the same ones take about the same time."""
         return self.loaded.scenario.name, self.side
 
@@ -268,7 +291,10 @@ class Attempt:
 def attempts(
     reproductions: Sequence[tuple[LoadedScenario, ScenarioResult]], repeat: int, seed: int, only: str | None = None
 ) -> list[Attempt]:
-    """Return the attempts in rounds, one on each version, so that an interruption leaves no scenario without any."""
+    """Plan ``repeat`` attempts of each scenario on its affected version and its control, or ``only`` on one of them.
+
+    The attempts are ordered in rounds, so that an interruption leaves no scenario without any.
+    """
     planned = []
     for round_number in range(repeat):
         for loaded, result in reproductions:
@@ -287,9 +313,10 @@ def play_all(
     reported through ``say``, and the second result counts. It is not repeated if the scenario's file has an error, or
     if another attempt of the same version could not be set up alone either.
     """
-    hopeless: set[tuple[str, str]] = set()
+    hopeless: set[tuple[str, str]] = set()  # (scenario, version) for which a retry is pointless
 
     def needs_retry_alone(attempt: Attempt, outcome: AttemptResult) -> bool:
+        """Whether the load of parallel attempts may have broken this one. If so, announce its retry."""
         is_retried = outcome["outcome"] == AttemptOutcome.NOT_SET_UP and not outcome.get("mistake")
         if is_retried:
             name = attempt.loaded.scenario.name
@@ -312,14 +339,23 @@ def play_all(
 
 
 def left_s(left: Collection[Attempt], spent_s: Mapping[tuple[str, str], Sequence[float]], jobs: int) -> float | None:
-    """Estimate the time for the remaining attempts by those of the same scenario, or all. None before any has ended."""
+    """Estimate the seconds that the attempts in ``left`` will take, ``jobs`` at a time. None before any has ended.
+
+    ``spent_s`` has the durations of finished attempts. A scenario without any is assumed to take the average time.
+    """
     mean_s = {key: statistics.fmean(durations) for key, durations in spent_s.items() if durations}
     if not mean_s:
         return None
 
     default_s = statistics.fmean(mean_s.values())
-    serial_s = sum(mean_s.get(attempt.of, default_s) for attempt in left if attempt.loaded.scenario.alone)
-    parallel_s = sum(mean_s.get(attempt.of, default_s) for attempt in left if not attempt.loaded.scenario.alone)
+    serial_s = 0.0
+    parallel_s = 0.0
+    for attempt in left:
+        expected_s = mean_s.get(attempt.scenario_and_side, default_s)
+        if attempt.loaded.scenario.alone:
+            serial_s += expected_s
+        else:
+            parallel_s += expected_s
     return serial_s + parallel_s / jobs
 
 
@@ -347,10 +383,12 @@ def play_once(attempt: Attempt, store: Path, call: str) -> AttemptResult:
     with kept("raftmon.driver.scenarios.worker") as process:
         try:
             result = process.ask(request, attempt.time_limit_s)
+            # The steps may need further servers. Install each that the worker misses, and start over.
             for _ in range(_MOST_SERVERS):
-                if not (missing_server := result.get("missing")):
+                missing_server = result.get("missing")
+                if not missing_server:
                     break
-                resolve(missing_server)  # a server that the steps name
+                resolve(missing_server)
                 result = process.ask(request, attempt.time_limit_s)
         except TookTooLong as error:
             return not_set_up(str(error), request.began_s)
@@ -361,9 +399,10 @@ def play_on(
     version: str, loaded: LoadedScenario, repeat: int, store: Path, say: Callable[[str], None]
 ) -> VersionResult:
     """Run the attempts on one version in turn. ``say`` is called for each. Raises as ``play_once`` does."""
-    result = to_reproduce(loaded, version, "none")
-    call = new_call([(loaded, result)])
-    for number, attempt in enumerate(attempts([(loaded, result)], repeat, 1), 1):
+    result = to_reproduce(loaded, affected=version, control="none")
+    reproductions = [(loaded, result)]
+    call = new_call(reproductions)
+    for number, attempt in enumerate(attempts(reproductions, repeat, seed=1), start=1):
         outcome = play_once(attempt, store, call)
         result.affected.add(outcome)
         say(f"{version} {number} of {repeat}: {outcome['outcome']} ({outcome['seconds']:.1f} s)")

@@ -19,10 +19,10 @@ from raftmon.setup.process.limits import START_S
 def scenario_source(
     of: str, fields: Iterable[tuple[str, Any]], play: Iterable[str], uses: str = "", data: Iterable[str] = ()
 ) -> str:
-    """Return the text of a scenario file.
+    """Return the Python source of a scenario file.
 
-    ``of`` says where the scenario came from, ``fields`` are those of ``Scenario``, and ``play`` are the lines that play
-    it. They may call ``uses``, a function of ``raftmon.scenario``, and name what the lines of ``data`` define.
+    ``of`` is the file's docstring, ``fields`` are the arguments of ``Scenario``, and ``play`` are the lines of the
+    function ``play``. ``uses`` is one more name to import, and ``data`` are further lines at module level.
     """
     imports = f"Scenario, {uses}" if uses else "Scenario"
     lines = [f'"""{of}"""', "", f"from raftmon.scenario import {imports}", ""]

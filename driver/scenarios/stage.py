@@ -58,21 +58,22 @@ class Stage:
         self, scenario: Scenario, cluster: Cluster, seed: str, folder: Path | None = None, *, on_control: bool = False
     ) -> None:
         self.scenario = scenario
-        self.inner = cluster
+        self.inner = cluster  # the driver's own object, which the three below wrap for the authors of scenarios
         self.on_control = on_control
         self.cluster = TestCluster(cluster)
         self.monitor = TestMonitor(self.cluster)
         self.clients = TestClients(self.cluster, seed)
         self._seed = seed
-        self._folder = folder
-        self._ended: dict[str, str] = {}
-        self._stack = contextlib.ExitStack()
-        self._stack.callback(self.cluster.close)
-        self._stack.callback(self.monitor.close)
+        self._scenario_folder = folder
+        self._last_output_by_node: dict[str, str] = {}
+
+        self._cleanup = contextlib.ExitStack()
+        self._cleanup.callback(self.cluster.close)
+        self._cleanup.callback(self.monitor.close)
 
     def close(self) -> None:
         """Close every client."""
-        self._stack.close()
+        self._cleanup.close()
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -90,8 +91,10 @@ class Stage:
 
         api_class = by_name("raftmon.adapters.etcd.api:EtcdApi")
         tls = TlsIdentity.of_client(self.inner.folder.path) if hooks(self.inner.adapter).clients_use_tls else None
-        client: EtcdApi = api_class(f"{self.inner.topology.host(node).address}:{ETCD_CLIENT_PORT}", timeout_s, tls=tls)
-        self._stack.callback(client.close)
+
+        address = f"{self.address(node)}:{ETCD_CLIENT_PORT}"
+        client: EtcdApi = api_class(address, timeout_s, tls=tls)
+        self._cleanup.callback(client.close)
         return client
 
     def beside_server(self, program: str) -> str:
@@ -116,7 +119,7 @@ class Stage:
 
     def ask_wire(self, query: str, *values: object) -> Any:
         """Return the first value of an SQL query on the messages (docs/messages-reference.md), or None."""
-        caught_up(self.inner.folder.path)
+        caught_up(self.inner.folder.path)  # waits for the recorder, which stores messages with a delay
         with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as database:
             row = database.execute(query, values).fetchone()
         return row[0] if row is not None else None
@@ -162,31 +165,33 @@ class Stage:
         ``options`` are those of ``clients.working``: ``clients``, ``rate``, ``pin``, ``op_timeout_s``, the workload's.
         Files of faults and workloads are seen from the scenario's folder.
         """
-        workload = whole_path(workload or self.scenario.workload, self._folder)
-        faults = with_whole_paths(faults, self._folder)
+        workload = whole_path(workload or self.scenario.workload, self._scenario_folder)
+        faults = with_whole_paths(faults, self._scenario_folder)
         with self.clients.working(workload, **{"at_least": 0, **options}):
             records = FaultWorkers.played(self.inner, faults, seconds, seed or self._seed)
         return [record.effect.sentence for record in records if record.effect is not None]
 
     def read_back(self, workload: str | None = None) -> None:
         """Read the workload's data through every node, as the last phase of a run does: its keys, or its queues."""
-        instance = make_workload(whole_path(workload or self.scenario.workload, self._folder))
+        instance = make_workload(whole_path(workload or self.scenario.workload, self._scenario_folder))
         read_back(self.inner, instance, _READ_S)
 
     def broken(self, *checkers: str, workload: str | None = None) -> str | None:
         """Return the message of the first of these checkers (default: all) whose result is *invalid*, or None."""
         folder = self.inner.folder
         topology = self.inner.topology
+        # The checkers also need the hashes of the nodes' data, and all messages so far.
         ask_stores(self.inner, _STORES_S)
         caught_up(folder.path)
 
         history = read_history(folder.path)
         name = workload or self.scenario.workload
         results = judged(folder, history, name, topology.node_names(), trusted=True, live=True)
-        anomalies = (
-            result for result in results if result.valid is Valid.NO and (not checkers or result.checker in checkers)
-        )
-        return next((result.sentence for result in anomalies), None)
+        for result in results:
+            is_selected = not checkers or result.checker in checkers
+            if is_selected and result.valid is Valid.NO:
+                return result.sentence
+        return None
 
     def leader(self, timeout_s: float = 30.0) -> str:
         """Wait for a leader, and return its name."""
@@ -280,8 +285,10 @@ class Stage:
             )
 
         client = adapter.native(self.inner.topology.host(node), timeout_s)
-        if callable(close := getattr(client, "close", None)):
-            self._stack.callback(attempt, close, ())  # it may fail: the node is dead
+        close = getattr(client, "close", None)
+        if callable(close):
+            # Close it with the stage. ``attempt`` ignores errors, because the node may be dead by then.
+            self._cleanup.callback(attempt, close, mistakes=())
         return client
 
     def start(self, node: str, *, server: str | None = None, flags: Sequence[str] = (), empty: bool = False) -> None:
@@ -290,7 +297,7 @@ class Stage:
         ``server`` is another version (``etcd@3.6.4``) or a path, which the node keeps from then on; ``flags`` are added
         to the command line of this start. If ``empty``, the node loses its data and joins the others.
         """
-        self._ended.pop(node, None)
+        self._last_output_by_node.pop(node, None)
         members = sorted({node, *self._known_members()}) if empty else ()
         self.inner.start_as(node, server, flags, members)
 
@@ -310,8 +317,8 @@ class Stage:
     def ended(self, node: str) -> str | None:
         """Return the last output of a node that ended by itself and is down, else None."""
         for name, death in self.inner.take_deaths():
-            self._ended.setdefault(name, death)
-        return None if node in self.inner.alive() else self._ended.get(node)
+            self._last_output_by_node.setdefault(name, death)
+        return None if node in self.inner.alive() else self._last_output_by_node.get(node)
 
     def hand_over(self, node: str, timeout_s: float = 30.0) -> None:
         """Make a node the leader, by a transfer or by preventing the election of others. Raises CouldNotSetUp."""
@@ -327,7 +334,7 @@ class Stage:
 
     def fault(self, text: str) -> contextlib.AbstractContextManager[Effect]:
         """Return a fault for the length of a ``with`` block, such as ``power-cut(node=all)``."""
-        return self.cluster.fault(with_whole_paths(text, self._folder))
+        return self.cluster.fault(with_whole_paths(text, self._scenario_folder))
 
     def members(self) -> dict[str, str]:
         """Return ``voter`` or ``learner`` for each member of the cluster, by its node, as the leader knows them."""
@@ -340,7 +347,7 @@ class Stage:
         has no vote until it is promoted. Unless ``start``, the node becomes a member but does not run.
         """
         members = self._member_changes("add", learners=learner)
-        self._ended.pop(node, None)
+        self._last_output_by_node.pop(node, None)
         with _translate_refusal():
             members.add(node, learner=learner, start=start)
 

@@ -46,7 +46,7 @@ _COLUMNS = (
     "newest tried",
 )
 _COLUMNS_TO_STATUS = _COLUMNS.index("status") + 1
-_MEASURED = re.compile(r"^Measured on (.*?)\.?$", re.MULTILINE)
+_MEASURED = re.compile(r"^Measured on (?P<machines>.*?)\.?$", re.MULTILINE)
 _AND = "; and on "
 _NOT_MEASURED = "not measured"
 
@@ -102,6 +102,7 @@ def describe_scenarios(scenarios: Iterable[LoadedScenario]) -> Iterator[str]:
 
 
 def _list_facts(loaded: LoadedScenario) -> Iterator[tuple[str, str]]:
+    """Yield a (label, text) pair for each fact that ``raftmon reproduce --list`` shows about a scenario."""
     scenario = loaded.scenario
     control = to_reproduce(loaded).control
     yield "needs", scenario.needs
@@ -129,19 +130,24 @@ def page(reproductions: Reproductions, machine: str, old_page: str = "") -> str:
     rows = _parse_rows(old_page)
     for loaded, result in reproductions:
         rows.pop(loaded.scenario.name, None)
-        rows[result.scenario.name] = _make_row(
-            loaded, result, _format_counts(result.affected), _format_counts(result.control) if result.control else "–"
-        )
+        control_count = _format_counts(result.control) if result.control else "–"
+        rows[result.scenario.name] = _make_row(loaded, result, _format_counts(result.affected), control_count)
 
-    earlier_machines = _MEASURED.search(old_page) if len(rows) > len(reproductions) else None
-    machines = [*(earlier_machines[1].split(_AND) if earlier_machines else ()), markdown_text(machine)]
+    machines: list[str] = []
+    has_old_rows = len(rows) > len(reproductions)
+    old_machines_line = _MEASURED.search(old_page)
+    if has_old_rows and old_machines_line:
+        machines = old_machines_line["machines"].split(_AND)
+    machines.append(markdown_text(machine))
     return _format_page(f"Measured on {_AND.join(dict.fromkeys(machines))}.", rows)
 
 
 def refresh_page(old_page: str, known: Mapping[str, LoadedScenario]) -> str:
     """Return ``old_page`` with its counts, but with the current texts of the ``known`` scenarios."""
-    measured = _MEASURED.search(old_page)
+    machines_line = _MEASURED.search(old_page)
     page_rows = _parse_rows(old_page)
+
+    # Rows of known scenarios are rebuilt under their present names. All other rows stay as they are.
     old_rows = {known[name].scenario.name: row for name, row in page_rows.items() if name in known}
     rows = {name: row for name, row in page_rows.items() if name not in known}
 
@@ -157,10 +163,11 @@ def refresh_page(old_page: str, known: Mapping[str, LoadedScenario]) -> str:
         for column in (_COLUMNS.index("affected"), _COLUMNS.index("control")):
             if old_rows[name].cells[column] == row.cells[column]:
                 row.cells[column + 1] = old_rows[name].cells[column + 1]
-    return _format_page(measured[0] if measured else "", rows)
+    return _format_page(machines_line[0] if machines_line else "", rows)
 
 
 def _format_page(measured: str, rows: Mapping[str, _Row]) -> str:
+    """Return the Markdown page: its introduction, the sentence on where it was ``measured``, and the tables."""
     paragraphs = [measured] if measured else []
     for heading in (_FOUND_HEADING, _KNOWN_HEADING):
         cells = [row.cells for _, row in sorted(rows.items()) if row.heading == heading]
@@ -170,6 +177,7 @@ def _format_page(measured: str, rows: Mapping[str, _Row]) -> str:
 
 
 def _make_row(loaded: LoadedScenario, result: ScenarioResult, affected_count: str, control_count: str) -> _Row:
+    """Return a scenario's row of the Markdown table. The counts are texts such as "4 of 5"."""
     scenario = loaded.scenario
     plain_cells = (
         scenario.name,
@@ -190,10 +198,7 @@ def _make_row(loaded: LoadedScenario, result: ScenarioResult, affected_count: st
 
 
 def _parse_rows(old_page: str) -> dict[str, _Row]:
-    """Return the rows of a page by name.
-
-    The rows of earlier versions end with the status. Some also lack what a bug needs, or have the seconds.
-    """
+    """Return the rows of the Markdown tables on a page, by the scenario's name in their first cell."""
     rows = {}
     heading = _KNOWN_HEADING
     for line in old_page.splitlines():
@@ -202,17 +207,24 @@ def _parse_rows(old_page: str) -> dict[str, _Row]:
 
         # Split at bars that are not escaped.
         cells = [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
-        if len(cells) == _COLUMNS_TO_STATUS + 1:
-            del cells[-2]
-        elif len(cells) == _COLUMNS_TO_STATUS - 1:
-            cells.insert(_COLUMNS.index("needs"), "–")
-        if len(cells) == _COLUMNS_TO_STATUS:
-            cells += ["–"] * (len(_COLUMNS) - len(cells))
+        _upgrade_old_row(cells)
 
         # The pattern excludes the header and the line below it.
         if len(cells) == len(_COLUMNS) and re.fullmatch(r"(?!name$)[\w.-]*\w[\w.-]*", cells[0]):
             rows[cells[0]] = _Row(heading, cells)
     return rows
+
+
+def _upgrade_old_row(cells: list[str]) -> None:
+    """Give a table row that an earlier raftmon wrote today's columns, in place. Its length reveals its format."""
+    if len(cells) == _COLUMNS_TO_STATUS + 1:
+        del cells[-2]  # the former column "seconds"
+    elif len(cells) == _COLUMNS_TO_STATUS - 1:
+        cells.insert(_COLUMNS.index("needs"), "–")
+
+    # All earlier formats ended with the status.
+    if len(cells) == _COLUMNS_TO_STATUS:
+        cells += ["–"] * (len(_COLUMNS) - len(cells))
 
 
 def _format_counts(side: VersionResult) -> str:

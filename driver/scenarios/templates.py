@@ -130,21 +130,27 @@ def new_scenario(name: str, system: str = "etcd", kind: str | None = None) -> Pa
         raise InputError(f"there is no folder {path.parent}: make it, or give another name")
 
     title = as_name(path.stem) or "scenario"
-    if kind is not None:
+    if kind is None:
+        path.write_text(_adapt_example(title, path.name, system))
+    else:
         path.write_text(new_text(title, path.name, kind, system))
-        return path
+    return path
 
+
+def _adapt_example(name: str, file: str, system: str) -> str:
+    """Return the source of the example scenario, which is about etcd, with this name, file name and system."""
     text = (files("raftmon") / "examples" / "scenarios" / f"{_EXAMPLE}.py").read_text()
-    text = text.replace(f"{_EXAMPLE}.py", path.name).replace('"my-scenario"', f'"{title}"')
-    if is_file(system):  # it has no versions
+    text = text.replace(f"{_EXAMPLE}.py", file).replace('"my-scenario"', f'"{name}"')
+
+    if is_file(system):  # a user's own adapter has no versions
         text = re.sub(r"    affected=.*\n", "", text)
     else:
         _require_support(system, "register")
         server = system_kind(system).server or system
         text = text.replace('"etcd@3.4.23"', f'"{server}@{own_versions(server)[0]}"')
-        text = text if system == "etcd" else re.sub(r"  # else control=.*", "", text)
-    path.write_text(text.replace('system="etcd"', f'system="{system}"'))
-    return path
+        if system != "etcd":
+            text = re.sub(r"  # else control=.*", "", text)  # this comment applies only to etcd
+    return text.replace('system="etcd"', f'system="{system}"')
 
 
 def new_text(name: str, file: str, kind: str, system: str) -> str:
@@ -155,22 +161,20 @@ def new_text(name: str, file: str, kind: str, system: str) -> str:
         raise InputError(f"--kind join: raftmon cannot have a node of {system} join without data; give another --kind")
 
     older, newer = _choose_versions(system)
-    return scenario_source(
-        f"{template.title.capitalize()}. (Say here what the bug is.)  raftmon reproduce ./{file} --repeat 5",
-        {
-            "name": name,
-            "system": system,
-            "title": template.title,
-            "seen": template.seen,
-            "needs": template.needs,
-            **({"affected": (older,)} if older else {}),
-            "why_no_control": "none is known",
-            **template.fields,
-        }.items(),
-        template.steps.format(
-            newer=f', server="{newer}"' if newer else "", join=_write_join_steps(adapter)
-        ).splitlines(),
-    )
+    docstring = f"{template.title.capitalize()}. (Say here what the bug is.)  raftmon reproduce ./{file} --repeat 5"
+    fields = {
+        "name": name,
+        "system": system,
+        "title": template.title,
+        "seen": template.seen,
+        "needs": template.needs,
+        **({"affected": (older,)} if older else {}),
+        "why_no_control": "none is known",
+        **template.fields,
+    }
+    upgrade_argument = f', server="{newer}"' if newer else ""
+    steps = template.steps.format(newer=upgrade_argument, join=_write_join_steps(adapter))
+    return scenario_source(docstring, fields.items(), play=steps.splitlines())
 
 
 def _require_support(system: str, needed: str) -> Adapter:
@@ -203,6 +207,7 @@ def _choose_versions(system: str) -> Sequence[str]:
     if not known:
         return "", ""
 
+    # A line is "major.minor". The versions ascend, so the newest of each line overwrites the others.
     newest_by_line = {".".join(version.split(".")[:2]): version for version in known}
     candidates = list(newest_by_line.values())
     newer = candidates[1] if len(candidates) > 1 else candidates[0]

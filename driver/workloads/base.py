@@ -42,7 +42,9 @@ def key_chooser(names: Sequence[str], choice: str = "uniform", skew: float = 0.9
     if choice == "zipf":
         weights = [1 / rank**skew for rank in range(1, count + 1)]
     else:
+        # The first key is the hot one. The others share the rest equally.
         weights = [skew] + [(1 - skew) / (count - 1)] * (count - 1)
+
     total = sum(weights)
     bounds = [running_total / total for running_total in accumulate(weights)]  # the end of each key's part of [0, 1)
     return lambda draw: names[min(bisect_right(bounds, draw), count - 1)]
@@ -112,10 +114,6 @@ class Workload(Protocol):
         """
 
 
-SOME = (1, math.inf)
-"""The bounds of a number of things, of which there must be one."""
-
-
 class WithParameters:
     """Base class of raftmon's own workloads, which stores the parameters that they were created with.
 
@@ -125,21 +123,20 @@ class WithParameters:
     name = ""
     needs: tuple[type, ...] = ()
 
-    def __init__(self, given: dict[str, Any], **bounds: tuple[float, float]) -> None:
-        """``given``: the ``locals()`` at the start of the workload's own ``__init__``. A prefix may be empty.
+    def __init__(self, *, constructor_arguments: dict[str, Any]) -> None:
+        """Store the arguments of the subclass's ``__init__``, which passes its ``locals()`` before it adds any."""
+        self._parameters = dict(constructor_arguments)
+        for implicit_name in ("self", "__class__"):
+            self._parameters.pop(implicit_name, None)
+        if self._parameters.get("prefix") == "":
+            del self._parameters["prefix"]
 
-        ``bounds`` are the least and the greatest value of numbers. Raises InputError if one is exceeded.
-        """
-        for name, (least, most) in bounds.items():
-            if not least <= given[name] <= most:
-                advice = f"{least:g} or more" if most == math.inf else f"{least:g} to {most:g}"
-                raise InputError(f"{name} of the workload {self.name} is {given[name]:g}: give {advice}")
-
-        self._parameters = {
-            name: value
-            for name, value in given.items()
-            if name not in ("self", "__class__") and (name, value) != ("prefix", "")
-        }
+    def _check_range(self, name: str, *, minimum: float, maximum: float = math.inf) -> None:
+        """Raise InputError if the parameter with this name is out of range."""
+        value = self._parameters[name]
+        if not minimum <= value <= maximum:
+            advice = f"{minimum:g} or more" if maximum == math.inf else f"{minimum:g} to {maximum:g}"
+            raise InputError(f"{name} of the workload {self.name} is {value:g}: give {advice}")
 
     def parameters(self) -> dict[str, Any]:
         """Return all parameters."""

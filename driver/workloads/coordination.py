@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from raftmon.adapters.base import Definite
 from raftmon.adapters.capabilities import Branches, Fence, Lease, LeaseTimes, Lock
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.workloads.base import SOME, Call, OperationResult, Plan, WithParameters
+from raftmon.driver.workloads.base import Call, OperationResult, Plan, WithParameters
 from raftmon.setup.errors import InputError
 
 _LAST_READS = 60
@@ -38,9 +38,13 @@ class LeaseWorkload(WithParameters):
     def __init__(
         self, *, leases: int = 4, ttl_s: int = 2, renewals: int = 5, pause_ms: float = 30.0, revoked: float = 0.5
     ) -> None:
-        super().__init__(
-            locals(), leases=(1, 1000), ttl_s=(1, 3600), renewals=(0, 1000), pause_ms=(0, 60_000), revoked=(0, 1)
-        )
+        super().__init__(constructor_arguments=locals())
+        self._check_range("leases", minimum=1, maximum=1000)
+        self._check_range("ttl_s", minimum=1, maximum=3600)
+        self._check_range("renewals", minimum=0, maximum=1000)
+        self._check_range("pause_ms", minimum=0, maximum=60_000)
+        self._check_range("revoked", minimum=0, maximum=1)
+
         self.leases = leases
         self.renewals = renewals
         self.revoked = revoked
@@ -62,35 +66,36 @@ class LeaseWorkload(WithParameters):
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute one call. ``extra`` in its result has the response's Raft term if the system reports it."""
-        value, extra, key = self._execute(client, call)
+        result = self._execute(client, call)
+        extra = result.extra or {}
         if term := getattr(client, "term", 0):
             extra["term"] = term
-        return OperationResult(value, extra, key)
+        return OperationResult(result.value, extra, result.key)
 
-    def _execute(self, client: Any, call: Call) -> tuple[Any, dict[str, Any], Any]:
-        """Execute a call. Return its value, further fields of its event, and the lease's ID if one was granted."""
+    def _execute(self, client: Any, call: Call) -> OperationResult:
+        """Call the client's method for the operation ``call.f``. The key of an operation on a lease is its ID."""
         if call.f == "grant":
             granted = client.grant(self._ttl_s)
-            return granted.ttl_s, {}, granted.lease
+            return OperationResult(granted.ttl_s, key=granted.lease)
         if call.f == "attach":
             client.write_leased(call.key, call.value["value"], call.value["lease"])
-            return call.value["value"], {"lease": call.value["lease"]}, None
+            return OperationResult(call.value["value"], extra={"lease": call.value["lease"]})
         if call.f == "keepalive":
             try:
-                return client.keep_alive(call.key), {}, None
+                return OperationResult(client.keep_alive(call.key))
             except Definite as error:
                 if not error.has_seen:  # refused, which proves nothing about the lease
                     raise
-                return 0, {}, None
+                return OperationResult(0)  # the lease is gone, so it has no time left
         if call.f == "left":
-            return client.time_to_live(call.key), {}, None
+            return OperationResult(client.time_to_live(call.key))
         if call.f == "revoke":
             client.revoke(call.key)
-            return None, {}, None
+            return OperationResult(None)
         if call.f == "write":
             client.write(call.key, call.value)
-            return call.value, {}, None
-        return client.read(call.key), {}, None
+            return OperationResult(call.value)
+        return OperationResult(client.read(call.key))
 
 
 class LeasePlan:
@@ -102,48 +107,55 @@ class LeasePlan:
         self._slots = slots
         self._random = random
         self._round = 0
-        self._held: dict[int, Any] = {}
+        self._own_leases: dict[int, Any] = {}
         """The leases of this round by number."""
         self._foreign_leases: list[Any] = []
         """The leases that another slot published, as [lease, key]."""
-        self._pending: list[tuple[str, int]] = []
+        self._pending_steps: list[tuple[str, int]] = []
         """The remaining steps of this round, each with the number of its lease."""
 
     def next(self) -> Call:
-        """Return the next step of this round."""
+        """Return the call for the first pending step that is possible. ``observe`` removes that step afterwards."""
         draw = self._random.random()
         while True:
-            if not self._pending:
+            if not self._pending_steps:
                 self._plan_round()
-            step, number = self._pending[0]
+            step, number = self._pending_steps[0]
             call = self._make_call(step, number, draw)
             if call is not None:
                 return call
-            self._pending.pop(0)
+            self._pending_steps.pop(0)
 
     def _make_call(self, step: str, number: int, draw: float) -> Call | None:
-        """Return the call for a step, or None if there is nothing that it can apply to."""
+        """Return the call for a step, or None if there is nothing that it can apply to.
+
+        ``number`` selects one of this client's own leases. "Foreign" leases are those that another client published.
+        ``draw``, a random number in [0, 1), selects that client or one of its leases.
+        """
         if step == "grant":
             return Call("grant", None, None)
         if step == "publish":
-            pairs = [[lease, self._key(held)] for held, lease in self._held.items()]
+            pairs = [[lease, self._key(held)] for held, lease in self._own_leases.items()]
             return Call("write", f"leases-{self._slot}", pairs)
         if step == "fetch-foreign":
-            other = (self._slot + 1 + int(draw * (self._slots - 1))) % self._slots
-            return Call("read", f"leases-{other}", None) if self._slots > 1 else None
+            if self._slots <= 1:
+                return None
+            distance = 1 + int(draw * (self._slots - 1))
+            other_slot = (self._slot + distance) % self._slots
+            return Call("read", f"leases-{other_slot}", None)
         if step in ("renew-foreign", "read-foreign"):
             if not self._foreign_leases:
                 return None
             lease, key = self._foreign_leases[int(draw * len(self._foreign_leases))]
             return Call("keepalive", lease, None) if step == "renew-foreign" else Call("read", key, None)
 
-        if number not in self._held or (step == "left" and not self._workload.asks_times):
+        if number not in self._own_leases or (step == "left" and not self._workload.asks_times):
             return None
         if step == "attach":
-            lease = self._held[number]
+            lease = self._own_leases[number]
             return Call("attach", self._key(number), {"value": self._round, "lease": lease})
         if step in ("keepalive", "left", "revoke"):
-            return Call(step, self._held[number], None)
+            return Call(step, self._own_leases[number], None)
         return Call("read", self._key(number), None)
 
     def _key(self, number: int) -> str:
@@ -151,39 +163,53 @@ class LeasePlan:
 
     def observe(self, call: Call, outcome: Outcome, result: Any) -> None:
         """Go to the next step. A lease is dropped if its grant or its attachment may have failed."""
-        step, number = self._pending.pop(0)
+        step, number = self._pending_steps.pop(0)
         if step == "grant" and outcome is Outcome.OK:
-            self._held[number] = call.key
+            self._own_leases[number] = call.key
         elif step == "attach" and outcome is not Outcome.OK:
-            self._held.pop(number, None)
+            self._own_leases.pop(number, None)
         elif step == "fetch-foreign" and outcome is Outcome.OK:
             self._foreign_leases = result or []
         elif step == "await-expiry" and outcome is Outcome.OK and result is None:
-            self._held.pop(number, None)  # its key is gone: no more reads
+            self._own_leases.pop(number, None)  # its key is gone: no more reads
 
     def _plan_round(self) -> None:
         """Plan the next round: grant leases, renew them, revoke some, and read the others' keys until they expire."""
         self._round += 1
-        self._held = {}
+        self._own_leases = {}
         numbers = range(self._workload.leases)
-        self._pending = [(step, number) for number in numbers for step in ("grant", "attach")]
-        self._pending.append(("publish", 0))
+
+        # A step is (what to do, number of the lease). Steps that concern no lease of this client have the number 0.
+        self._pending_steps = []
+        for number in numbers:
+            self._pending_steps += [("grant", number), ("attach", number)]
+        self._pending_steps.append(("publish", 0))
 
         for _ in range(self._workload.renewals):
-            renewals = [
-                ("renew-foreign", 0) if number % 2 and self._slots > 1 else ("keepalive", number) for number in numbers
-            ]
-            reads = [("read-own", self._random.randrange(len(numbers))), ("read-foreign", 0)]
-            reads.append(("left", self._random.randrange(len(numbers))))
-            steps = [*renewals, *reads]
-            self._random.shuffle(steps)
-            self._pending += [("fetch-foreign", 0), *steps]
+            self._pending_steps += self._plan_renewals()
 
         for number in numbers:
             if self._random.random() < self._workload.revoked:
-                self._pending += [("revoke", number), ("read-own", number)]
+                self._pending_steps += [("revoke", number), ("read-own", number)]
+
         for _ in range(_LAST_READS):
-            self._pending += [step for number in numbers for step in (("await-expiry", number), ("renew-foreign", 0))]
+            for number in numbers:
+                self._pending_steps += [("await-expiry", number), ("renew-foreign", 0)]
+
+    def _plan_renewals(self) -> list[tuple[str, int]]:
+        """Return one renewal per lease, shuffled with three reads, as (what to do, number of the own lease or 0)."""
+        lease_count = self._workload.leases
+        steps = []
+        for number in range(lease_count):
+            # Other clients renew the odd leases. In return, this client renews one of theirs.
+            is_renewed_by_others = number % 2 == 1 and self._slots > 1
+            steps.append(("renew-foreign", 0) if is_renewed_by_others else ("keepalive", number))
+
+        steps.append(("read-own", self._random.randrange(lease_count)))
+        steps.append(("read-foreign", 0))
+        steps.append(("left", self._random.randrange(lease_count)))
+        self._random.shuffle(steps)
+        return [("fetch-foreign", 0), *steps]
 
 
 GUARDS = ("fenced", "stored", "memory")
@@ -225,9 +251,15 @@ class LockWorkload(WithParameters):
     ) -> None:
         if guard == "memory":
             long = 0.0
-        super().__init__(locals(), locks=SOME, ttl_s=(1, 3600), hold_ms=(0, 60_000), long=(0, 1))
+        super().__init__(constructor_arguments=locals())
+        self._check_range("locks", minimum=1)
+        self._check_range("ttl_s", minimum=1, maximum=3600)
+        self._check_range("hold_ms", minimum=0, maximum=60_000)
+        self._check_range("long", minimum=0, maximum=1)
         if guard not in GUARDS:
             raise InputError(f"guard of the workload lock is {guard!r}: use {', '.join(GUARDS[:-1])} or {GUARDS[-1]}")
+
+        # Capabilities that the clients may lack, each with a description of the fallback.
         self.optional: Mapping[type, str] = {Fence: _NO_FENCE} if guard == "fenced" else {}
         self._locks = locks
         self._guard = guard
@@ -243,7 +275,7 @@ class LockWorkload(WithParameters):
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the calls of one slot: acquire, read, add to the set, release. Sometimes it reads without the lock."""
-        values = count(slot, slots)
+        values = count(slot, step=slots)  # no two clients use the same value
         long_share = self._long_share
         is_stored = self._guard != "memory"
         step = "acquire"
@@ -251,12 +283,14 @@ class LockWorkload(WithParameters):
         hold = _Hold("")
 
         def call() -> Call:
+            """Return the call for the current step of the cycle: acquire the lock, read its set, add to it, release."""
             nonlocal lock_number, hold
             if step == "release":
                 return Call("release", hold.lock, hold.token)
             is_read = step == "read"
 
             if step == "acquire":
+                # A new cycle begins with a random lock. Some cycles only read the set, without the lock.
                 is_read = random.random() < _UNLOCKED_READ_SHARE
                 lock_draw = random.random()
                 long = random.random() < long_share
@@ -264,10 +298,11 @@ class LockWorkload(WithParameters):
                 hold = _Hold(f"lock{lock_number}", long=long)
                 if not is_read:
                     return Call("acquire", hold.lock, None)
+
             set_key = f"set{lock_number}" if is_stored else None  # a set in memory is named by the client host
             if is_read:
-                return Call("read", set_key, None, _Hold(hold.lock))
-            return Call("add", set_key, next(values), hold)
+                return Call("read", set_key, value=None, given=_Hold(hold.lock))
+            return Call("add", set_key, value=next(values), given=hold)
 
         def learn(call: Call, outcome: Outcome, result: Any) -> None:
             """Choose the next step. After an unknown outcome, the slot starts again, and the lease ends its lock."""
@@ -298,7 +333,7 @@ class LockWorkload(WithParameters):
         return self._hold_ms
 
     def perform(self, client: Any, call: Call) -> Any:
-        """Execute one call, and return its result."""
+        """Acquire or release a lock, or read or extend the set that it guards. Return the value for the history."""
         if call.f == "acquire":
             return client.acquire(call.key, self._ttl_s)
         if call.f == "release":
@@ -309,20 +344,24 @@ class LockWorkload(WithParameters):
         if call.f == "read":
             return client.read(call.key) or []
 
-        elements = [*call.given.before, call.value]
-        if self._guard == "fenced":
-            client.write_held(call.key, elements, call.given.lock, call.given.token)
+        # An "add" writes back the set that was read under the lock, with one more element.
+        hold: _Hold = call.given
+        elements = [*hold.before, call.value]
+        if self._guard == "fenced":  # the server refuses the write if the lock was lost
+            client.write_held(call.key, elements, hold.lock, hold.token)
         else:
             client.write(call.key, elements)
         return call.value
 
     def _in_memory(self, call: Call) -> OperationResult:
         """Execute a call on a set in memory. Each client host has its own set per lock, which the result names."""
-        lock = call.given.lock
-        name = f"memory-{os.getpid()}-{lock}"
+        hold: _Hold = call.given
+        name = f"memory-{os.getpid()}-{hold.lock}"
         if call.f == "read":
-            return OperationResult(list(self._memory[lock]), key=name)
-        self._memory[lock] = [*call.given.before, call.value]
+            return OperationResult(list(self._memory[hold.lock]), key=name)
+
+        # An "add" writes back the set that was read under the lock, with one more element.
+        self._memory[hold.lock] = [*hold.before, call.value]
         return OperationResult(call.value, key=name)
 
 
@@ -345,13 +384,16 @@ class TxnWorkload(WithParameters):
     needs: tuple[type, ...] = (Branches,)
 
     def __init__(self, *, keys: int = 5, most: int = 3, prefix: str = "") -> None:
-        super().__init__(locals(), keys=SOME, most=SOME)
+        super().__init__(constructor_arguments=locals())
+        self._check_range("keys", minimum=1)
+        self._check_range("most", minimum=1)
+
         self._keys = [f"{prefix}t{number}" for number in range(keys)]
-        self._most = most
+        self._max_length = most
 
     def slot(self, slot: int, slots: int, random: Random) -> TxnPlan:
         """Return the generator of one slot."""
-        return TxnPlan(slot, slots, random, self._keys, self._most)
+        return TxnPlan(slot, slots, random, self._keys, self._max_length)
 
     def last_calls(self) -> list[Call]:
         """Return one transaction that gets every key."""
@@ -372,23 +414,20 @@ class TxnPlan:
     def __init__(self, slot: int, slots: int, random: Random, names: Sequence[str], most: int) -> None:
         self._random = random
         self._keys = list(names)
-        self._most = most
-        self._values = count(slot + 1, slots)
-        self._seen: dict[str, dict[str, Any] | None] = {}
+        self._max_length = most
+        self._values = count(slot + 1, step=slots)  # no two clients write the same value
+        self._seen: dict[str, dict[str, Any] | None] = {}  # the item that was last read at each key
 
     def next(self) -> Call:
-        """Return the next transaction."""
-        names = self._keys
-        compared = self._random.sample(names, min(len(names), self._random.randint(0, self._most)))
-        return Call(
-            "transact",
-            None,
-            {
-                "if": [self._draw_comparison(key) for key in compared],
-                "then": self._draw_steps(names),
-                "else": self._draw_steps(names),
-            },
-        )
+        """Return a random transaction: comparisons of some keys, and steps for each of the two outcomes."""
+        comparison_count = min(len(self._keys), self._random.randint(0, self._max_length))
+        compared_keys = self._random.sample(self._keys, comparison_count)
+        transaction = {
+            "if": [self._draw_comparison(key) for key in compared_keys],
+            "then": self._draw_steps(self._keys),
+            "else": self._draw_steps(self._keys),
+        }
+        return Call("transact", key=None, value=transaction)
 
     def _draw_comparison(self, key: str) -> list[Any]:
         """Return a random comparison ``[target, key, sign, operand]``, mostly with what was last seen at the key."""
@@ -399,7 +438,7 @@ class TxnPlan:
 
         if target == "value":
             operand = last_seen["value"] if last_seen else guess
-        elif last_seen and guess != 0:
+        elif last_seen and guess != 0:  # in three of four cases
             operand = last_seen[target]
         else:
             operand = guess % 2  # 0 is the version and revision of a missing key
@@ -409,7 +448,7 @@ class TxnPlan:
         """Return steps that change different keys, as etcd requires within a transaction. Ranges may read any key."""
         unused = self._random.sample(names, len(names))
         steps: list[list[Any]] = []
-        for _ in range(self._random.randint(1, self._most)):
+        for _ in range(self._random.randint(1, self._max_length)):
             if not unused:
                 break
 
@@ -425,16 +464,19 @@ class TxnPlan:
                 revisions = [item["mod"] for item in self._seen.values() if item]
                 steps.append(["get-at", key, self._random.choice(revisions)] if revisions else ["get", key])
             elif kind == "range":
+                # The end of a range is exclusive. With the "~", it is just after the last key.
                 steps.append(["range", min(names), max(names) + "~"])
             elif kind == "put":
                 steps.append(["put", key, next(self._values)])
             elif kind == "delete":
                 steps.append(["delete", key])
             elif kind == "delete-range":
+                # Delete up to the next unused key, and keep later steps out of that range.
                 last_key = min((name for name in unused if name > key), default=key)
                 unused = [name for name in unused if not key <= name <= last_key]
                 steps.append(["delete-range", key, last_key + "~"])
             else:
+                # A nested transaction gets half of the unused keys for itself.
                 inner = [key, *unused[::2]]
                 unused = unused[1::2]
                 compared = [self._draw_comparison(inner[0])]
@@ -443,10 +485,12 @@ class TxnPlan:
 
     def observe(self, call: Call, outcome: Outcome, result: Any) -> None:
         """Remember the results of gets and ranges."""
-        if outcome is Outcome.OK and isinstance(result, dict):
-            branch = result["then" if result["succeeded"] else "else"]
-            for step, read in zip(branch, result["results"], strict=False):
-                if step[0] == "get":
-                    self._seen[step[1]] = read
-                elif step[0] == "range":
-                    self._seen.update({item["key"]: item for item in read})
+        if outcome is not Outcome.OK or not isinstance(result, dict):
+            return
+
+        executed_steps = result["then" if result["succeeded"] else "else"]
+        for (kind, key, *_), response in zip(executed_steps, result["results"], strict=False):
+            if kind == "get":
+                self._seen[key] = response
+            elif kind == "range":
+                self._seen.update({item["key"]: item for item in response})

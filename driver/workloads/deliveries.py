@@ -22,7 +22,7 @@ from raftmon.adapters.capabilities import (
     WatchResponses,
 )
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.workloads.base import SOME, Call, OperationResult, Plan, WithParameters, key_chooser
+from raftmon.driver.workloads.base import Call, OperationResult, Plan, WithParameters, key_chooser
 from raftmon.driver.workloads.values import AppendWorkload, RegisterWorkload
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import compatible_call
@@ -45,7 +45,7 @@ class QueueWorkload(WithParameters):
     needs: tuple[type, ...] = (Queues,)
 
     def __init__(self, *, queues: int = 1, enqueues: float = 0.55, ack: str = "manual") -> None:
-        super().__init__(locals())
+        super().__init__(constructor_arguments=locals())
         if queues < 1 or not 0 < enqueues < 1:
             raise InputError("the workload queue needs at least 1 queue, and a share of enqueues above 0 and below 1")
         if ack not in ("manual", "auto"):
@@ -55,7 +55,8 @@ class QueueWorkload(WithParameters):
         self._ack = ack
 
     def _calls(self, slot: int, slots: int, random: Random) -> Iterator[Call]:
-        values = count(slot, slots)
+        """Yield random dequeues and enqueues forever, for client number ``slot`` of ``slots``."""
+        values = count(slot, step=slots)  # no two clients use the same value
         while True:
             is_dequeue = random.random() >= self._enqueue_share
             queue = f"q{random.randrange(self._queues)}"
@@ -66,7 +67,7 @@ class QueueWorkload(WithParameters):
         return [Call("drain", f"q{number}", None) for _ in range(_DRAINS) for number in range(self._queues)]
 
     def perform(self, client: Any, call: Call) -> Any:
-        """Execute one call, and return its result."""
+        """Enqueue a value, dequeue one, or drain the queue. Return the value for the history."""
         if call.f == "enqueue":
             client.enqueue(call.key, call.value)
             return call.value
@@ -83,7 +84,10 @@ class QueueWorkload(WithParameters):
         return self._drain(client, call.key, at_most_once)
 
     def _drain(self, client: Any, queue: str, at_most_once: bool) -> OperationResult:
-        """Take values until the queue is empty. After a failure, return those taken, as a part (``whole``)."""
+        """Take values until the queue is empty, and return them.
+
+        After a failure or at the limit, the values taken so far are returned, and ``whole`` is False in the result.
+        """
         values: list[Any] = []
         redelivered: list[Any] = []
         is_empty = False
@@ -131,7 +135,7 @@ class LogWorkload(WithParameters):
     name = "log"
 
     def __init__(self, *, logs: int = 2, sends: float = 0.6, transactions: int = 0, aborts: float = 0.3) -> None:
-        super().__init__(locals())
+        super().__init__(constructor_arguments=locals())
         if logs < 1 or not 0 < sends < 1:
             raise InputError("the workload log needs at least 1 log, and a share of sends above 0 and below 1")
         if transactions < 0 or not 0 <= aborts < 1:
@@ -144,53 +148,71 @@ class LogWorkload(WithParameters):
         self.needs: tuple[type, ...] = (Logs, LogTransactions) if transactions else (Logs,)
 
     def _calls(self, slot: int, slots: int, random: Random) -> Iterator[Call]:
-        """Yield sends to any log, and polls of this slot's log."""
-        values = count(slot + slots, slots)
+        """Yield polls of this client's log, and sends to any log, singly or in transactions.
+
+        A call's value is a list of operations in Jepsen's notation: ``["poll"]`` or ``["send", log, value]``.
+        """
+        values = count(slot + slots, step=slots)  # no two clients use the same value
         while True:
             if random.random() >= self._send_share:
-                yield Call("poll", None, [["poll"]], f"k{slot % self._logs}")
+                own_log = f"k{slot % self._logs}"
+                yield Call("poll", key=None, value=[["poll"]], given=own_log)
                 continue
 
             first_log = random.randrange(self._logs)
             if not self._transactions:
-                yield Call("send", None, [["send", f"k{first_log}", next(values)]], f"k{first_log}")
+                log = f"k{first_log}"
+                yield Call("send", key=None, value=[["send", log, next(values)]], given=log)
                 continue
 
+            # A transaction sends one record each to consecutive logs.
             sends = [
                 ["send", f"k{(first_log + index) % self._logs}", next(values)] for index in range(self._transactions)
             ]
             should_commit = random.random() >= self._abort_share
-            yield Call("txn", None, sends, (f"slot-{slot}", should_commit))
+            producer_name = f"slot-{slot}"
+            yield Call("txn", key=None, value=sends, given=(producer_name, should_commit))
 
     def last_calls(self) -> list[Call]:
         """Return calls for each log: one more record, the log from its start, and a poll that must return nothing."""
         calls = []
         for log in (f"k{number}" for number in range(self._logs)):
             calls += [
-                Call("send", None, [["send", log, _LAST_RECORD.format(log)]], log),
-                Call("assign", None, [log], log),
-                Call("poll", None, [["poll"]], (log, _WHOLE)),
-                Call("poll", None, [["poll"]], log),
+                Call("send", key=None, value=[["send", log, _LAST_RECORD.format(log)]], given=log),
+                Call("assign", key=None, value=[log], given=log),  # seeks to the start
+                Call("poll", key=None, value=[["poll"]], given=(log, _WHOLE)),
+                Call("poll", key=None, value=[["poll"]], given=log),
             ]
         return calls
 
     def perform(self, client: Any, call: Call) -> Any:
-        """Execute one call, and return its result."""
+        """Execute one call, and return its operations with their results, in Jepsen's notation.
+
+        ``["send", log, value]`` becomes ``["send", log, [offset, value]]``, and ``["poll"]`` becomes ``["poll", {log:
+        records}]``.
+        """
         if call.f == "send":
-            log, value = call.value[0][1:]
-            return [["send", log, [client.send(log, value), value]]]
+            _, log, value = call.value[0]
+            offset = client.send(log, value)
+            return [["send", log, [offset, value]]]
+
         if call.f == "txn":
-            name, commit = call.given
-            offsets = client.send_all(name, [(log, value) for _, log, value in call.value], commit)
+            producer_name, should_commit = call.given
+            offsets = client.send_all(producer_name, [(log, value) for _, log, value in call.value], should_commit)
             sent = zip(call.value, offsets, strict=True)
             return [["send", log, [offset, value]] for (_, log, value), offset in sent]
+
         if call.f == "assign":
             client.seek(call.given, 0)
             return OperationResult(call.value, {"seek-to-beginning?": True})
-        if isinstance(call.given, tuple):  # (log, _WHOLE)
-            log = call.given[0]
-            return [["poll", {log: _poll_whole_log(client, log)}]]
-        return [["poll", {call.given: client.poll(call.given)}]]
+
+        if isinstance(call.given, tuple):  # (log, _WHOLE) requests all records
+            log, _ = call.given
+            records = _poll_whole_log(client, log)
+        else:
+            log = call.given
+            records = client.poll(log)
+        return [["poll", {log: records}]]
 
 
 def _poll_whole_log(client: Any, log: str) -> list[Any]:
@@ -214,7 +236,10 @@ _JUMP_REVISIONS = 20  # revisions
 
 
 def _sometimes_jump(revision: int, draw: float, share: float) -> int:
-    """Return the revision, or for a ``share`` of the draws in [0, 1) one in the future or in the past."""
+    """Return the revision at which a watch starts: mostly ``revision``, but with probability ``share`` another one.
+
+    ``draw`` is a random number in [0, 1). Half of the jumps go into the future, and half into the past.
+    """
     if draw >= share:
         return revision
     distance = _JUMP_REVISIONS if draw < share / 2 else -_JUMP_REVISIONS
@@ -245,7 +270,11 @@ class WatchWorkload(WithParameters):
         choice: str = "uniform",
         skew: float = 0.99,
     ) -> None:
-        super().__init__(locals(), session_s=(0.01, 60), slow=(0, 1), slow_ms=(0, 60_000))
+        super().__init__(constructor_arguments=locals())
+        self._check_range("session_s", minimum=0.01, maximum=60)
+        self._check_range("slow", minimum=0, maximum=1)
+        self._check_range("slow_ms", minimum=0, maximum=60_000)
+
         self._slow_share = slow
         self._slow_s = slow_ms / 1000
         self._choose_key = key_chooser([f"{PREFIX}{number}" for number in range(keys)], choice, skew)
@@ -254,7 +283,7 @@ class WatchWorkload(WithParameters):
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the sessions of a watcher, or the writes of a writer."""
         if slot >= watchers_of(slots):
-            values = count(slot + 1, slots)
+            values = count(slot + 1, step=slots)  # no two clients use the same value
             return Plan(lambda: Call("write", self._choose_key(random.random()), next(values)))
 
         def session(start: int) -> Call:
@@ -282,10 +311,11 @@ def watch_call(start_revision: int, pause_s: float = 0.0) -> Call:
 
 
 def run_watch_session(client: Any, call: Call, session_s: float) -> OperationResult:
-    """Run one session, and return its responses."""
+    """Watch all keys for ``session_s`` from the call's start revision on, and return the server's responses."""
     start = call.value["start_revision"]
     if isinstance(client, WatchResponses):
-        received = compatible_call(client.watch_responses, PREFIX, start, session_s, pause_s=call.given or 0.0)
+        pause_after_response_s = call.given or 0.0
+        received = compatible_call(client.watch_responses, PREFIX, start, session_s, pause_s=pause_after_response_s)
         responses = list(received)
     else:
         responses = list(_group_by_revision(client.watch(PREFIX, start, session_s)))
@@ -308,11 +338,18 @@ def plan_watcher(session: Callable[[int], Call]) -> Plan:
 
     def learn(call: Call, outcome: Outcome, result: Any) -> None:
         nonlocal start
+        # A watch that started at another revision does not show where to resume.
         if outcome is Outcome.OK and call.value["start_revision"] == start:
-            revisions = [event["revision"] for response in result or () for event in response["events"]]
-            start = max(revisions, default=start - 1) + 1
+            revisions = _list_event_revisions(result, field="revision")
+            if revisions:
+                start = max(revisions) + 1
 
     return Plan(lambda: session(start), learn)
+
+
+def _list_event_revisions(watch_responses: Any, *, field: str) -> list[int]:
+    """Return the revision of each event in the responses, which may be None. ``field`` is its name in an event."""
+    return [event[field] for response in watch_responses or () for event in response["events"]]
 
 
 def watchers_of(slots: int) -> int:
@@ -348,7 +385,13 @@ class KubernetesWorkload(WithParameters):
     def __init__(
         self, *, objects: int = 12, page: int = 5, session_s: float = 1.0, compact_s: float = 2.0, leased: float = 0.1
     ) -> None:
-        super().__init__(locals(), objects=SOME, page=SOME, session_s=(0.05, 60), compact_s=(0.05, 3600), leased=(0, 1))
+        super().__init__(constructor_arguments=locals())
+        self._check_range("objects", minimum=1)
+        self._check_range("page", minimum=1)
+        self._check_range("session_s", minimum=0.05, maximum=60)
+        self._check_range("compact_s", minimum=0.05, maximum=3600)
+        self._check_range("leased", minimum=0, maximum=1)
+
         self._objects = objects
         self._page = page
         self._leased_share = leased
@@ -368,6 +411,7 @@ class KubernetesWorkload(WithParameters):
         mod_revisions: dict[str, int] = {}
 
         def call() -> Call:
+            """Return a list of all objects, or a change of a random object on condition of its last known revision."""
             draw = random.random()
             number = random.randrange(self._objects)
             if draw < _LIST_BOUND:
@@ -375,10 +419,10 @@ class KubernetesWorkload(WithParameters):
 
             is_leased = number < self._objects * self._leased_share
             key = f"{PODS}{'event' if is_leased else 'pod'}-{number}"
-            revision = mod_revisions.get(key, 0)
+            revision = mod_revisions.get(key, 0)  # 0: the object is not known to exist
             if revision and draw < _DELETE_BOUND:
-                return Call("delete", key, None, (revision, is_leased))
-            return Call("update" if revision else "create", key, next(values), (revision, is_leased))
+                return Call("delete", key, value=None, given=(revision, is_leased))
+            return Call("update" if revision else "create", key, value=next(values), given=(revision, is_leased))
 
         def learn(call: Call, outcome: Outcome, result: Any) -> None:
             """Learn mod revisions from lists, and from refused changes. Forget the revision after any other change."""
@@ -412,6 +456,7 @@ class KubernetesWorkload(WithParameters):
             client.compact_at(call.value)
             return call.value
 
+        # Create, update and delete are the same conditional change. The value None deletes.
         expected_revision, leased = call.given
         lease = client.grant(_TTL_S).lease if leased and call.value is not None else 0
         response = client.change(call.key, expected_revision, call.value, lease)
@@ -423,7 +468,8 @@ class KubernetesWorkload(WithParameters):
         revisions: list[int] = []
         after = ""
         while True:
-            page = client.list_page(PODS, self._page, revisions[0] if revisions else 0, after)
+            at_revision = revisions[0] if revisions else 0  # 0 requests the newest
+            page = client.list_page(PODS, self._page, at_revision, after)
             revisions.append(page["revision"])
             items += page["items"]
             if not page["more"]:
@@ -436,32 +482,43 @@ def _newest_revision(items: Any) -> int:
 
 
 def _plan_compactor() -> Plan:
-    """List, then compact to the revision of the previous list."""
-    last_two_revisions: list[int] = []
+    """Return the plan of a client that lists the objects, and then compacts to the revision of the list before."""
+    previous_revision = 0
+    newest_revision = 0
     has_just_listed = False
 
     def learn(call: Call, outcome: Outcome, result: Any) -> None:
-        nonlocal has_just_listed
+        """Remember the two highest revisions that successful lists have shown."""
+        nonlocal has_just_listed, previous_revision, newest_revision
         has_just_listed = call.f == "list" and outcome is Outcome.OK
-        if has_just_listed and (newest := _newest_revision(result)) > max(last_two_revisions, default=0):
-            last_two_revisions[:] = [*last_two_revisions, newest][-2:]
+        if not has_just_listed:
+            return
+
+        listed_revision = _newest_revision(result)
+        if listed_revision > newest_revision:
+            previous_revision = newest_revision
+            newest_revision = listed_revision
 
     def call() -> Call:
-        if has_just_listed and len(last_two_revisions) == 2:
-            return Call("compact", None, last_two_revisions[0])
+        if has_just_listed and previous_revision:
+            return Call("compact", key=None, value=previous_revision)
         return Call("list", None, None)
 
     return Plan(call, learn)
 
 
 def _plan_informer(random: Random) -> Plan:
-    """List until a revision is known, then watch and resume. One session in twelve starts elsewhere."""
-    start = 0  # 0 after a watch that was refused
+    """Return the plan of a Kubernetes informer: list the objects once, then watch them again and again.
+
+    Each watch resumes after the last event. A few watches filter events or start at another revision instead.
+    """
+    resume_revision: int | None = None  # None: the objects have to be listed first
 
     def call() -> Call:
+        """Return a list if it is unknown where to resume, else a watch ("observe")."""
         filter_draw = random.random()
         jump_draw = random.random()
-        if not start:
+        if resume_revision is None:
             return Call("list", None, None)
 
         if filter_draw < _FILTER_SHARE:
@@ -470,19 +527,25 @@ def _plan_informer(random: Random) -> Plan:
             event_filter = "nodelete"
         else:
             event_filter = ""
-        revision = _sometimes_jump(start, jump_draw, _INFORMER_JUMP_SHARE)
+        revision = _sometimes_jump(resume_revision, jump_draw, _INFORMER_JUMP_SHARE)
         return Call("observe", None, {"start_revision": revision, "without": event_filter})
 
     def learn(call: Call, outcome: Outcome, result: Any) -> None:
-        nonlocal start
+        """Update the revision at which the next watch resumes, from the result of a list or a watch."""
+        nonlocal resume_revision
         if call.f == "list":
-            start = _newest_revision(result) + 1 if outcome is Outcome.OK else start
-        elif outcome is not Outcome.OK:
-            start = 0
-        elif call.value["start_revision"] == start and not call.value["without"]:
-            # Only a session without a jump or a filter has seen every event.
-            revisions = [event["mod"] for response in result or () for event in response["events"]]
-            start = max([start - 1, *revisions]) + 1
+            if outcome is Outcome.OK:
+                resume_revision = _newest_revision(result) + 1
+            return
+        if outcome is not Outcome.OK:
+            resume_revision = None  # it may have been compacted, so list again
+            return
+
+        start_revision = call.value["start_revision"]
+        has_seen_every_event = start_revision == resume_revision and not call.value["without"]
+        if has_seen_every_event:
+            last_event_revision = max(_list_event_revisions(result, field="mod"), default=0)
+            resume_revision = max(start_revision, last_event_revision + 1)
 
     return Plan(call, learn)
 
@@ -506,7 +569,11 @@ class MixedWorkload(WithParameters):
         choice: str = "zipf",
         skew: float = 0.99,
     ) -> None:
-        super().__init__(locals(), transactions=(0, 1), watchers_every=(2, math.inf), session_s=(0.01, 60))
+        super().__init__(constructor_arguments=locals())
+        self._check_range("transactions", minimum=0, maximum=1)
+        self._check_range("watchers_every", minimum=2)
+        self._check_range("session_s", minimum=0.01, maximum=60)
+
         self._registers = RegisterWorkload(keys=keys, choice=choice, skew=skew)
         self._lists = AppendWorkload(keys=3)
         self._transactions = transactions

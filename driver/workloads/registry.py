@@ -35,10 +35,10 @@ def leave_out(workload: Workload, client: Any) -> list[str]:
     """Disable optional parts of a workload that the system's clients do not support. Describe each of them."""
     declared = workload_hooks(workload)
     sentences = []
-    for kind, fallback in declared.optional.items():
-        if _lacks(client, kind):
-            declared.leave_out(kind)
-            sentences.append(f"the system's clients have no {', '.join(members_of(kind))}: {fallback}")
+    for capability, fallback in declared.optional.items():
+        if _lacks(client, capability):
+            declared.leave_out(capability)
+            sentences.append(f"the system's clients have no {', '.join(members_of(capability))}: {fallback}")
     return sentences
 
 
@@ -52,6 +52,7 @@ def check_client(workload: Workload, client: Any, system: str = "this system") -
             "The workloads register, uniform and set need read, write and cas alone"
         )
 
+    # The workload calls these methods unless the user sets an option to 0.
     for verb, option in workload_hooks(workload).verbs.items():
         if not hasattr(client, verb):
             raise InputError(
@@ -74,6 +75,7 @@ def check_needs(workload: Workload, adapter: Adapter) -> None:
     if client_class is not None:
         check_client(workload, client_class, adapter.name)
     elif not declared.nodes_needed:
+        # A system without nodes can make a client right now, before any cluster runs.
         placeholder_node = Host(adapter.name, 0, NODE_NET)
         client = compatible_call(adapter.connect, placeholder_node, 1.0, topology=Topology((placeholder_node,)))
         check_client(workload, client, adapter.name)

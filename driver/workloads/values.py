@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator
 from itertools import accumulate, count
 from random import Random
@@ -14,7 +13,6 @@ from raftmon.adapters.outcomes import must_be_done
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.workloads.base import (
     MAX_KEYS,
-    SOME,
     Call,
     OperationResult,
     Plan,
@@ -47,24 +45,37 @@ class RegisterWorkload(WithParameters):
         skew: float = 0.99,
         prefix: str = "",
     ) -> None:
-        super().__init__(locals(), keys=SOME, reads=(0, math.inf), writes=(0, math.inf), cas=(0, math.inf))
+        super().__init__(constructor_arguments=locals())
+        self._check_range("keys", minimum=1)
+        self._check_range("reads", minimum=0)
+        self._check_range("writes", minimum=0)
+        self._check_range("cas", minimum=0)
+
         weights = {"reads": reads, "writes": writes, "cas": cas}
         if not sum(weights.values()) > 0:
             raise InputError("the workload register has no operation: give reads, writes or cas a weight above 0")
 
         self._weights = weights
-        self.verbs = {verb: name for verb, name in (("write", "writes"), ("cas", "cas")) if weights[name]}
+        # The client's methods that are needed, each with the option that turns it off.
+        self.verbs: dict[str, str] = {}
+        if writes:
+            self.verbs["write"] = "writes"
+        if cas:
+            self.verbs["cas"] = "cas"
+
         self._key_names = [f"{prefix}k{number}" for number in range(keys)]
         self._choose_key = key_chooser(self._key_names, choice, skew)
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the calls of one slot. A cas expects the value that this slot last saw at the key, or None."""
         total_weight = sum(self._weights.values())
+        # The bounds divide [0, 1) into reads, writes and cas, in proportion to their weights.
         read_bound, write_bound, _ = accumulate(weight / total_weight for weight in self._weights.values())
-        values = count(slot + 1, slots)
+        values = count(slot + 1, step=slots)  # no two clients use the same value
         last_seen = dict[str, Any]()
 
         def call() -> Call:
+            """Return a random read, write or compare-and-set of a random key."""
             # Each takes two random numbers, so that its kind and key do not depend on results.
             draw = random.random()
             key = self._choose_key(random.random())
@@ -75,9 +86,11 @@ class RegisterWorkload(WithParameters):
             return Call("cas", key, (last_seen.get(key), next(values)))
 
         def learn(call: Call, outcome: Outcome, result: Any) -> None:
-            if outcome is Outcome.OK:
-                last_seen[call.key] = call.value[1] if call.f == "cas" else result
-            elif outcome is Outcome.FAIL and result is not None:
+            """Remember the value that the call has shown its key to have."""
+            if outcome is Outcome.OK and call.f == "cas":
+                _expected, new_value = call.value
+                last_seen[call.key] = new_value
+            elif outcome is Outcome.OK or (outcome is Outcome.FAIL and result is not None):
                 last_seen[call.key] = result
 
         return Plan(call, learn)
@@ -87,7 +100,7 @@ class RegisterWorkload(WithParameters):
         return [Call("read", name, None) for name in self._key_names]
 
     def perform(self, client: Any, call: Call) -> Any:
-        """Execute one call, and return its result."""
+        """Read, write or compare-and-set a key. Return the value, with the key's version if the client reports one."""
         value = call.value
         if call.f == "read":
             value = client.read(call.key)
@@ -133,14 +146,20 @@ class UniformWorkload(WithParameters):
         choice: str = "uniform",
         skew: float = 0.99,
     ) -> None:
-        super().__init__(locals(), max_key=(0, MAX_KEYS - 1), payload_size=(1, MAX_PAYLOAD_BYTES), write_ratio=(0, 1))
-        self._key_names = [str(number).zfill(len(str(max_key))) for number in range(max_key + 1)]
+        super().__init__(constructor_arguments=locals())
+        self._check_range("max_key", minimum=0, maximum=MAX_KEYS - 1)
+        self._check_range("payload_size", minimum=1, maximum=MAX_PAYLOAD_BYTES)
+        self._check_range("write_ratio", minimum=0, maximum=1)
+
+        digits = len(str(max_key))
+        self._key_names = [str(number).zfill(digits) for number in range(max_key + 1)]
         self._choose_key = key_chooser(self._key_names, choice, skew)
         self._write_ratio = write_ratio
         self._payload_bytes = payload_size
 
     def _calls(self, slot: int, slots: int, random: Random) -> Iterator[Call]:
-        values = count(slot + 1, slots)
+        """Yield random reads and writes forever, for client number ``slot`` of ``slots``."""
+        values = count(slot + 1, step=slots)  # no two clients use the same value
         while True:
             is_write = random.random() < self._write_ratio
             key = self._choose_key(random.random())
@@ -191,7 +210,10 @@ class ReadsWorkload(WithParameters):
         choice: str = "uniform",
         skew: float = 0.99,
     ) -> None:
-        super().__init__(locals(), keys=SOME, far=SOME)
+        super().__init__(constructor_arguments=locals())
+        self._check_range("keys", minimum=1)
+        self._check_range("far", minimum=1)
+
         weights = {"write": writes, "read": reads, "read-at": past, "read-local": local}
         if min(weights.values()) < 0 or not sum(weights.values()) > 0:
             raise InputError("the weights of the workload reads are 0 or more, and one of them above 0")
@@ -199,15 +221,19 @@ class ReadsWorkload(WithParameters):
         self._key_names = [f"k{number}" for number in range(keys)]
         self._choose_key = key_chooser(self._key_names, choice, skew)
         self._weights = weights
-        self._far = far
+        self._max_revisions_back = far
 
     def _calls(self, slot: int, slots: int, random: Random) -> Iterator[Call]:
+        """Yield random writes and reads of all kinds forever, for client number ``slot`` of ``slots``."""
         values = count(slot + 1, slots)  # every value is written once
         while True:
             (kind,) = random.choices(list(self._weights), list(self._weights.values()))
             key = self._choose_key(random.random())
-            revisions_back = random.randrange(self._far)
-            yield Call("write", key, next(values)) if kind == "write" else Call(kind, key, None, revisions_back)
+            revisions_back = random.randrange(self._max_revisions_back)
+            if kind == "write":
+                yield Call("write", key, value=next(values))
+            else:
+                yield Call(kind, key, value=None, given=revisions_back)  # only "read-at" uses it
 
     def last_calls(self) -> list[Call]:
         """Return two reads of each key: a linearizable and a local one."""
@@ -219,7 +245,8 @@ class ReadsWorkload(WithParameters):
             client.write(call.key, call.value)
             return OperationResult(call.value, {"revision": client.revision})
         if call.f == "read-at":
-            past_revision = max(1, client.revision - call.given)
+            revisions_back = call.given
+            past_revision = max(1, client.revision - revisions_back)
             value = client.read_at(call.key, past_revision)
             return OperationResult(value, {"revision": client.revision, "at": past_revision})
         value = client.read(call.key) if call.f == "read" else client.read_local(call.key)
@@ -249,7 +276,10 @@ class SetWorkload(WithParameters):
     def __init__(
         self, *, size: int = 200, sets: int = 1024, reads: float = 0.3, at_once: int = 256, prefix: str = ""
     ) -> None:
-        super().__init__(locals(), size=SOME, sets=SOME, at_once=SOME)
+        super().__init__(constructor_arguments=locals())
+        self._check_range("size", minimum=1)
+        self._check_range("sets", minimum=1)
+        self._check_range("at_once", minimum=1)
         if not 0 <= reads < 1:
             raise InputError(f"the share of reads in the workload set is {reads:g}: give 0 or more and less than 1")
         self._size = size
@@ -259,7 +289,10 @@ class SetWorkload(WithParameters):
         self._prefix = prefix
 
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
-        """Return adds to the newest sets that a slot knows, and reads of these and sometimes of older ones."""
+        """Return the plan of client number ``slot`` of ``slots``, which adds unique numbers to sets and reads sets.
+
+        A group of ``at_once`` sets is open at a time, and the elements are dealt out to these in turn.
+        """
         element = slot
         at_once = min(self._at_once, self._sets)
         first_open = 0  # the first of the sets that are filled now
@@ -268,13 +301,18 @@ class SetWorkload(WithParameters):
             return min(first_open + element % at_once, self._sets - 1)
 
         def choose_set_to_read(draw: float) -> int:
-            if draw < _RECENT_READ_SHARE:  # a set that recently got an element, perhaps from another slot
-                return set_of(max(0, element - int(draw * _RECENT_ELEMENTS * slots)))
+            """Map a random number in [0, 1) to a set: mostly one that was just added to, else any set in use."""
+            if draw < _RECENT_READ_SHARE:
+                elements_back = int(draw * _RECENT_ELEMENTS * slots)
+                return set_of(max(0, element - elements_back))
+
             used_sets = first_open + min(element + 1, at_once)
+            # Stretch the remaining draws over [0, 1) again.
             fraction = (draw - _RECENT_READ_SHARE) / (1 - _RECENT_READ_SHARE)
             return int(fraction * used_sets)
 
         def call() -> Call:
+            """Return a read of a set, or an add of this client's next element."""
             nonlocal element
             is_read = random.random() < self._read_share
             set_draw = random.random()
@@ -282,7 +320,7 @@ class SetWorkload(WithParameters):
                 return Call("read", f"{self._prefix}s{choose_set_to_read(set_draw)}", None)
 
             add = Call("add", f"{self._prefix}s{set_of(element)}", element)
-            element += slots
+            element += slots  # the numbers in between belong to the other clients
             return add
 
         def learn(call: Call, outcome: Outcome, result: Any) -> None:
@@ -302,7 +340,7 @@ class SetWorkload(WithParameters):
         return [Call("read", f"{self._prefix}s{number}", None) for number in range(self._sets)]
 
     def perform(self, client: Any, call: Call) -> Any:
-        """Execute one call, and return its result."""
+        """Read a set, or add an element: by an append if the system has one, else by a read and a compare-and-set."""
         if call.f == "read":
             return client.read(call.key) or []
         if isinstance(client, Append):
@@ -327,7 +365,11 @@ class AppendWorkload(WithParameters):
     needs: tuple[type, ...] = (Transactions,)
 
     def __init__(self, *, keys: int = 5, most: int = 4, length: int = 32) -> None:
-        super().__init__(locals(), keys=SOME, most=SOME, length=SOME)
+        super().__init__(constructor_arguments=locals())
+        self._check_range("keys", minimum=1)
+        self._check_range("most", minimum=1)
+        self._check_range("length", minimum=1)
+
         self._keys = keys
         self._most = most
         self._length = length
@@ -335,13 +377,16 @@ class AppendWorkload(WithParameters):
     def slot(self, slot: int, slots: int, random: Random) -> Plan:
         """Return the transactions of one slot, on lists that are not full as far as it has read them."""
         active = list(range(self._keys))
-        values = count(slot + 1, slots)
+        values = count(slot + 1, step=slots)  # no two clients use the same value
 
         def transaction() -> Call:
+            """Return a transaction of random reads and appends on the lists that are not full yet."""
             operations: list[list[Any]] = []
-            for _ in range(1 + int(random.random() * self._most)):
+            length = 1 + int(random.random() * self._most)
+            for _ in range(length):
                 is_read = random.random() < 0.5
-                key = f"a{active[int(random.random() * len(active))]}"
+                list_number = active[int(random.random() * len(active))]
+                key = f"a{list_number}"
                 operations.append(["r", key, None] if is_read else ["append", key, next(values)])
             return Call("txn", None, operations)
 
@@ -349,10 +394,12 @@ class AppendWorkload(WithParameters):
             """Replace each active list that a read found full."""
             if outcome is not Outcome.OK:
                 return
-            for f, key, value in result:
-                number = int(key[1:])
-                if f == "r" and value is not None and len(value) >= self._length and number in active:
-                    active[active.index(number)] = number + len(active)  # the same next list for all slots
+            for kind, key, value in result:
+                number = int(key.removeprefix("a"))
+                is_full = kind == "r" and value is not None and len(value) >= self._length
+                if is_full and number in active:
+                    # All clients compute the same successor: with 5 active lists, a7 follows a2.
+                    active[active.index(number)] = number + len(active)
 
         return Plan(transaction, learn)
 
@@ -385,6 +432,7 @@ def do_transaction(client: Any, micro: list[list[Any]]) -> list[list[Any]]:
             completed.append([f, key, lists[key]])
 
     if written:
+        # The write takes effect only if all lists are still as they were read.
         must_be_done("transact", client.transact(before, written))
     return completed
 
@@ -402,7 +450,10 @@ class BankWorkload(WithParameters):
     needs: tuple[type, ...] = (Transactions,)
 
     def __init__(self, *, accounts: int = 8, balance: int = 100, most: int = 10, reads: float = 0.4) -> None:
-        super().__init__(locals(), accounts=(2, math.inf), balance=SOME, most=SOME)
+        super().__init__(constructor_arguments=locals())
+        self._check_range("accounts", minimum=2)
+        self._check_range("balance", minimum=1)
+        self._check_range("most", minimum=1)
         if not 0 < reads < 1:
             raise InputError(f"the share of reads in the workload bank is {reads:g}: give more than 0, less than 1")
         self._accounts = [f"b{number}" for number in range(accounts)]
@@ -411,6 +462,7 @@ class BankWorkload(WithParameters):
         self._read_share = reads
 
     def _calls(self, _slot: int, _slots: int, random: Random) -> Iterator[Call]:
+        """Yield reads of all accounts and random transfers forever."""
         while True:
             if random.random() < self._read_share:
                 yield Call("read", None, None)
@@ -430,7 +482,7 @@ class BankWorkload(WithParameters):
         return [Call("read", None, None)]
 
     def perform(self, client: Any, call: Call) -> Any:
-        """Execute one call, and return its result."""
+        """Read all balances, or transfer an amount if neither account changes meanwhile."""
         if call.f == "read":
             return client.read_many(self._accounts)
 

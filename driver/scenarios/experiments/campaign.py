@@ -44,7 +44,8 @@ def run_campaign(config: CampaignConfig, say: Callable[[str], None]) -> list[Exp
     missing = _find_missing_runs(config.experiments, config.systems, config.repeat, earlier)
 
     for system in config.systems:
-        reasons = {why for scenario in config.experiments if (why := why_not(scenario, system.system)) is not None}
+        objections = [why_not(scenario, system.system) for scenario in config.experiments]
+        reasons = {reason for reason in objections if reason is not None}
         if reasons:
             say(f"{system.label}: no scenario of five nodes: {', '.join(reasons)}")
 
@@ -84,10 +85,12 @@ def _find_missing_runs(
 ) -> list[tuple[Experiment, Contender, int]]:
     """Return each experiment, system and round without a result. Systems take turns, so that load affects all."""
     measured = [(row.scenario, row.system) for row in earlier if row.measured is not None]
-    return [
-        (scenario, system, round_number)
-        for round_number in range(repeat)
-        for scenario in scenarios
-        for system in systems
-        if measured.count((scenario.name, system.label)) <= round_number and why_not(scenario, system.system) is None
-    ]
+    missing = []
+    for round_number in range(repeat):
+        for scenario in scenarios:
+            for system in systems:
+                finished_rounds = measured.count((scenario.name, system.label))
+                is_applicable = why_not(scenario, system.system) is None
+                if is_applicable and round_number >= finished_rounds:
+                    missing.append((scenario, system, round_number))
+    return missing

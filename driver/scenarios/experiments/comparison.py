@@ -34,6 +34,7 @@ def run_experiments(
     began_s = time.monotonic()
 
     def plan_attempts() -> Iterator[Attempt]:
+        """Yield an attempt for each wanted run. It is lazy, so the time limit is checked as the runs proceed."""
         for experiment, contender, round_number in wanted:
             if stop_after_s is not None and time.monotonic() - began_s > stop_after_s:
                 return
@@ -42,6 +43,7 @@ def run_experiments(
             yield Attempt(scenario, AFFECTED, contender.label, seed + round_number, settings)
 
     def play(attempt: Attempt) -> AttemptResult:
+        """Make one attempt, and turn an error into the result "could not be set up"."""
         attempt_began_s = time.time()
         try:
             return play_once(attempt, store, call="")
@@ -53,6 +55,7 @@ def run_experiments(
 
 
 def _make_table_row(attempt: Attempt, result: AttemptResult, round_number: int) -> ExperimentResult:
+    """Return the measurements of an attempt as a row of the comparison, or a row that says why there are none."""
     name = attempt.loaded.scenario.name
     findings = result.get("experiment")
     if findings is None:

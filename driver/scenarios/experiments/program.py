@@ -72,6 +72,7 @@ class ExperimentProgram:
             end_ns = time.monotonic_ns()
         self.window = _find_cut_window(records, end_ns)
 
+        # Note how much of the time processes waited for a CPU, because load distorts the measured outages.
         waited_after_s = _read_cpu_wait_s()
         if waited_before_s is not None and waited_after_s is not None:
             self.busy_percent = 100 * (waited_after_s - waited_before_s) / (time.monotonic() - began_s)
@@ -91,6 +92,7 @@ class ExperimentExecution(ScenarioExecution):
         return folder
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
+        """Measure outages and elections, check the history, and put both into ``result`` and ``results.json``."""
         window = self._program.window
         if window is None or result["outcome"] == AttemptOutcome.NOT_SET_UP:
             return

@@ -67,21 +67,26 @@ MEASURES = tuple(field.name for field in fields(Measurements))
 def successes(history: History) -> dict[str, NDArray[np.int64]]:
     """Return the sorted times at which operations succeeded, by the node that served them."""
     columns = history.columns
-    succeeded = (columns.outcome == 0) & (columns.return_ns != NEVER)
+    succeeded = (columns.outcome == 0) & (columns.return_ns != NEVER)  # 0 is the code of "ok"
 
+    # For each operation, ``columns.place`` has an index into ``columns.places``, a list of (node, client host).
     times_by_node: dict[str, NDArray[np.int64]] = {}
     for node in sorted({node for node, _host in columns.places if node}):
-        places = [code for code, (name, _host) in enumerate(columns.places) if name == node]
-        times_by_node[node] = np.sort(columns.return_ns[succeeded & np.isin(columns.place, places)])
+        node_place_codes = [code for code, (name, _host) in enumerate(columns.places) if name == node]
+        times_by_node[node] = np.sort(columns.return_ns[succeeded & np.isin(columns.place, node_place_codes)])
     return times_by_node
 
 
 def measure(by_node: Mapping[str, NDArray[np.int64]], window: CutWindow, wire: sqlite3.Connection) -> Measurements:
-    """Return the results from the clients' observations (see ``successes``) and the message database."""
+    """Measure the outages, terms and elections while links were cut and after they were healed.
+
+    ``by_node`` has the times at which operations succeeded through each node. ``wire`` is the database of Raft
+    messages.
+    """
     no_times = np.array([], dtype=np.int64)
-    times = np.sort(np.concatenate([no_times, *by_node.values()]))
-    times_after_heal = times[times >= window.heal_ns]
-    first_ns = min(int(times_after_heal[0]), window.end_ns) if len(times_after_heal) else window.end_ns
+    success_times = np.sort(np.concatenate([no_times, *by_node.values()]))
+    times_after_heal = success_times[success_times >= window.heal_ns]
+    recovered_ns = min(int(times_after_heal[0]), window.end_ns) if len(times_after_heal) else window.end_ns
 
     group = busiest_group(wire)
     term_at_cut = newest_term(wire, group, window.cut_ns)
@@ -94,14 +99,14 @@ def measure(by_node: Mapping[str, NDArray[np.int64]], window: CutWindow, wire: s
     count_leaders = "SELECT count(*) FROM changes WHERE grp = ? AND time_ns BETWEEN ? AND ? AND what = 'leader'"
 
     return Measurements(
-        outage_ms=longest_silence_ms(times, window.cut_ns, window.heal_ns),
-        outage_after_ms=longest_silence_ms(times, window.heal_ns, window.end_ns),
+        outage_ms=longest_silence_ms(success_times, window.cut_ns, window.heal_ns),
+        outage_after_ms=longest_silence_ms(success_times, window.heal_ns, window.end_ns),
         worst_node_ms=max(
             (longest_silence_ms(node_times, window.cut_ns, window.heal_ns) for node_times in by_node.values()),
             default=0.0,
         ),
-        answered=int(((times >= window.cut_ns) & (times <= window.heal_ns)).sum()),
-        first_answer_ms=(first_ns - window.heal_ns) / 1e6,
+        answered=int(((success_times >= window.cut_ns) & (success_times <= window.heal_ns)).sum()),
+        first_answer_ms=(recovered_ns - window.heal_ns) / 1e6,
         terms=term_at_heal - term_at_cut,
         terms_after=term_at_end - term_at_heal,
         elections=started,
@@ -229,12 +234,14 @@ def fault_text(row: Experiment, leader: str, nodes: Sequence[str], start_s: floa
     faults = []
     for step in row.steps:
         words = step.fault.split()
-        if all(len(word) == 2 for word in words):  # links, such as "L1 23"
+        # Links are pairs of letters. "L1 23" means leader <-> follower 1, and follower 2 <-> follower 3.
+        if all(len(word) == 2 for word in words):
             links = "+".join(f"{node_by_letter[word[0]]}<->{node_by_letter[word[1]]}" for word in words)
             fault = f"cut(links={links})"
         else:
             fault = step.fault.format(leader=leader)
 
+        # The step's begin and end are fractions of the whole time.
         from_s = start_s + step.begin * length_s + step.late_s
         to_s = start_s + step.end * length_s
         faults.append(f"{fault}@{from_s:g}s..{to_s:g}s")

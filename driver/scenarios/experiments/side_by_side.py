@@ -44,10 +44,12 @@ def observe_systems(
 
     name = f"compare-{matrix.digest}"
     if not resume:
-        shutil.rmtree(store / name, ignore_errors=True)  # the list of its runs: they themselves stay
+        shutil.rmtree(store / name, ignore_errors=True)  # removes the sweep's list of runs, but not the runs
+
     with contextlib.closing(open_sweep(store, name, matrix, resume=(store / name).exists())) as sweep:
         say(f"{matrix.count} runs, {len(sweep.missing())} to do")
         sweep.run(LocalWorkers(1, say, run_with_name), store, _LONGEST_RUN_S, "all", report_run)
+
         observations: dict[str, list[Observation]] = {system: [] for system in matrix.systems}
         for row in sweep.rows():
             observations[row["system"]].append(observe(RunFolder(Path(row["path"]))))

@@ -106,6 +106,10 @@ def markdown(rows: Sequence[ExperimentResult], machine: str, picture: str | None
 
 
 def _format_medians(runs: Sequence[Measurements], rows: Sequence[ExperimentResult], scenario: str, system: str) -> str:
+    """Return the table cell of a scenario and system: "outage while cut / outage after the heal; terms gained".
+
+    ``runs`` are the cell's measurements. ``rows`` are all attempts, including those that could not be set up.
+    """
     attempts = [row for row in rows if (row.scenario, row.system) == (scenario, system)]
     if not runs:
         return "not set up" if attempts else "–"
@@ -118,6 +122,7 @@ def _format_medians(runs: Sequence[Measurements], rows: Sequence[ExperimentResul
 
 
 def _describe_load(rows: Sequence[ExperimentResult]) -> str:
+    """Return a sentence on how busy the machine was during the runs, or "" if that was not measured."""
     percentages = [row.busy_percent for row in rows if row.busy_percent is not None]
     if not percentages:
         return ""
@@ -160,14 +165,7 @@ def picture(rows: Sequence[ExperimentResult], cut_s: float) -> str:
     bottom = HEADER_HEIGHT + ROW_HEIGHT * len(scenarios)
     scale = (column_width - GAP) / most_ms
 
-    parts = [_svg_text(12, 18, "Longest time without an answer to any client (median; line: least to most)", "title")]
-    parts.append(
-        f'<rect x="12" y="27" width="12" height="9" fill="{DURING_COLOR}"/>' + _svg_text(28, 35, "while links are cut")
-    )
-    parts.append(
-        f'<rect x="152" y="27" width="12" height="9" fill="{AFTER_COLOR}"/>' + _svg_text(168, 35, "after the heal")
-    )
-    parts.append(_svg_text(270, 35, f"full width: {most_ms / 1000:.1f} s"))
+    parts = [_svg_legend(most_ms)]
 
     for column, system in enumerate(systems):
         x = LABEL_WIDTH + column * column_width
@@ -190,14 +188,31 @@ def picture(rows: Sequence[ExperimentResult], cut_s: float) -> str:
             parts.append(_svg_bar(x, y + 4, during, scale, DURING_COLOR, f"{title}, while cut"))
             parts.append(_svg_bar(x, y + 15, after, scale, AFTER_COLOR, f"{title}, after the heal"))
 
-    size = LABEL_WIDTH + column_width * len(systems) + 12, bottom + 12
+    return _svg_document("".join(parts), width=LABEL_WIDTH + column_width * len(systems) + 12, height=bottom + 12)
+
+
+def _svg_legend(full_width_ms: float) -> str:
+    """Return the chart's title, the meaning of its two colors, and its scale."""
+    parts = [
+        _svg_text(12, 18, "Longest time without an answer to any client (median; line: least to most)", "title"),
+        f'<rect x="12" y="27" width="12" height="9" fill="{DURING_COLOR}"/>',
+        _svg_text(28, 35, "while links are cut"),
+        f'<rect x="152" y="27" width="12" height="9" fill="{AFTER_COLOR}"/>',
+        _svg_text(168, 35, "after the heal"),
+        _svg_text(270, 35, f"full width: {full_width_ms / 1000:.1f} s"),
+    ]
+    return "".join(parts)
+
+
+def _svg_document(content: str, width: int, height: int) -> str:
+    """Return an SVG file with this content on a white background."""
     style = (
         "text{font:11px system-ui,sans-serif;fill:#222}.title{font-size:13px;font-weight:600}.system{font-weight:600}"
     )
     return (
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {size[0]} {size[1]}" role="img">'
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" role="img">'
         f"<title>How long clients had no answer, by scenario and system</title><style>{style}</style>"
-        f'<rect width="{size[0]}" height="{size[1]}" fill="#fff"/>{"".join(parts)}</svg>\n'
+        f'<rect width="{width}" height="{height}" fill="#fff"/>{content}</svg>\n'
     )
 
 
@@ -207,6 +222,7 @@ def _svg_text(x: float, y: float, text: str, kind: str = "") -> str:
 
 
 def _svg_bar(x: float, y: float, values_ms: Sequence[float], scale: float, color: str, title: str) -> str:
+    """Return a bar as long as the median, with a line from the minimum to the maximum. ``scale`` is pixels per ms."""
     median = statistics.median(values_ms)
     line_y = y + BAR_HEIGHT / 2
     lowest_x = x + min(values_ms) * scale
