@@ -51,13 +51,14 @@ class Cause:
     settings: frozenset[str] = frozenset()
 
     def covers(self, other: Cause) -> bool:
-        """Whether a program that shows ``other`` may show it because of this cause."""
+        """Whether this cause may explain another failure, because that failure's program has all that it needs."""
         # A system raises an alarm if it notices that its nodes differ.
         explains_alarm = self.kind is FindingKind.DIFFER and other.kind is FindingKind.ALARM
         if not (explains_alarm or self.kind.same(other.kind)):
             return False
 
-        if not (self.requests <= other.requests and self.own_shape <= other.shape):
+        has_requests_and_settings = self.requests <= other.requests and self.own_shape <= other.shape
+        if not has_requests_and_settings:
             return False
         if self.faults and not other.faults:
             return False
@@ -92,27 +93,36 @@ class Cause:
         return self.avoidable and self.kind.may_show_as(other.kind) and self.covers(other) and not needs_more
 
     def avoided(self, api: Api, program: Program, random: Random) -> Program:
-        """Return the program, in which each object lacks one random thing that this cause needs."""
+        """Return the program changed so that it cannot trigger this cause.
+
+        Each object that could trigger it loses one random ingredient: a request, a setting or an argument's value.
+        """
         groups = self._avoidance_groups(api)
         for index in range(len(program.objects)):
-            if not self.shows_in(cause_of(api, program.alone(index, copies=1), self.kind)):
+            object_ingredients = cause_of(api, program.alone(index, copies=1), self.kind)
+            if not self.shows_in(object_ingredients):
                 continue
 
-            name_or_argument = random.choice(random.choice(groups))
-            if isinstance(name_or_argument, str):
-                program = _without(api, program, index, name_or_argument)
+            group = random.choice(groups)
+            ingredient = random.choice(group)
+            if isinstance(ingredient, str):  # the name of a request or setting; otherwise (request, argument)
+                program = _without(api, program, index, ingredient)
             else:
-                program = _with_simplest(api, program, index, name_or_argument)
+                program = _with_simplest(api, program, index, ingredient)
         return program
 
     def _avoidance_groups(self, api: Api) -> list[Sequence[str | tuple[str, str]]]:
-        """Return equally likely groups of what a program may lack: requests, settings, or (request, argument)."""
+        """Return this cause's ingredients, in groups from which one is drawn to be removed from a program.
+
+        An ingredient is the name of a request or setting, or a pair (request, argument).
+        """
+        # A trait names a special form of a request. Removing only that form keeps the request in the program.
         traits = sorted(self.requests & api.traits.keys())
         if traits and self.kind.harmless:
             return [traits]
 
-        # Without reads, or with other arguments, most of what other bugs need is left. But few arguments matter, so
-        # their group has half the weight.
+        # Removing reads or arguments leaves most of what other bugs need, so these have their own groups. Few arguments
+        # matter, so the other two groups are listed twice, which doubles their chance.
         reads = [name for name in sorted(self.requests) if name in api.requests and api.requests[name].reads]
         names = [*sorted(self.requests), *sorted(self.own_shape)]
         return [group for group in (reads, reads, names, names, sorted(self.odd)) if group]
@@ -130,57 +140,69 @@ class Recurrence:
 
     def __init__(self, api: Api) -> None:
         self._api = api
-        self._played: deque[tuple[Cause, set[FindingKind]]] = deque(maxlen=_REMEMBERED)
+        self._recent_programs: deque[tuple[Cause, set[FindingKind]]] = deque(maxlen=_REMEMBERED)
 
     def add(self, program: Program, kinds: Iterable[FindingKind]) -> None:
         """Record a program, and the kinds of its findings."""
-        self._played.append((cause_of(self._api, program, FindingKind.FAILED), set(kinds)))
+        self._recent_programs.append((cause_of(self._api, program, FindingKind.FAILED), set(kinds)))
 
     def tolerated(self, cause: Cause) -> float:
-        """Return the share of programs that need not avoid a cause of damage."""
+        """Return the share of new programs that may keep the ingredients of a cause that was already found.
+
+        The more often recent programs with these ingredients caused such damage, the smaller is the share.
+        """
         plain = cause.plain
         opportunities = 0
         recurrences = 0
-        for ingredients, failure_kinds in self._played.copy():
-            if plain.covers(replace(ingredients, kind=cause.kind)):
-                opportunities += 1
-                damage = [kind for kind in failure_kinds if not kind.harmless]
-                recurrences += any(plain.covers(replace(ingredients, kind=kind)) for kind in damage)
+        for ingredients, failure_kinds in self._recent_programs.copy():
+            has_ingredients = plain.covers(replace(ingredients, kind=cause.kind))
+            if not has_ingredients:
+                continue
+            opportunities += 1
+            damages = [replace(ingredients, kind=kind) for kind in failure_kinds if not kind.harmless]
+            if any(plain.covers(damage) for damage in damages):
+                recurrences += 1
 
+        # The prior keeps the estimate above 0 while there are few programs.
         recurrence_rate = (recurrences + 1) / (opportunities + _PRIOR_PROGRAMS)
         return min(1.0, _TOLERATED / recurrence_rate)
 
 
-def _with_simplest(api: Api, program: Program, index: int, argument: tuple[str, str]) -> Program:
+def _with_simplest(api: Api, program: Program, object_index: int, argument: tuple[str, str]) -> Program:
     """Return the program, in which an argument of one object's requests has its simplest value."""
     request, name = argument
     program = deepcopy(program)
     for step in program.steps:
-        if isinstance(step, RequestStep) and step.object == index:
+        if isinstance(step, RequestStep) and step.object == object_index:
             for kind, arguments in parts_of(step):
                 if kind == request and name in arguments:
                     arguments[name] = simplest(api, name, request)
     return program
 
 
-def _without(api: Api, program: Program, index: int, name: str) -> Program:
-    """Return the program without an operation, without a request of one object, or with a setting's simplest value."""
+def _without(api: Api, program: Program, object_index: int, name: str) -> Program:
+    """Return the program in which one object does not use ``name``, which is a request, a setting or an operation.
+
+    A setting gets its simplest value. An operation affects the whole cluster, so it is removed for all objects.
+    """
     objects = list(program.objects)
-    if name in objects[index]:
-        objects[index] = {**objects[index], name: simplest(api, name)}
+    if name in objects[object_index]:
+        objects[object_index] = {**objects[object_index], name: simplest(api, name)}
 
     def is_kept(step: Step) -> bool:
+        """Whether a step stays, because it belongs to another object or does not use ``name``."""
         if not isinstance(step, RequestStep):
             return step.kind != name
-        if step.object != index:
+        if step.object != object_index:
             return True
-        return name not in _names(api, parts_of(step)) and not _sets(api, step, name)
+        sends_request = name in _request_names(api, parts_of(step))
+        return not sends_request and not _changes_setting(api, step, name)
 
     return replace(program, objects=tuple(objects), steps=tuple(filter(is_kept, program.steps)))
 
 
-def _sets(api: Api, step: Step, name: str) -> bool:
-    """Whether a step sets ``name`` to another than the simplest value."""
+def _changes_setting(api: Api, step: Step, name: str) -> bool:
+    """Whether a step changes its object's setting ``name``, by re-creating the object or by an update."""
     if not isinstance(step, RequestStep) or name not in api.shape:
         return False
 
@@ -192,7 +214,10 @@ def _sets(api: Api, step: Step, name: str) -> bool:
 
 
 def parts_of(step: RequestStep) -> Iterator[tuple[str, Any]]:
-    """Yield a request and those in it, with their arguments. A transaction has a list of such pairs."""
+    """Yield (request, arguments) for a step, and for each request that is nested in it, as in a transaction.
+
+    The arguments are walked as a JSON tree. Each list of the form ``[name, {...}]`` is a request.
+    """
     waiting: list[Any] = [[step.request, step.arguments]]
     while waiting:
         value = waiting.pop()
@@ -204,8 +229,8 @@ def parts_of(step: RequestStep) -> Iterator[tuple[str, Any]]:
             waiting += value.values()
 
 
-def _names(api: Api, parts: Iterable[tuple[str, Any]]) -> set[str]:
-    """Return the names of requests, and of their traits."""
+def _request_names(api: Api, parts: Iterable[tuple[str, Any]]) -> set[str]:
+    """Return the names of these requests, and of the special forms (``Api.traits``) that their arguments give them."""
     names = set()
     for request, arguments in parts:
         names.add(request)
@@ -214,13 +239,18 @@ def _names(api: Api, parts: Iterable[tuple[str, Any]]) -> set[str]:
 
 
 def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
-    """Return the requests, settings and faults of a program as a ``Cause``. It is exact only for a short program."""
+    """Return everything in a program that may have caused its failure: requests, settings and faults.
+
+    The shorter the program is, the fewer of them are irrelevant.
+    """
+    # An object's setting counts if it ever has another value than the simplest one.
     set_initially = {name for shape in program.objects for name, value in shape.items() if value != simplest(api, name)}
-    set_later = {name for name in api.shape for step in program.steps if _sets(api, step, name)}
+    set_later = {name for name in api.shape for step in program.steps if _changes_setting(api, step, name)}
 
     calls = [call for step in program.steps if isinstance(step, RequestStep) for call in parts_of(step)]
-    requests = _names(api, calls) - {api.usual}
+    requests = _request_names(api, calls) - {api.usual}  # nearly every program has the most common request
     faults = {fault.kind for fault in program.faults} - PAUSES
+    # Operations, such as a compaction, are fault steps. They count as requests, because programs can avoid them.
     operations = faults & {*api.operations, *_UNUSUAL}
 
     return Cause(
@@ -237,7 +267,7 @@ def _unusual_arguments(api: Api, calls: Iterable[tuple[str, Any]]) -> Iterator[t
     """Yield (request, argument) for each value that is not the simplest one, which is declared first."""
     for request, arguments in calls:
         for name, value in arguments.items():
-            declared = _values(api, name, request)
+            declared = _declared_values(api, name, request)
             if declared and value != declared[0]:
                 yield request, name
 
@@ -252,11 +282,11 @@ def is_private(api: Api, kind: FindingKind, program: Program) -> bool:
 
 def simplest(api: Api, name: str, request: str = "") -> object:
     """Return the simplest value of an object's setting, or of a request's argument. None if it is drawn otherwise."""
-    values = _values(api, name, request)
+    values = _declared_values(api, name, request)
     return values[0] if values else None
 
 
-def _values(api: Api, name: str, request: str) -> Sequence[Any]:
+def _declared_values(api: Api, name: str, request: str) -> Sequence[Any]:
     values = (api.requests[request].arguments if request in api.requests else api.shape).get(name)
     return () if values is None or callable(values) else values
 
@@ -287,6 +317,8 @@ def known_faults(system: str) -> Iterator[KnownFault]:
         for program_json, control_json in [main_variant, *module.get("VARIANTS", ())]:
             program = program_of(program_json)
             control = None if control_json is None else program_of(control_json)
+
+            # The control is the program without something that the bug needs. Name the first step that it lacks.
             omitted = [step for step in program.steps if control is not None and step not in control.steps]
             without = str(omitted[0]) if omitted else loaded.scenario.control_without
             yield KnownFault(name, FindingKind(program_json["finding"]), program, control, without or "")
@@ -323,6 +355,7 @@ def rank_signatures(system: str, cause: Cause, known: Iterable[tuple[str, Cause]
     """Return (name, cause) of known bugs as signatures. The most specific one with the kind of ``cause`` is first."""
 
     def rank(bug: tuple[str, Cause]) -> tuple[bool, int, str]:
+        """Return a sort key that is higher the more closely a known bug matches ``cause``."""
         name, needs = bug
         matching_arguments = len(needs.odd & cause.odd)
         missing_arguments = len(needs.odd - cause.odd)

@@ -33,9 +33,10 @@ View = Mapping[str, Cells | None] | str
 
 
 def disagreements(nodes: Nodes, objects: Sequence[ProgramObject], hurried_s: float | None) -> list[Failure]:
-    """Return what is wrong with the nodes' contents and stays so for ``Api.patience_s``. Empty at once if nothing is.
+    """Poll the nodes' contents until they are right, or else return the failures that persist.
 
-    A node that runs has ``LONGEST_S`` to return its contents. ``hurried_s`` replaces both limits.
+    A replica may merely lag. So a failure counts only if the object's contents have not changed for ``Api.patience_s``.
+    A healthy node has ``LONGEST_S`` to respond at all. ``hurried_s`` replaces both limits.
     """
     began = time.monotonic()
     patience_s = nodes.api.patience_s if hurried_s is None else hurried_s
@@ -45,6 +46,7 @@ def disagreements(nodes: Nodes, objects: Sequence[ProgramObject], hurried_s: flo
     pause_s = _FIRST_PAUSE_S
 
     while True:
+        # A node's view has its contents by object, or is an error message.
         responses = nodes.each(lambda node: _read_contents(nodes, node, object_names))
         views = dict(zip(nodes.names, responses, strict=True))
         now = time.monotonic()
@@ -100,6 +102,7 @@ def _check_object(target: ProgramObject, views: Mapping[str, View], compared: Co
             replicas[node] = cells
 
     if not replicas:
+        # That is right only if the model allows the object to be empty.
         may_be_empty = target.states.modelled and target.states.wrong({}, time.time()) is None
         return None if may_be_empty else Failure(FindingKind.GONE, f"no node has {target.name} any more", target.number)
 
@@ -126,7 +129,7 @@ def _select_cells(cells: Cells, names: Collection[str] | None) -> Cells:
 
 
 def _describe_difference(left_node: str, left: Cells, right_node: str, right: Cells) -> Failure:
-    """Describe the differences between two nodes, if possible in values that the model knows."""
+    """Describe how two replicas differ: by the cells (keys) that one lacks, or else by examples of unequal cells."""
     unequal = sorted(cell for cell in {*left, *right} if left.get(cell) != right.get(cell))
     for node, cells in ((left_node, left), (right_node, right)):
         missing = [cell for cell in unequal if cell not in cells]
@@ -134,7 +137,7 @@ def _describe_difference(left_node: str, left: Cells, right_node: str, right: Ce
             text = f"{node} lacks {counted(len(missing), 'cell')} that another node has: {short(missing, 120)}"
             return Failure(FindingKind.DIFFER, text)
 
-    # A cell is (value, metadata).
+    # A cell is (value, metadata). Different values make better examples than different metadata.
     with_unequal_values = [cell for cell in unequal if left[cell][0] != right[cell][0]]
     examples = (with_unequal_values or unequal)[:_MAX_EXAMPLES]
     details = [detail for cell in examples for detail in differences(left[cell], right[cell], cell)]
@@ -179,22 +182,25 @@ class ProgramRun:
         self._api = nodes.api
         self._name = name
         self._patience_s = patience_s
-        nodes.other = program.other
-        nodes.alarmed = False
-        self._calm = program.calm
+        self._waits_after_faults = program.calm
+        nodes.other = program.other  # the release for upgrades
+        nodes.alarmed = False  # an earlier program may have used this cluster
 
         self._began = time.monotonic()
-        self._deaths: list[str] = []
-        self._begun: set[int] = set()  # the ids of steps, which may be equal
+        self._crashes: list[str] = []
+        self._begun_step_ids: set[int] = set()  # the ids of steps, which may be equal
         self._lock = threading.Lock()
         self.result = ProgramResult(objects=len(program.objects) * program.copies)
         self._objects = [self._new_object(name, number) for number in range(self.result.objects)]
 
     def _new_object(self, name: str, number: int) -> ProgramObject:
+        """Return the run's object with this number. Numbers beyond the program's own objects are copies of these."""
         shape = self._program.objects[number % len(self._program.objects)]
         target = ApiObject(f"{name}o{number}", shape, self._nodes.hosts, last=number == self.result.objects - 1)
-        # Every second client stays at a node that is away. A calm program must not depend on which node leads.
-        wary = bool(number % 2) or (target.last and self._calm)
+
+        # A wary client leaves a node that is paused or cut off, and every second client is wary. If the program waits
+        # after faults, so is the last one, so that the result does not depend on which node is the leader.
+        wary = number % 2 == 1 or (target.last and self._waits_after_faults)
         return ProgramObject(self._nodes, target, number, self._add_failure, self._note, wary=wary)
 
     def play(self, steps_s: float = math.inf) -> ProgramResult:
@@ -211,7 +217,9 @@ class ProgramRun:
                 if self._observer is not None:
                     self._observer.close()
 
-        self.result.skipped = [index for index, step in enumerate(self._program.steps) if id(step) not in self._begun]
+        self.result.skipped = [
+            index for index, step in enumerate(self._program.steps) if id(step) not in self._begun_step_ids
+        ]
         self.result.seconds = time.monotonic() - self._began
         return self.result
 
@@ -219,8 +227,8 @@ class ProgramRun:
         """Alternate between requests and faults. A fault with ``during_s`` is deferred until the next requests run."""
         deferred: FaultStep | None = None
         for is_fault, steps in groupby(self._program.steps, lambda step: isinstance(step, FaultStep)):
-            self._deaths += self._nodes.deaths()
-            if self._deaths or self._nodes.alarmed:  # further requests would only time out
+            self._crashes += self._nodes.deaths()
+            if self._crashes or self._nodes.alarmed:  # further requests would only time out
                 break
             if time.monotonic() - self._began > limit_s:
                 break
@@ -266,30 +274,36 @@ class ProgramRun:
             self._inject(during)
 
         for future in futures:
-            self._begun.update(id(step) for step in future.result())
+            self._begun_step_ids.update(id(step) for step in future.result())
 
     def _start_observer(self) -> Observer | None:
+        """Start watching the changes of this run's objects. Return None if the system has no observer, or it fails."""
         try:
-            return self._api.observe(self._nodes.hosts, f"{self._name}o")
+            object_prefix = f"{self._name}o"
+            return self._api.observe(self._nodes.hosts, object_prefix)
         except Exception as error:
             self._note(f"nothing is observed: {type(error).__name__}: {short(error)}")
             return None
 
     def _inject(self, fault: FaultStep) -> None:
-        """Inject a fault, and add it to the trace. A calm program then waits until the objects are served again."""
+        """Inject a fault, and add it to the trace. If the program asks for it, wait until all objects are served."""
         began = time.monotonic()
-        self._begun.add(id(fault))
+        self._begun_step_ids.add(id(fault))
         try:
             description = apply_fault(fault, self._nodes)
         except Exception as error:
             description = f"{fault.kind}: {type(error).__name__}: {short(error)}"
         self._note(f"* {description} ({time.monotonic() - began:.2f} s)")
 
-        if fault.kind in FAULTS:
-            for program_object in self._objects:
-                program_object.disturbed(healed=fault.kind in ENDS_WELL)
-            if self._calm and not self._nodes.waits(partial(waits_until, self._serves_objects)):
-                self._calm = False  # further waits would be in vain
+        if fault.kind not in FAULTS:  # an operation, such as a compaction, disturbs no node
+            return
+        for program_object in self._objects:
+            program_object.disturbed(healed=fault.kind in ENDS_WELL)
+
+        if self._waits_after_faults:
+            are_served = self._nodes.waits(partial(waits_until, self._serves_objects))
+            if not are_served:
+                self._waits_after_faults = False  # further waits would be in vain
                 self._note("* some objects are not served in time")
 
     def _serves_objects(self) -> bool:
@@ -300,7 +314,7 @@ class ProgramRun:
 
     def _check_cluster(self) -> None:
         """Heal the cluster, and compare the contents of the nodes with each other and with the model."""
-        self._deaths += self._nodes.deaths()
+        self._crashes += self._nodes.deaths()
         self._nodes.heal()
         self._note("* healed")
 
@@ -310,6 +324,7 @@ class ProgramRun:
         for line in self._nodes.logged():
             self._add_failure(Failure(FindingKind.LOGGED, line))
 
+        # Count the objects that still exist, and those that the model could check until the end.
         self.result.made = sum(program_object.made for program_object in self._objects)
         self.result.judged = sum(program_object.states.judged for program_object in self._objects)
 
@@ -336,20 +351,20 @@ class ProgramRun:
         while True:
             ready = nodes.each(partial(nodes.ready, timeout_s=probe_timeout_s))
             silent = [name for name, serves in zip(nodes.names, ready, strict=True) if not serves]
-            self._deaths += nodes.deaths()
-            alarms = [] if self._deaths else nodes.alarms()  # without a leader, nodes may not return them
-            if not silent or self._deaths or alarms or time.monotonic() > deadline:
+            self._crashes += nodes.deaths()
+            alarms = [] if self._crashes else nodes.alarms()  # without a leader, nodes may not return them
+            if not silent or self._crashes or alarms or time.monotonic() > deadline:
                 break
             probe_timeout_s = _ASK_S
 
-        for text in self._deaths:
+        for text in self._crashes:
             self._add_failure(Failure(FindingKind.ENDED, text))
         for text in alarms:
             self._add_failure(Failure(FindingKind.ALARM, text))
-        if silent and not self._deaths and not alarms:
+        if silent and not self._crashes and not alarms:
             text = f"{', '.join(silent)} did not serve {SERVES_S:.0f} s after the last fault"
             self._add_failure(Failure(FindingKind.SILENT, text))
-        return not (silent or self._deaths or alarms)
+        return not (silent or self._crashes or alarms)
 
     def _add_failure(self, failure: Failure) -> None:
         self.result.failures.append(failure)

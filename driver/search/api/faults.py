@@ -48,11 +48,12 @@ class Nodes:
         """The nodes that are cut off from the others."""
         self.alarmed = False
         """Whether a node has returned an alarm."""
+
         self._injector = FaultInjector(cluster)
         self._down: set[str] = set()
         self._paused: set[str] = set()
         self._log_offsets: dict[Path, int] = {}
-        self.logged()
+        self.logged()  # skips the lines that were logged before now
 
     def host(self, name: str) -> Host:
         """Return the node with this name."""
@@ -98,7 +99,7 @@ class Nodes:
         self.isolate(self.away | {name})
 
     def isolate(self, away: Set[str]) -> None:
-        """Cut these nodes off, as ``cut`` does, and join all others."""
+        """Cut exactly the nodes in ``away`` off from all other nodes, and reconnect the rest."""
         was_away = self.away
         self.away = set(away)
 
@@ -107,8 +108,9 @@ class Nodes:
             name = f"away-{left}-{right}"
             if left not in away and right not in away:
                 self._injector.heal("cut", name)
-            elif left not in was_away and right not in was_away:
-                self._injector.begin("cut", name, links=between([left], [right]), router=self.cluster.monitor is None)
+            elif left not in was_away and right not in was_away:  # otherwise it is cut already
+                has_no_monitor = self.cluster.monitor is None
+                self._injector.begin("cut", name, links=between([left], [right]), router=has_no_monitor)
 
     def heal(self, *names: str) -> None:
         """End all faults on these nodes, or on all nodes if none is given."""
@@ -148,7 +150,7 @@ class Nodes:
         self._injector.begin("replace", name)
         self._down.discard(name)
         if self.settles(name):
-            self._injector.heal("replace", name)  # its receipt needs a node that lists the members
+            self._injector.heal("replace", name)  # ending the fault verifies it, which needs a node that serves
 
     def ready(self, name: str, timeout_s: float) -> bool:
         """Whether a node serves clients within ``timeout_s``."""
@@ -160,11 +162,14 @@ class Nodes:
         return served and all(map(self.sound, names))
 
     def waits(self, holds_within: Callable[[float], bool]) -> bool:
-        """Whether a condition holds in time after a fault. An alarm ends the wait, and so does a node's own end."""
+        """Wait for a condition, and return whether it came true. A timeout, a crash or an alarm ends the wait.
+
+        ``holds_within`` gets a number of seconds, and returns whether the condition came true within them.
+        """
         deadline = time.monotonic() + _SETTLE_S
         while not holds_within(_ASK_S):
-            ended = {*self.names} - self._down - {*self.cluster.alive()}
-            if time.monotonic() > deadline or ended or self.alarmed or self.alarms():
+            crashed = {*self.names} - self._down - {*self.cluster.alive()}
+            if time.monotonic() > deadline or crashed or self.alarmed or self.alarms():
                 return False
         return True
 
@@ -205,6 +210,7 @@ class Nodes:
         return messages
 
     def _read_new_lines(self, path: Path) -> list[str]:
+        """Return the lines that were appended to a log file since the last call."""
         with path.open("rb") as file:
             file.seek(self._log_offsets.get(path, 0))
             content = file.read()
@@ -240,11 +246,12 @@ def _roll(nodes: Nodes, order: Order) -> None:
 
 def _flap(nodes: Nodes, order: Order) -> None:
     """Kill a node several times, each time at a later moment of its start."""
-    nodes.end(order[0])
+    node = order[0]
+    nodes.end(node)
     for pause_s in _FLAPS_S:
-        nodes.start(order[0])
+        nodes.start(node)
         time.sleep(pause_s)
-        nodes.end(order[0])
+        nodes.end(node)
     nodes.heal()
 
 
@@ -297,28 +304,32 @@ def check_fault(fault: FaultStep, operations: Mapping[str, float]) -> None:
 
 def apply_fault(fault: FaultStep, nodes: Nodes) -> str:
     """Execute a fault or an operation of the system. Return a line for the trace."""
+    # A node that loses its data copies it from the others, so these must all serve.
     if fault.kind in RENEWING:
         nodes.heal()
         _settle(nodes, nodes.names)
 
-    if fault.kind in ALL_NODES:  # no leader is looked for: a crash right after a response finds what was not written
+    # Looking for the leader would delay the fault, and only a crash right after a response reveals unwritten data.
+    if fault.kind in ALL_NODES:
         FAULTS[fault.kind](nodes, nodes.names)
         return fault.kind
 
-    ranked = nodes.ranked()
-    chosen = ranked[-1] if fault.kind == "wipe" else _choose_node(fault, nodes, ranked)
+    leader_first = nodes.ranked()
+    chosen = leader_first[-1] if fault.kind == "wipe" else _choose_node(fault, nodes, leader_first)
     if fault.kind in FAULTS:
-        FAULTS[fault.kind](nodes, [chosen, *(name for name in ranked if name != chosen)])
+        others = [name for name in leader_first if name != chosen]
+        FAULTS[fault.kind](nodes, [chosen, *others])
     else:
         nodes.api.operate(fault.kind, nodes.host(chosen), nodes.hosts)
-    return f"{fault.kind} {chosen} (leader: {ranked[0]})"
+    return f"{fault.kind} {chosen} (leader: {leader_first[0]})"
 
 
-def _choose_node(fault: FaultStep, nodes: Nodes, ranked: Sequence[str]) -> str:
-    """Return the node to which a fault applies: a sound node, or one that is not if the fault is ``start``."""
+def _choose_node(fault: FaultStep, nodes: Nodes, leader_first: Sequence[str]) -> str:
+    """Return the node that a fault names, by name or by role. Rank 0 is the leader, and rank 1 the first follower."""
     if fault.node in nodes.names:
         return fault.node
 
-    wants_sound = fault.kind != "start"
-    fitting = [name for name in ranked if nodes.sound(name) == wants_sound] or ranked
+    # Only "start" is meant for a node that is down, paused or isolated.
+    wants_healthy = fault.kind != "start"
+    fitting = [name for name in leader_first if nodes.sound(name) == wants_healthy] or leader_first
     return fitting[fault.rank % len(fitting)]

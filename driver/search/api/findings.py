@@ -71,8 +71,11 @@ class FindingKind(enum.StrEnum):
         """Whether a bug that was found as this kind may also cause a failure of the kind ``other``."""
         if self is other:
             return True
+
+        # "Harmless" kinds are wrong responses or watches with intact data. Damaged data can cause them too.
         if other.harmless:
             return self.harmless or self.of_object
+        # But they cause no damage themselves, and only a crash explains a crash.
         if self.harmless or other is FindingKind.ENDED:
             return False
         # A node's end or an alarm does not explain wrong data, because data is compared only if all nodes serve.

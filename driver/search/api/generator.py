@@ -62,11 +62,11 @@ class ProgramGenerator:
     def __init__(self, api: Api, random: Random, nodes: int = 3, other: str | None = None) -> None:
         self._api = api
         self._random = random
-        self._other = other
-        self._nodes = nodes
-        self._creates = type(api).create is not Api.create
-        self._weights = {**(api.faults or FAULT_WEIGHTS), **api.more_faults}
-        self._restarts_all = "restart-all" in self._weights  # else a majority must stay
+        self._upgrade_release = other
+        self._node_count = nodes
+        self._can_create_objects = type(api).create is not Api.create  # the system overrides the method
+        self._fault_weights = {**(api.faults or FAULT_WEIGHTS), **api.more_faults}
+        self._may_restart_all_nodes = "restart-all" in self._fault_weights  # else a majority must stay
 
     def settings(self) -> dict[str, Any]:
         """Draw settings of the servers. New settings need a new cluster, so several programs should share them."""
@@ -75,7 +75,7 @@ class ProgramGenerator:
         return {name: random.choice(values) for name, values in thresholds.items() if self._chance(_P_CHANGE_SETTING)}
 
     def program(self, settings: Mapping[str, Any]) -> Program:
-        """Draw a program for servers with these settings."""
+        """Draw a program for servers with these settings: some objects, and their requests between random faults."""
         random = self._random
         object_count = _SEPARATE_OBJECTS if self._api.separate else random.choice([1, 2])
         shapes = tuple(self._draw_shape() for _ in range(object_count))
@@ -93,7 +93,7 @@ class ProgramGenerator:
                 steps += draw_steps_of_all_objects()
             steps += self._accompany_fault(fault, requests, favourites)
         steps += draw_steps_of_all_objects()
-        return Program(tuple(steps), shapes, settings=settings, nodes=self._nodes, other=self._other)
+        return Program(tuple(steps), shapes, settings=settings, nodes=self._node_count, other=self._upgrade_release)
 
     def _chance(self, probability: float) -> bool:
         return self._random.random() < probability
@@ -101,7 +101,10 @@ class ProgramGenerator:
     def _accompany_fault(
         self, fault: FaultStep, requests: Sequence[str], favourites: Sequence[Favourites]
     ) -> Iterator[Step]:
-        """Yield a fault, and sometimes the requests that the system declares for it (``Api.meanwhile``)."""
+        """Yield a fault, sometimes followed by a sequence of requests that the system declares for this fault.
+
+        ``requests`` are the kinds that the program may use. ``favourites`` has each object's preferred arguments.
+        """
         sequence = self._api.meanwhile.get(fault.kind, ())
         is_allowed = all(request in requests for request, _arguments, _times in sequence)
         if not (is_allowed and self._chance(_P_DECLARED_SEQUENCE) and sequence):
@@ -109,7 +112,7 @@ class ProgramGenerator:
             return
 
         if fault.kind in self._api.operations:
-            yield replace(fault, during_s=_SOON_S)
+            yield replace(fault, during_s=_SOON_S)  # the operation overlaps with the requests
         else:
             yield fault
             yield FaultStep("settle")  # the others may have to elect a leader first
@@ -119,7 +122,7 @@ class ProgramGenerator:
         yield from self._draw_sequence(last_object, sequence, favourites[last_object])
 
         # That node is then far behind. If the others restart before it returns, it needs a snapshot.
-        if fault.kind in AWAY and self._restarts_all and self._chance(_P_CATCH_UP_BY_SNAPSHOT):
+        if fault.kind in AWAY and self._may_restart_all_nodes and self._chance(_P_CATCH_UP_BY_SNAPSHOT):
             yield FaultStep("restart-rest")
 
     def _draw_shape(self) -> dict[str, Any]:
@@ -153,7 +156,7 @@ class ProgramGenerator:
 
         if api.together and self._chance(_P_DECLARED_SEQUENCE):
             yield from self._draw_sequence(object_index, self._random.choice(api.together), favourites)
-        if self._creates and self._chance(_P_RECREATE):
+        if self._can_create_objects and self._chance(_P_RECREATE):
             yield RequestStep(RECREATE, self._draw_shape(), object=object_index)
 
     def _draw_sequence(
@@ -173,7 +176,7 @@ class ProgramGenerator:
     def _draw_faults(self) -> Iterator[FaultStep]:
         """Yield faults that leave a majority running, except those that briefly end all nodes."""
         with_all_nodes = self._draw_fault_weights()
-        with_one_away = _WITH_ONE_AWAY if self._restarts_all else {"heal": 1}
+        with_one_away = _WITH_ONE_AWAY if self._may_restart_all_nodes else {"heal": 1}
 
         node_is_away = False
         for _ in range(self._random.choice(_FAULT_COUNTS)):
@@ -189,9 +192,9 @@ class ProgramGenerator:
 
     def _draw_fault_weights(self) -> dict[str, float]:
         """Draw the kinds of faults of a program, with their weights. Upgrades need another release."""
-        weights = dict(self._weights)
-        if self._other is not None:
-            weights["upgrade"] = sum(self._weights.values()) / 2
+        weights = dict(self._fault_weights)
+        if self._upgrade_release is not None:
+            weights["upgrade"] = sum(self._fault_weights.values()) / 2
             if "stop-all" in weights:
                 weights["upgrade-all"] = weights["upgrade"]
 
@@ -200,6 +203,6 @@ class ProgramGenerator:
 
     def _draw_fault(self, weights: Mapping[str, float]) -> FaultStep:
         (kind,) = self._random.choices(list(weights), list(weights.values()))
-        followers = [f"follower {rank}" for rank in range(1, self._nodes)]
+        followers = [f"follower {rank}" for rank in range(1, self._node_count)]
         node = self._random.choice(["leader", "leader", *followers])
         return FaultStep(kind, node, during_s=self._random.choice(_FAULT_DELAYS_S))

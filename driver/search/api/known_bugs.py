@@ -61,7 +61,10 @@ class KnownBugs:
         return [variant.cause for variant in self._variants if variant.bug.name == name]
 
     def detect(self, kind: FindingKind, meter: RateMeter, on_detection: Callable[[Detection], None]) -> bool:
-        """Run the undetected bugs that may show as ``kind``. Return whether the server has one of them."""
+        """Run the programs of known bugs that may explain a failure of this kind. Return whether one of them failed.
+
+        Each program is tried only a few times per search, and never again once it has failed.
+        """
         with self._probing:
             suspects = [variant for variant in self._variants if variant.probes_left and variant.bug.kind.same(kind)]
             for variant in suspects:
@@ -73,7 +76,8 @@ class KnownBugs:
                 variant = detection.variant
                 variant.probes_left = 0
                 variant.is_present = True
-                on_detection(replace(detection, is_first=variant.bug.name not in self._detected_names))
+                is_first_variant = variant.bug.name not in self._detected_names
+                on_detection(replace(detection, is_first=is_first_variant))
                 self._detected_names.add(variant.bug.name)
         return bool(detections)
 
@@ -97,6 +101,7 @@ def _probe(variant: BugVariant, meter: RateMeter) -> Detection | None:
     if not any(failure.kind is bug.kind for failure in tally.failures):
         return None
 
+    # The control lacks something that the bug needs. If it fails too, the failure has another cause.
     control = Repeats() if bug.control is None else meter.measure(bug.control, signature, rounds=1).repeats
     if control.of and not is_clearly_rarer(control, tally.repeats):
         return None

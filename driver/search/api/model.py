@@ -68,11 +68,14 @@ class PossibleStates:
         return self._possibilities[0].state
 
     def after(self, call: Call, response: Any, began_s: float, ended_s: float) -> str | None:
-        """Keep the states that explain a response. If there are none, return a message, else None."""
+        """Apply an answered request, and keep the possible states that explain its response.
+
+        Return a description of the response if no state explains it, else None.
+        """
         if not self.judged:
             return None
         if self._api.in_order:
-            self.settle()
+            self.settle()  # earlier requests cannot take effect after this one
 
         # Nearly always a single state is possible. The model can then change it without a copy.
         first = self._possibilities[0]
@@ -86,9 +89,10 @@ class PossibleStates:
         return self._filter_by_response(call, response, began_s, ended_s)
 
     def _filter_by_response(self, call: Call, response: Any, began_s: float, ended_s: float) -> str | None:
-        """Apply a request to a copy of each state, and keep those with this response. See ``after``."""
+        """Keep the possible states in which the request has this response. If there is none, return a description."""
         matching: dict[bytes, _Possibility] = {}
         other_responses: list[Any] = []
+        # Before the request, unanswered ones may have taken effect, and the state may have drifted, as by an expiry.
         for possibility in self._expand_pending():
             for drifted in self._drift(possibility.state, call, response, began_s, ended_s):
                 state = self._api.copied(drifted)
@@ -129,17 +133,23 @@ class PossibleStates:
 
     def settle(self) -> None:
         """Assume that requests without a response have taken effect by now, or never will."""
-        if self.judged and any(possibility.pending for possibility in self._possibilities):
-            settled = [_Possibility(possibility.state) for possibility in self._expand_pending()]
-            distinct = {possibility.key: possibility for possibility in settled}
-            self._possibilities = list(distinct.values()) or self._possibilities
+        has_pending = any(possibility.pending for possibility in self._possibilities)
+        if not self.judged or not has_pending:
+            return
+
+        settled = [_Possibility(possibility.state, pending=()) for possibility in self._expand_pending()]
+        distinct = {possibility.key: possibility for possibility in settled}
+        if distinct:  # empty if there were too many states
+            self._possibilities = list(distinct.values())
 
     def wrong(self, cells: Mapping[str, Any], now_s: float) -> tuple[FindingKind, str] | None:
-        """Return (kind, description) if no possible state explains a node's contents. None if ``judged`` is false."""
-        expectations = [
-            _Expectation(self._api.shown(possibility.state), set(self._api.fading(possibility.state, now_s)))
-            for possibility in self._expand_pending()
-        ]
+        """Return (kind, description) if no possible state explains a node's contents. None if that is undecidable."""
+        expectations = []
+        for possibility in self._expand_pending():
+            expected_cells = self._api.shown(possibility.state)
+            possibly_expired = set(self._api.fading(possibility.state, now_s))
+            expectations.append(_Expectation(expected_cells, possibly_expired))
+
         if not self.judged or any(expectation.explains(cells) for expectation in expectations):
             return None
         return _describe_mismatch(cells, expectations)
@@ -150,7 +160,10 @@ class PossibleStates:
         return self._api.model(state, *call, response)
 
     def _expand_pending(self) -> list[_Possibility]:
-        """Return the states after every possible part of the pending requests. Empty if there are too many."""
+        """Return all states that can result if some of the unanswered requests take effect, by a graph search.
+
+        If there are too many, the model gives up, and the result is empty.
+        """
         if not self.judged:
             return []
 
@@ -173,7 +186,7 @@ class PossibleStates:
         """Return the possibility after the first request of the pending chain ``index`` has taken effect."""
         chains = list(possibility.pending)
         state = self._api.copied(possibility.state)
-        self._apply(state, chains[index][0], None)
+        self._apply(state, chains[index][0], response=None)
 
         chains[index] = chains[index][1:]
         return _Possibility(state, tuple(chain for chain in chains if chain))
@@ -183,15 +196,18 @@ def _describe_mismatch(cells: Mapping[str, Any], expectations: Sequence[_Expecta
     """Return the most severe way in which a node's cells contradict all possible states, and a description."""
     states = [expectation.cells for expectation in expectations]
 
+    # Cells that every possible state has, but the node lacks.
     required = set.intersection(*(expectation.required for expectation in expectations))
     lost = [(cell, states[0][cell]) for cell in sorted(required) if cell not in cells]
     if lost:
         return FindingKind.LOST, f"{len(lost)} of {len(required)} cells that must be there are missing: {short(lost)}"
 
+    # Cells that the node has, but no possible state.
     revived = [(cell, cells[cell]) for cell in sorted(cells) if all(cell not in state for state in states)]
     if revived:
         return FindingKind.BACK, f"{counted(len(revived), 'removed cell')} came back: {short(revived)}"
 
+    # Cells with a value that no possible state has.
     altered = [cell for cell, value in cells.items() if not any(fits(state.get(cell), value) for state in states)]
     examples = []
     for cell in altered[:_MAX_EXAMPLES]:

@@ -65,22 +65,22 @@ class ProgramObject:
         self._nodes = nodes
         self._report_failure = report_failure
         self._note = note
-        self._wary = wary
+        self._avoids_faulty_nodes = wary
 
         self._client: ApiClient | None = None
         self._node = nodes.names[number % len(nodes.names)]
         self._stops_at_connect = 0  # ``Nodes.stops`` of the client's node when it connected
-        self._sent = 0
-        self._unanswered = 0
+        self._request_count = 0
+        self._unanswered_count = 0
         self._gave_up = False
         self._deadline = float("inf")
-        self._healed_s: float | None = None
+        self._healed_at_s: float | None = None
 
     def connected(self) -> ApiClient:
         """Return a client of a node that serves. Raises NotDone if there is none within ``Api.finds_s``."""
         if self._client is not None:
             node_has_stopped = self._stops_at_connect != self._nodes.stops[self._node]
-            avoids_node = self._wary and not self._nodes.sound(self._node)
+            avoids_node = self._avoids_faulty_nodes and not self._nodes.sound(self._node)
             if node_has_stopped or _hung_up(self._client) or avoids_node:
                 self.leave()
 
@@ -100,7 +100,7 @@ class ProgramObject:
         while True:
             sound_nodes = [node for node in in_order if nodes.sound(node)]
             for node in sound_nodes or in_order:
-                self._stops_at_connect = nodes.stops[node]
+                self._stops_at_connect = nodes.stops[node]  # a higher count later means that the node was stopped
                 try:
                     client: ApiClient = self._api.connect(nodes.host(node), self.target)
                 except Exception as error:
@@ -139,7 +139,7 @@ class ProgramObject:
                 time.sleep(_CREATE_PAUSE_S)
             else:
                 self.made = True
-                self._rest()
+                self._tell_client_to_idle()
                 return
 
         self.why_missing = f"{self.name} could not be created: {type(last_error).__name__}: {last_error}"
@@ -154,23 +154,25 @@ class ProgramObject:
 
     def disturbed(self, *, healed: bool) -> None:
         """Record a fault. If ``healed``, all nodes run again, and open requests soon take effect or never will."""
-        self._healed_s = time.time() if healed else None
+        self._healed_at_s = time.time() if healed else None
 
     def play(self, steps: Sequence[RequestStep]) -> Sequence[RequestStep]:
         """Send the requests of steps, until too many have no response or the time is over. Return the begun steps."""
         self._gave_up = False
-        self._unanswered = 0
+        self._unanswered_count = 0
         self._deadline = time.monotonic() + max(_PART_S, _STEP_S * len(steps))
 
         begun = 0
-        while begun < len(steps) and self.made and not self._gave_up and time.monotonic() <= self._deadline:
-            self.step(steps[begun])
+        for step in steps:
+            if not self.made or self._gave_up or time.monotonic() > self._deadline:
+                break
+            self.step(step)
             begun += 1
 
-        self._rest()
+        self._tell_client_to_idle()
         return steps[:begun]
 
-    def _rest(self) -> None:
+    def _tell_client_to_idle(self) -> None:
         if (rest := getattr(self._client, "rest", None)) is not None:
             rest()
 
@@ -231,11 +233,11 @@ class ProgramObject:
                 for response in _send(client, calls[len(responses) :], self._deadline):
                     responses.append(response)
                 return _Exchange(responses, short(responses[-1]))
-            except (NotDone, Definite) as error:
+            except (NotDone, Definite) as error:  # the request certainly had no effect
                 refusal = error
                 self.leave()
                 time.sleep(_RETRY_PAUSE_S * 2**attempt)
-            except Exception as error:
+            except Exception as error:  # the outcome is unknown, of all remaining requests if they were sent together
                 self.leave()
                 remaining = calls[len(responses) :]
                 return _Exchange(
@@ -248,13 +250,15 @@ class ProgramObject:
 
     def _build_calls(self, step: RequestStep) -> list[Call]:
         """Return the requests of a step with their values, which fit the state expected at that time."""
+        # Each repetition must fit the state after the previous one, so repetitions are simulated on a copy.
         state = self.states.one if step.times == 1 else self._api.copied(self.states.one)
         calls: list[Call] = []
         for _ in range(step.times):
-            self._sent += 1
-            calls.append((step.request, self._api.fill(state, step.request, dict(step.arguments), self._sent)))
+            self._request_count += 1
+            arguments = self._api.fill(state, step.request, dict(step.arguments), self._request_count)
+            calls.append((step.request, arguments))
             if step.times > 1 and self._api.model is not None:
-                self._api.model(state, *calls[-1], None)
+                self._api.model(state, step.request, arguments, None)
         return calls
 
     def _check_responses(
@@ -265,12 +269,14 @@ class ProgramObject:
             return
 
         now_s = time.time()
-        if responses and self._healed_s is not None and began_s - self._healed_s > _SETTLED_S:
+        # Long after the last fault, no request that got no response can still take effect.
+        if responses and self._healed_at_s is not None and began_s - self._healed_at_s > _SETTLED_S:
             self.states.settle()
-            self._healed_s = None
+            self._healed_at_s = None
 
         for call, response in zip(calls, responses, strict=False):
-            if (text := self.states.after(call, response, began_s, now_s)) is not None:
+            text = self.states.after(call, response, began_s, now_s)
+            if text is not None:
                 detail = response_detail(step.request, short(response))
                 self._report_failure(Failure(FindingKind.RESPONSE, text, self.number, detail))
                 return
@@ -283,8 +289,8 @@ class ProgramObject:
         elif not kind.reads:
             self.states.lost(calls)
 
-        self._unanswered += 1
-        self._gave_up = self._unanswered >= _MAX_UNANSWERED
+        self._unanswered_count += 1
+        self._gave_up = self._unanswered_count >= _MAX_UNANSWERED
 
 
 def _asks_many(client: ApiClient) -> bool:
@@ -297,7 +303,7 @@ def _send(client: ApiClient, calls: Sequence[Call], until: float) -> Iterator[An
         yield from client.ask_many(calls)  # type: ignore[attr-defined]
     else:
         for number, call in enumerate(calls):
-            if number and time.monotonic() > until:
+            if number > 0 and time.monotonic() > until:  # the first request is always sent
                 return
             yield client.ask(*call)
 

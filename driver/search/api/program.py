@@ -100,6 +100,7 @@ class Program:
             if isinstance(step, FaultStep):
                 steps.append(step)
             elif step.object in indexes:
+                # The remaining objects are renumbered from 0.
                 steps.append(replace(step, object=indexes.index(step.object)))
         return replace(self, steps=tuple(steps), objects=tuple(self.objects[index] for index in indexes))
 
@@ -135,11 +136,11 @@ def program_of(value: Any, known: Mapping[str, Any] | None = None) -> Program:
     return Program(
         steps,
         objects,
-        int(value.get("copies", 1)),
-        dict(value.get("settings") or {}),
-        int(value.get("nodes", 3)),
-        bool(value.get("calm")),
-        value.get("other"),
+        copies=int(value.get("copies", 1)),
+        settings=dict(value.get("settings") or {}),
+        nodes=int(value.get("nodes", 3)),
+        calm=bool(value.get("calm")),
+        other=value.get("other"),
     )
 
 

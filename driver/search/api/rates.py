@@ -88,26 +88,29 @@ class RateMeter:
     def compare(
         self, program: Program, control: Program | None, signature: FailureSignature, log_folder: Path
     ) -> tuple[Tally, Repeats]:
-        """Run a program and its control until the program has failed, and the control has failed or is clearly rarer.
+        """Run a program and its control in rounds, and return how often each showed the failure.
 
-        Return the counts of both.
+        The control is a variant that should not fail. The rounds end early once the program has failed, and the control
+        has either failed too or is clearly rarer.
         """
         runs = self._runs_per_round
         controls = [] if control is None else [control] * runs
-        of_program = Tally(signature)
-        of_control = Tally(signature)
+        program_tally = Tally(signature)
+        control_tally = Tally(signature)
 
         for _ in range(MAX_ROUNDS):
             results = self.run_all([program] * runs + controls, log_folder)
             for result in results[:runs]:
-                of_program.add(result)
+                program_tally.add(result)
             for result in results[runs:]:
-                of_control.add(result)
+                control_tally.add(result)
 
-            control_is_decided = of_control.failures or is_clearly_rarer(of_control.repeats, of_program.repeats)
-            if self.is_over() or (of_program.failures and (control is None or control_is_decided)):
+            control_is_decided = control_tally.failures or is_clearly_rarer(
+                control_tally.repeats, program_tally.repeats
+            )
+            if self.is_over() or (program_tally.failures and (control is None or control_is_decided)):
                 break
-        return of_program, of_control.repeats
+        return program_tally, control_tally.repeats
 
     @property
     def _runs_per_round(self) -> int:

@@ -32,7 +32,8 @@ from raftmon.setup.process.sandbox import sandboxed
 MOST_LINES = 50
 CLIENTS = "python"
 """The folder beside a server with the client libraries that raftmon has installed for it. ``java`` has its runtime."""
-_LONGEST_S, _TAIL_OF_ERROR = 240.0, 1000
+_LONGEST_S = 240.0
+_TAIL_OF_ERROR = 1000
 _HEAD = """# Needs {needs}.
 import glob, os, signal, subprocess, tempfile, time
 HOME, NODES, OBJECTS, RUN, made = tempfile.mkdtemp(), {nodes}, "{objects}", {{}}, []
@@ -91,9 +92,10 @@ class ScriptRun(NamedTuple):
 
 
 def script_of(api: Api, program: Program, first: int = 1, options: Mapping[str, Any] | None = None) -> str:
-    """Return the script of a short program whose objects are equal. ``first`` is the server that acts as the leader.
+    """Return a standalone Python script that starts the servers, executes the program, and checks their contents.
 
-    ``options`` are the adapter's. Raises InputError if the system declares no scripts, or if a step has no line.
+    ``first`` is the number of the server that plays the program's "leader". ``options`` are the adapter's. Raises
+    InputError if the system declares no scripts, or if a step cannot be written with its official client.
     """
     script = api.script
     if script is None:
@@ -101,8 +103,9 @@ def script_of(api: Api, program: Program, first: int = 1, options: Mapping[str, 
 
     nodes = tuple(range(1, program.nodes + 1))
     client = script.client or Path(inspect.getfile(type(api))).with_name("script.txt").read_text()
-    head = _HEAD.format(needs=script.needs, client=client.strip(), nodes=nodes, objects="ABCDEFGH"[: program.copies])
-    if "FLAGS" in client:
+    object_names = "ABCDEFGH"[: program.copies]  # one letter per object
+    head = _HEAD.format(needs=script.needs, client=client.strip(), nodes=nodes, objects=object_names)
+    if "FLAGS" in client:  # the client's code uses this variable for the servers' command line
         flags = script.flags({**api.options(program.settings), **(options or {})})
         head += f"FLAGS = {list(flags)!r}\n"
 
@@ -122,7 +125,10 @@ def _final_check(expected: Any) -> str:
 
 
 def _script_lines(api: Api, script: ApiScript, program: Program, leader_first: list[int]) -> tuple[list[str], Any]:
-    """Return the lines of the steps, and the expected contents of each server. They are None without a model."""
+    """Translate a program's steps to lines of Python. Also return what each server should contain after them.
+
+    The expected contents come from applying the requests to the model. They are None if the system has no model.
+    """
     shape = dict(program.objects[0])
     state = api.begin(shape)
     has_pause = any(fault.kind == "pause" for fault in program.faults)
@@ -150,11 +156,13 @@ def _request_line(api: Api, script: ApiScript, state: dict[str, Any], shape: dic
     """Return the line that sends a step's requests. Also apply them to the model's ``state`` and to ``shape``."""
     arguments: Mapping[str, Any] = {}
     if step.request == RECREATE:
+        # The object starts again from an empty state, with new settings.
         shape.update(step.arguments)
         state.clear()
         state.update(api.begin(shape))
         arguments = shape
     else:
+        # The model gets every repetition. The line is written once, from the arguments of the last one.
         for number in range(1, step.times + 1):
             arguments = api.copied(dict(api.fill(state, step.request, dict(step.arguments), number)))
             if api.model is not None:
@@ -204,6 +212,7 @@ def run_script(text: str, server: Path) -> ScriptRun:
         except subprocess.TimeoutExpired:
             return ScriptRun(text, f"It did not end within {_LONGEST_S:.0f} s.", shows=False, finished=False)
 
+    # A script that gets to its end prints "M of N are wrong", and exits with 1 unless M is 0.
     finished = " are wrong" in process.stdout
     printed = process.stdout if finished else f"{process.stdout}{process.stderr[-_TAIL_OF_ERROR:]}"
     return ScriptRun(text, printed.strip(), shows=finished and process.returncode == 1, finished=finished)
@@ -311,7 +320,8 @@ def _module_variables(loaded: LoadedScenario) -> Mapping[str, Any]:
 
 def check_scenario_report(loaded: LoadedScenario) -> None:
     """Raise InputError if no report can be written about a scenario."""
-    api, data = declared_api(loaded.scenario.system), _module_variables(loaded)
+    api = declared_api(loaded.scenario.system)
+    data = _module_variables(loaded)
     script_of(api, program_of(data["PROGRAM"], api.requests))
 
 

@@ -139,12 +139,17 @@ def _run_session(
 
 
 def _load_library_bugs(config: ApiSearchConfig) -> list[KnownFault]:
-    """Return the system's known bugs that have a program. Those that the server's release has fixed are hidden."""
+    """Return the system's known bugs that have a program.
+
+    Those that the user hides or the server's release has fixed are marked as hidden. The search does not probe for
+    them, and only uses them to name its own findings.
+    """
     bugs = list(known_faults(config.system))
     unknown_names = set(config.hide) - {bug.name for bug in bugs}
     if unknown_names:
         raise InputError(f"--hide {min(unknown_names)}: {config.system} has no such known bug with a program")
 
+    # A bug that needs an upgrade applies only if the search upgrades to the same release.
     bugs = [bug for bug in bugs if bug.program.other in (None, config.upgrade_to)]
     # Dask's workers have their own servers, whose version is unknown here.
     version = resolve(config.subject.affected).version if bugs and config.dask is None else ""

@@ -49,5 +49,6 @@ def play_program(stage: Stage, program: Mapping[str, Any], control: Mapping[str,
         return None
 
     failed_objects = {failure.object for failure in failures}
-    count = "" if None in failed_objects else f"{len(failed_objects)} of {result.objects}: "
+    is_cluster_wide = None in failed_objects
+    count = "" if is_cluster_wide else f"{len(failed_objects)} of {result.objects}: "
     return f"{count}{failures[0]}"

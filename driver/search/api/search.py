@@ -164,7 +164,11 @@ class ApiSearch(Search[ProgramCase, ProgramResult]):
         return self._log_folder / f"program-{number}"
 
     def _draw_settings(self, slot: Slot) -> Mapping[str, Any]:
-        """Draw the servers' settings, which consecutive programs of a lane share if clusters are reused."""
+        """Draw the servers' settings for a program. ``slot`` has its lane (a parallel worker) and its index there.
+
+        New settings need a new cluster. So consecutive programs of a lane draw with the same seed, if the system's
+        clusters can be reused.
+        """
         period = slot.index // _PROGRAMS_PER_SETTINGS if self.api.reused else slot.index
         if period == 0 and slot.lane % 2 == 0:
             return {}  # every other lane begins with the servers' defaults
@@ -182,7 +186,10 @@ class ApiSearch(Search[ProgramCase, ProgramResult]):
         return [cause for cause in self.found_causes if not is_tolerated(cause)]
 
     def _choose_failure(self, failures: Sequence[Failure]) -> Failure:
-        """Return the failure of a program to confirm: the worst damage, or else the one that had the fewest turns."""
+        """Return the one failure of a program that is investigated.
+
+        That is the most severe one. If all are harmless, it is the sort that was investigated least often so far.
+        """
         crashes = [failure for failure in failures if failure.kind is FindingKind.ENDED]
         if crashes:
             # A crash explains a node's silence, its log and wrong responses, but not damaged data.

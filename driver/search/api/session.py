@@ -72,10 +72,11 @@ class ApiSession:
         return self.result
 
     def shrink(self, program: Program, failure: Failure) -> ApiSearchResult:
-        """Only triage a program that is known to fail, with all clusters."""
+        """Confirm and shorten a program that is known to fail, on all clusters."""
         trial = Trial(number=0, case=ProgramCase(program), result=ProgramResult([failure]), after_s=0.0)
-        candidate = replace(self.search.make_candidate(trial), postponed=True)  # so it gets a patient turn
+        candidate = replace(self.search.make_candidate(trial), postponed=True)  # so it gets the full effort at once
 
+        # Without time for searching, the engine only processes the given candidate.
         self.engine.budget = replace(self.engine.budget, seconds=0.0)
         self.engine.triage_jobs = self.engine.lanes
         self.engine.run([candidate])

@@ -52,14 +52,21 @@ def _merge(base: Any, ours: Any, theirs: Any) -> Any:
         return theirs
 
     versions = (base, ours, theirs)
-    if all(isinstance(version, list) and len(version) == len(base) for version in versions):
+    are_lists_of_same_length = all(isinstance(version, list) and len(version) == len(base) for version in versions)
+    if are_lists_of_same_length:
         return list(map(_merge, base, ours, theirs))
 
-    # The arguments of different requests must not be mixed.
-    if all(isinstance(version, dict) and version.get("request") == base.get("request") for version in versions):
-        merged = {key: _merge(*(version.get(key, _ABSENT) for version in versions)) for key in ours | theirs}
-        return {key: value for key, value in merged.items() if value is not _ABSENT}
-    return ours
+    if not all(isinstance(version, dict) for version in versions):
+        return ours
+    if any(version.get("request") != base.get("request") for version in versions):
+        return ours  # the arguments of different requests must not be mixed
+
+    merged = {}
+    for key in ours | theirs:
+        value = _merge(base.get(key, _ABSENT), ours.get(key, _ABSENT), theirs.get(key, _ABSENT))
+        if value is not _ABSENT:
+            merged[key] = value
+    return merged
 
 
 def with_plain_faults(api: Api, program: Program, *, once: bool = False) -> Program:
@@ -115,8 +122,8 @@ def simpler(api: Api, program: Program) -> Iterator[Program]:
         for omitted in program.settings:
             yield replace(program, settings={key: value for key, value in program.settings.items() if key != omitted})
 
-    (shape,) = program.objects
-    for simpler_shape in _simpler_arguments(api, "", shape):
+    (shape,) = program.objects  # the settings of the only object
+    for simpler_shape in _simpler_arguments(api, request="", arguments=shape):
         yield replace(program, objects=(simpler_shape,))
 
     for index, step in enumerate(program.steps):
@@ -141,8 +148,11 @@ def _with_plain_arguments(api: Api, step: Step) -> Step:
         return step
 
     declared = api.requests[step.request].arguments
-    simplest = {name: values[0] for name, values in declared.items() if not callable(values) and name in step.arguments}
-    return replace(step, arguments={**step.arguments, **simplest})
+    arguments = dict(step.arguments)
+    for name, values in declared.items():
+        if name in arguments and not callable(values):  # a function draws its values, so none is the simplest
+            arguments[name] = values[0]
+    return replace(step, arguments=arguments)
 
 
 def _simpler_faults(fault: FaultStep) -> Iterator[Step]:
@@ -159,6 +169,7 @@ def _simpler_requests(api: Api, step: RequestStep) -> Iterator[Step]:
         if times < step.times:
             yield replace(step, times=times)
 
+    # Replace a transaction by each single request in it.
     _whole, *inside_transaction = parts_of(step)
     for request, arguments in inside_transaction:
         yield replace(step, request=request, arguments=arguments)
@@ -175,6 +186,7 @@ def _as_plain_write(api: Api, step: RequestStep) -> Iterator[RequestStep]:
     if not is_write or plain_write is None or plain_write == step.request:
         return
 
+    # Keep the step's arguments, and fill in missing ones. Give up if the plain write does not accept one.
     arguments = {}
     for name, allowed_values in api.requests[plain_write].arguments.items():
         if callable(allowed_values):  # it has no simplest value
@@ -189,7 +201,7 @@ def _find_plain_write(api: Api, step: RequestStep) -> str | None:
     """Return the most common write, or else the first declared one, that takes the same kind of key as ``step``."""
     for name in (api.usual, *api.requests):
         request = api.requests[name]
-        key_argument = next(iter(request.arguments), None)
+        key_argument = next(iter(request.arguments), None)  # the first argument names the key
         if not request.reads and key_argument in step.arguments:
             return name
     return None
@@ -198,6 +210,7 @@ def _find_plain_write(api: Api, step: RequestStep) -> str | None:
 def _simpler_arguments(api: Api, request: str, arguments: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     """Yield the arguments with one simpler value each. Without a declared request, they are an object's settings."""
     declared = api.requests[request].arguments if request in api.requests else api.shape
+    # An argument is declared by a list of values, the simplest first, or by a function that draws one.
     for name, values in declared.items():
         value = arguments.get(name)
         if name in arguments and not callable(values) and value != values[0]:
@@ -220,7 +233,10 @@ def _simpler_lists(api: Api, items: list[Any]) -> Iterator[list[Any]]:
 
 
 def controls_of(api: Api, program: Program) -> Iterator[tuple[Program, str]]:
-    """Yield (variant, missing part) for each part of a short program. The most unusual parts are omitted first."""
+    """Yield candidates for a control: the program without one of its parts, and a label for that part.
+
+    The parts that a bug most probably needs come first: rare requests, settings, faults, and then common requests.
+    """
 
     def omit(omitted: Step) -> tuple[Program, str]:
         steps = tuple(step for step in program.steps if step is not omitted)
@@ -234,6 +250,7 @@ def controls_of(api: Api, program: Program) -> Iterator[tuple[Program, str]]:
     (shape,) = program.objects
     for name, value in shape.items():
         values = api.shape.get(name)
+        # The first declared value is the simplest. A function that draws values has none.
         if values is not None and not callable(values) and value != values[0]:
             yield replace(program, objects=({**shape, name: values[0]},)), f"{name}={value}"
 

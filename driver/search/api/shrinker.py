@@ -141,10 +141,12 @@ class _ProgramRemoval(Removal[_Batch, list[bool]]):
             requests={position: step for position, step in steps.items() if isinstance(step, RequestStep)},
             faults={position: step for position, step in steps.items() if isinstance(step, FaultStep)},
         )
-        self._predecessors: list[_Subprogram] = []
-        self._odds = StepOdds({position: self._estimate_need(step) for position, step in steps.items()}, random)
-        self._misses_with_all_faults = 0
-        self._p_plain_faults = _P_PLAIN_FAULTS
+        self._predecessors: list[_Subprogram] = []  # the earlier shortest ones, to fall back on
+
+        probabilities_of_need = {position: self._estimate_need(step) for position, step in steps.items()}
+        self._odds = StepOdds(probabilities_of_need, random)
+        self._misses_with_all_faults = 0  # consecutive runs that omitted no fault, and yet did not fail
+        self._p_plain_faults = _P_PLAIN_FAULTS  # the probability of trying simpler kinds of faults
 
     @property
     def has_progressed(self) -> bool:
@@ -156,6 +158,7 @@ class _ProgramRemoval(Removal[_Batch, list[bool]]):
         return [self._assemble(subprogram) for subprogram in (self._shortest, *reversed(self._predecessors))]
 
     def propose(self) -> _Batch | None:
+        """Return the next run, which omits random steps of the shortest failing program. None if shrinking is done."""
         positions = self._shortest.positions
         # Of so few steps, the later simplification omits each one anyway.
         is_short_enough = self.has_progressed and len(positions) <= TYPICALLY_NEEDED
@@ -163,12 +166,14 @@ class _ProgramRemoval(Removal[_Batch, list[bool]]):
             return None
 
         if self._oracle.shares_runs:
+            # Each object of the run tries other requests, under the same faults.
             omissions = self._draw_request_omissions()
             faults = self._draw_faults()
         else:
             omissions = [self._draw_step_omission()]
             faults = _omit(self._shortest.faults, omissions[0])
 
+        # Sometimes also replace each fault by a simpler kind.
         if self._random.random() < self._p_plain_faults:
             for position, fault in faults.items():
                 faults[position] = replace(fault, kind=PLAINER.get(fault.kind, fault.kind))
@@ -180,8 +185,13 @@ class _ProgramRemoval(Removal[_Batch, list[bool]]):
     def learn(self, attempt: _Batch, outcome: list[bool]) -> None:
         """Learn from a run. ``outcome`` has for each of its programs whether it failed."""
         if attempt.has_simpler_faults:
-            self._p_plain_faults = _P_PLAIN_FAULTS if any(outcome) else self._p_plain_faults * _PLAIN_FAULTS_DECAY
+            # Try simpler faults less often while they do not reproduce the failure.
+            if any(outcome):
+                self._p_plain_faults = _P_PLAIN_FAULTS
+            else:
+                self._p_plain_faults *= _PLAIN_FAULTS_DECAY
         elif not attempt.omitted_faults:
+            # The programs that omit nothing measure how reliably the failure shows.
             results = zip(attempt.omissions, outcome, strict=True)
             self._odds.record_complete_runs([failed for omitted, failed in results if not omitted])
 
@@ -193,7 +203,11 @@ class _ProgramRemoval(Removal[_Batch, list[bool]]):
             self._learn_from_miss(attempt)
 
     def _learn_from_failures(self, batch: _Batch, outcome: Sequence[bool]) -> None:
-        """Update the odds of the omitted steps, and continue with the cheapest program that failed."""
+        """Learn from a run that reproduced the failure, and continue with its shortest program that failed.
+
+        If a program failed without some steps (a hit), these are less likely to be needed. If it passed (a miss), they
+        are more likely to be.
+        """
         self._misses_with_all_faults = 0
         self._odds.record_hit(batch.omitted_faults, _UNNEEDED_FAULT_FACTOR)
         for omitted, failed in zip(batch.omissions, outcome, strict=True):
@@ -202,13 +216,14 @@ class _ProgramRemoval(Removal[_Batch, list[bool]]):
             else:
                 self._odds.record_miss(omitted)
 
-        cheapest = min(compress(batch.subprograms, outcome), key=lambda subprogram: subprogram.cost)
+        failing = compress(batch.subprograms, outcome)
+        cheapest = min(failing, key=lambda subprogram: subprogram.cost)
         if cheapest.cost < self._shortest.cost:
             self._predecessors.append(self._shortest)
             self._shortest = cheapest
 
     def _learn_from_miss(self, batch: _Batch) -> None:
-        """Blame a run without the failure on what all of its programs omitted."""
+        """Learn from a run that did not reproduce the failure: the steps that all its programs omitted may be needed."""
         if not self._oracle.shares_runs:
             self._odds.record_miss(batch.omissions[0])
         elif batch.omitted_faults:
@@ -234,7 +249,11 @@ class _ProgramRemoval(Removal[_Batch, list[bool]]):
         return probability
 
     def _draw_request_omissions(self) -> list[frozenset[int]]:
-        """Draw the requests that each object omits. If there are few requests, each is also omitted alone."""
+        """Return for each program of the next run the positions of the requests that it omits.
+
+        The first programs omit nothing. If there is room, one program per request omits just that request. The rest
+        omit random sets.
+        """
         requests = self._shortest.requests
         omissions = [frozenset[int]()] * _COMPLETE_PER_RUN
         if len(omissions) + len(requests) <= _PROGRAMS_PER_RUN:
@@ -292,7 +311,11 @@ class _ProgramSimplification(Simplification[Program]):
         return _MAX_MISSES_IF_SHORT if len(case.steps) <= SHORT else _MAX_MISSES_IF_LONG
 
     def batches(self, case: Program, variants: Mapping[Hashable, Program]) -> list[list[Hashable]]:
-        """Let the variants with unchanged faults and server settings share a run. A spare cluster repeats that run."""
+        """Group the keys of the variants into runs.
+
+        Variants with the faults and server settings of ``case`` can share a run. Each other variant needs its own. The
+        shared run is listed again at the end, so that a spare cluster repeats it.
+        """
         shared: list[Hashable] = []
         single_runs: list[list[Hashable]] = []
         for key, variant in variants.items():
@@ -341,17 +364,20 @@ class ProgramShrinker:
             share = _HOPELESS_SHARE if looks_hopeless else _REMOVAL_SHARE
             return shrinker.runs >= max_runs or self.clock() >= began + seconds * share
 
+        # First remove steps, for a share of the time.
         shrinker = Shrinker(self.clusters, must_stop)
         shrinker.run_removal(removal)
         self.plays += shrinker.runs
         is_hopeless = not removal.has_progressed and self.clock() >= began + seconds * _HOPELESS_SHARE
 
+        # The shortest program may have failed by chance, so confirm it, and keep the longer ones in reserve.
         shortest = self._select_failing(removal.history, oracle)
         self.fallbacks = [shortest, *(longer for longer in removal.history if len(longer.steps) > len(shortest.steps))]
-        if is_hopeless or (self.plays >= max_runs and len(shortest.steps) > SHORT):
+        is_long_and_out_of_runs = self.plays >= max_runs and len(shortest.steps) > SHORT
+        if is_hopeless or is_long_and_out_of_runs:
             return shortest
 
-        # Later programs avoid the parts of this one, so an unneeded part is costly. Grant at least half of the time.
+        # Then simplify the remaining steps, for at least half of the time: the search will avoid whatever is left.
         return self.simplify(shortest, signature, deadline=max(began + seconds, self.clock() + seconds / 2))
 
     def simplify(self, program: Program, signature: FailureSignature, deadline: float) -> Program:
@@ -367,8 +393,10 @@ class ProgramShrinker:
     def _select_failing(self, shortest_first: Sequence[Program], oracle: _Oracle) -> Program:
         """Return the first program that fails once more, or else the last. The others may have failed by chance."""
         *attempts, original = shortest_first
-        if not oracle.shares_runs:  # a race hardly shows in one run, and the shortest program is worth more of them
-            attempts = attempts[:1] * _MAX_MISSES_OF_SHORTEST + attempts[1:]
+        if not oracle.shares_runs:
+            # A run is then a single try, in which a race hardly shows. So the shortest program gets several runs.
+            repeats_of_shortest = attempts[:1] * _MAX_MISSES_OF_SHORTEST
+            attempts = repeats_of_shortest + attempts[1:]
 
         with ThreadPoolExecutor(self.clusters) as threads:
             for start in range(0, len(attempts), self.clusters):
@@ -384,6 +412,7 @@ def merged(programs: Sequence[Program]) -> Program:
     faults = programs[0].faults
     sections_by_object = [_split_at_faults(program) for program in programs]
 
+    # A section has the requests between two faults. All objects finish a section before the next fault.
     steps: list[Step] = []
     for section in range(len(faults) + 1):
         for object_index, sections in enumerate(sections_by_object):

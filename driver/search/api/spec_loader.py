@@ -72,6 +72,7 @@ class RegistersApi(Api):
     separate = False
 
     def __init__(self, adapter: Adapter) -> None:
+        """Select the faults, requests and checks that the adapter's system supports."""
         adapter_hooks = hooks(adapter)
         needs_majority = CRASH_OF_MOST not in adapter_hooks.survives
         self.faults = {
@@ -79,11 +80,13 @@ class RegistersApi(Api):
             for name, weight in FAULT_WEIGHTS.items()
             if not (needs_majority and name in _FAULTS_OF_MAJORITY)
         }
-        self._reads_are_fresh = "register" not in adapter_hooks.promises  # else reads may be older than the last write
+        # An adapter declares a promise for registers only if it is a weaker one, under which reads may be stale.
+        self._reads_are_fresh = "register" not in adapter_hooks.promises
         self._topology: Topology | None = None
 
         client_class = adapter_hooks.client_class()
-        if not adapter_hooks.cas_creates or (client_class is not None and not hasattr(client_class, "cas")):
+        lacks_cas = client_class is not None and not hasattr(client_class, "cas")
+        if lacks_cas or not adapter_hooks.cas_creates:  # the model assumes that a cas can create a key
             self.requests = {name: kind for name, kind in self.requests.items() if name != "cas"}
 
     def options(self, settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -116,6 +119,7 @@ class RegistersApi(Api):
         """Return the arguments with a value, and with the expected value of a cas."""
         filled = {**arguments, "value": number}
         if "expect" in filled:
+            # The step only says whether the cas should expect the "right" value. -1 is never written.
             filled["expect"] = state.get(filled["key"]) if filled["expect"] == "right" else -1
         return filled
 
@@ -170,9 +174,10 @@ def find_api(name: str) -> Api | None:
         return None
 
     if is_file(name):
-        file = name if name.endswith(".py") else name.rpartition(":")[0]
+        file = name if name.endswith(".py") else name.rpartition(":")[0]  # FILE.py or FILE.py:CLASS
         declaration = getattr(load_module(Path(file), "system"), "API", None)
     else:
+        # The declaration is in the module "requests" next to the adapter.
         adapter_module = system_kind(name).load().__module__
         requests_module = f"{adapter_module.rpartition('.')[0]}.requests"
         exists = importlib.util.find_spec(requests_module) is not None

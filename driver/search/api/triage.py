@@ -69,7 +69,10 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         return finding
 
     def confirm(self) -> None:
-        """Find one object whose steps fail again. Known bugs that may explain the failure are run first."""
+        """Find one object whose steps fail again. Known bugs that may explain the failure are run first.
+
+        If none fails, raises Postponed to get another turn later, or Dismissed with the reason.
+        """
         suspects = self._isolate_objects()
         detected_known_bug = self._context.known_bugs.detect(self._failure.kind, self._meter, self._report_known_bug)
 
@@ -85,8 +88,10 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         if detected_known_bug:
             raise Dismissed(Dismissal.KNOWN_BUG)
 
+        # Only a "patient" turn has the full number of repeats, and even that yields to waiting candidates.
         was_cut_short = not self.turn.patient or self.turn.others_wait()
-        if was_cut_short and not (may_be_duplicate and self._failure.kind.harmless):
+        is_harmless_duplicate = may_be_duplicate and self._failure.kind.harmless
+        if was_cut_short and not is_harmless_duplicate:
             raise Postponed(self.candidate.case)
         if may_be_duplicate:
             self._dismiss_as_duplicate()
@@ -95,9 +100,13 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         self._dismiss_as_not_reproduced()
 
     def shrink(self) -> None:
-        """Shorten the program. In an impatient turn, a rare race or a program that stays long is postponed."""
+        """Shorten the failing program. Raises Dismissed if it turns out to be a duplicate, or an effect of load.
+
+        Unless the turn is patient, an expensive case raises Postponed, so that other candidates go first.
+        """
         repeats = self.finding.repeats
-        if not self.turn.patient and repeats.of > _RARE_AFTER_RUNS * self._meter.copies:
+        is_rare_race = repeats.of > _RARE_AFTER_RUNS * self._meter.copies
+        if is_rare_race and not self.turn.patient:
             self._postpone()
         self._context.say(
             f"confirmed: program {self.candidate.number} shows it again ({repeats} objects); making it short"
@@ -109,13 +118,17 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
 
         if self._has_earlier_cause(self._cause):
             self._generalize_earlier_causes(self._cause)
+            # The repeats avoid all earlier causes. So if the program still fails, its cause is new.
             if not self._reproduce([self._program]):
                 self._dismiss_as_duplicate()
         elif not failed_again and self._failure.kind in _KINDS_OF_OVERLOAD:
             self._dismiss_as_not_reproduced()
 
     def verify(self) -> None:
-        """Measure the rates of the short program and of a control. A race may have no conclusive control."""
+        """Measure how often the short program fails, and look for a control: a variant that lacks one part.
+
+        The control is added to the finding only if it clearly fails less often.
+        """
         program, control, omitted = self._find_control(self._program)
         log_folder = self.search.folder_of(self.candidate.number)
         tally, control_repeats = self._meter.compare(program, control, self._signature, log_folder)
@@ -132,11 +145,12 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         return [Symptoms(self.search.config.system, case=self._cause)]
 
     def signatures(self) -> list[Signature]:
-        """Return the known bugs that this server has, and that need a request which the control lacks."""
+        """Return the known bugs of this server that may be the same as the finding, the best match first."""
         cause = self._cause
         essential = self._essential_requests
 
         def is_relevant(known: Cause) -> bool:
+            """Whether a known bug may explain the finding, and uses a request without which the finding disappears."""
             if not known.covers(cause):
                 return False
             if not essential or essential & known.requests:
@@ -198,14 +212,17 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         program = self.candidate.case.program
         object_count = len(program.objects)
         failed_object = self._failure.object
-        named = [] if failed_object is None else [failed_object % object_count]  # a copy counts as its original
+        blamed_objects = (
+            [] if failed_object is None else [failed_object % object_count]
+        )  # a copy counts as its original
 
         if not self._api.separate and object_count > 1:
             # Objects disturb each other, so the failure may need the steps of all.
-            return [program.joined(), *(program.alone(index, copies=1) for index in named)]
+            return [program.joined(), *(program.alone(index, copies=1) for index in blamed_objects)]
 
-        suspects = named or list(range(object_count))
+        suspects = blamed_objects or list(range(object_count))
         if len(suspects) > 2 * self.turn.jobs:
+            # Trying each object would take long, so move the most probable one to the front.
             probable = self._bisect_objects(program)
             suspects.sort(key=lambda index: index not in probable)
         return [program.alone(index, self._meter.copies) for index in suspects]
@@ -218,11 +235,14 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
 
         suspects = range(len(program.objects))
         faster = with_plain_faults(self._api, program, once=True)
-        failing = next(filter(fails, [faster, program]), None)
+        failing = next((variant for variant in (faster, program) if fails(variant)), None)
+        if failing is None:
+            return suspects
 
-        while failing is not None and len(suspects) > 1:
+        while len(suspects) > 1:
             half = len(suspects) // 2
-            suspects = suspects[:half] if fails(failing.only(suspects[:half])) else suspects[half:]
+            first_half_fails = fails(failing.only(suspects[:half]))
+            suspects = suspects[:half] if first_half_fails else suspects[half:]
         return suspects
 
     def _report_known_bug(self, detection: Detection) -> None:
@@ -277,12 +297,14 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
             rounds *= _PATIENCE_FACTOR
 
         for round_number, suspect in product(range(rounds), suspects):
-            # Only the last third may avoid a cause by just an argument, with which that cause could still show.
+            # Early rounds remove whole requests of earlier causes. The last third may only change an argument, which
+            # keeps more of the program, at the risk that the earlier cause still shows.
             is_last_third = round_number >= rounds * 2 // 3
             variant = avoiding(api, suspect, causes, random, plain=0.0 if is_last_third else 1.0)
             # Two of three rounds wait after faults, because requests without a response weaken the model.
             variant = replace(variant, calm=round_number % 3 < 2)
 
+            # Simpler faults are faster. Try a single restart first, and plain restarts in every other round.
             if round_number == 0:
                 yield with_plain_faults(api, variant, once=True)
             yield with_plain_faults(api, variant) if round_number % 2 else variant
@@ -310,6 +332,7 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         return [*shorter, original] if self._failure.kind in _KINDS_OF_OVERLOAD else shorter
 
     def _adopt_first_that_fails(self, programs: Sequence[Program]) -> bool:
+        """Run the programs in turn, and continue with the first that shows the failure. Return whether one did."""
         for program in programs:
             tally = self._meter.measure(program, self._signature)
             if tally.failures:
@@ -318,7 +341,11 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         return False
 
     def _find_control(self, program: Program) -> tuple[Program, Program | None, str]:
-        """Return a program, its control, and what the control lacks. Unneeded parts are removed from both."""
+        """Look for a control: the program without one part, with which the failure disappears.
+
+        Return (program, control or None, the part that it lacks). If all tried variants still fail, the first of them
+        replaces the program.
+        """
         for _ in range(_CONTROL_ROUNDS):
             options = list(islice(controls_of(self._api, program), self.turn.jobs))
             results = self._meter.run_all([control for control, _omitted in options])
@@ -345,11 +372,13 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
                 causes[index] = replace(cause, odd=common_arguments, settings=common_settings)
 
     def _causes_to_avoid(self) -> list[Cause]:
-        """Return what later programs avoid. A long program has unneeded requests, which they should still draw."""
+        """Return the causes that later programs avoid, so that the search does not find this bug again."""
         cause = self._cause
         if not self._is_long:
             return [cause]
 
+        # A long program has unneeded requests, which the search should keep using. So prefer the exact causes of a
+        # known bug, or else only the requests without which the failure disappears.
         of_known_bug = self._context.known_bugs.causes_of(self.finding.known_as)
         essential = replace(cause, requests=self._essential_requests or cause.requests, settings=frozenset())
         return of_known_bug or [essential]

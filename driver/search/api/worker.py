@@ -176,6 +176,7 @@ class ApiWorker:
         return self._api.separate or all(failure.kind.harmless for failure in result.failures)
 
     def _start_cluster(self, program: Program) -> Nodes:
+        """Start a cluster without a monitor in a new folder, with the program's settings and number of nodes."""
         self.clusters += 1
         folder = RunFolder(self._folder / f"cluster-{self.clusters}")
         folder.path.mkdir(parents=True)
@@ -201,7 +202,7 @@ class ApiWorker:
     def _stop_cluster(self) -> None:
         """End the cluster. Its network is healed, and stays for the next one."""
         if self._nodes is not None:
-            self._nodes.isolate(set())
+            self._nodes.isolate(away=set())
         self._nodes = None
         self._cluster_cleanup.close()
 

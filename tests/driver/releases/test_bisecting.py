@@ -36,7 +36,7 @@ def played(tmp_path, monkeypatch):
         if version == "2.12.6":
             return {"outcome": BROKEN, "sentence": "no leader", "seconds": 1.0, "run": ""}
         has = tables.ordered([version, "2.12.5"])[1] == "2.12.5"
-        folder = RunFolder.create(store, f"reproduce-{one.of[0]}")
+        folder = RunFolder.create(store, f"reproduce-{one.scenario_and_side[0]}")
         return {
             "outcome": SHOWN if has else NOT,
             "sentence": "it was seen" if has else None,

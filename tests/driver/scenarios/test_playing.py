@@ -48,7 +48,7 @@ def _found(*loaded):
 
 def test_attempts_come_in_rounds_over_all_scenarios_and_both_versions():
     made = attempts(_found(_loaded("a"), _loaded("b", control=())), repeat=2, seed=5)
-    assert [(*one.of, one.version, one.seed) for one in made] == [
+    assert [(*one.scenario_and_side, one.version, one.seed) for one in made] == [
         ("a", AFFECTED, "etcd@1", 5),
         ("a", CONTROL, "etcd@2", 5),
         ("b", AFFECTED, "etcd@1", 5),
@@ -66,18 +66,18 @@ def test_as_many_as_asked_for_are_made_at_once_and_those_that_want_to_be_alone_a
 
     def play(one):
         with lock:
-            on.add(one.seed * 10 + hash(one.of))
-            most[one.of[0]] = max(most.get(one.of[0], 0), len(on))
-        if one.of[0] != "quiet":
+            on.add(one.seed * 10 + hash(one.scenario_and_side))
+            most[one.scenario_and_side[0]] = max(most.get(one.scenario_and_side[0], 0), len(on))
+        if one.scenario_and_side[0] != "quiet":
             both.wait()  # passes only if another is on at the same time
             both.wait()
         with lock:
-            on.discard(one.seed * 10 + hash(one.of))
+            on.discard(one.seed * 10 + hash(one.scenario_and_side))
         return _outcome(SHOWN)
 
     ended = [one for one, _ in play_all(wanted, 2, play, pytest.fail)]
     assert sorted(ended, key=wanted.index) == wanted
-    assert [one.of[0] for one in ended[-4:]] == ["quiet"] * 4
+    assert [one.scenario_and_side[0] for one in ended[-4:]] == ["quiet"] * 4
     assert most == {"a": 2, "b": 2, "quiet": 1}
 
 
@@ -170,11 +170,16 @@ def test_a_call_is_gone_on_with_where_it_was_interrupted(tmp_path, monkeypatch, 
     played = []
 
     def play_once(one, store, call):
-        played.append((*one.of, one.seed))
+        played.append((*one.scenario_and_side, one.seed))
         outcome = _outcome(SHOWN if one.side == AFFECTED else NOT)
-        folder = RunFolder.create(store, f"reproduce-{one.of[0]}")
+        folder = RunFolder.create(store, f"reproduce-{one.scenario_and_side[0]}")
         outcome["run"] = str(folder.path)
-        config = {"config": {"seed": f"{one.seed}"}, "scenario": one.of[0], "server": one.version, "call": call}
+        config = {
+            "config": {"seed": f"{one.seed}"},
+            "scenario": one.scenario_and_side[0],
+            "server": one.version,
+            "call": call,
+        }
         folder.save("config.json", {**config, "control": one.side == CONTROL})
         folder.save("results.json", {"scenario": outcome})
         if len(played) == 3:
@@ -197,9 +202,14 @@ def test_after_a_scenario_commands_take_the_run_that_shows_the_bug(tmp_path, mon
     runs = {}
 
     def play_once(one, store, call):
-        folder = runs[one.side] = RunFolder.create(store, f"reproduce-{one.of[0]}")
+        folder = runs[one.side] = RunFolder.create(store, f"reproduce-{one.scenario_and_side[0]}")
         outcome = _outcome(SHOWN if one.side == AFFECTED else NOT) | {"run": str(folder.path)}
-        config = {"config": {"seed": f"{one.seed}"}, "scenario": one.of[0], "server": one.version, "call": call}
+        config = {
+            "config": {"seed": f"{one.seed}"},
+            "scenario": one.scenario_and_side[0],
+            "server": one.version,
+            "call": call,
+        }
         folder.save("config.json", {**config, "control": one.side == CONTROL})
         folder.save("results.json", {"scenario": {**outcome, "title": "writers win"}})
         return outcome
