@@ -91,7 +91,7 @@ class RegisterWorkload(WithParameters):
                 _expected, new_value = call.value
                 last_seen[call.key] = new_value
             elif outcome is Outcome.OK or (outcome is Outcome.FAIL and result is not None):
-                last_seen[call.key] = result
+                last_seen[call.key] = result  # a failed cas reports the value that it found
 
         return Plan(call, learn)
 

@@ -223,7 +223,7 @@ class _ProgramRemoval(Removal[_Batch, list[bool]]):
             self._shortest = cheapest
 
     def _learn_from_miss(self, batch: _Batch) -> None:
-        """Learn from a run that did not reproduce the failure: the steps that all its programs omitted may be needed."""
+        """Learn from a run without the failure: the steps that all its programs omitted may be needed."""
         if not self._oracle.shares_runs:
             self._odds.record_miss(batch.omissions[0])
         elif batch.omitted_faults:

@@ -32,7 +32,7 @@ from raftmon.setup.errors import InputError
 
 LOOKS = ("info", "bt", "backtrace", "where", "print", "p", "x", "list", "ptype", "whatis", "disassemble")
 _IN_ALL_THREADS = re.compile(r"thread apply (all|\d+( \d+)*) +")
-_COMMAND = re.compile(r"(?P<name>[^\s/]+)(?P<format>/\w*)?(?P<of>\s.*)?", re.DOTALL)
+_COMMAND = re.compile(r"(?P<name>[^\s/]+)(?P<format>/\w*)?(?P<expression>\s.*)?", re.DOTALL)
 _EXPRESSION = re.compile(r"[\w \t.,:$*&@%/\[\]<>+-]*")
 
 
@@ -51,7 +51,7 @@ def check_gdb_command(command: str) -> None:
             "all; raftmon step in a terminal has all of gdb"
         )
 
-    expression = parts["of"] or ""
+    expression = parts["expression"] or ""
     if not _EXPRESSION.fullmatch(expression) or "++" in expression or "--" in expression:
         raise InputError(
             f"gdb's {name} may not call or assign anything on this page: leave out parentheses, quotes and equals "
@@ -86,11 +86,14 @@ def carry_out(session: StepSession, line: str) -> str | None:
 def _require_possible(session: StepSession, step: str) -> str:
     """Return the step. Raises InputError if this system cannot execute it."""
     network = session.network
-    if not network.stands and step.startswith((f"{DO} stand", BEAT)):
+    controls_timers = network.stands  # only etcd's network can force an election
+    delivers_single_messages = network.why_not is None
+
+    if not controls_timers and step.startswith((f"{DO} stand", BEAT)):
         raise InputError("here a node stands, and beats, when its own timer says so: go until it does")
-    if not network.stands and step.startswith((f"{DO} {ADD}", f"{DO} {REMOVE}")):
+    if not controls_timers and step.startswith((f"{DO} {ADD}", f"{DO} {REMOVE}")):
         raise InputError("members are changed by steps of etcd alone")
-    if network.why_not is not None and step.startswith((GIVE, AGAIN, LOSE)):
+    if not delivers_single_messages and step.startswith((GIVE, AGAIN, LOSE)):
         raise InputError(f"{network.why_not}; step goes on until the next one passes")
     return step
 
@@ -101,10 +104,13 @@ def commands_help() -> str:
 
 
 def _go(session: StepSession, words: list[str]) -> str | None:
+    """Handle ``go [DURATION]``: execute the file's remaining steps, or let the cluster run until something stops it."""
     if session.plan and not words:
         return session.walk()
+
     lasting_s = duration_s(" ".join(words), "go") if words else None
-    if lasting_s is None and not session.console.patient and not session.breaks:
+    user_can_interrupt = session.console.patient
+    if lasting_s is None and not user_can_interrupt and not session.breaks:
         raise InputError("nothing would stop it: write go 2s, or break MsgVote before")
     session.go(None if lasting_s is None else int(lasting_s * 1e9))
     return None
@@ -114,6 +120,7 @@ def _message_command(verb: str, word: str) -> Callable[[StepSession, list[str]],
     """Return the handler of a command such as ``drop 3``. ``word`` is the command, and ``verb`` that of its step."""
 
     def handle(session: StepSession, words: list[str]) -> str:
+        """Return the step for the message whose number the user typed. Raises InputError if it is impossible."""
         number = _parse_number(words, word)
         _require_possible(session, verb)
         in_flight = next((pending for pending in session.in_flight() if pending.number == number), None)
@@ -121,7 +128,7 @@ def _message_command(verb: str, word: str) -> Callable[[StepSession, list[str]],
         if name is None:
             raise InputError(f"there is no message {number}: look shows those in flight")
 
-        target = name.split()[1]
+        _source, target, *_ = name.split()
         if verb != LOSE and target not in session.world.alive():
             raise InputError(f"{target} is down, and nothing reaches it")
         if verb == AGAIN and in_flight is not None:
@@ -139,6 +146,7 @@ def _operation_command(what: str) -> Callable[[StepSession, list[str]], str]:
     most_values = 1 if what == "write" else 0
 
     def handle(session: StepSession, words: list[str]) -> str:
+        """Turn the words of ``write x 5 through n2`` or ``read x through n2`` into a step such as ``do write n2 5``."""
         values = words[:-2]
         ending = words[-2:]
         if values[:1] == [REGISTER]:  # the register's name is optional
@@ -180,6 +188,7 @@ def _parse_number(words: list[str], word: str) -> int:
 
 
 def _back(session: StepSession, words: list[str]) -> None:
+    """Handle ``back``, which undoes the last step, and ``back to N``."""
     steps = len(session.played.steps)
     if not words:
         session.back(max(0, steps - 1))
@@ -190,6 +199,7 @@ def _back(session: StepSession, words: list[str]) -> None:
 
 
 def _break(session: StepSession, words: list[str]) -> None:
+    """Handle ``break``: add a breakpoint, or remove all with ``off``. Then list the breakpoints."""
     if words == ["off"]:
         session.breaks.clear()
     elif words == [FAULT]:
@@ -206,6 +216,7 @@ def _break(session: StepSession, words: list[str]) -> None:
 
 
 def _look(session: StepSession, _words: list[str]) -> None:
+    """Handle ``look``: display the nodes, the messages in flight, and the file's next step."""
     for node in session.world.nodes():
         session.console.say(str(node))
     for pending in session.in_flight():
@@ -215,6 +226,7 @@ def _look(session: StepSession, _words: list[str]) -> None:
 
 
 def _gdb(session: StepSession, words: list[str]) -> None:
+    """Handle ``gdb NODE [COMMAND]``. A web page may only use commands that inspect the process."""
     if not words:
         raise InputError("gdb needs a node: gdb n1, or gdb n1 info threads")
     node = _parse_node(session, words[0])

@@ -100,7 +100,7 @@ class Terminal(Console):
         self._stop_requested = False
         return asked
 
-    def _on_interrupt(self, _number: int, _frame: FrameType | None) -> None:
+    def _on_interrupt(self, _scene_number: int, _frame: FrameType | None) -> None:
         if self._reading:
             raise KeyboardInterrupt
         self._stop_requested = True
@@ -123,13 +123,13 @@ class PageConsole(Console):
 
     def __init__(self, say: Callable[[str], None] = _SAY, patience_s: float | None = None) -> None:
         super().__init__(say)
-        self._patience_s = patience_s
-        self._opened_ns = 0
+        self._open_timeout_s = patience_s
+        self._initial_mtime_ns = 0
         self._folder: Path
         self._output: deque[str] = deque(maxlen=_MOST_LINES)
         self._commands: deque[str] = deque()
         self._read_offset = 0  # bytes
-        self._number = 0
+        self._scene_number = 0
         self._scene: dict[str, Any] = {}
         self._ended = False
 
@@ -137,9 +137,9 @@ class PageConsole(Console):
         """Read commands from the folder of this run from now on."""
         self._folder = folder
         (folder / TYPED).touch()
-        self._opened_ns = (folder / TYPED).stat().st_mtime_ns
+        self._initial_mtime_ns = (folder / TYPED).stat().st_mtime_ns
         with contextlib.suppress(ValueError):  # only the main thread receives Ctrl-C
-            signal.signal(signal.SIGINT, lambda _number, _frame: self.end())
+            signal.signal(signal.SIGINT, lambda _scene_number, _frame: self.end())
 
     def end(self) -> None:
         """End the session, even in the middle of a command. Can be called from any thread."""
@@ -150,15 +150,18 @@ class PageConsole(Console):
         (self._folder / SCENE).unlink(missing_ok=True)
 
     def ask(self) -> str | None:
+        """Wait for the next command from the web page. Return None if the session ends, or no page opens in time."""
         self._write_scene(waits=True)
         began_s = time.monotonic()
         while not self._ended:
             self._read_commands()
-            if self._patience_s is not None and time.monotonic() - began_s > self._patience_s:
-                if (self._folder / TYPED).stat().st_mtime_ns == self._opened_ns:  # the server of the page touches it
-                    self.say(f"the session ends: no page was opened within {self._patience_s:g} s")
+            if self._open_timeout_s is not None and time.monotonic() - began_s > self._open_timeout_s:
+                # The page's server touches the file of commands when a page is opened.
+                was_page_opened = (self._folder / TYPED).stat().st_mtime_ns != self._initial_mtime_ns
+                if not was_page_opened:
+                    self.say(f"the session ends: no page was opened within {self._open_timeout_s:g} s")
                     return None
-                self._patience_s = None
+                self._open_timeout_s = None
 
             while self._commands:
                 line = self._commands.popleft()
@@ -183,6 +186,7 @@ class PageConsole(Console):
         return asked or self._ended
 
     def _read_commands(self) -> None:
+        """Queue the complete lines that the page has appended to the file of commands since the last call."""
         with (self._folder / TYPED).open("rb") as typed:
             typed.seek(self._read_offset)
             complete_lines, newline, _ = typed.read().rpartition(b"\n")
@@ -190,7 +194,7 @@ class PageConsole(Console):
         self._commands += [line for line in complete_lines.decode(errors="replace").splitlines() if line.strip()]
 
     def _write_scene(self, *, waits: bool) -> None:
-        self._number += 1
-        scene = {**self._scene, "number": self._number, "waits": waits, "said": list(self._output)}
+        self._scene_number += 1
+        scene = {**self._scene, "number": self._scene_number, "waits": waits, "said": list(self._output)}
         with written_whole(self._folder / SCENE) as partial:
             partial.write_bytes(orjson.dumps(scene))

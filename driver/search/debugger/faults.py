@@ -67,14 +67,14 @@ class SessionFaults(FaultWorkers):
     ) -> None:
         self._announcements: list[str] = []
         super().__init__(target, planned, seed, self._announcements.append)
-        self._leader = leader
-        self._waiting: list[PlannedFault] = []
+        self._get_leader = leader
+        self._waiting: list[PlannedFault] = []  # not begun yet
         self._running: list[_RunningFault] = []
-        self._zero_ns = 0
-        self._hurried.set()  # a cluster that is stopped does not recover
+        self._zero_ns = 0  # the time from which the faults' start times count
+        self._hurried.set()  # do not wait for recovery after a fault, because a stopped cluster cannot recover
 
     def find_leader(self) -> LeaderSeen | None:
-        node = self._leader()
+        node = self._get_leader()
         return None if node is None else LeaderSeen(node, 0, WIRE)
 
     def begin(self, at_ns: int) -> None:
@@ -96,6 +96,7 @@ class SessionFaults(FaultWorkers):
     def act(self, now_ns: int, fired: str | None = None) -> list[str]:
         """End and begin the faults that are due, or that waited for trigger ``fired``. Describe each new one."""
         self._heal_all(now_ns)
+        # Each fault that begins appends its description to this list.
         self._announcements.clear()
         for planned in list(self._waiting):
             if self._is_due(planned, now_ns, fired):
@@ -111,9 +112,10 @@ class SessionFaults(FaultWorkers):
             return False
 
         needs_leader = fault_kind(planned.name, self._names).asks_for_leader(planned.options)
-        return not needs_leader or self._leader() is not None
+        return not needs_leader or self._get_leader() is not None
 
     def _begin_fault(self, planned: PlannedFault, now_ns: int) -> None:
+        """Inject a fault, record it, and note when it has to be healed."""
         fault = self.make(planned)
         record = FaultRecord(planned, hard=fault_kind(planned.name, self._names).hard)
         self.records.append(record)
@@ -148,6 +150,7 @@ def own_time(pauses: Sequence[tuple[int, int]]) -> Callable[[int], int]:
     paused_before = [0, *accumulate(end - begin for begin, end in pauses)]
 
     def to_own_time(time_ns: int) -> int:
+        """Return a time minus all pauses before it. ``paused_before[n]`` is the total length of the first n pauses."""
         pauses_begun = bisect_right(begins, time_ns)
         if not pauses_begun:
             return time_ns
@@ -175,6 +178,7 @@ def remove_pauses(folder: Path, pauses: Sequence[tuple[int, int]]) -> None:
     counters_file = folder / "monitor.json"
     if counters_file.exists():
         counters = convert_times(orjson.loads(counters_file.read_bytes()), convert)
+        # The monitor's freezes of the nodes were these pauses.
         counters["node_acts"] = [act for act in counters.get("node_acts", []) if act["what"] != "frozen"]
         with written_whole(counters_file) as partial:
             partial.write_bytes(orjson.dumps(counters, option=orjson.OPT_INDENT_2))
@@ -209,13 +213,14 @@ def _move_messages(path: Path, convert: Callable[[int], int]) -> int:
 
 
 def _move_packets(path: Path, convert: Callable[[int], int], offset_ns: int) -> None:
-    """Convert the time of each packet in place. The rest of the file stays the same."""
+    """Convert each packet's time in a pcapng file, in place. ``offset_ns`` is wall time minus monotonic time."""
     block_offset = 0
     with path.open("r+b") as packets:
         while len(header := packets.read(_BLOCK_HEADER.size)) == _BLOCK_HEADER.size:
             kind, length, _interface, high, low = _BLOCK_HEADER.unpack(header)
             if kind == _PACKET_BLOCK:
-                stamp = convert((high << 32 | low) - offset_ns) + offset_ns
+                wall_ns = high << 32 | low  # pcapng stores the time in two 32-bit halves
+                stamp = convert(wall_ns - offset_ns) + offset_ns
                 packets.seek(block_offset + _STAMP_AT)
                 packets.write(struct.pack("<II", stamp >> 32, stamp & 0xFFFFFFFF))
             block_offset += length

@@ -107,6 +107,7 @@ def plan_session(config: DebugConfig) -> DebugPlan:
 
 
 def _plan_faults(config: DebugConfig, nodes: tuple[str, ...], seed: str) -> list[PlannedFault]:
+    """Parse ``--fault`` into a schedule. Raises InputError for faults that the debugger does not support."""
     kind_of = partial(fault_kind, nodes=nodes)
     faults = plan_faults(config.faults, kind_of, _DURATION_S, seed=seed, random_from=random_faults())
     check_triggers(faults, nodes)
@@ -140,6 +141,7 @@ def run_session(plan: DebugPlan, console: Console, cluster: Cluster) -> Callable
     def pids_of(names: Iterable[str]) -> list[int]:
         return [pid for name in names for pid in cluster.processes(name)]
 
+    # The freezer stops nodes and clients between steps. Its callbacks read ``client_pids`` and ``faults`` only later.
     client_pids: list[int] = []
     freezer = Freezer(lambda: [*pids_of(nodes), *client_pids], lambda: pids_of(faults.paused))
     freezer.prepare()
@@ -161,6 +163,7 @@ def run_session(plan: DebugPlan, console: Console, cluster: Cluster) -> Callable
         _run_schedules(session, executor, history)
 
     def finish(folder: RunFolder, facts: RunFacts) -> None:
+        """Rewrite the times of the run's records and faults as if the cluster had never been stopped."""
         remove_pauses(folder.path, freezer.pauses)
         # The facts get no end, so that a time without operations does not count as an outage.
         facts.began_ns = session.began_ns
@@ -172,6 +175,7 @@ def run_session(plan: DebugPlan, console: Console, cluster: Cluster) -> Callable
 
 @contextlib.contextmanager
 def _open_console(console: Console, folder: RunFolder) -> Iterator[None]:
+    """Prepare a console, and its handling of Ctrl-C, for the length of a ``with`` block."""
     with contextlib.ExitStack() as stack:
         if isinstance(console, PageConsole):
             console.open(folder.path)

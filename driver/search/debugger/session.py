@@ -76,6 +76,7 @@ class StepSession:
 
         self._file_steps = tuple(plan)
         if network.why_not is not None:
+            # Single messages of this system cannot be controlled, so drop the file's steps that do that.
             possible = tuple(step for step in self._file_steps if not step.startswith((GIVE, AGAIN, LOSE)))
             if omitted := len(self._file_steps) - len(possible):
                 console.say(
@@ -95,14 +96,14 @@ class StepSession:
 
         self._steps_to_repeat: deque[str] = deque()  # steps to be repeated without a prompt
         self._expected_state: tuple[str, ...] | None = None  # messages and responses after these steps
-        self._walking = False  # executing the file's steps without a prompt
+        self._is_running_file = False  # executing the file's steps without a prompt
         self._reset()
 
     def _reset(self) -> None:
         """Forget the last schedule."""
         self._played: ScheduleResult | None = None
-        self._numbers: dict[int, int] = {}
-        self._names: dict[int, str] = {}
+        self._display_numbers: dict[int, int] = {}
+        self._names_by_number: dict[int, str] = {}
         self._shown_messages: set[int] = set()  # messages, by number
         self._shown_responses: set[int] = set()
         self._last_step = ""
@@ -113,22 +114,28 @@ class StepSession:
         self._came_at: list[int] = []  # how many steps there were when each message came
 
     def next(self, now: Situation) -> str | None:
-        begins = now.played is not self._played
+        """Return the schedule's next step, or None to end it.
+
+        Steps that are repeated or come from a running file follow at once. Otherwise the cluster is frozen while the
+        user chooses.
+        """
+        is_new_schedule = now.played is not self._played
         self.now = now
-        if begins:
+        if is_new_schedule:
             self._begin_schedule()
         self._record_last_step()
         self._update_faults()
 
-        next_is_known = bool(self._steps_to_repeat or (self._walking and self.plan))
+        next_is_known = bool(self._steps_to_repeat or (self._is_running_file and self.plan))
         if not next_is_known:
             self.time.freeze()  # commands take no time of the cluster
         self._add_checkpoint()
 
-        if begins:
+        if is_new_schedule:
             self._announce_schedule(is_frozen=not next_is_known)
         if next_is_known:
-            return self._remember_step((self._steps_to_repeat or self.plan).popleft())
+            known_steps = self._steps_to_repeat or self.plan
+            return self._remember_step(known_steps.popleft())
 
         self._show_stop()
         step = self._prompt_for_step()
@@ -159,6 +166,7 @@ class StepSession:
             self.faults.begin(self.time.now_ns())
 
     def _announce_schedule(self, *, is_frozen: bool) -> None:
+        """Tell the user which node is the leader, and whether steps are repeated or the cluster is stopped."""
         start = f"{self._first_leader} leads, everybody's log is alike"
         if count := len(self._steps_to_repeat):
             steps = "1 step is" if count == 1 else f"{count} steps are"
@@ -170,7 +178,8 @@ class StepSession:
         """Display whether the last step was executed."""
         self._note_arrivals()
         executed = len(self.played.steps)
-        if self._last_step and executed == self._shown_steps:
+        was_skipped = executed == self._shown_steps
+        if self._last_step and was_skipped:
             self.say(f"left out, as its message never came: {self._last_step}")
         elif self._last_step:
             self.say(f"step {executed}  {self._last_step}")
@@ -183,20 +192,25 @@ class StepSession:
 
     def _show_stop(self) -> None:
         """Display where the cluster has stopped, what is new, and whether ``back`` led to another state."""
-        if self._next_message_trigger and (message := self.world.disarm(self._next_message_trigger)):
-            self.say(f"stopped at {message}")
+        if self._next_message_trigger:
+            stopping_message = self.world.disarm(self._next_message_trigger)
+            if stopping_message:
+                self.say(f"stopped at {stopping_message}")
         self._next_message_trigger = ""
         self.print_new()
 
-        if self._expected_state is not None and (change := difference(self._expected_state, self._visible_state())):
-            self.more(f"not as it was: {change}")
+        if self._expected_state is not None:
+            change = difference(self._expected_state, self._visible_state())
+            if change:
+                self.more(f"not as it was: {change}")
         self._expected_state = None
 
     def _prompt_for_step(self) -> str | None:
         """Execute the user's commands until one gives a step. Return None if the schedule ends."""
-        self._walking = False
+        self._is_running_file = False
         self.leaving = False
 
+        # An earlier ``step N`` may have deliveries left, which need no prompt.
         step = self._next_message() if self._deliveries_left else None
         while step is None and not self.leaving:
             self.console.show(self.scene)
@@ -212,16 +226,25 @@ class StepSession:
 
     def _prepare_step(self, step: str) -> None:
         """Before the nodes continue, deliver the step's message. If that is impossible, stop at the next message."""
-        if self.network.why_not is not None:
+        if not self._controls_single_messages:
             self._next_message_trigger = self.world.arm(_ANYTHING)
-        elif (pending := self._find_in_flight(step.removeprefix(f"{GIVE} "))) is not None:
+            return
+
+        pending = self._find_in_flight(step.removeprefix(f"{GIVE} "))
+        if pending is not None:
             self.network.give_early(pending.message)
+
+    @property
+    def _controls_single_messages(self) -> bool:
+        """Whether messages are held until a step delivers them. Otherwise they pass by themselves."""
+        return self.network.why_not is None
 
     def steps(self, times: int) -> str | None:
         """Deliver ``times`` messages. Return the first step. None if there is none, or messages pass by themselves."""
-        if self.network.why_not is not None:
+        if not self._controls_single_messages:
             if self.plan:
                 return self.plan.popleft()
+            # Let the cluster run, and stop it at each message that is not a heartbeat.
             while times and self.go(_PASSES_NS, at=(_ANYTHING,)):
                 times -= 1
             return None
@@ -245,7 +268,8 @@ class StepSession:
             return None
 
         self._deliveries_left -= 1
-        oldest = min(deliverable, key=lambda pending: is_idle_heartbeat(pending.message))
+        interesting = [pending for pending in deliverable if not is_idle_heartbeat(pending.message)]
+        oldest = (interesting or deliverable)[0]
         return f"{GIVE} {oldest.name}"
 
     def _remember_step(self, step: str) -> str:
@@ -265,10 +289,10 @@ class StepSession:
 
     def leader(self) -> str:
         """Return the node that was the leader last, even if it is down now."""
-        leaders = dict(self.now.flight.leaders)
-        if self.network.why_not is not None:
-            leaders |= {node.name: node.term for node in self.world.nodes() if node.role == "leader"}
-        return max(leaders, key=leaders.__getitem__)
+        term_by_leader = dict(self.now.flight.leaders)
+        if not self._controls_single_messages:  # no messages are held, so use the recorded ones
+            term_by_leader |= {node.name: node.term for node in self.world.nodes() if node.role == "leader"}
+        return max(term_by_leader, key=lambda node: term_by_leader[node])
 
     def living_leader(self) -> str | None:
         """Return the node that was the leader last. None if it is down."""
@@ -302,8 +326,9 @@ class StepSession:
         for name, message in self.now.flight.waiting():
             if not self.network.arrives(message):
                 continue
-            number = self._numbers.setdefault(message.message, len(self._numbers) + 1)
-            self._names[number] = name
+            # The user sees small numbers, from 1, instead of the monitor's.
+            number = self._display_numbers.setdefault(message.message, len(self._display_numbers) + 1)
+            self._names_by_number[number] = name
             messages.append(NumberedMessage(number, name, message))
         return messages
 
@@ -312,7 +337,7 @@ class StepSession:
 
     def name_of(self, number: int) -> str | None:
         """Return the name of the message with this number, even if it was delivered. None if there is none."""
-        return self._names.get(number)
+        return self._names_by_number.get(number)
 
     def print_new(self) -> None:
         """Display the messages and responses that are new since the last call."""
@@ -344,12 +369,13 @@ class StepSession:
 
     def walk(self) -> str | None:
         """Execute all remaining steps of the file. Return the first one, or None if there is none."""
-        self._walking = True
+        self._is_running_file = True
         return self.plan.popleft() if self.plan else None
 
     def save(self, file: str) -> None:
         """Write the steps so far as a scenario file. Raises InputError if that is impossible."""
         steps_with_effects = self._make_repeatable(self.played.steps, self.played.trace, self._visible_state()).steps
+        # A file assumes that n1 is the first leader, so rename the nodes.
         steps = swap_leader((step for step, _ in steps_with_effects), self._first_leader, _FIRST)
         trace = swap_leader((effect for _, effect in steps_with_effects), self._first_leader, _FIRST)
         self.world.keep(list(zip(steps, trace, strict=True)), file)
@@ -362,7 +388,8 @@ class StepSession:
         if number > len(steps):
             raise InputError(f"there were {len(steps)} steps so far; back to 0 is the beginning")
 
-        moment = self._checkpoints.get(number)  # there is none in the middle of what go delivered
+        # The state at that step is kept to compare the repetition with. Steps in the middle of a ``go`` have none.
+        moment = self._checkpoints.get(number)
         state = () if moment is None else moment.state
         repetition = self._make_repeatable(steps[:number], trace[:number], state)
         self._steps_to_repeat = deque(step for step, _effect in repetition.steps)
@@ -372,7 +399,7 @@ class StepSession:
         steps_left = min(checkpoint.steps_left for step, checkpoint in self._checkpoints.items() if step <= number)
         self.plan = deque(self._file_steps[len(self._file_steps) - steps_left :])
 
-        self.leaving = True
+        self.leaving = True  # ends this schedule; the next one begins with the repeated steps
 
     def _make_repeatable(self, steps: Sequence[str], trace: Sequence[str], there: Sequence[str]) -> RepeatableSteps:
         """Return the steps that an executor can repeat."""
@@ -387,8 +414,10 @@ class StepSession:
 
     def go(self, lasting_ns: int | None = None, at: Sequence[str] = ()) -> bool:
         """Deliver all messages until a breakpoint, a trigger in ``at`` or a timeout. Return whether a trigger fired."""
+        # Each armed trigger is a rule of the monitor that freezes the nodes. ``arm`` returns the rule's name.
         breakpoints = [self.world.arm(trigger) for trigger in (*self.breaks, *at) if trigger != FAULT]
-        fault_triggers = {self.world.arm(trigger): trigger for trigger in (self.faults.triggers if self.faults else ())}
+        pending_triggers = self.faults.triggers if self.faults else []
+        fault_triggers = {self.world.arm(trigger): trigger for trigger in pending_triggers}
         until_ns = None if lasting_ns is None else self.time.now_ns() + lasting_ns
 
         self.network.stops()  # discards earlier stops
@@ -421,8 +450,11 @@ class StepSession:
             self.say(f"fault  {sentence}")
         return bool(begun)
 
-    def _deliver(self, until_ns: int | None, waited: dict[str, str]) -> Stop | None:
-        """Deliver all messages. Return the rule that stopped the nodes, or None. ``waited`` are triggers of faults."""
+    def _deliver(self, until_ns: int | None, fault_triggers: dict[str, str]) -> Stop | None:
+        """Deliver all messages until a breakpoint fires, and return that stop. None if anything else ends the run.
+
+        ``fault_triggers`` maps names of rules to triggers. Such a rule begins a fault, and is not a breakpoint.
+        """
         flight = self.now.flight
         while True:
             flight.add(self.network.new())
@@ -430,11 +462,12 @@ class StepSession:
 
             fired = None
             for stop in self.network.stops():
-                if stop.stopped not in waited:
+                if stop.stopped not in fault_triggers:
                     return stop
-                fired = waited.pop(stop.stopped)
+                fired = fault_triggers.pop(stop.stopped)
                 self.world.disarm(stop.stopped)
-                self.time.freeze()  # the rule stopped them, and this lets them go on as if it had not
+                # The rule has stopped the nodes. Let the freezer take over that stop, and resume them.
+                self.time.freeze()
                 self.time.thaw()
 
             if self._update_faults(fired) and FAULT in self.breaks:
@@ -442,11 +475,16 @@ class StepSession:
             if self.console.stop_asked() or (until_ns is not None and self.time.now_ns() >= until_ns):
                 return None
 
-            waiting = flight.waiting()
-            self.network.give_all([message for _, message in waiting])
-            for name, message in waiting:
-                flight.take(name)
-                if not is_idle_heartbeat(message):
-                    self.played.steps.append(f"{GIVE} {name}")
-                    self.played.trace.append("")
+            self._deliver_waiting_messages()
             self.network.wait(_LOOK_S)
+
+    def _deliver_waiting_messages(self) -> None:
+        """Deliver all messages in flight, and record each as a step, except idle heartbeats."""
+        flight = self.now.flight
+        waiting = flight.waiting()
+        self.network.give_all([message for _, message in waiting])
+        for name, message in waiting:
+            flight.take(name)
+            if not is_idle_heartbeat(message):
+                self.played.steps.append(f"{GIVE} {name}")
+                self.played.trace.append("")  # its effect is unknown

@@ -72,22 +72,26 @@ class SteppedSystem(SteppedNetwork):
         try:
             self._taken = TakenMessages(cluster.folder.control_socket, "step", group)
         except InputError as error:
+            # The monitor cannot hold this system's messages. Keep the reason, and let them pass.
             self.why_not = str(error)
             self._taken = TakenMessages(cluster.folder.control_socket, "step", takes=False)
+
         self._clients = AdapterClients(cluster)
         self.clients = self._clients.pid
         self._lost: set[int] = set()
-        self._given: deque[int] = deque()
-        self._marks = 0
-        self._wrote_s = 0.0  # when entries were last on their way
+        self._delivered_numbers: deque[int] = deque()
+        self._marker_count = 0
+        self._last_entries_at_s = 0.0  # when entries were last on their way
 
     def _new(self) -> list[TakenMessage]:
+        """Return the newly held messages. Note when entries were last sent, and any leader of a newer term."""
         messages = super()._new()
         for message in messages:
             if message.entries:
-                self._wrote_s = time.monotonic()
+                self._last_entries_at_s = time.monotonic()
             if message.kind in LEADER_KINDS and message.term > self.start.term:
-                self.start = Start(message.source, message.term, max(message.index + message.entries, self.start.index))
+                last_index = max(message.index + message.entries, self.start.index)
+                self.start = Start(leader=message.source, term=message.term, index=last_index)
         return messages
 
     def give(self, message: TakenMessage) -> None:
@@ -97,21 +101,29 @@ class SteppedSystem(SteppedNetwork):
             self.give_all([message])
 
     def give_all(self, messages: Iterable[TakenMessage]) -> None:
-        if numbers := [message.message for message in messages if self.arrives(message)]:
+        """Deliver those of the messages whose connections still exist, in one request to the monitor."""
+        numbers = [message.message for message in messages if self.arrives(message)]
+        if numbers:
             self._monitor.give(*numbers, keep=True)
 
+        for number in numbers:
+            is_first_delivery = self._waiting.pop(number, None) is not None
+            if is_first_delivery:
+                self._delivered_numbers.append(number)
+
         # The monitor keeps delivered messages so that they can be copied. Release the oldest ones.
-        self._given += [number for number in numbers if self._waiting.pop(number, None) is not None]
-        if len(self._given) > _COPIED:
-            self._monitor.lose(*(self._given.popleft() for _ in range(len(self._given) - _COPIED)))
+        excess = len(self._delivered_numbers) - _COPIED
+        if excess > 0:
+            oldest = [self._delivered_numbers.popleft() for _ in range(excess)]
+            self._monitor.lose(*oldest)
 
     def arrives(self, message: TakenMessage) -> bool:
         return message.message not in self._lost
 
     def kill(self, node: str) -> None:
-        """See ``ControlledNetwork``. Messages in flight from and to the node are lost with its connections."""
+        """Crash a node. Messages in flight from and to it are lost with its connections."""
         self._crash(node)
-        self.new()
+        self.new()  # collects the last messages
         lost = [number for number, message in self._waiting.items() if node in (message.source, message.target)]
         for number in lost:
             del self._waiting[number]
@@ -123,24 +135,27 @@ class SteppedSystem(SteppedNetwork):
         return self._clients.ask(f, node, key, value)
 
     def converge(self) -> None:
-        """See ``ControlledNetwork``. Returns after a write was acknowledged and no more entries are sent."""
+        """Restart crashed nodes, and deliver messages until a write is acknowledged and no more entries are sent."""
         self._restart_down_nodes()
         deadline = time.monotonic() + _CONVERGE_S
         while time.monotonic() < deadline:
-            self._marks += 1
-            mark = self.ask("write", self.nodes[self._marks % len(self.nodes)], _MARK, self._marks)
+            self._marker_count += 1
+            node = self.nodes[self._marker_count % len(self.nodes)]  # each attempt uses the next node
+            mark = self.ask("write", node, _MARK, self._marker_count)
             self._deliver_until(mark.poll, self.ask_again_s)
-            self._wrote_s = max(self._wrote_s, time.monotonic())
+            self._last_entries_at_s = max(self._last_entries_at_s, time.monotonic())
 
             if mark.outcome is Outcome.OK and self._deliver_until(self._is_calm, self.ask_again_s):
-                seen = self._cluster.find_leader()
-                if seen is not None and (self.why_not is not None or seen.node != self.start.leader):
-                    self.start = Start(seen.node, seen.term, self.start.index)
+                # Held messages normally reveal the leader. Correct that if none are held, or if it is outdated.
+                leader = self._cluster.find_leader()
+                holds_no_messages = self.why_not is not None
+                if leader is not None and (holds_no_messages or leader.node != self.start.leader):
+                    self.start = Start(leader.node, leader.term, self.start.index)
                 return
         raise RaftmonError(f"no write was acknowledged within {_CONVERGE_S:g} s, or the nodes never had done with it")
 
     def _is_calm(self) -> bool:
-        return time.monotonic() - self._wrote_s > _CALM_S
+        return time.monotonic() - self._last_entries_at_s > _CALM_S
 
 
 _ANSWER_S = 60.0
@@ -178,6 +193,8 @@ class DebugTarget:
         message = next((trigger["message"] for trigger in self._monitor.triggers() if trigger["name"] == name), "")
         with contextlib.suppress(InputError):  # it fired, and is gone
             self._monitor.remove(name)
+
+        # The monitor writes "MsgVote n1->n2 ...", and the debugger displays "n1->n2 MsgVote ...".
         kind, _, rest = str(message).partition(" ")
         link, _, numbers = rest.partition(" ")
         return f"{link} {kind} {numbers}".strip()
@@ -201,15 +218,14 @@ class DebugTarget:
         except subprocess.TimeoutExpired as error:
             raise InputError(f"gdb did not end within {_ANSWER_S:g} s") from error
         finally:
-            self._freezer.hold()
+            self._freezer.hold()  # gdb may have let the node continue
 
     def keep(self, steps: list[tuple[str, str]], file: str) -> None:
         """Write a scenario file of (step, effect) pairs. Raises InputError if that is impossible."""
         target = Path(file)
         cluster_options = self._cluster.options
-        searched_system(
-            self._cluster.system, cluster_options.codecs
-        )  # raises InputError if the steps could not be replayed
+        # This raises InputError if the system's steps cannot be replayed.
+        searched_system(self._cluster.system, cluster_options.codecs)
         check_scenario_file(target)
 
         schedule = ScheduleResult(steps=[step for step, _ in steps], trace=[effect for _, effect in steps])

@@ -39,7 +39,7 @@ class _ForcedElections:
     """Translates the terms of a session into those that arise if each election is forced by a step ``do stand``."""
 
     def __init__(self) -> None:
-        self._terms = {0: 0}
+        self._translated_terms = {0: 0}
         self._newest_term = 0
         self._forced_candidate = ""  # until its first request for votes
 
@@ -49,25 +49,32 @@ class _ForcedElections:
         self._forced_candidate = candidate
 
     def missing_steps(self, messages: str) -> list[tuple[str, str]]:
-        """Return a step, without an effect, for each election in these messages that a node began by itself."""
+        """Return a step ``do stand NODE`` for each new election in these messages that a node's own timer began.
+
+        Steps are pairs with an empty effect. Each new election's term is mapped to the term that it has if forced.
+        """
         steps = []
         for candidate, term in _ELECTION.findall(messages):
-            if int(term) in self._terms:
+            if int(term) in self._translated_terms:
                 continue
             if candidate != self._forced_candidate:
                 self.force(candidate)
                 steps.append((f"{_STAND}{candidate}", ""))
-            self._terms[int(term)] = self._newest_term
+            self._translated_terms[int(term)] = self._newest_term
             self._forced_candidate = ""
         return steps
 
     def translate(self, text: str) -> str:
         """Return the text with translated terms."""
-        return _TERM.sub(lambda term: str(self._terms.get(int(term[0]), term[0])), text)
+        return _TERM.sub(lambda term: str(self._translated_terms.get(int(term[0]), term[0])), text)
 
 
 def make_repeatable(steps: Sequence[str], trace: Sequence[str], there: Sequence[str] = ()) -> RepeatableSteps:
-    """Convert steps for an executor that forces every election. ``there`` are the messages in flight at the end."""
+    """Convert a session's steps so that a replay does not depend on the nodes' timers.
+
+    Each election that began by itself gets a step that forces it, and terms are renumbered to match. ``trace`` has the
+    effect of each step, and ``there`` the messages in flight at the end.
+    """
     elections = _ForcedElections()
     converted: list[tuple[str, str]] = []
 
@@ -130,6 +137,7 @@ def draw_diagram(came: Sequence[str], came_at: Sequence[int], steps: Sequence[st
         in_flight[name].append(arrow)
         first_arrows.setdefault(name, arrow)
 
+    # A step on a message ends its arrow, and a copy gets a second arrow. Every other step is a mark.
     marks = []
     for number, step in enumerate(steps, 1):
         verb, _, name = step.partition(" ")
@@ -138,9 +146,10 @@ def draw_diagram(came: Sequence[str], came_at: Sequence[int], steps: Sequence[st
         elif verb in _FATES and in_flight[name]:
             in_flight[name].popleft().update(ended=number, fate=_FATES[verb])
         elif verb not in _FATES:
-            nodes = [word for word in step.split() if word[0] == "n" and word[1:].isdecimal()]
+            nodes = [word for word in step.split() if re.fullmatch(r"n\d+", word)]
             marks.append({"at": number, "node": nodes[0] if nodes else "", "text": step.removeprefix("do ")})
 
+    # Hide periodic messages that no step has touched.
     visible = [arrow for arrow in arrows if arrow["ended"] is not None or not comes_anyway(arrow["name"])]
     return {"arrows": visible, "marks": marks}
 
@@ -187,13 +196,14 @@ def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[No
         contextlib.closing(open_store(folder / "messages.sqlite")) as record,
     ):
         states = cluster_now(record)
-        # If the groups are only two kinds of connections, show each node once, by its newest message.
+        # ZooKeeper's elections appear as a second group. Show each of its nodes once, by the newest message.
         is_one_cluster = states.keys() == _ONE_CLUSTER
         newest_group = dict(record.execute(_LATEST)) if is_one_cluster else {}
 
         for group, state in states.items():
             for name, node in sorted(state["nodes"].items()):
-                if not group.startswith(groups) or newest_group.get(name, group) != group:
+                is_outdated = newest_group.get(name, group) != group
+                if is_outdated or not group.startswith(groups):
                     continue
 
                 vote = record.execute(_VOTE, (name, node["term"], group, is_one_cluster)).fetchone()

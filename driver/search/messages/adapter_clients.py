@@ -21,6 +21,7 @@ class AdapterClients:
     """The process of the clients, on the first client host. Freeze ``pid`` to stop its clocks."""
 
     def __init__(self, cluster: Cluster) -> None:
+        """Start the clients' process, and send it the cluster's description. Both directions use JSON lines."""
         host = cluster.topology.clients[0].name
         folder = cluster.folder.path / "clients"
         folder.mkdir(exist_ok=True)
@@ -63,6 +64,7 @@ class AdapterClients:
         except BlockingIOError:
             pass
 
+        # The last piece is an incomplete line, or empty.
         *lines, self._unparsed = self._unparsed.split(b"\n")
         for line in lines:
             answer = orjson.loads(line)
@@ -90,6 +92,7 @@ class _AdapterOperation(PendingOperation):
         self._number = number
 
     def poll(self) -> bool:
+        """Take the response if it has arrived. Return whether the operation has ended."""
         if not self.ended and (answer := self._clients.answer(self._number)) is not None:
             self.return_ns = time.monotonic_ns()
             self.outcome = Outcome(answer["outcome"])

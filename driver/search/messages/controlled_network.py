@@ -149,10 +149,10 @@ class ControlledNetwork:
         self._monitor = cluster.monitor
         self._injector = FaultInjector(cluster)
         self.nodes = cluster.topology.node_names()
-        self.on_disk = not (cluster.folder.path / "nodes").is_symlink()  # see ``nodes_in_memory``
+        self.on_disk = not (cluster.folder.path / "nodes").is_symlink()  # a link leads to a folder in memory
         self._down: set[str] = set()
-        self._waiting: dict[int, TakenMessage] = {}  # what has not arrived yet, in order
-        self.start = Start(self.nodes[0], 0, 0)
+        self._waiting: dict[int, TakenMessage] = {}  # undelivered messages by number, the oldest first
+        self.start = Start(leader=self.nodes[0], term=0, index=0)
 
     def pids(self) -> set[int]:
         """Return the processes that a step may wake: the nodes', the monitor's and the clients'."""
@@ -233,19 +233,26 @@ class ControlledNetwork:
             reads = self._await_responses([self.ask("read", node, key, None) for node in self.nodes])
             answered = [read for read in reads if read.outcome is Outcome.OK]
             silent = ", ".join(read.node for read in reads if read.outcome is not Outcome.OK)
-            if not silent and len({read.value for read in reads}) == 1:
+            all_agree = not silent and len({read.value for read in reads}) == 1
+            if all_agree:
                 return reads
 
             # A late write may have come between the reads of one round, so a single one proves nothing.
             if time.monotonic() > deadline and rounds >= _ROUNDS:
-                if answered and not (silent and self.needs_all):
+                lacks_required_node = bool(silent) and self.needs_all
+                if answered and not lacks_required_node:
                     return answered
                 raise RaftmonError(f"{silent} answered no read within {self.answer_s:g} s")
 
     def _await_responses(self, reads: list[PendingOperation], within_s: float | None = None) -> list[PendingOperation]:
         """Return the reads once all have a response, or after ``within_s`` (default: ``ask_again_s``)."""
         within_s = self.ask_again_s if within_s is None else within_s
-        self._deliver_until(lambda: all([read.poll() for read in reads]), within_s)  # noqa: C419 - all are polled
+
+        def poll_all() -> bool:
+            have_ended = [read.poll() for read in reads]  # a list, so that no read is skipped
+            return all(have_ended)
+
+        self._deliver_until(poll_all, within_s)
         for read in reads:
             read.close()
         return reads
@@ -271,6 +278,7 @@ class ControlledNetwork:
             self._waiting.clear()
 
     def _restart_down_nodes(self) -> list[str]:
+        """Start the nodes that are down, and return their names."""
         started = sorted(self._down)
         self._down.clear()
         for node in started:
@@ -280,7 +288,7 @@ class ControlledNetwork:
     def _deliver_until(
         self, done: Callable[[], bool], within_s: float, note: Callable[[TakenMessage], None] = lambda _one: None
     ) -> bool:
-        """Deliver all messages until ``done()``. Return False after ``within_s`` without it."""
+        """Deliver all messages until ``done()``, and show each to ``note``. Return False after ``within_s``."""
         deadline = time.monotonic() + within_s
         while True:
             messages = self._new()

@@ -125,17 +125,20 @@ class RecordedSteps:
 
     def __init__(self, steps: Iterable[str], *, alike: bool = False) -> None:
         self._steps: Iterator[str] = iter(steps)
-        self._alike = alike
+        self._accepts_similar_messages = alike
 
     def next(self, now: Situation) -> str | None:
+        """Return the next recorded step, or None at the end. If allowed, a similar message replaces a missing one."""
         step = next(self._steps, None)
-        if step is None or not self._alike:
+        if step is None or not self._accepts_similar_messages:
             return step
 
         verb, _, message = step.partition(" ")
         if verb in (GIVE, LOSE):
             return f"{verb} {now.flight.similar_waiting(message)}"
-        return f"{verb} {now.flight.similar_delivered(message)}" if verb == AGAIN else step
+        if verb == AGAIN:
+            return f"{verb} {now.flight.similar_delivered(message)}"
+        return step
 
 
 class ScheduleExecutor:
@@ -147,9 +150,9 @@ class ScheduleExecutor:
     def __init__(self, network: ControlledNetwork, prefix: str = "s", *, local_reads: bool = False) -> None:
         self.nodes = network.nodes
         self._network = network
-        self._prefix = prefix
+        self._key_prefix = prefix
         self._local_reads = local_reads
-        self._number = 0
+        self._schedule_count = 0
         self.played = ScheduleResult()
         self._quiescence = QuiescenceWatcher(on_disk=network.on_disk)
         self._quiescence.watch(network.pids())
@@ -163,9 +166,11 @@ class ScheduleExecutor:
         """Run a schedule, make all logs equal again, and check the results. Raises RaftmonError if that fails."""
         result = ScheduleResult(began_ns=time.monotonic_ns())
         self.played = result
-        self._number += 1
-        key = f"{self._prefix}{self._number}"
-        self._quiescence.watch()
+        self._schedule_count += 1
+        key = (
+            f"{self._key_prefix}{self._schedule_count}"  # an unused key makes the schedule independent of earlier ones
+        )
+        self._quiescence.watch()  # the nodes may have new threads
         self._clear_late_messages()
 
         deaths = self._execute_steps(chooser, most_steps, result, key)
@@ -179,7 +184,7 @@ class ScheduleExecutor:
         if deaths or any(step.startswith(KILL) for step in result.steps):
             self._quiescence.watch(self._network.pids())  # restarted nodes have new processes
 
-        result.ends = self._network.ends(key)
+        result.ends = self._network.ends(key)  # a final read through each node
         self._check(result, deaths)
 
         now_ns = time.monotonic_ns()
@@ -202,6 +207,7 @@ class ScheduleExecutor:
                     break
                 self._execute_step(step, flight, result, key)
         except RaftmonError:
+            # If a node has crashed, the error is a finding. Its process ends a moment after its connections.
             deaths = until(self._network.deaths, _DIES_S, _LOOK_S)
             if not deaths:
                 raise
@@ -215,6 +221,7 @@ class ScheduleExecutor:
             result.wrong = deaths[0]
             return
 
+        # Local reads may be stale, so only the final ones are checked.
         requests = [request for request in result.asked if not (self._local_reads and request.f == "read")]
         history = [*requests, *result.ends]
         result.wrong = _check_history(history)
@@ -228,9 +235,10 @@ class ScheduleExecutor:
         try:
             self._network.converge()
         except RaftmonError:
-            if not (deaths := until(self._network.deaths, _DIES_S, _LOOK_S)):
+            deaths = until(self._network.deaths, _DIES_S, _LOOK_S)
+            if not deaths:
                 raise
-            self._network.converge()
+            self._network.converge()  # restarts the crashed nodes
             return deaths
         return []
 
@@ -239,10 +247,12 @@ class ScheduleExecutor:
         for _ in range(_LATE_ROUNDS):
             start = self._network.start
             late = InFlightMessages(RelativeNames(start.term, start.index), beats=self._network.beats)
-            if not self._settle(late):
+            late_names = self._settle(late)
+            if not late_names:
                 return
 
             if self._network.beats:
+                # Such a network takes messages out of TCP streams, in which a gap would block what follows.
                 for _, message in late.waiting():
                     self._network.give(message)
             elif self._network.start != start:  # a late proposal has made the leader's log longer
@@ -252,9 +262,12 @@ class ScheduleExecutor:
 
     def _execute_step(self, step: str, flight: InFlightMessages, result: ScheduleResult, key: str) -> None:
         """Perform a step, and add its consequences to the result. An impossible step is only counted."""
-        is_copy = step.startswith(f"{AGAIN} ") and result.has_delivered(step.partition(" ")[2])
+        verb, _, message_name = step.partition(" ")
+        is_copy = verb == AGAIN and result.has_delivered(message_name)
+        needs_crashed_node = bool(_required_nodes(step) & flight.down)
+
         result.steps.append(step)  # before its execution, because the step may crash a node
-        if _required_nodes(step) & flight.down or not self._perform(step, flight, result, key):
+        if needs_crashed_node or not self._perform(step, flight, result, key):
             result.steps.pop()
             result.missed += 1
             return
@@ -296,6 +309,7 @@ class ScheduleExecutor:
         """Deliver a message, deliver it again, or lose it. Return False if there is no message of this name."""
         message = flight.delivered(name) if verb == AGAIN else flight.take(name)
         if message is None and verb != AGAIN and self._network.beats:
+            # The nodes run on their own timers, so the message may still come.
             timeout_s = _BEAT_S if "MsgHeartbeat " in name else _SETTLED_S
             message = self._await_message(flight, name, timeout_s)
         if message is None:
@@ -389,10 +403,12 @@ def _has_stale_read(requests: Sequence[PendingOperation]) -> bool:
     def values_before(request: PendingOperation) -> set[int | None]:
         return {None, *(other.value for other in successes if other.precedes(request))}
 
-    for read in successes:
+    reads = [request for request in successes if request.f == "read"]
+    for read in reads:
+        # Look for this order: the read's value was seen, then another value was seen, then the read began.
         for newer in successes:
             replaces_value = newer.value not in (None, read.value) and read.value in values_before(newer)
-            if read.f == "read" and replaces_value and newer.precedes(read):
+            if replaces_value and newer.precedes(read):
                 return True
     return False
 

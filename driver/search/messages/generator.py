@@ -65,18 +65,26 @@ def drawn_program(random: Random, nodes: Sequence[str], leader: str) -> Program:
             if random.random() < probability:
                 program.append((instruction, leader))
 
+        # Another node starts an election, and is the presumed leader of the next round.
         leader = random.choice([node for node in nodes if node != leader])
         program.append(("stand", leader))
         if random.random() < _HEAL_AFTER_ELECTION:
             program.append((HEAL, leader))
 
-    for share, begin, end in ((_CRASHES, KILL, START), (_MEMBERS, ADD, REMOVE)):
-        if random.random() < share:
-            node = random.choice(nodes)
-            begin_index = random.randrange(len(program))
-            program.insert(begin_index, (begin, node))
-            program.insert(random.randint(begin_index + 1, len(program)), (end, node))
+    if random.random() < _CRASHES:
+        _insert_pair(program, KILL, START, random, nodes)
+    if random.random() < _MEMBERS:
+        _insert_pair(program, ADD, REMOVE, random, nodes)
     return program
+
+
+def _insert_pair(program: Program, begin: str, end: str, random: Random, nodes: Sequence[str]) -> None:
+    """Insert two instructions for one random node at random positions, ``begin`` before ``end``."""
+    node = random.choice(nodes)
+    begin_index = random.randrange(len(program))
+    program.insert(begin_index, (begin, node))
+    end_index = random.randint(begin_index + 1, len(program))
+    program.insert(end_index, (end, node))
 
 
 def _draw_reads(random: Random, nodes: Sequence[str]) -> Program:
@@ -135,10 +143,14 @@ class PctScheduler:
     """Chooses steps by priority. Equal programs, draws and seeds lead to equal choices if the same messages arrive."""
 
     def __init__(self, program: Program, nodes: Sequence[str], draw: ScheduleParameters, random: Random) -> None:
+        """Draw a priority for each source of steps ("thread"), and the steps at which a priority drops.
+
+        The threads are the channels between nodes, the clients' program, and the copied or delayed messages.
+        """
         self._program = deque(program)
-        self._copies = deque[str]()
+        self._deferred_steps = deque[str]()
         self._nodes = nodes
-        self._draw = draw
+        self._parameters = draw
         self._random = random
 
         # Each link has two channels. The one with a star carries etcd's appends.
@@ -151,22 +163,27 @@ class PctScheduler:
         self._lowest_priority = -1.0
         self._step = 0
         self._idle_rounds = 0
-        self._beats: deque[str] = deque()
+        self._pending_heartbeats: deque[str] = deque()
         self._overtaken: set[str] = set()
         self._crashed = False
         self._copies_outlast_clients = random.random() < _LATE  # copies come even when every client has its answer
 
     def next(self, now: Situation) -> str | None:
-        """Return the next step. None if the program is over and no client can get another response."""
+        """Return the next step, from the ready thread with the highest priority. None if the schedule is over.
+
+        A thread is a source of steps: a channel with messages, the clients' program, or copied and delayed messages.
+        """
+        # These two instructions only change priorities, and are not steps.
         while self._next_instruction() in (DEAF, HEAL):
             self._change_priorities(*self._program.popleft())
 
         if self._crashed:
             return None
-        if self._draw.crashes and not now.waiting and now.flight.majority_lost_entry(len(self._nodes)):
+        # If a majority no longer has a committed entry, a crash of the leader exposes the loss.
+        if self._parameters.crashes and not now.waiting and now.flight.majority_lost_entry(len(self._nodes)):
             return self._crash_leader(now)
 
-        has_late_copies = self._copies and self._copies_outlast_clients
+        has_late_copies = self._deferred_steps and self._copies_outlast_clients
         if not (self._program or now.waiting or has_late_copies):
             return None  # whatever else is on its way is late, and lost
 
@@ -175,7 +192,7 @@ class PctScheduler:
         awaits_response = self._next_instruction() == AWAIT and now.waiting and bool(next_messages)
         if self._program and not awaits_response:
             ready.append(_PROGRAM)
-        if self._copies:
+        if self._deferred_steps:
             ready.append(_COPIES)
         if not ready:
             return self._let_time_pass(now)
@@ -184,7 +201,7 @@ class PctScheduler:
         if thread == _PROGRAM:
             return self._continue_program(now)
         if thread == _COPIES:
-            step = self._copies.popleft()
+            step = self._deferred_steps.popleft()
             _verb, _, message = step.partition(" ")
             self._overtaken.discard(message)
             return step
@@ -213,10 +230,15 @@ class PctScheduler:
 
     def _read_would_be_retried(self, now: Situation) -> bool:
         """Whether waiting has an effect that no copy has: a node repeats its request for a read."""
-        return not self._draw.copies and any(request.f == "read" and not request.ended for request in now.played.asked)
+        return not self._parameters.copies and any(
+            request.f == "read" and not request.ended for request in now.played.asked
+        )
 
     def _choose_thread(self, ready: list[str]) -> str:
-        """Return the ready thread with the highest priority. At a change point, that thread first gets the lowest."""
+        """Return the ready thread with the highest priority.
+
+        At a few steps that were drawn in advance, that thread drops to the lowest priority, and the next one is chosen.
+        """
         thread = max(ready, key=self._priorities.__getitem__)
         if self._step in self._change_points:
             self._lowest_priority -= 1
@@ -228,30 +250,38 @@ class PctScheduler:
     def _draw_delivery(self, name: str, now: Situation) -> str | None:
         """Return the step that delivers or loses a message. The message may also be put off, or come again later."""
         _source, _target, kind, *_numbers = name.split(" ")
-        if self._draw.late and self._random.random() < self._draw.late:
+        if self._chance(self._parameters.late):
+            # Put the message aside, so that later ones overtake it, and choose another step.
             self._overtaken.add(name)
-            self._copies.append(f"{GIVE} {name}")
+            self._deferred_steps.append(f"{GIVE} {name}")
             return self.next(now)
-        if self._draw.losses and self._random.random() < self._draw.losses:
+        if self._chance(self._parameters.losses):
             return f"{LOSE} {name}"
-        if self._draw.copies and kind not in self._draw.never and self._random.random() < self._draw.copies:
-            self._copies.append(f"{AGAIN} {name}")
+
+        may_be_copied = kind not in self._parameters.never
+        if may_be_copied and self._chance(self._parameters.copies):
+            self._deferred_steps.append(f"{AGAIN} {name}")
         return f"{GIVE} {name}"
+
+    def _chance(self, probability: float) -> bool:
+        """Return True with this probability. If it is 0, no random number is used up."""
+        return probability > 0 and self._random.random() < probability
 
     def _let_time_pass(self, now: Situation) -> str | None:
         """Return a step that lets time pass: a wait, or a leader's next heartbeat. None after a few rounds."""
-        if self._draw.timers:
+        if self._parameters.timers:  # the nodes send heartbeats by themselves
             self._idle_rounds += 1
             return WAIT if self._idle_rounds <= _WAITS else None
 
-        if not self._beats:
+        if not self._pending_heartbeats:
             if self._idle_rounds >= _BEATS:
                 return None
             self._idle_rounds += 1
+            # Queue a heartbeat from each leader to each other node, the link with the highest priority first.
             pairs = [(leader, node) for leader in now.flight.leaders for node in self._nodes if node != leader]
             pairs.sort(key=lambda pair: -self._priorities["->".join(pair)])
-            self._beats.extend(f"{BEAT} {leader} {node}" for leader, node in pairs)
-        return self._beats.popleft()
+            self._pending_heartbeats.extend(f"{BEAT} {leader} {node}" for leader, node in pairs)
+        return self._pending_heartbeats.popleft()
 
     def _change_priorities(self, instruction: str, node: str) -> None:
         """Draw new priorities for HEAL. For DEAF, give the channels to ``node`` the lowest ones."""
@@ -260,8 +290,10 @@ class PctScheduler:
             return
 
         self._lowest_priority -= 1
-        incoming = [name for name in self._threads if name.rstrip("*").endswith(f">{node}")]
-        self._priorities.update({name: self._lowest_priority - self._random.random() / 2 for name in incoming})
+        for channel in self._threads:  # such as "n1->n2" or "n1->n2*"
+            if channel.rstrip("*").endswith(f">{node}"):
+                # The random part orders these channels among themselves.
+                self._priorities[channel] = self._lowest_priority - self._random.random() / 2
 
 
 _CHANGES = (1, 2, 3, 4)
@@ -309,10 +341,11 @@ class ScheduleGenerator:
     draw: ScheduleParameters
 
     def fresh(self) -> GeneratedSchedule:
-        """Return a new schedule."""
+        """Return a new schedule: a random program, with random parameters for the order of its messages."""
         random = self.random
         copies_share = self.draw.copies
         program = self._program()
+        # If copies are enabled, a schedule copies no message, the configured share, or all.
         copies = random.choice((0.0, copies_share, 1.0)) if copies_share else 0.0
         draw = replace(self.draw, changes=random.choice(_CHANGES), copies=copies)
         return GeneratedSchedule(tuple(program), draw, random.randrange(_SEEDS))
@@ -331,6 +364,7 @@ class ScheduleGenerator:
             # Remove as much as other mutations insert, or schedules would only grow.
             del program[index : index + random.randint(1, _LONGEST_PIECE)]
         else:
+            # Insert a piece of the other schedule, or of a new random program.
             source = list(other.program) if mutation == "lend" and other is not None else self._program()
             first = random.randrange(len(source))
             program[index:index] = source[first : first + random.randint(1, _LONGEST_PIECE)]

@@ -61,11 +61,17 @@ def abstract(nodes: Iterable[ObservedNode], kinds: Iterable[str], faults: Iterab
     """Return a hash of the state. It is the same for states that differ only in the names of the nodes."""
     nodes = list(nodes)
     terms = sorted({node.term for node in nodes}, reverse=True)
-    commit = max((node.commit for node in nodes), default=0)
-    match = max((node.match for node in nodes), default=0)
+    highest_commit = max((node.commit for node in nodes), default=0)
+    highest_match = max((node.match for node in nodes), default=0)
 
+    # Reduce each node to its role, the rank of its term, and roughly how far it lags. Sorting removes its identity.
     parts = sorted(
-        (node.role, terms.index(node.term), _classify_lag(node.commit, commit), _classify_lag(node.match, match))
+        (
+            node.role,
+            terms.index(node.term),
+            _classify_lag(node.commit, highest_commit),
+            _classify_lag(node.match, highest_match),
+        )
         for node in nodes
     )
     text = repr((parts, sorted(set(kinds)), sorted(set(faults))))
@@ -79,7 +85,11 @@ def mark(record: sqlite3.Connection) -> Mark:
 
 
 def states_since(record: sqlite3.Connection, since: Mark, faults: Sequence[ActiveFault] = ()) -> set[str]:
-    """Return the hashes of all states of the cluster after ``since``. ``faults`` are those active at that time."""
+    """Return the hashes of all states of the cluster after ``since``. ``faults`` are those active at that time.
+
+    Each recorded change of a node gives one state. It consists of the nodes of that Raft group, the rare kinds of
+    messages just before the change, and the active faults.
+    """
     placeholders = ", ".join("?" * len(STEADY_KINDS))
     rare_messages = record.execute(
         f"SELECT time_ns, kind FROM messages WHERE rowid > ? AND kind NOT IN ({placeholders}) ORDER BY time_ns",
@@ -142,6 +152,7 @@ class WireStates:
         else:
             role = "follower"
 
+        # Only appends and their responses reveal how long the sender's log is.
         match = message.index + message.entries if message.kind in _LOGS else before.match
         self._nodes[message.source] = ObservedNode(role, message.term, max(before.commit, message.commit), match)
 
@@ -171,7 +182,7 @@ class InFlightMessages:
 
     def __init__(self, names: RelativeNames, *, beats: bool = False) -> None:
         self._names = names
-        self._beats = beats
+        self._keeps_heartbeats = beats
         self.came: list[str] = []
         self.channels: dict[str, deque[str]] = {}
         self._waiting: dict[str, deque[TakenMessage]] = {}
@@ -192,27 +203,37 @@ class InFlightMessages:
             if message.target in self.down:
                 continue
 
-            if message.kind in ("MsgApp", "MsgHeartbeat") and message.term:
-                self.leaders[message.source] = message.term
-            if message.kind == "MsgAppResp" and message.index:
-                self._acknowledged[message.source] = message.index
-                self._highest_acknowledged[message.source] = max(
-                    self._highest_acknowledged.get(message.source, 0), message.index
-                )
-
-            channel = channel_of(message)
-            if message.kind in _TIMERS and not self._beats:
-                # A leader repeats the context of a waiting read with every tick.
-                if not message.context or (channel, message.context, message.term) in self._seen_reads:
-                    continue
-                self._seen_reads.add((channel, message.context, message.term))
+            self._track_sender(message)
+            if self._skip_heartbeat(message):
+                continue
 
             name = self._names.of(message)
-            self.channels.setdefault(channel, deque()).append(name)
+            self.channels.setdefault(channel_of(message), deque()).append(name)
             self._waiting.setdefault(name, deque()).append(message)
             names.append(name)
         self.came += names
         return names
+
+    def _track_sender(self, message: TakenMessage) -> None:
+        """Note the term in which the sender is the leader, or the log index that it acknowledges as a follower."""
+        sender = message.source
+        if message.kind in ("MsgApp", "MsgHeartbeat") and message.term:
+            self.leaders[sender] = message.term
+        if message.kind == "MsgAppResp" and message.index:
+            self._acknowledged[sender] = message.index
+            self._highest_acknowledged[sender] = max(self._highest_acknowledged.get(sender, 0), message.index)
+
+    def _skip_heartbeat(self, message: TakenMessage) -> bool:
+        """Whether a message is a periodic heartbeat that schedules ignore. The first one for each read is kept."""
+        if self._keeps_heartbeats or message.kind not in _TIMERS:
+            return False
+
+        # The context identifies a read that waits for confirmation. The leader repeats it with every heartbeat.
+        read = (channel_of(message), message.context, message.term)
+        if not message.context or read in self._seen_reads:
+            return True
+        self._seen_reads.add(read)
+        return False
 
     def state(self) -> str:
         """Return the hash of the current state (``WireStates.now``)."""
@@ -236,9 +257,10 @@ class InFlightMessages:
     def is_late(self, message: TakenMessage) -> bool:
         """Whether a newer message of the channel was delivered before. Must be called once for each delivery."""
         channel = channel_of(message)
-        newest = max(self._newest.get(channel, message.message), message.message)
-        self._newest[channel] = newest
-        return message.message < newest
+        number = message.message  # ascends in the order of sending
+        newest_delivered = max(self._newest.get(channel, number), number)
+        self._newest[channel] = newest_delivered
+        return number < newest_delivered
 
     def crashed(self, node: str) -> None:
         """Drop all waiting and new messages to a node, until ``started`` is called."""
@@ -275,13 +297,15 @@ class InFlightMessages:
 
     def majority_lost_entry(self, nodes: int) -> bool:
         """Whether a majority had an entry that, by the followers' last responses, a majority no longer has."""
-        followers = nodes // 2  # that make a majority with the leader
+        followers_needed = nodes // 2  # that make a majority with the leader
         highest_indexes = sorted(self._highest_acknowledged.values(), reverse=True)
-        if len(highest_indexes) < followers:
+        if len(highest_indexes) < followers_needed:
             return False
 
-        committed = highest_indexes[followers - 1]
-        return sum(index >= committed for index in self._acknowledged.values()) < followers
+        # The highest index that enough followers have ever acknowledged was committed.
+        committed = highest_indexes[followers_needed - 1]
+        followers_still_having_it = sum(index >= committed for index in self._acknowledged.values())
+        return followers_still_having_it < followers_needed
 
 
 def _find_similar(name: str, names: Sequence[str]) -> str:

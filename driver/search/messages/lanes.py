@@ -38,7 +38,10 @@ class Lanes(abc.ABC):
         self._errors: list[Exception] = []
 
     def run(self) -> ClusterResult:
-        """Return the sum of all lanes, also after Ctrl-C. If no cluster gave a result, raise the first error."""
+        """Run the parallel searches ("lanes"), and return the sum of their results, also after Ctrl-C.
+
+        If none of them has a result, the first error is raised.
+        """
         lanes: list[Future[ClusterResult | None]] = []
         with ThreadPoolExecutor(_MOST_LANES) as threads:
             try:
@@ -100,6 +103,7 @@ class LocalLanes(Lanes):
         self._request.stop.abort()
 
     def _run_lane(self, number: int) -> ClusterResult | None:
+        """Run one of the parallel searches, with its own seed. Return its result, or None if its cluster failed."""
         request = replace(self._request, seed=self._request.seed + number)
         has_other_lanes = self._pool.size > 1
         prefix = f"seed {request.seed}: " if has_other_lanes else ""
@@ -112,7 +116,8 @@ class LocalLanes(Lanes):
             total = self._pool.execute(request, say)
             self._replace_broken_clusters(request, total, say)
         except (RaftmonError, OSError) as error:
-            if not isinstance(error, RaftmonError) and not is_full(error):
+            is_expected = isinstance(error, RaftmonError) or is_full(error)  # a full disk
+            if not is_expected:
                 raise
             if total is not None:  # what the earlier clusters showed must not be lost
                 total.stopped = str(error)
@@ -162,6 +167,7 @@ class DaskLanes(Lanes):
         return time.monotonic() - self._began_s
 
     def _run_lane(self, number: int) -> ClusterResult | None:
+        """Search in short turns until the time is over. Return their sum, or None if no turn gave a result."""
         turns: list[ClusterResult] = []
         with contextlib.suppress(CancelledError):
             while self._elapsed_s() < self._request.seconds and len(self._errors) <= _TOLERATED_DASK_ERRORS:

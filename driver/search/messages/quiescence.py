@@ -47,11 +47,14 @@ class QuiescenceWatcher:
 
     def __init__(self, *, on_disk: bool = True) -> None:
         self._pids: Collection[int] = ()
-        self._stat_files: dict[tuple[int, str], int] = {}
-        self._own_schedstat = -1
+        self._stat_files: dict[tuple[int, str], int] = {}  # (pid, thread) -> descriptor of its /proc/.../stat
+        self._own_schedstat = -1  # a file descriptor, if the fast check is possible
         self._careful_checks_left = 0
-        if not on_disk and len(os.sched_getaffinity(0)) == 1:  # as for all processes that it started
-            with contextlib.suppress(OSError):  # a kernel that does not count
+
+        # If all processes share one CPU and never wait for a disk, the scheduler's statistics show when they are idle.
+        has_one_cpu = len(os.sched_getaffinity(0)) == 1  # the nodes inherit this
+        if has_one_cpu and not on_disk:
+            with contextlib.suppress(OSError):  # the kernel may not keep these statistics
                 self._own_schedstat = os.open("/proc/thread-self/schedstat", os.O_RDONLY | os.O_CLOEXEC)
                 give_way()
 
@@ -79,9 +82,9 @@ class QuiescenceWatcher:
         return True
 
     def _no_thread_ran(self) -> bool:
-        """Whether no thread used the CPU while this one slept. If other processes did, each thread is checked.
+        """Whether the watched processes are idle, because they used no CPU time while this thread slept.
 
-        It sleeps twice. Interrupts may fill one sleep, and leave no time for a thread that is ready.
+        All share one CPU, so a thread with work would have run. Interrupts may fill one sleep, so there are two.
         """
         used_ns = self._used_ns()
         waited_ns, turns = self._read_schedstat()
@@ -93,7 +96,9 @@ class QuiescenceWatcher:
             # Without a new turn, this thread never left the CPU, so no other thread had a chance.
             if turns == turns_before or self._used_ns() != used_ns:
                 return False
-            if waited_ns > waited_before_ns:  # on an idle CPU the wait would be exactly 0
+            # If this thread had to wait for the CPU, a foreign process had it, and may have kept a watched thread from
+            # running. The next few calls then also read the state of each thread.
+            if waited_ns > waited_before_ns:
                 self._careful_checks_left = _CAREFUL_CHECKS
 
         if self._careful_checks_left:

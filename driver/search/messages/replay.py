@@ -91,6 +91,7 @@ def steps_again(
     if finding is not None and output is not None:
         write_scenario_file(finding.scenario, output)
 
+    # The most frequent trace counts as the usual one.
     traces = [run.trace for run in result.replays]
     usual = max(traces, key=traces.count)
     unusual = [trace for trace in traces if trace != usual]
@@ -108,7 +109,9 @@ def steps_again(
 
 def _describe_difference(usual: list[tuple[str, str]], other: list[tuple[str, str]]) -> str:
     """Describe where two lists of (step, effect) first differ."""
-    for number, ((step, effect), (other_step, other_effect)) in enumerate(zip(usual, other, strict=False), 1):
+    for number, (usual_pair, other_pair) in enumerate(zip(usual, other, strict=False), start=1):
+        step, effect = usual_pair
+        other_step, other_effect = other_pair
         if step != other_step or effect != other_effect:
             return f"step {number}, {step}: {effect or 'nothing'}; else, {other_step}: {other_effect or 'nothing'}"
     return f"{len(usual)} steps, else {len(other)}"

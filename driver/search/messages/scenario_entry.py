@@ -32,18 +32,18 @@ def repeat_steps(stage: Stage, steps: str | Iterable[str], times: int) -> Iterab
     system = searched_system(stage.inner.system, stage.inner.options.codecs)
     parsed_steps = parse_steps(steps, stage.nodes)
     network = system.take(stage.inner)
-    player = ScheduleExecutor(network, local_reads=has_local_reads(stage.inner.adapter))
-    broken = new_violations(stage.inner.folder.path)
+    executor = ScheduleExecutor(network, local_reads=has_local_reads(stage.inner.adapter))
+    read_new_violations = new_violations(stage.inner.folder.path)
     history = EventWriter(stage.inner.folder.history)
 
     try:
         for number in range(times):
-            result = check_wire(player.play(RecordedSteps(parsed_steps)), broken)
+            result = check_wire(executor.play(RecordedSteps(parsed_steps)), read_new_violations)
             write_history(history, result, number * _PROCESSES_PER_RUN)
             yield result
     finally:
         history.close()
-        player.close()
+        executor.close()
         network.close()
 
 

@@ -76,7 +76,7 @@ class MessageSearch(Search[Schedule, ScheduleResult]):
         self._new_violations = new_violations
 
         system = searched_system(request.subject.system, request.subject.codecs)
-        self.repeats = system.again
+        self.repeats = system.again  # how often a failure is repeated to confirm it
         random = Random(request.seed)
         parameters = ScheduleParameters(
             copies=request.copies,
@@ -163,7 +163,8 @@ class MessageSearch(Search[Schedule, ScheduleResult]):
         totals.seconds = trial.after_s
         totals.orders = len(self._order_hashes)
         failed_checker = "register" if result.wrong else ""
-        totals.new += self._guide.learn(trial.case, result.states, trial.after_s, failed_checker, cost_s=result.seconds)
+        new_states = self._guide.learn(trial.case, result.states, trial.after_s, failed_checker, cost_s=result.seconds)
+        totals.new += new_states
 
         if result.wrong is None:
             return None
@@ -179,6 +180,7 @@ class MessageSearch(Search[Schedule, ScheduleResult]):
         if violation is None:
             return []
 
+        # Blame the last schedule that began before the violation.
         for result in reversed(self._recent):
             if result.began_ns <= violation.time_ns:
                 result.record_violation(violation)
@@ -206,6 +208,7 @@ class MessageSearch(Search[Schedule, ScheduleResult]):
         return violations[0]
 
     def _make_candidate(self, result: ScheduleResult) -> ScheduleCandidate:
+        """Return a failed schedule as a candidate for a finding, with its exact steps for repeating it."""
         assert result.wrong is not None
         return Candidate(
             number=self.request.earlier_schedules + self._totals.schedules,
@@ -289,8 +292,9 @@ class ScheduleTriage(Triage[Schedule, ScheduleResult]):
         """Run a part of the steps. If it fails, it becomes the finding. Return the steps that took place, or None."""
         schedule = FixedSchedule(steps, self._checks_wire)
         result = self.search.execute(schedule)
-        if result.wrong is None and _count_requests(steps) < _count_requests(self.finding.result.steps):
-            # Without a request, the later messages have other numbers.
+        omits_request = _count_requests(steps) < _count_requests(self.finding.result.steps)
+        if result.wrong is None and omits_request:
+            # Later messages then have other indexes than the steps name. Try again, and accept similar messages.
             result = self.search.execute(replace(schedule, alike=True))
         if result.wrong is None:
             return None

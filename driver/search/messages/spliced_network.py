@@ -37,9 +37,9 @@ class SplicedNetwork(ControlledNetwork):
         super().__init__(cluster)
         self._taken = TakenMessages(cluster.folder.control_socket, "search", self.groups, in_order=True)
         self._clients = AdapterClients(cluster)
-        self._marks = 0
-        self._seen = ""
-        self._roles = {name: name for name in self.nodes}  # a node's name in the schedule -> its real name
+        self._marker_count = 0
+        self._last_log_summary = ""
+        self._real_names = {name: name for name in self.nodes}  # a node's name in the schedule -> its real name
 
     def close(self) -> None:
         """Drop the messages in flight, and let all others pass again."""
@@ -48,7 +48,7 @@ class SplicedNetwork(ControlledNetwork):
         super().close()
 
     def new(self) -> list[TakenMessage]:
-        names = {node: name for name, node in self._roles.items()}
+        names = {node: name for name, node in self._real_names.items()}
         return [replace(message, source=names[message.source], target=names[message.target]) for message in self._new()]
 
     def give(self, message: TakenMessage) -> None:
@@ -56,35 +56,38 @@ class SplicedNetwork(ControlledNetwork):
         self._waiting.pop(message.message, None)
 
     def kill(self, node: str) -> None:
-        """See ``ControlledNetwork``. Messages in flight from the node are lost."""
-        dead = self._roles[node]
+        """Crash a node, given by its name in the schedule. Its messages in flight are lost."""
+        dead = self._real_names[node]
         self._crash(dead)
-        self._new()
-        for number in [number for number, message in self._waiting.items() if message.source == dead]:
+        self._new()  # collects its last messages
+        lost_numbers = [number for number, message in self._waiting.items() if message.source == dead]
+        for number in lost_numbers:
             del self._waiting[number]
 
     def revive(self, node: str) -> None:
-        super().revive(self._roles[node])
+        super().revive(self._real_names[node])
 
     def ask(self, f: str, node: str, key: str, value: int | None) -> PendingOperation:
-        return self._begin_operation(self._roles[node], node, f, key, value)
+        return self._begin_operation(self._real_names[node], node, f, key, value)
 
     def _begin_operation(self, node: str, name: str, f: str, key: str, value: int | None) -> PendingOperation:
         """Begin an operation through ``node``, which has the name ``name`` in the schedule."""
         return self._clients.ask(f, node, key, value, name=name)
 
     def converge(self) -> None:
-        """See ``ControlledNetwork``. Messages in flight are delivered, because TCP needs seconds to repair a gap.
+        """Bring the cluster to a leader and equal logs, by delivering all messages and replicating one more write.
 
-        The surviving nodes elect a leader and serve before a crashed node returns, because it might become the leader
-        again.
+        Messages are not dropped, because TCP needs seconds to repair a gap. The surviving nodes elect a leader before a
+        crashed node returns, because that node might otherwise become the leader again.
         """
         if self._down:
             self._replicate_marker([node for node in self.nodes if node not in self._down])
             self._restart_down_nodes()
         start = self._replicate_marker(list(self.nodes))
+
         # The leader becomes n1 of the next schedule.
-        self._roles = dict(zip(self.nodes, sorted(self.nodes, key=lambda node: node != start.leader), strict=True))
+        leader_first = sorted(self.nodes, key=lambda node: node != start.leader)
+        self._real_names = dict(zip(self.nodes, leader_first, strict=True))
         self.start = replace(start, leader=self.nodes[0])
 
     def _replicate_marker(self, nodes: list[str]) -> Start:
@@ -96,23 +99,28 @@ class SplicedNetwork(ControlledNetwork):
                     return start
             time.sleep(_LOOK_S)
         raise RaftmonError(
-            f"no leader of {', '.join(nodes)} had the same log as all within {CONVERGE_S:g} s: {self._seen}"
+            f"no leader of {', '.join(nodes)} had the same log as all within {CONVERGE_S:g} s: {self._last_log_summary}"
         )
 
     def _try_marker(self, nodes: list[str]) -> Start | None:
-        """Make one attempt of ``_replicate_marker``, through the next node. Return None if it fails."""
+        """Write a marker through the next node in turn, and deliver messages until all ``nodes`` have equal logs.
+
+        Return the leader with its term and last index, or None if the write fails or the logs stay unequal.
+        """
         logs = _LogLengths()
-        self._marks += 1
-        node = nodes[self._marks % len(nodes)]
-        mark = self._begin_operation(node, node, "write", MARK, self._marks)
+        self._marker_count += 1
+        node = nodes[self._marker_count % len(nodes)]
+        mark = self._begin_operation(node, node, "write", MARK, self._marker_count)
 
         try:
-            answered = self._deliver_until(mark.poll, self.ask_again_s, logs.note) and mark.outcome is Outcome.OK
+            has_response = self._deliver_until(mark.poll, self.ask_again_s, logs.note)
         finally:
             mark.close()
-        if answered and self._deliver_until(lambda: logs.same(nodes), self.ask_again_s, logs.note):
+
+        is_acknowledged = has_response and mark.outcome is Outcome.OK
+        if is_acknowledged and self._deliver_until(lambda: logs.same(nodes), self.ask_again_s, logs.note):
             return Start(logs.leader, logs.term, logs.last)
-        self._seen = str(logs)
+        self._last_log_summary = str(logs)
         return None
 
 
@@ -136,6 +144,7 @@ class _LogLengths:
         self._follower_indexes: dict[str, int] = {}
 
     def note(self, message: TakenMessage) -> None:
+        """Learn the leader's last index from its appends and heartbeats, and a follower's from its responses."""
         if message.kind in ("MsgApp", "MsgHeartbeat") and message.term >= self.term:
             if message.term > self.term or message.source != self.leader:
                 self.leader = message.source

@@ -46,7 +46,11 @@ class RelativeNames:
     _reads: dict[str, int] = field(default_factory=dict)
 
     def of(self, message: TakenMessage) -> str:
-        """Return a message's name: ``n1 n2 MsgApp t1 i2 e1``. Zeros are left out. ``r1`` is the first read."""
+        """Return a message's name, such as ``n1 n2 MsgApp t1 i2 e1``. Fields that are 0 in the message are left out.
+
+        ``t`` and ``i`` are its term and index relative to the schedule's start, ``e`` is its number of entries, and
+        ``r1`` marks the messages of the first read.
+        """
         words = [message.source, message.target, message.kind]
         if message.term:
             words.append(f"t{message.term - self.term}")
@@ -92,7 +96,7 @@ def _check_step(words: list[str], nodes: set[str], location: str) -> None:
             raise InputError(f"{location}: only a write takes a value, a whole number")
         named_nodes = {node}
     else:
-        named_nodes = set(operands[:2])
+        named_nodes = set(operands[:2])  # one node, or a source and a target
 
     if unknown_nodes := named_nodes - nodes:
         raise InputError(f"{location}: there is no node {unknown_nodes.pop()}")

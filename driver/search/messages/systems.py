@@ -34,24 +34,26 @@ def searched_system(name: str, codecs: Iterable[str] = ()) -> SearchedSystem:
 
 
 def _describe_adapter_file(file: str, codecs: Iterable[str]) -> SearchedSystem:
-    """Return the row of the user's own adapter. Raises InputError unless a codec can separate its messages."""
+    """Return how a user's adapter is searched. Raises InputError unless a codec can separate its messages."""
     adapter = system_kind(file).load()
     codec = spoken_codec(adapter, codecs)
 
     # Without a name, the codec is not known yet: an adapter may choose its name when it is created.
     name = getattr(adapter, "name", None)
-    if name is not None and (codec is None or not codec.takes_rules):
+    can_separate_messages = codec is not None and codec.takes_rules
+    if name is not None and not can_separate_messages:
         if codec is None:
             reason = f"no codec reads what {name} says: give one with --codec (a name or FILE.py)"
         else:
             reason = "its codec has no unit"
         raise InputError(f"the messages of {file} cannot be delivered one by one: {reason} (docs/raft.md)")
 
-    row = _OWN_IN_ORDER if codec is not None and codec.in_order else _OWN
+    searched = _OWN_IN_ORDER if codec is not None and codec.in_order else _OWN
+    # Schedules crash no node if the adapter declares that its system does not survive that.
     survives = hooks(adapter).survives
     if isinstance(survives, tuple | list) and CRASH not in survives:
-        return replace(row, crashes=False)
-    return row
+        return replace(searched, crashes=False)
+    return searched
 
 
 def cluster_options(subject: Subject, seed: int) -> ClusterOptions:

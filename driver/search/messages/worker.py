@@ -70,6 +70,7 @@ class MessageWorker(Worker[ClusterRequest, ClusterResult]):
     def _execute_in_sandbox(
         self, request: ClusterRequest, options: ClusterOptions, folder: RunFolder, say: Say
     ) -> ClusterResult:
+        """Run a request in a new sandbox, and return its result. If the search ends first, the start is aborted."""
         started = threading.Event()
 
         def on_message(text: str) -> None:
@@ -86,15 +87,16 @@ class MessageWorker(Worker[ClusterRequest, ClusterResult]):
             return sandbox.execute(request, on_message)
         except RaftmonError as error:
             if request.stop.is_set() and not started.is_set():
-                return ClusterResult()
+                return ClusterResult()  # the sandbox was killed because it is no longer needed
             if request.replay is None and read_broken_rules(folder.path):
                 return ClusterResult(stopped=str(error))  # the broken rule is a finding, and may be the cause
             raise
         finally:
-            started.set()
+            started.set()  # ends the watching thread
             sandbox.close()
 
     def _list_incidents(self, result: ClusterResult, folder: RunFolder) -> list[Incident]:
+        """Return the rules of Raft that a cluster broke, and its failure to recover if it stopped early."""
         incidents = read_broken_rules(folder.path)
         if result.stopped is not None:
             incidents.append(Incident(kind=NOT_RECOVERED, rule="", sentence=result.stopped, run=str(folder.path)))

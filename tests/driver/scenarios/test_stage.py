@@ -25,7 +25,7 @@ def test_the_number_of_clients_reaches_the_clients(monkeypatch: pytest.MonkeyPat
         yield
 
     monkeypatch.setattr(stage.FaultWorkers, "played", lambda *_: [])
-    made = SimpleNamespace(inner=None, clients=SimpleNamespace(working=working), _folder=None, _seed="1")
+    made = SimpleNamespace(inner=None, clients=SimpleNamespace(working=working), _scenario_folder=None, _seed="1")
     assert Stage.work_under(made, "none", 0.01, "register", "seed", clients=2, keys=5) == []  # type: ignore[arg-type]
     assert given == [("register",), {"at_least": 0, "clients": 2, "keys": 5}]
 
