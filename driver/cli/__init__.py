@@ -28,6 +28,7 @@ __all__ = ["CommandParser", "main"]
 
 
 def _overview() -> str:
+    """Return the text of ``raftmon --help``."""
     width = max(map(len, COMMANDS))
     lines = ["usage: raftmon COMMAND [options]"]
     for group in GROUPS:
@@ -62,6 +63,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def _run(argv: Sequence[str] | None) -> int:
+    """Answer ``--help`` and ``--version``, or run the named command. Turn its errors into an exit status."""
     # numpy's BLAS would start a thread for each processor, and a process with threads cannot fork into a sandbox.
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 
@@ -80,18 +82,7 @@ def _run(argv: Sequence[str] | None) -> int:
         return EXIT_USAGE
 
     try:
-        with uncollected():
-            module = importlib.import_module(command_module(name))
-        parser = module.parser()
-        parse = parser.parse_intermixed_args if parser.intermixed else parser.parse_args
-        arguments = parse(rest)
-        if name in LASTING and loader.wanted() and (loader.missing() or loader.sources_left()):
-            importlib.import_module("raftmon.setup.speedups.compiler").compile_behind()
-
-        with ending_in_time(name) if argv is None else contextlib.nullcontext():
-            status = int(module.main(arguments))
-        sys.stdout.flush()
-        return status
+        return _run_command(name, rest, owns_process=argv is None)
     except InputError as error:
         print(f"raftmon {name}: {error}", file=sys.stderr)
         return EXIT_USAGE
@@ -106,21 +97,51 @@ def _run(argv: Sequence[str] | None) -> int:
         discard_streams(sys.stdout)
         return 0
     except KeyboardInterrupt as interrupted:
-        # Python notes an interruption inside text that it executes, as dataclasses do, and `python -m` would then end
-        # by SIGINT instead of with this status. The next text resets the note.
+        # If Ctrl-C arrives inside exec() or eval(), as dataclasses use them, Python sets a flag with which `python -m`
+        # dies of SIGINT instead of returning this status. Another eval() clears that flag.
         eval("None")
-        print(f"raftmon {name}: interrupted{f': {interrupted}' if str(interrupted) else ''}", file=sys.stderr)
+        detail = f": {interrupted}" if str(interrupted) else ""
+        print(f"raftmon {name}: interrupted{detail}", file=sys.stderr)
         return EXIT_INTERRUPTED
     except Exception as error:
-        if (why := why_failed(error)) is not None:
-            print(f"raftmon {name}: {why}", file=sys.stderr)
-            if isinstance(error, OSError) and error.errno in NO_ROOM:
-                discard_streams(sys.stdout)
-        elif place_in_user_code(error) is not None:
-            print(f"raftmon {name}: {with_place(error)}", file=sys.stderr)
-            return EXIT_USAGE
-        else:
-            traceback.print_exc()
-            advice = "this is a bug in raftmon itself; please report it with the text above"
-            print(f"raftmon {name}: {advice}", file=sys.stderr)
+        return _report_unexpected_error(name, error)
+
+
+def _run_command(name: str, words: list[str], *, owns_process: bool) -> int:
+    """Import a command's module, parse its arguments, and return the exit status of its ``main``.
+
+    Signals are handled only if the command ``owns_process``, and not if another program calls it as a function.
+    """
+    with uncollected():
+        module = importlib.import_module(command_module(name))
+    parser = module.parser()
+    parse = parser.parse_intermixed_args if parser.intermixed else parser.parse_args
+    arguments = parse(words)
+
+    # Long commands are faster with compiled modules, so have the missing ones built for the next time.
+    if name in LASTING and loader.wanted() and (loader.missing() or loader.sources_left()):
+        importlib.import_module("raftmon.setup.speedups.compiler").compile_behind()
+
+    with ending_in_time(name) if owns_process else contextlib.nullcontext():
+        status = int(module.main(arguments))
+    sys.stdout.flush()
+    return status
+
+
+def _report_unexpected_error(name: str, error: Exception) -> int:
+    """Blame the exception being handled on the machine, the user's code or raftmon. Return the exit status."""
+    machine_problem = why_failed(error)
+    if machine_problem is not None:
+        print(f"raftmon {name}: {machine_problem}", file=sys.stderr)
+        if isinstance(error, OSError) and error.errno in NO_ROOM:
+            discard_streams(sys.stdout)
         return EXIT_INTERNAL
+
+    if place_in_user_code(error) is not None:
+        print(f"raftmon {name}: {with_place(error)}", file=sys.stderr)
+        return EXIT_USAGE
+
+    traceback.print_exc()
+    advice = "this is a bug in raftmon itself; please report it with the text above"
+    print(f"raftmon {name}: {advice}", file=sys.stderr)
+    return EXIT_INTERNAL

@@ -37,10 +37,13 @@ _IMPLICIT_DEFAULTS = {"jobs": "one for every four cores", "repeat": "1", "seed":
 
 
 def _start_timeout(text: str) -> float:
+    """Parse the value of ``--start-timeout`` into seconds, as a ``type`` for argparse."""
     option = "--start-timeout"
     try:
-        check_start_timeout(seconds := duration_s(text, option))
+        seconds = duration_s(text, option)
+        check_start_timeout(seconds)
     except InputError as error:
+        # argparse puts the option's name before the message itself.
         raise argparse.ArgumentTypeError(str(error).removeprefix(option).lstrip(": ")) from error
     return seconds
 
@@ -72,11 +75,15 @@ class CommandParser(argparse.ArgumentParser):
         self._current_group: argparse._ActionsContainer = self
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
-        """See ``ArgumentParser``, and ``lists_given_options``."""
+        """Parse the arguments. If wanted, also list the options that the user wrote, in ``given_options``."""
         arguments, rest = super().parse_known_args(args, namespace)
         if self.lists_given_options:
-            actions = (self._option_string_actions.get(word.partition("=")[0]) for word in args or ())
-            arguments.given_options = [action.option_strings[-1] for action in actions if action is not None]
+            arguments.given_options = []
+            for word in args or ():
+                action = self._option_string_actions.get(word.partition("=")[0])
+                if action is not None:
+                    long_name = action.option_strings[-1]
+                    arguments.given_options.append(long_name)
         return arguments, rest
 
     def group(self, title: str) -> None:
@@ -96,9 +103,9 @@ class CommandParser(argparse.ArgumentParser):
             conversion = "g" if isinstance(more["default"], float) else "s"
             help += f" (default: %(default){conversion})"
 
-        if not names:
+        if not names:  # a positional argument
             names = [usage]
-        elif metavar := usage.partition(names[-1])[2].strip():
+        elif metavar := usage.partition(names[-1])[2].strip():  # the text after the last name, such as FILE
             more["metavar"] = metavar
         elif not more.keys() & {"action", "choices", "nargs"}:
             more["action"] = "store_true"
@@ -108,13 +115,13 @@ class CommandParser(argparse.ArgumentParser):
         self._current_group.add_argument(*names, help=help, **more)
 
     def share(self, *names: str, **defaults: Any) -> None:
-        """Add options of ``_SHARED``, those with a default of this command as ``jobs=2``."""
+        """Add options that several commands have. ``share("json", jobs=2)`` adds --json, and --jobs with default 2."""
         for name in (*names, *defaults):
             usage, help, kind = _SHARED[name]
             more = {"default": defaults[name]} if name in defaults else {}
-            if name in _IMPLICIT_DEFAULTS and not more:
+            if name in _IMPLICIT_DEFAULTS and name not in defaults:
                 help += f" (default: {_IMPLICIT_DEFAULTS[name]})"
-            if name == "options":
+            if name == "options":  # all words after "--"
                 more = {"nargs": "*", "metavar": "OPTION"}
             self.add(usage, help, kind, **more)
 
@@ -140,7 +147,7 @@ class CommandParser(argparse.ArgumentParser):
         self.add("--start-timeout T", help, _start_timeout, default=default)
 
     def error(self, message: str) -> NoReturn:
-        """Print what was wrong, and end with ``wrong_call``."""
+        """Print argparse's error, with a hint for a misspelled option, and exit."""
         unrecognized = message.partition("unrecognized arguments: ")[2].split()
         unknown_option = next((word.partition("=")[0] for word in unrecognized if word.startswith("--")), None)
         hint = suggestion(unknown_option, self._option_string_actions).strip() if unknown_option else ""
@@ -159,6 +166,7 @@ def command(description: str | None) -> Callable[[Callable[[CommandParser], None
     paragraphs = "\n".join(paragraph.replace("\n", " ") for paragraph in summary.split("\n\n"))
 
     def decorate(add_arguments: Callable[[CommandParser], None]) -> Callable[[], CommandParser]:
+        # The module change_check is the command change-check, and the module listing is the command list.
         name = add_arguments.__module__.rpartition(".")[2].replace("_", "-").replace("listing", "list")
 
         def parser() -> CommandParser:

@@ -120,7 +120,7 @@ def _read_matrix(arguments: argparse.Namespace) -> Matrix:
     faults = split_list(arguments.faults or "none,kill-leader,halves,power-cut", "--faults")
     for asked in map(asked_system, systems):
         if asked.settings:
-            system_of(asked.name, dict(map(system_option, asked.settings)))
+            system_of(asked.name, dict(map(system_option, asked.settings)))  # only to check the settings
 
     matrix = Matrix(systems, (arguments.workload,), faults, repeat=arguments.runs, options=tuple(arguments.options))
     for fault in faults:

@@ -200,14 +200,18 @@ def _read_config(arguments: argparse.Namespace) -> BisectConfig:
 def _find_scenario_of_run(arguments: argparse.Namespace) -> str:
     """Return the name or path of the scenario that ``--run`` executed. Any other run is shrunk to a scenario."""
     folder = find_run(arguments.run, arguments.store)
-    if scenario := (folder.load(CONFIG) or {}).get("where"):
+    scenario = (folder.load(CONFIG) or {}).get("where")
+    if scenario:
+        # A scenario file is code, which a recorded run may name only with --trust.
         check_code([str(scenario)] if is_file(str(scenario)) else [], folder.path, trusted=arguments.trust)
         return str(scenario)
 
-    target = Path(f"shrunk-{folder.path.parent.name}-{folder.path.name[:15]}.py")
+    began = folder.path.name[: len("YYYYMMDDTHHMMSS")]
+    target = Path(f"shrunk-{folder.path.parent.name}-{began}.py")
     if target.exists():
         say(f"{target} is what this run was shrunk to")
         return str(target)
+
     config = replayed(folder, trusted=arguments.trust)
     oracle = Oracle(frozenset(), arguments.store, say)
     shrunk = shrink(folder, config, target=target, minutes=arguments.minutes, trials=3, oracle=oracle)

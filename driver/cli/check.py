@@ -101,24 +101,31 @@ def parser(options: CommandParser) -> None:
     options.add_store()
 
 
+def _select_checkers(arguments: argparse.Namespace) -> list[str]:
+    """Return the checkers that ``--checker`` and ``--model`` name. Raises InputError for an unknown one."""
+    names = list(arguments.checker or ())
+    for model in arguments.model or ():
+        if model in MODELS:
+            names.append(f"linearizable-{model}")
+        elif ".py:" in model:
+            names.append(model)
+        else:
+            raise InputError(f"there is no model {model!r} (available: {', '.join(MODELS)}, or FILE.py:Name)")
+
+    for name in names:
+        checker(name)  # refuses an unknown name before anything is read
+    return names
+
+
 def main(arguments: argparse.Namespace) -> int:
-    """Judge, print, and return the verdict's exit status."""
+    """Detect the kind of input, check it, print the verdict, and return its exit status."""
     if arguments.timeout <= 0 or (arguments.memory is not None and arguments.memory <= 0):
         raise InputError("--timeout and --memory must be more than 0")
     if arguments.list:
         print("\n".join(checker_lines()))
         return 0
 
-    models = arguments.model or []
-    if unknown_models := [name for name in models if ".py:" not in name and name not in MODELS]:
-        raise InputError(f"there is no model {unknown_models[0]!r} (available: {', '.join(MODELS)}, or FILE.py:Name)")
-    arguments.checker = [
-        *(arguments.checker or ()),
-        *(f"linearizable-{name}" if name in MODELS else name for name in models),
-    ]
-    for name in arguments.checker:
-        checker(name)  # refuses an unknown name before anything is read
-
+    arguments.checker = _select_checkers(arguments)
     files = arguments.what
     arguments.what = files[0] if files else None
     if len(files) > 1:
@@ -157,6 +164,7 @@ def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
 
 
 def _read_history(path: Path, arguments: argparse.Namespace) -> History:
+    """Read a history while showing the progress, and give it the initial value of ``--initial``."""
     reading = Reading()
     with progress(f"reading {path.name}", reading.share):
         history = read_history(path, arguments.format, reading, arguments.memory, arguments.read)
@@ -169,6 +177,7 @@ def _read_history(path: Path, arguments: argparse.Namespace) -> History:
 
 
 def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: str) -> int:
+    """Check the clients' operations in packet captures, print the verdict, and return the exit status."""
     if arguments.read is not None:
         raise InputError(f"--read names the fields of a history, and {name} is a capture: leave it out")
     from raftmon.driver.analysis.captures.verdict import (
@@ -199,6 +208,7 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
 
 
 def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = None) -> int:
+    """Check one capture or history, and return the exit status. ``name`` replaces its path in the output."""
     name = str(path) if name is None else name
     if is_capture(path):
         return _check_captures([path], arguments, name)
@@ -223,9 +233,14 @@ def _report(history: History, results: list[Result], seconds: float, arguments: 
         _print(name, history, results, seconds)
         return combine(results).exit_status
 
-    output: dict[str, Any] = {"file": name.encode(errors="backslashreplace").decode(), "valid": combine(results).value}
-    output |= {"seconds": round(seconds, 6), "operations": len(history)}
-    output |= {"format": history.meta.format, "read_as": history.meta.read_as}
+    output: dict[str, Any] = {
+        "file": name.encode(errors="backslashreplace").decode(),  # a file's name may be invalid UTF-8
+        "valid": combine(results).value,
+        "seconds": round(seconds, 6),
+        "operations": len(history),
+        "format": history.meta.format,
+        "read_as": history.meta.read_as,
+    }
     for title, notes in (("problems", history.problems), ("notes", history.notes)):
         output[title] = [{"line": note.line, "sentence": note.sentence} for note in notes]
     print(_format_json({**output, "checkers": {result.checker: result.as_json() for result in results}}))
@@ -287,10 +302,13 @@ def _check_each(paths: Iterable[Path], folder: Path, arguments: argparse.Namespa
             continue
 
         results = _check_history(history, arguments)
-        verdict = verdicts[name] = combine(results)
+        verdict = combine(results)
+        verdicts[name] = verdict
         if not arguments.json:
+            # One line per file: the first checker that caused the verdict, or the last one if all passed.
             decisive = [result for result in results if result.valid is verdict] or results
-            print(f"{name}: {decisive[-1 if verdict is Valid.YES else 0].sentence}")
+            shown = decisive[-1] if verdict is Valid.YES else decisive[0]
+            print(f"{name}: {shown.sentence}")
     return verdicts
 
 
@@ -299,7 +317,8 @@ def _format_json(value: Any) -> str:
     return orjson.dumps(value, default=repr, option=options).decode()
 
 
-def _print(name: str, history: History, results: Sequence[Result], seconds: float) -> None:
+def _print_history_summary(name: str, history: History) -> None:
+    """Print the size of a history, how it was read, and the reader's problems and notes."""
     processes = len(set(history.columns.process.tolist()))
     print(f"{name}: {len(history)} operations of {processes} processes, read as {history.meta.format}")
     if history.meta.folder is not None:
@@ -314,6 +333,11 @@ def _print(name: str, history: History, results: Sequence[Result], seconds: floa
             print("\n".join(f"  {problem}" for problem in remarks[:_SHOWN_PROBLEMS]))
             if len(remarks) > _SHOWN_PROBLEMS:
                 print(f"  and {len(remarks) - _SHOWN_PROBLEMS} more (--json gives them all)")
+
+
+def _print(name: str, history: History, results: Sequence[Result], seconds: float) -> None:
+    """Print the history's summary, each checker's result, the verdict, and advice if the verdict is unknown."""
+    _print_history_summary(name, history)
 
     width = max(len(result.checker) for result in results)
     for result in results:

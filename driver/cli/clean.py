@@ -24,6 +24,10 @@ def parser(options: CommandParser) -> None:
     options.add("--yes", "remove them without asking")
 
 
+def _confirm(question: str) -> bool:
+    return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
+
+
 def main(arguments: argparse.Namespace) -> int:
     """List the runs to remove, ask for confirmation on a terminal, and remove them."""
     keep = arguments.keep or 0
@@ -49,12 +53,9 @@ def main(arguments: argparse.Namespace) -> int:
     if any(not run.is_marked for run in removable):
         print("runs without a mark are of raftmon's first release, and known by their config.json")
 
-    # In a script, which has no terminal to answer on, the command itself is the order.
+    # A script has no terminal to answer on, so it is not asked.
     needs_confirmation = not arguments.yes and sys.stdin and sys.stdin.isatty()
-    if needs_confirmation and input(f"remove {counted(len(removable), 'run')}? [y/N] ").strip().lower() not in (
-        "y",
-        "yes",
-    ):
+    if needs_confirmation and not _confirm(f"remove {counted(len(removable), 'run')}?"):
         print("nothing was removed (--yes removes without asking)")
         return 0
 

@@ -112,6 +112,7 @@ def _write_page(arguments: argparse.Namespace, tables: str) -> None:
 
 
 def _make_experiment_table(results: Sequence[ExperimentResult]) -> Table:
+    """Return a table of outages and terms, with a row per experiment and a column per system."""
     table = Table(
         title="longest time without an answer while cut / after the heal (s), terms gained while cut + after",
         title_justify="left",
@@ -164,14 +165,9 @@ def parser(options: CommandParser) -> None:
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Run all, print, and return 1 if some run was not valid."""
+    """List the published experiments, run some of them, or compare systems under the user's options."""
     if arguments.list:
-        table = Table(box=None, pad_edge=False, header_style="dim")
-        for name in ("scenario", "nodes", "what is cut", "published in"):
-            table.add_column(name, overflow="fold", no_wrap=name == "scenario")
-        for published in EXPERIMENTS:
-            table.add_row(published.name, str(published.nodes), published.title, published.source)
-        NeutralConsole(highlight=False).print(table)
+        _print_experiments()
         return 0
 
     if arguments.scenarios is not None:
@@ -179,7 +175,20 @@ def main(arguments: argparse.Namespace) -> int:
             raise InputError("--scenarios brings its own faults: leave out the options after --")
         arguments.systems = arguments.systems or DEFAULT_SYSTEMS
         return compare_scenarios(arguments)
+    return _compare_systems(arguments)
 
+
+def _print_experiments() -> None:
+    table = Table(box=None, pad_edge=False, header_style="dim")
+    for name in ("scenario", "nodes", "what is cut", "published in"):
+        table.add_column(name, overflow="fold", no_wrap=name == "scenario")
+    for published in EXPERIMENTS:
+        table.add_row(published.name, str(published.nodes), published.title, published.source)
+    NeutralConsole(highlight=False).print(table)
+
+
+def _compare_systems(arguments: argparse.Namespace) -> int:
+    """Make the same run on each system, print the measurements, and return the exit status of the worst verdict."""
     systems = _split_names(arguments.systems or "etcd-no-pre-vote,etcd-pre-vote")
     if not systems or arguments.repeat < 1:
         raise InputError("raftmon compare needs at least one system in --systems, and --repeat 1 or more")
@@ -190,7 +199,7 @@ def main(arguments: argparse.Namespace) -> int:
             "judges a recorded history, raftmon serve shows two recorded runs side by side"
         )
     for name in systems:
-        system_kind(name)
+        system_kind(name)  # raises InputError for an unknown system
 
     options = ("--start-timeout", f"{arguments.start_timeout:g}", *options)
     matrix = Matrix(tuple(systems), repeat=arguments.repeat, seed=arguments.seed, options=options)
@@ -212,6 +221,7 @@ def main(arguments: argparse.Namespace) -> int:
 
 
 def _make_observation_table(observations: dict[str, list[Observation]]) -> Table:
+    """Return a table with a row per run, grouped by system."""
     table = Table(title="after the heal", title_justify="left", box=None, pad_edge=False, header_style="dim")
     table.add_column("")
     columns = (

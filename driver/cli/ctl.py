@@ -56,8 +56,11 @@ def parser(options: CommandParser) -> None:
     options.add("argument", "what to add, remove, release or deliver", nargs="*", metavar="RULE|NAME|ID")
 
 
-def main(arguments: argparse.Namespace) -> int:
-    """Do one operation and print its result."""
+def _parse_operands(arguments: argparse.Namespace) -> tuple[Any, list[Any]]:
+    """Return the operation's argument or None, and its further values. Raises InputError if they do not fit.
+
+    ``release r1 3`` gives ``("r1", [3])``, and ``deliver 512 to n3`` gives ``("512", ["n3"])``.
+    """
     operation = arguments.operation
     argument, *more = arguments.argument or [None]
     extra: list[Any] = []  # how many to release, or to which node to deliver
@@ -67,10 +70,19 @@ def main(arguments: argparse.Namespace) -> int:
         extra = more[1:]
     elif more:
         raise InputError(f"{operation} cannot take {' '.join(more)!r}; put a rule in quotes (raftmon ctl --help)")
-    if (argument is not None) != (operation in _WITH_ARGUMENT):
-        needs = "needs " + _WITH_ARGUMENT[operation].replace("%%", "%") if operation in _WITH_ARGUMENT else "takes none"
-        raise InputError(f"{operation} {needs}, not {argument!r}" if argument else f"{operation} {needs}")
 
+    needs_argument = operation in _WITH_ARGUMENT
+    if needs_argument and argument is None:
+        raise InputError(f"{operation} needs {_WITH_ARGUMENT[operation].replace('%%', '%')}")
+    if not needs_argument and argument is not None:
+        raise InputError(f"{operation} takes none, not {argument!r}" if argument else f"{operation} takes none")
+    return argument, extra
+
+
+def main(arguments: argparse.Namespace) -> int:
+    """Send one operation to the monitor of a live run, and print its result."""
+    operation = arguments.operation
+    argument, extra = _parse_operands(arguments)
     if operation == "words":
         print(f"{vocabulary_help()}\n{triggers_help()}")
         return 0
@@ -86,7 +98,8 @@ def main(arguments: argparse.Namespace) -> int:
         if operation == "rules" and not arguments.json:
             print("\n".join(_describe_rules(client.rules(), client.stats())))
             return 0
-        method = getattr(client, operation)
+
+        method = getattr(client, operation)  # each other operation is a method of the same name
         if operation == "deliver":
             argument = _parse_number(argument, "the id of a recorded message")
         result = method() if argument is None else method(argument, *extra)
@@ -120,13 +133,15 @@ def _describe_rules(rules: list[dict[str, Any]], counters: Mapping[str, Any]) ->
 
 
 def _format_result(operation: str, argument: str | None, result: Any) -> list[str]:
+    """Return the lines that report the monitor's response to an operation."""
     if operation in ("held", "release"):
         form = "{rule}: {kind} {link} term {term} index {index}"
         return [form.format_map(message) for message in result] or ["no rule holds a message"]
     if operation == "triggers":
         lines = []
         for trigger in result:
-            times = f", fired {trigger['fired']} time{'' if trigger['fired'] == 1 else 's'}" if trigger["fired"] else ""
+            plural = "" if trigger["fired"] == 1 else "s"
+            times = f", fired {trigger['fired']} time{plural}" if trigger["fired"] else ""
             lines.append(f"{trigger['name']}: {trigger['trigger']} ({trigger['state']}{times})")
         return lines or ["nothing is waited for"]
     if operation == "stats":
@@ -135,8 +150,10 @@ def _format_result(operation: str, argument: str | None, result: Any) -> list[st
         return [f"delivered again to {result['to']}: {result['text']}"]
     if operation == "heal":
         return [f"{counted(result, 'rule')} removed"]
+    if operation == "add":
+        has_trigger = split_waiting(argument or "")
+        return [f"{result} {'waits' if has_trigger else 'is in force'}: {argument}"]
     return {
-        "add": [f"{result} {'waits' if split_waiting(argument or '') else 'is in force'}: {argument}"],
         "remove": [f"{argument} is gone"],
         "pause": ["no rule is asked until resume; every packet passes"],
         "resume": ["rules are asked again"],
@@ -144,6 +161,7 @@ def _format_result(operation: str, argument: str | None, result: Any) -> list[st
 
 
 def _format_stats(stats: Mapping[str, Any]) -> list[str]:
+    """Return the monitor's counters as lines: the totals, its timing, each used link, and each rule."""
     own_time = stats["own_time_us"]
     lateness = stats["hold_lateness_ms"]
     lines = [
@@ -162,6 +180,7 @@ def _format_stats(stats: Mapping[str, Any]) -> list[str]:
 
 
 def _watch(client: MonitorClient, as_json: bool) -> int:
+    """Print a line for each update of the monitor's counters, with their increase since the previous one."""
     previous: Mapping[str, Any] | None = None
     for stats in client.watch():
         if as_json:

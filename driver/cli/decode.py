@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import time
 from pathlib import Path
+from typing import Any
 
 from raftmon.driver.analysis.messages.source import codecs_of_run, names_of_run
 from raftmon.driver.cli.arguments import CommandParser, command
@@ -37,8 +38,22 @@ def default_target(capture: Path) -> Path:
     return capture.with_name(f"{name or capture.name}.messages.sqlite")
 
 
+def _print_rule_results(result: dict[str, Any]) -> None:
+    """Print which rules of Raft the decoded messages broke, and which rules could not be checked."""
+    conformance = result["conformance"]
+    for title, rules in (("invariants", result["invariants"]), ("rules on single nodes", conformance["rules"])):
+        broken = [f"{name} broken {rule['broken']} times" for name, rule in rules.items() if rule["broken"]]
+        print(f"{title}: {', '.join(broken) or 'none broken'}")
+
+    for clause in describe_coverage(result):
+        print(clause)
+    unchecked = conformance["not_asked"]
+    if unchecked:
+        print(f"note: {unchecked['why']}: {', '.join(unchecked['rules'])} not asked")
+
+
 def main(arguments: argparse.Namespace) -> int:
-    """Decode and say what was found; 1 where an invariant is broken."""
+    """Decode a capture into a database, and print a summary. Return 1 if a rule of Raft was broken."""
     if arguments.output is None and is_stream(arguments.file):
         raise InputError(f"give -o FILE: where to write the record of {name_of_input(arguments.file)}")
     target = arguments.output or default_target(arguments.file)
@@ -66,14 +81,7 @@ def main(arguments: argparse.Namespace) -> int:
         if arguments.port is not None:
             print(f"ignored (other ports): {result['left_out_bytes']:,} B")
 
-        conformance = result["conformance"]
-        for title, rules in (("invariants", result["invariants"]), ("rules on single nodes", conformance["rules"])):
-            broken = [f"{name} broken {rule['broken']} times" for name, rule in rules.items() if rule["broken"]]
-            print(f"{title}: {', '.join(broken) or 'none broken'}")
-        for clause in describe_coverage(result):
-            print(clause)
-        if conformance["not_asked"]:
-            print(f"note: {conformance['not_asked']['why']}: {', '.join(conformance['not_asked']['rules'])} not asked")
+        _print_rule_results(result)
         for note in result["notes"]:
             print(f"note: {note}")
         if not result["messages"]:

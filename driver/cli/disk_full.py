@@ -43,10 +43,11 @@ class StoreRoom:
             "another disk"
         )
         self._store = store.absolute()
-        self._left = threading.Event()
+        self._block_ended = threading.Event()
         self._watcher: threading.Thread | None = None
 
     def __enter__(self) -> StoreRoom:
+        """Start a thread that interrupts the main thread once the disk is full. Raises RaftmonError if it is already."""
         if self._free_bytes() < _FULL_BYTES:
             raise RaftmonError(self.sentence)
         if threading.current_thread() is threading.main_thread():
@@ -58,17 +59,21 @@ class StoreRoom:
     def __exit__(
         self, _kind: type[BaseException] | None, error: BaseException | None, _trace: TracebackType | None
     ) -> bool:
-        self._left.set()
+        """Stop watching the disk. Suppress the block's exception if a full disk explains it."""
+        self._block_ended.set()
         try:
             if self._watcher is not None:
                 self._watcher.join()
-        except KeyboardInterrupt:  # the watcher's last word, or the user's
+        except KeyboardInterrupt:  # from the watcher at the last moment, or from the user
             if not self.full:
                 raise
+
+        # An OSError without a file name may concern standard output instead of the store.
         if error is not None and is_full(error) and getattr(error, "filename", self._store) is not None:
             self.full = True  # also if only this user's share of the disk is used up
         if isinstance(error, RaftmonError) and self._free_bytes() < _FULL_BYTES:
             self.full = True  # another process reported it, before the watcher saw it
+
         if error is None or not self.full:
             return False
         return is_full(error) or isinstance(error, KeyboardInterrupt | RaftmonError | OSError)
@@ -93,13 +98,13 @@ class StoreRoom:
         return known if known == EXIT_INVALID else EXIT_INTERNAL
 
     def _watch(self, main_thread: int) -> None:
-        while not self._left.wait(_LOOK_S):
+        while not self._block_ended.wait(_LOOK_S):
             if self._free_bytes() < _FULL_BYTES:
                 self.full = True
                 signal.pthread_kill(main_thread, signal.SIGTERM)
                 return
 
     def _free_bytes(self) -> int:
-        there = next(path for path in (self._store, *self._store.parents) if path.exists())
-        found = os.statvfs(there)
-        return found.f_frsize * (found.f_bavail if os.geteuid() else found.f_bfree)  # root may use what is reserved
+        existing_path = next(path for path in (self._store, *self._store.parents) if path.exists())
+        disk = os.statvfs(existing_path)
+        return disk.f_frsize * (disk.f_bavail if os.geteuid() else disk.f_bfree)  # root may use what is reserved

@@ -47,11 +47,13 @@ def main(arguments: argparse.Namespace) -> int:
 
 
 def _check_compiled_modules() -> ProbeReport:
+    """Report whether the optional compiled modules are in use, and if not, why."""
     name = "compiled parts"
     slower = "everything works, but decoding and long histories take 3 to 6 times as long"
     if not loader.wanted():
         return ProbeReport(name, "warning", f"RAFTMON_INTERPRETED is set: {slower}")
-    if not (uncompiled := loader.missing()) and not loader.sources_left():
+    uncompiled = loader.missing()
+    if not uncompiled and not loader.sources_left():
         return ProbeReport(name, "ok", "decoding, reading histories and searching are compiled")
     if why := last_failure():
         return ProbeReport(

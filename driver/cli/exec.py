@@ -49,6 +49,7 @@ def command_on_host(folder: RunFolder, host: str, argv: Sequence[str]) -> list[s
     """
     live = folder.load(LIVE)
     try:
+        # The only child of the run's outer process is the first process inside its sandbox.
         (init,) = psutil.Process(live["outer_pid"]).children()
     except (TypeError, KeyError, ValueError, psutil.Error):
         raise InputError(f"the run {folder.path} is not on any more: raftmon exec needs one that is") from None

@@ -8,7 +8,6 @@ raftmon explain store/nats-register/20261125T101010.000000Z --json
 from __future__ import annotations
 
 import argparse
-import contextlib
 import shlex
 import sys
 
@@ -52,11 +51,14 @@ def main(arguments: argparse.Namespace) -> int:
     results = folder.read(RESULTS)
     scenario = results.get("scenario")
     explanations: list[Explanation] = []
-    # a scenario need not have clients whose history is kept
-    with contextlib.suppress(InputError) if scenario else contextlib.nullcontext():
+    try:
         explanations = explain_run(folder, trusted=arguments.trust)
+    except InputError:
+        if not scenario:  # only a scenario may lack a history
+            raise
 
-    status = 1 if explanations or (scenario or {}).get("outcome") == "shown" else 0
+    has_shown_bug = (scenario or {}).get("outcome") == "shown"
+    status = 1 if explanations or has_shown_bug else 0
     if arguments.json:
         print_json([explanation.to_json() for explanation in explanations])
         return status
@@ -93,7 +95,7 @@ def _print_control_note(folder: RunFolder) -> None:
 
 
 def _make_panel(explanation: Explanation, width: int) -> Panel:
-    """The anomaly, its cause, and the three witnesses: side by side where there is room, else below each other."""
+    """Return a panel with an anomaly, its cause, and the evidence, in three columns if ``width`` allows it."""
     witnesses = {
         "results of clients": explanation.clients,
         "on the wire": explanation.wire,
@@ -111,9 +113,8 @@ def _make_panel(explanation: Explanation, width: int) -> Panel:
             table.add_row(Text(name, style="dim"))
             table.add_row(Text("\n".join(f"  {line}" for line in lines)))
 
-    cause = [
-        Text(f"blame: {explanation.blame}", style="bold"),
-        *([Text(explanation.known)] if explanation.known else []),
-    ]
+    cause = [Text(f"blame: {explanation.blame}", style="bold")]
+    if explanation.known:
+        cause.append(Text(explanation.known))
     body = Group(Text(judged_words(explanation.anomaly)), *cause, Text(), table)
     return Panel(body, title=Text(explanation.checker), title_align="left")

@@ -68,6 +68,7 @@ def main(arguments: argparse.Namespace) -> int:
 
 
 def _export_run(arguments: argparse.Namespace) -> None:
+    """Write a run in each requested format (trace, spans, tables, zip), and print a line per file."""
     folder = find_run(arguments.source, arguments.store)
     rows = RunRows(folder)
     try:
@@ -75,12 +76,16 @@ def _export_run(arguments: argparse.Namespace) -> None:
             events, left_out = write_perfetto(rows, arguments.perfetto, arguments.most_messages)
             more = f"; {left_out:,} messages left out (--most-messages)" if left_out else ""
             print(f"{events:,} events, written to {arguments.perfetto}: open it in ui.perfetto.dev{more}")
-        jaeger_advice = ": upload it in Jaeger's UI (Search, Upload)"
-        for target, spans, advice in ((arguments.otlp, otlp, ""), (arguments.jaeger, jaeger, jaeger_advice)):
+
+        if arguments.otlp is not None:
+            count = write_spans(otlp(rows), arguments.otlp)
+            print(f"{count:,} spans, written to {arguments.otlp}")
+        if arguments.jaeger is not None:
+            count = write_spans(jaeger(rows), arguments.jaeger)
+            print(f"{count:,} spans, written to {arguments.jaeger}: upload it in Jaeger's UI (Search, Upload)")
+
+        for form, target in (("csv", arguments.csv), ("parquet", arguments.parquet)):
             if target is not None:
-                print(f"{write_spans(spans(rows), target):,} spans, written to {target}{advice}")
-        for form in ("csv", "parquet"):
-            if (target := getattr(arguments, form)) is not None:
                 for path, count in write_tables(rows, target, form, quote_formulas=arguments.quote_formulas).items():
                     print(f"{count:,} rows, written to {path}")
     except OSError as error:
@@ -91,6 +96,7 @@ def _export_run(arguments: argparse.Namespace) -> None:
 
 
 def _export_pcapng(arguments: argparse.Namespace) -> None:
+    """Write a copy of the capture in which packets have their Raft messages as comments."""
     with message_source(arguments) as source:
         if source.capture is None:
             raise InputError("there are no packets beside this record: name the capture or a run that recorded packets")

@@ -27,6 +27,7 @@ def describe_ignored_options(arguments: argparse.Namespace, plan: RunPlan) -> li
             if option in counts:
                 warnings.setdefault(option, f"{option} has no effect {condition}")
 
+    # A repeated option overwrites its earlier values, unless it collects a list or is a flag.
     for option, count in counts.items():
         value = getattr(arguments, option.removeprefix("--").replace("-", "_"), None)
         if count > 1 and not isinstance(value, list | bool):

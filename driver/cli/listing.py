@@ -49,7 +49,9 @@ def fold_faults() -> dict[str, FaultKind]:
     node_faults = node_kinds(())
     folded: dict[str, FaultKind] = {}
     for name, kind in fault_kinds().items():
-        folded.setdefault(f"{name.partition('-')[0]}-{_NODES}" if name in node_faults else name, kind)
+        verb = name.partition("-")[0]
+        row_name = f"{verb}-{_NODES}" if name in node_faults else name  # kill-leader becomes kill-NODES
+        folded.setdefault(row_name, kind)
     return folded
 
 
@@ -71,12 +73,14 @@ def list_fault_needs(kind: FaultKind) -> list[str]:
 
 
 def _list_faults() -> Iterator[str]:
+    """Yield the lines of ``raftmon list faults``: each fault with its options and requirements."""
     yield f"{_NODES} is {', '.join(SELECTORS)} or a node's name: kill-leader, pause-n1"
     for name, kind in fold_faults().items():
         needs = list_fault_needs(kind)
-        options = [_format_option(option, known.default, known.help) for option, known in kind.options.items()]
-        summary = summarize_fault(name, kind)
-        yield from format_entry(name, summary, *options, *([f"needs {', '.join(needs)}"] if needs else []))
+        details = [_format_option(option, known.default, known.help) for option, known in kind.options.items()]
+        if needs:
+            details.append(f"needs {', '.join(needs)}")
+        yield from format_entry(name, summarize_fault(name, kind), *details)
 
 
 def _list_workloads() -> Iterator[str]:
@@ -96,14 +100,17 @@ def _list_topologies() -> Iterator[str]:
 
 
 def _list_rule_words(on_packets: Sequence[Word[object]], on_messages: Sequence[Word[object]]) -> _Listing:
-    """Return the listing of keywords of rules. Those that apply only to Raft messages are marked."""
+    """Return two functions for the keywords of rules: one lists their names, and the other their lines of help."""
 
     def lines() -> Iterator[str]:
         for note, rows in (("", on_packets), ("Raft messages: ", on_messages)):
             for row in rows:
                 yield f"{row.form:<{_FORM_WIDTH}} {note}{row.help}"
 
-    return lambda: dict.fromkeys(word for row in (*on_packets, *on_messages) for word in row.words), lines
+    def names() -> Iterable[str]:
+        return dict.fromkeys(word for row in (*on_packets, *on_messages) for word in row.words)
+
+    return names, lines
 
 
 LISTS: dict[str, _Listing] = {
@@ -142,5 +149,6 @@ def main(arguments: argparse.Namespace) -> int:
         return 0
     if arguments.what not in LISTS:
         raise unknown("list", arguments.what, LISTS, where="raftmon list")
-    print("\n".join(LISTS[arguments.what][1]()))
+    _, list_lines = LISTS[arguments.what]
+    print("\n".join(list_lines()))
     return 0

@@ -46,6 +46,7 @@ def carry_out(
     adapter = system(config.system, config.adapter_options())
     provide(make_plan(config, adapter))  # refuses an invalid configuration before anything starts
 
+    # Entering the sandbox may start the command again. This part runs only once, outside.
     if not inside():
         threads = _DRIVER_THREADS + config.client_hosts + config.clients
         if nodes_needed(adapter):

@@ -89,16 +89,19 @@ def message_source(arguments: argparse.Namespace) -> Iterator[MessageSource]:
         codecs = codecs_of_run(capture.parent, arguments.codec)  # says what is wrong with --codec in any case
 
         if run is None and not is_capture(record):
+            # The user named a message database.
             if ports is not None:
                 raise InputError(
                     f"--port selects connections of a capture: give the capture from which {path} was made"
                 )
             yield MessageSource(open_store(record), record.parent if (record.parent / CONFIG).exists() else None)
         elif run is not None and record.exists() and ports is None:
+            # The run has decoded its messages already.
             if not caught_up(run):  # of a live run, what was sent until now
                 print(f"raftmon: {run} is live, and its newest messages are still being decoded", file=sys.stderr)
             yield MessageSource(open_store(record), run, capture if capture.exists() else None)
         elif capture.exists():
+            # Decode the packets into a temporary database.
             target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / _RECORD
             names = None if run is None else names_of_run(run)
             for note in decode_capture(capture, target, names, ports=ports, codecs=codecs)["notes"]:

@@ -9,7 +9,17 @@ _KAFKA_INVARIANTS = ("named_leader", "in_sync_leader", "in_sync_complete", "no_c
 
 
 def print_statistics(stats: dict[str, Any]) -> None:
-    """Print what ``raftmon.monitor.raft.database.query.statistics`` found."""
+    """Print the statistics of a message database, one section after another."""
+    _print_totals(stats)
+    _print_links(stats)
+    _print_lag(stats["lag"])
+    _print_elections(stats["elections"])
+    _print_node_states(stats["nodes"])
+    _print_invariants(stats)
+
+
+def _print_totals(stats: dict[str, Any]) -> None:
+    """Print the number of messages, and the bytes that could not be decoded."""
     counters = stats["counters"]
     rate = f", {stats['per_second']:,.0f}/s" if stats["per_second"] else ""
     print(f"{stats['messages']:,} messages, {stats['bytes']:,} B in {stats['seconds']:.3f} s{rate}")
@@ -24,6 +34,9 @@ def print_statistics(stats: dict[str, Any]) -> None:
     if not stats["finished"]:
         print("the record is still being written, or its run broke off")
 
+
+def _print_links(stats: dict[str, Any]) -> None:
+    """Print the traffic of each link by kind of message, and the percentiles of its timings."""
     print("\nby link and kind")
     for link in stats["links"]:
         per_second = "" if link["per_second"] is None else f"{link['per_second']:>10,.1f}/s"
@@ -43,9 +56,11 @@ def print_statistics(stats: dict[str, Any]) -> None:
                 spread = "  ".join(f"{name} {numbers[name]:>9.3f}" for name in ("p50", "p99", "max"))
                 print(f"  {link:<18} {spread}  ({numbers['count']:,})")
 
-    _print_lag(stats["lag"])
+
+def _print_elections(elections: list[dict[str, Any]]) -> None:
+    """Print a line per election, with its candidate, cause, votes and winner."""
     print("\nelections")
-    for election in stats["elections"]:
+    for election in elections:
         took = (
             "no winner" if election["took_ms"] is None else f"{election['winner']} leads after {election['took_ms']} ms"
         )
@@ -56,8 +71,11 @@ def print_statistics(stats: dict[str, Any]) -> None:
             f"({election['cause']}{silent}), votes of {', '.join(election['votes']) or 'no node'}; {took}"
         )
 
+
+def _print_node_states(states_by_node: dict[str, list[dict[str, Any]]]) -> None:
+    """Print an evenly spaced sample of each node's states, which always includes the last one."""
     print("\nnodes (term, role, commit, match over time)")
-    for node, states in stats["nodes"].items():
+    for node, states in states_by_node.items():
         print(f"  {node}")
         step = max(1, len(states) // _SHOWN_STATES)
         shown = states[::step]
@@ -66,7 +84,6 @@ def print_statistics(stats: dict[str, Any]) -> None:
         for state in shown:
             place = f"commit {state['commit']:<9} match {state['match']}"
             print(f"    {state['at_s']:>10.3f} s  term {state['term']:<4} {state['role']:<10} {place}")
-    _print_invariants(stats)
 
 
 def _print_lag(followers: list[dict[str, Any]]) -> None:
@@ -82,7 +99,10 @@ def _print_lag(followers: list[dict[str, Any]]) -> None:
 
 
 def _describe_state(rule: dict[str, Any]) -> str:
-    """Return whether a rule held, from its row in a recording. Older recordings lack ``at_stake``."""
+    """Describe whether a rule of Raft held.
+
+    ``at_stake`` counts the occasions on which it could have been broken. Older recordings lack this field.
+    """
     if rule["broken"]:
         return f"BROKEN {rule['broken']} times"
     if rule.get("at_stake") == 0:
@@ -93,6 +113,7 @@ def _describe_state(rule: dict[str, Any]) -> str:
 
 
 def _print_invariants(stats: dict[str, Any]) -> None:
+    """Print whether each rule of Raft held, the limits of these checks, and each violation with its packets."""
     conformance = stats["conformance"]
     for title, rows in (("invariants", stats["invariants"]), ("conformance of nodes", conformance.get("rules", {}))):
         print(f"\n{title}")

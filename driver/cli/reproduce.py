@@ -29,6 +29,7 @@ from raftmon.driver.scenarios.reproduction import (
     reproduce_scenarios,
 )
 from raftmon.driver.scenarios.runner import (
+    Reproductions,
     read_recorded_results,
 )
 from raftmon.driver.scenarios.tables import describe_scenarios, page, results, tabulate_scenarios, time_taken
@@ -71,11 +72,7 @@ def parser(options: CommandParser) -> None:
 def main(arguments: argparse.Namespace) -> int:
     """Run the selected scenarios, print their results, and return the worst exit status."""
     if arguments.list:
-        chosen = [loaded for loaded in scenarios().values() if arguments.system in (None, loaded.scenario.system)]
-        if sys.stdout.isatty():
-            print("\n".join(map(neutral, describe_scenarios(chosen))))
-        else:
-            NeutralConsole(highlight=False, width=_PIPED_WIDTH).print(tabulate_scenarios(chosen))
+        _print_scenarios(arguments.system)
         return 0
 
     chosen = _select_scenarios(arguments)
@@ -108,26 +105,51 @@ def main(arguments: argparse.Namespace) -> int:
         with until_full(arguments.store):
             outcomes = reproduce_scenarios(config, say)
 
-    if arguments.markdown is not None:
-        old_page = arguments.markdown.read_text(errors="replace") if arguments.markdown.exists() else ""
-        arguments.markdown.write_text(page(outcomes, machine(), old_page))
-    if arguments.report is not None:
-        say(f"running the script of {arguments.report}")
-        script_run = report_scenario(arguments.report, *outcomes[0])
-        say(f"the report is in {arguments.report}{'' if script_run.shows else f': its script {script_run.outcome}'}")
-
-    if arguments.json:
-        rows = [result.to_json() for _, result in outcomes]
-        print_json(rows[0] if len(rows) == 1 else rows)
-    else:
-        console = NeutralConsole(highlight=False)
-        console.print(results(outcomes))
-        console.print(time_taken(outcomes))
-        if len(outcomes) == 1 and (run := outcomes[0][1].affected.folders.get(AttemptOutcome.SHOWN)):
-            print(f"the cause, with the evidence: raftmon explain {shlex.quote(run)}")
+    _write_files(arguments, outcomes)
+    _print_outcomes(outcomes, as_json=arguments.json)
 
     statuses = [result.exit_status for _, result in outcomes]
     return EXIT_INVALID if EXIT_INVALID in statuses else max(statuses, default=0)
+
+
+def _print_scenarios(system: str | None) -> None:
+    """List the scenarios of one system or of all: as paragraphs on a terminal, else with one line each."""
+    chosen = [loaded for loaded in scenarios().values() if system in (None, loaded.scenario.system)]
+    if sys.stdout.isatty():
+        print("\n".join(map(neutral, describe_scenarios(chosen))))
+    else:
+        NeutralConsole(highlight=False, width=_PIPED_WIDTH).print(tabulate_scenarios(chosen))
+
+
+def _write_files(arguments: argparse.Namespace, outcomes: Reproductions) -> None:
+    """Write the page of ``--markdown`` and the report of ``--report``, if they were requested."""
+    if arguments.markdown is not None:
+        old_page = arguments.markdown.read_text(errors="replace") if arguments.markdown.exists() else ""
+        arguments.markdown.write_text(page(outcomes, machine(), old_page))
+
+    if arguments.report is not None:
+        say(f"running the script of {arguments.report}")
+        loaded, result = outcomes[0]  # a report is about a single scenario
+        script_run = report_scenario(arguments.report, loaded, result)
+        caveat = "" if script_run.shows else f": its script {script_run.outcome}"
+        say(f"the report is in {arguments.report}{caveat}")
+
+
+def _print_outcomes(outcomes: Reproductions, *, as_json: bool) -> None:
+    """Print the scenarios' results. For a single scenario, also print the command that explains its bug."""
+    if as_json:
+        rows = [result.to_json() for _, result in outcomes]
+        print_json(rows[0] if len(rows) == 1 else rows)
+        return
+
+    console = NeutralConsole(highlight=False)
+    console.print(results(outcomes))
+    console.print(time_taken(outcomes))
+    if len(outcomes) == 1:
+        _, result = outcomes[0]
+        run_with_bug = result.affected.folders.get(AttemptOutcome.SHOWN)
+        if run_with_bug:
+            print(f"the cause, with the evidence: raftmon explain {shlex.quote(run_with_bug)}")
 
 
 def _select_scenarios(arguments: argparse.Namespace) -> list[LoadedScenario]:

@@ -12,7 +12,7 @@ import argparse
 import sys
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import orjson
 
@@ -28,9 +28,6 @@ from raftmon.driver.cli.run_options import (
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.setup.process.sandbox import inside
-
-if TYPE_CHECKING:
-    pass
 
 
 @command(__doc__)
@@ -60,8 +57,9 @@ def main(arguments: argparse.Namespace) -> int:
         interact = OwnProgram(config)
 
     ignored = describe_ignored_options(arguments, make_plan(config))
-    for warning in () if inside() else ignored:  # the command runs again inside the sandbox
-        print(f"raftmon run: warning: {warning}", file=sys.stderr)
+    if not inside():  # the command runs again inside the sandbox, and should warn only once
+        for warning in ignored:
+            print(f"raftmon run: warning: {warning}", file=sys.stderr)
 
     folder, results, console = carry_out(config, arguments.store, interact, quiet=arguments.json, serve=arguments.serve)
     results = replace(results, warnings=[*ignored, *results.warnings])

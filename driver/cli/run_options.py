@@ -9,7 +9,7 @@ import sys
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from raftmon.adapters.options import system_option
 from raftmon.adapters.registry import node_servers, system_meant, system_names, with_server
@@ -24,8 +24,6 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import servers_of
 from raftmon.setup.plugins.registry import whole_path
 
-if TYPE_CHECKING:
-    pass
 _CLIENT_OVERTIME_S = 60.0
 _CLIENT_TIMEOUT_S = 3600.0
 
@@ -130,6 +128,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
     if arguments.system == "memory" and fault == DEFAULT_FAULTS:
         fault = "none"
 
+    # --server names one server for all nodes, or one per node. It may also imply the system.
     common_server, servers = servers_of(arguments.server)
     arguments.system = system_meant(arguments.system, common_server or next(iter(servers.values()), None))
     server = with_server(arguments.system, common_server, {}).get("server")
@@ -182,7 +181,7 @@ def read_program_options(arguments: argparse.Namespace) -> dict[str, Any]:
     if arguments.client_timeout is not None:
         timeout_s = duration_s(arguments.client_timeout, "--client-timeout")
     elif len(programs) != 1 or arguments.instances is not None:
-        timeout_s = None
+        timeout_s = None  # only a single program is expected to end by itself
     elif "--duration" in getattr(arguments, "given_options", ()):
         timeout_s = duration_s(arguments.duration, "--duration") + _CLIENT_OVERTIME_S
     else:

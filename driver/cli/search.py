@@ -138,7 +138,9 @@ def _run_searches(ways: Sequence[str], arguments: argparse.Namespace, reports: d
         if len(ways) > 1:
             say(f"{_NAMES[way]}: {minutes:.3g} minutes")
         try:
-            reports[way] = _SEARCHES[way](argparse.Namespace(**{**vars(arguments), "minutes": minutes}))
+            arguments_of_way = argparse.Namespace(**vars(arguments))
+            arguments_of_way.minutes = minutes
+            reports[way] = _SEARCHES[way](arguments_of_way)
         except KeyboardInterrupt:
             if not reports:
                 raise
@@ -188,9 +190,9 @@ _NAMES = {_API: "programs over the API", _ORDERS: "orders of messages", _FAULTS:
 
 
 def _choose_ways(arguments: argparse.Namespace) -> list[str]:
-    """Return the ways to search: the chosen one, that of an option which belongs to one, or all that are supported.
+    """Return which of the searches "api", "orders" and "faults" run. Raises InputError for conflicting options.
 
-    Raises InputError if options belong to different ways.
+    ``--only`` decides first, and then an option that belongs to one search. Otherwise all supported searches run.
     """
     api_options = _given_options(arguments, _API_OPTIONS)
     order_options = _given_options(arguments, _ORDER_OPTIONS)
@@ -224,11 +226,15 @@ def _default_ways(system: str) -> list[str]:
 
 
 def _merge_json(reports: Mapping[str, SearchReport]) -> dict[str, Any]:
-    """Return what ``--json`` prints: the fields of one way, the others under their names, and all findings."""
+    """Return what ``--json`` prints for one or several searches.
+
+    Of several, the search over orders has its fields at the top level, and the others are nested under their names.
+    """
     if len(reports) == 1:
         return next(iter(reports.values())).value
     values = {way: report.value for way, report in reports.items()}
-    return {**values.pop(_ORDERS, {}), **values, "found": _list_findings(reports)}
+    top_level_fields = values.pop(_ORDERS, {})
+    return {**top_level_fields, **values, "found": _list_findings(reports)}
 
 
 def _list_findings(reports: Mapping[str, SearchReport]) -> list[dict[str, Any]]:

@@ -15,7 +15,8 @@ def parse_fault_kinds(text: str | None) -> tuple[str, ...] | None:
 
 def print_exploration(result: FaultSearchResult) -> None:
     """Print the number of trials, the violations and the incidents."""
-    last_trial_s = result.curve[-1][0] if result.curve else 0.0  # ``seconds`` includes the repeats that followed
+    # The curve has (seconds, states) per trial. The search's total time would also include the repeats of findings.
+    last_trial_s = result.curve[-1][0] if result.curve else 0.0
     print(headline(result.trials, last_trial_s, result.states, result.new, result.corpus))
 
     for violation in result.findings:
@@ -26,6 +27,7 @@ def print_exploration(result: FaultSearchResult) -> None:
 
 
 def _print_violation(violation: FoundViolation) -> None:
+    """Print a violation with its schedule, how often it showed again, its folders, and the command to shrink it."""
     lines = [("schedule", violation.schedule), ("after", f"{violation.seconds:.0f} s, in trial {violation.trial}")]
     if violation.of:
         lines.append(("again", f"{violation.again} of {violation.of} runs of its own"))

@@ -57,6 +57,7 @@ def _print_result(result: MessageSearchResult) -> None:
 
 
 def _print_schedule(finding: FoundSchedule) -> None:
+    """Print a failed schedule and how often it failed again. If it is repeatable, also print its steps."""
     lines = [("again", f"{finding.again} of {finding.of} times")]
     if finding.beyond_tcp:
         lines.append(("needs", f"{BEYOND_TCP}: {finding.beyond_tcp}"))

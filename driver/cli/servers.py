@@ -45,11 +45,10 @@ def main(arguments: argparse.Namespace) -> int:
         if not arguments.spec:
             raise InputError("releases of what? Name at least one system, such as etcd")
         releases = {system: servers.releases(system) for system in arguments.spec}
-        print(
-            json.dumps(releases, indent=1)
-            if arguments.json
-            else "\n\n".join(map(_format_releases, releases, releases.values()))
-        )
+        if arguments.json:
+            print(json.dumps(releases, indent=1))
+        else:
+            print("\n\n".join(_format_releases(system, versions) for system, versions in releases.items()))
         return 0
     elif arguments.spec:
         raise InputError(f"list takes no {arguments.spec[0]!r}: did you mean `raftmon servers install`?")
@@ -58,6 +57,7 @@ def main(arguments: argparse.Namespace) -> int:
 
 
 def _format_releases(system: str, versions: list[str]) -> str:
+    """List a system's releases in two groups: prebuilt ones, and those that have to be built from source."""
     row = next(row for row in RELEASES if row.system == system)
     prebuilt = servers.quick_releases(system)
     built = [version for version in versions if version not in prebuilt]
@@ -71,6 +71,7 @@ def _format_releases(system: str, versions: list[str]) -> str:
 
 
 def _print_servers(as_json: bool) -> None:
+    """Print the known servers and where they are installed, and then the systems of which any release can be had."""
     listed = servers.available()
     if as_json:
         rows = []

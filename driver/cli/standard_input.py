@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import shutil
 import signal
@@ -59,6 +58,19 @@ def _open_pipe(pipe: Path) -> Iterator[BinaryIO]:
         yield stream
 
 
+def _copy_while_room(stream: BinaryIO, file: BinaryIO, folder: str, name: str) -> None:
+    """Copy a possibly endless stream to a file in ``folder``. Raises InputError once it fills half the free space."""
+    room = shutil.disk_usage(folder).free // 2
+    while chunk := stream.read(_CHUNK):
+        room -= len(chunk)
+        if room < 0:
+            raise InputError(
+                f"{name} filled half of the room that {folder} had, and went on: give "
+                "less, a file, or set TMPDIR to a folder with more room"
+            )
+        file.write(chunk)
+
+
 @contextmanager
 def spooled_input(given: str | Path = STANDARD_INPUT) -> Iterator[Path]:
     """Yield the path of an input. Standard input is copied to a file, because readers detect the format first.
@@ -74,17 +86,11 @@ def spooled_input(given: str | Path = STANDARD_INPUT) -> Iterator[Path]:
         path = Path(folder) / "standard-input"
         try:
             with path.open("wb") as file:
-                standard = str(given) == STANDARD_INPUT
-                with contextlib.nullcontext(sys.stdin.buffer) if standard else _open_pipe(Path(given)) as stream:
-                    room = shutil.disk_usage(folder).free // 2  # it may have no end
-                    while chunk := stream.read(_CHUNK):
-                        room -= len(chunk)
-                        if room < 0:
-                            raise InputError(
-                                f"{name_of_input(given)} filled half of the room that {folder} had, and went on: give "
-                                "less, a file, or set TMPDIR to a folder with more room"
-                            )
-                        file.write(chunk)
+                if str(given) == STANDARD_INPUT:
+                    _copy_while_room(sys.stdin.buffer, file, folder, name_of_input(given))
+                else:
+                    with _open_pipe(Path(given)) as pipe:
+                        _copy_while_room(pipe, file, folder, name_of_input(given))
         except OSError as error:
             what = f"{name_of_input(given)} cannot be copied to {folder}"
             raise InputError(f"{what}: {error.strerror or error}; set TMPDIR to a folder with room") from error
@@ -99,10 +105,16 @@ _EVERY_S = 0.5
 def progress(
     what: str, share: Callable[[], float | None] | None = None, limit_s: float | None = None
 ) -> Iterator[None]:
-    """Show a line on standard error after 2 s, and update it. A timer's signal writes it, because checkers fork."""
-    if not (sys.stderr.isatty() and os.isatty(2)) or threading.current_thread() is not threading.main_thread():
+    """Show a progress line on the terminal while a ``with`` block takes longer than 2 s.
+
+    ``share`` returns the fraction that is done. A timer's signal updates the line instead of a thread, because checkers
+    fork.
+    """
+    is_terminal = sys.stderr.isatty() and os.isatty(2)
+    if not is_terminal or threading.current_thread() is not threading.main_thread():
         yield
         return
+
     begin = time.monotonic()
     shown = False
 
@@ -110,7 +122,7 @@ def progress(
         nonlocal shown
         shown = True
         line = progress_line(what, time.monotonic() - begin, share() if share is not None else None, limit_s)
-        os.write(2, f"\r{line[:78]}\x1b[K".encode())
+        os.write(2, f"\r{line[:78]}\x1b[K".encode())  # overwrites the line, and erases its rest
 
     previous_handler = signal.signal(signal.SIGALRM, show)
     signal.setitimer(signal.ITIMER_REAL, _FIRST_S, _EVERY_S)

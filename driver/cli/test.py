@@ -99,6 +99,7 @@ def _say(line: str) -> None:
 
 
 def _check_codec(arguments: argparse.Namespace) -> int:
+    """Test a codec on a capture, print which promises of its contract it keeps, and return the exit status."""
     if arguments.path is None or arguments.capture is None:
         raise InputError("raftmon test codec needs a codec (a name or a .py file) and a capture of its protocol")
 

@@ -56,10 +56,9 @@ def screen(
     def per_s(count: int, earlier: int) -> float:
         return max(0.0, (count - earlier) / interval_s) if interval_s > 0 else 0.0
 
-    rates = {
-        name: per_s(count, (previous.get("links") or {}).get(name, count)) for name, count in links.items() if count
-    }
-    busiest = sorted(rates, key=rates.__getitem__, reverse=True)[:_MOST_LINKS]
+    previous_links = previous.get("links") or {}
+    rates = {name: per_s(count, previous_links.get(name, count)) for name, count in links.items() if count}
+    busiest = sorted(rates, key=lambda name: rates[name], reverse=True)[:_MOST_LINKS]
     rules = {name: rule for name, rule in (stats.get("rules") or {}).items() if not rule.get("removed")}
 
     parts: list[RenderableType] = [
@@ -91,6 +90,7 @@ def _make_table(columns: Iterable[str], rows: Iterable[Iterable[str | Text]]) ->
 
 
 def _render_nodes(record: sqlite3.Connection | None, now_ns: int) -> RenderableType:
+    """Return a table of each node's role, term and indexes, and how long it has sent nothing."""
     groups = {} if record is None else cluster_now(record)
     if record is None or not any(group_state["nodes"] for group_state in groups.values()):
         return Text("no Raft message decoded yet", style="dim")
@@ -102,23 +102,20 @@ def _render_nodes(record: sqlite3.Connection | None, now_ns: int) -> RenderableT
         ).fetchall()
     )
 
+    has_several_groups = len(groups) > 1
     rows = []
     for group, group_state in sorted(groups.items()):
         for node, state in sorted(group_state["nodes"].items()):
             role = state["role"]
             silent_s = (now_ns - last_sent_ns.get(node, now_ns)) / 1e9
-            rows.append(
-                [
-                    node,
-                    *([group] if len(groups) > 1 else []),
-                    Text(f"{_SIGNS.get(role, ' ')} {role}", style=_STYLES.get(role, "")),
-                    *(str(state[name]) for name in ("term", "commit", "match")),
-                    f"{silent_s:.0f} s" if silent_s >= _SILENT_S else "",
-                ]
-            )
-    return _make_table(
-        ("node", *(["group"] if len(groups) > 1 else []), "role", "term", "commit", "match", "silent"), rows
-    )
+            row: list[str | Text] = [node, group] if has_several_groups else [node]
+            row.append(Text(f"{_SIGNS.get(role, ' ')} {role}", style=_STYLES.get(role, "")))
+            row += [str(state[name]) for name in ("term", "commit", "match")]
+            row.append(f"{silent_s:.0f} s" if silent_s >= _SILENT_S else "")
+            rows.append(row)
+
+    name_columns = ["node", "group"] if has_several_groups else ["node"]
+    return _make_table([*name_columns, "role", "term", "commit", "match", "silent"], rows)
 
 
 def _render_messages(record: sqlite3.Connection, now_ns: int) -> Iterator[RenderableType]:
@@ -175,8 +172,9 @@ def _render_frames(client: MonitorClient, folder: RunFolder, interval_s: float) 
                 return  # the run is over
 
             path = folder.path / "messages.sqlite"
-            with contextlib.suppress(RaftmonError):  # it is being made
-                record = record or (open_store(path) if path.exists() else None)
+            if record is None and path.exists():
+                with contextlib.suppress(RaftmonError):  # the database is still being created
+                    record = open_store(path)
 
             now_s = time.monotonic()
             yield screen(folder.title, stats, before, now_s - last_s if before else 0.0, record, time.monotonic_ns())

@@ -90,6 +90,7 @@ class Corpus(Generic[S]):
         return corpus
 
     def _load_schedule(self, line: bytes, read: Callable[[Mapping[str, Any]], S]) -> None:
+        """Add the schedule of one JSON line, and count the states that it reached. An invalid line is skipped."""
         try:
             value = orjson.loads(line)
             schedule = read(value)
@@ -115,7 +116,7 @@ class Corpus(Generic[S]):
     def add(self, schedule: S, states: Set[str], seconds: float, failing: str, *, cost_s: float = 1.0) -> int:
         """Count a trial, and keep its schedule if it reached new states. Return the number of new states."""
         self.hear_others()
-        self._rarities.clear()
+        self._rarities.clear()  # a cache that depends on the counts
 
         new = [state for state in sorted(states) if state not in self.states]
         self.states.update(new)
@@ -137,18 +138,21 @@ class Corpus(Generic[S]):
         return len(new)
 
     def choose(self, random: Random) -> KeptSchedule[S] | None:
-        """Return a kept schedule, or None. One that reached rare states quickly is more likely (AFLFast, CCS 2016)."""
+        """Draw a kept schedule to mutate, or return None if there is none.
+
+        A schedule is more likely if it reached rare states, was seldom chosen, and is fast (AFLFast, CCS 2016).
+        """
         if not self.kept:
             return None
 
         if not self._rarities:
             # Squared, or the many states that every trial reaches would outweigh the few that only this one did.
             worth = {state: 1 / count**2 for state, count in self.reached.items()}
-            self._rarities = [sum(map(worth.__getitem__, entry.states)) for entry in self.kept]
+            self._rarities = [sum(worth[state] for state in entry.states) for entry in self.kept]
 
         rated = zip(self._rarities, self.kept, strict=True)
-        energies = [rarity / (1 + entry.chosen) / entry.cost_s for rarity, entry in rated]
-        (chosen,) = random.choices(self.kept, energies)
+        weights = [rarity / (1 + entry.chosen) / entry.cost_s for rarity, entry in rated]
+        (chosen,) = random.choices(self.kept, weights)
         chosen.chosen += 1
         return chosen
 
@@ -185,11 +189,14 @@ class Guide(Generic[S]):
 
     corpus: Corpus[S]
     random: Random
-    _new_states_per_s: dict[bool, float] = field(default_factory=lambda: {False: 1.0, True: 1.0})  # by ``mutated``
+    _new_states_per_s: dict[str, float] = field(default_factory=lambda: {"fresh": 1.0, "mutated": 1.0})
 
     def next(self, fresh: Callable[[], S], changed: Callable[[S, S | None], S]) -> S:
-        """Return ``fresh()``, or the result of ``changed`` for a kept schedule and another that may provide steps."""
-        share_of_fresh = self._new_states_per_s[False] / sum(self._new_states_per_s.values())
+        """Return a new schedule or a mutated one, in proportion to how fast each kind has found new states.
+
+        ``fresh()`` makes a new one. ``changed(parent, other)`` mutates ``parent``, perhaps with steps of ``other``.
+        """
+        share_of_fresh = self._new_states_per_s["fresh"] / sum(self._new_states_per_s.values())
         parent = None if self.random.random() < share_of_fresh else self.corpus.choose(self.random)
         if parent is None:
             return fresh()
@@ -199,7 +206,9 @@ class Guide(Generic[S]):
     def learn(self, schedule: S, states: Set[str], seconds: float, failing: str = "", *, cost_s: float = 1.0) -> int:
         """Record the states that a trial reached. Return the number of new ones."""
         new = self.corpus.add(schedule, states, seconds, failing, cost_s=cost_s)
+
+        # Update the moving average of new states per second for this kind of schedule.
+        kind = "mutated" if schedule.mutated else "fresh"
         rate = (new + _MIN_REWARD) / cost_s
-        averages = self._new_states_per_s
-        averages[schedule.mutated] += _NEWEST_WEIGHT * (rate - averages[schedule.mutated])
+        self._new_states_per_s[kind] += _NEWEST_WEIGHT * (rate - self._new_states_per_s[kind])
         return new

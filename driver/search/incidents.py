@@ -37,8 +37,12 @@ def read_broken_rules(folder: Path) -> list[Incident]:
 
 
 def drop_repeats(incidents: Iterable[Incident]) -> list[Incident]:
-    """Return the first incident of each rule, and each cluster that has not recovered."""
-    first: dict[object, Incident] = {}
-    for number, incident in enumerate(incidents):
-        first.setdefault(incident["rule"] or number, incident)
-    return list(first.values())
+    """Return the incidents without further violations of the same rule. Those that name no rule are all kept."""
+    kept = []
+    seen_rules: set[str] = set()
+    for incident in incidents:
+        rule = incident["rule"]
+        if not rule or rule not in seen_rules:
+            kept.append(incident)
+            seen_rules.add(rule)
+    return kept

@@ -78,6 +78,7 @@ class _WorkerProxy(Worker[Request, Response]):
         self._wake_up = threading.Event()
 
     def execute(self, request: Request, say: Say) -> Response:
+        """Execute a request as a Dask task on this worker's host, and return the response."""
         self._wait_for_host()
         # Dask would rebuild the dataclasses and containers among a task's arguments. It leaves a partial as it is.
         task = partial(_execute_on_host, self._name, self._placement.start_on_host, self._site, request)
@@ -175,8 +176,9 @@ def _close_on_host(name: str) -> None:
     import distributed
 
     folder = _folder_on_host(name)
-    distributed.secede()
+    distributed.secede()  # free Dask's thread while this waits
 
+    # The entry also stops a first request that has not arrived yet. A running request is ended by the kill.
     hosted = _hosted.setdefault(name, _HostedWorker())
     hosted.closed = True
     if hosted.worker is not None and hosted.in_use.locked():

@@ -116,12 +116,13 @@ class WorkerPool(Generic[Request, Response]):
             self._released.wait_for(lambda: not any(slot.busy for slot in self._slots))
 
     def _execute_in(self, slot: _Slot[Request, Response], request: Request, say: Say) -> Response:
+        """Execute a request on a slot's worker. The worker is closed if it raises, or is not reusable afterwards."""
         try:
             worker = self._ensure_worker(slot)
             response = worker.execute(request, say)
         except BaseException as error:
             slot.close_worker()
-            if self._closed and isinstance(error, Exception):
+            if self._closed and isinstance(error, Exception):  # the error comes from killing the worker
                 raise CancelledError from error
             raise
 
@@ -141,6 +142,7 @@ class WorkerPool(Generic[Request, Response]):
         return slot.worker
 
     def _acquire(self, request: Request) -> _Slot[Request, Response]:
+        """Wait until a worker's slot is free, and reserve the one that suits the request best."""
         affinity = None if self._affinity is None else self._affinity(request)
         with self._released:
             self._released.wait_for(lambda: sum(slot.busy for slot in self._slots) < self.size)
@@ -162,6 +164,7 @@ class WorkerPool(Generic[Request, Response]):
         return idle[0]
 
     def _release(self, slot: _Slot[Request, Response]) -> None:
+        """Mark a slot as idle, move it to the end of the list, and wake up the waiting requests."""
         with self._released:
             slot.busy = False
             self._slots = [*(other for other in self._slots if other is not slot), slot]

@@ -129,6 +129,7 @@ class Shrinker:
         aborted = threading.Event()
 
         def work(_job: int) -> None:
+            """Propose, execute and learn from attempts in a loop. Only the execution is outside of the lock."""
             while not aborted.is_set() and not self.stop():
                 with lock:
                     attempt = removal.propose()
@@ -161,6 +162,7 @@ class Shrinker:
             cases = [[variants[change] for change in batch] for batch in batches]
             results = _map_in_parallel(simplification.execute, cases)
 
+            # A change is a hit if the simpler case still failed, and a miss otherwise.
             hits: dict[Hashable, Case] = {}
             missed: list[Hashable] = []
             for change, executed in zip(itertools.chain(*batches), itertools.chain(*results), strict=True):
@@ -171,7 +173,8 @@ class Shrinker:
             misses.update(missed)
 
             # A change can be in several batches. If it hit in all of them, that is less likely to be chance.
-            best_changes = hits.keys() - missed or hits.keys()
+            reliable_changes = hits.keys() - missed
+            best_changes = reliable_changes or hits.keys()
             simpler = [hits[change] for change in variants if change in best_changes]
             if simpler:
                 combinations = simplification.combine(case, simpler)
@@ -182,7 +185,10 @@ class Shrinker:
 def _variants_to_try(
     case: Case, combinations: Sequence[Case], simplification: Simplification[Case], misses: Counter[Hashable]
 ) -> dict[Hashable, Case]:
-    """Return the variants that were not given up, by their changes. Those with the fewest misses are first."""
+    """Return the simpler variants that are still worth a run, keyed by the change that each makes.
+
+    ``misses`` counts how often a change has made the failure disappear. Changes with fewer misses come first.
+    """
     variants = {
         simplification.identify_change(case, variant): variant
         for variant in (*combinations, *simplification.variants(case))

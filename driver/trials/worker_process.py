@@ -54,12 +54,12 @@ class WorkerProcess(contextlib.AbstractContextManager["WorkerProcess"]):
     """
 
     def __init__(self, module: str, log: Path | None = None, *, hears_ctrl_c: bool = True) -> None:
-        self.serves = True
-        self._see = "" if log is None else f" (see {log})"
-        self._open = contextlib.ExitStack()
+        self.serves = True  # whether it can take another order
+        self._log_hint = "" if log is None else f" (see {log})"
+        self._cleanup = contextlib.ExitStack()
         errors = tempfile.TemporaryFile() if log is None else log.open("w+b")  # noqa: SIM115
-        self._errors = self._open.enter_context(errors)
-        self._process = self._open.enter_context(
+        self._errors = self._cleanup.enter_context(errors)
+        self._process = self._cleanup.enter_context(
             subprocess.Popen(
                 module_command(module),
                 stdin=subprocess.PIPE,
@@ -76,41 +76,46 @@ class WorkerProcess(contextlib.AbstractContextManager["WorkerProcess"]):
         """Return the result of an order. Raises TookTooLong, or RaftmonError if the other side failed or ended."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
-        self.serves = False
-        late = threading.Event()
+        self.serves = False  # until the order has succeeded
+        timed_out = threading.Event()
 
         def end() -> None:
-            late.set()
+            timed_out.set()
             self.kill()
 
         timer = threading.Timer(timeout_s or 0.0, end)
         if timeout_s is not None:
             timer.start()
+
         try:
             with contextlib.suppress(BrokenPipeError):  # it has ended, and the reason is reported below
                 self._process.stdin.write(orjson.dumps(order) + b"\n")
                 self._process.stdin.flush()
             for line in self._process.stdout:
                 try:
-                    event, value = (orjson.loads(line)[name] for name in ("raftmon", "value"))
+                    report = orjson.loads(line)
+                    event = report["raftmon"]
+                    value = report["value"]
                 except (orjson.JSONDecodeError, TypeError, KeyError):
                     continue  # the output of adapters and libraries
                 if event == "done":
                     self.serves = True
                     return dict(value)
                 if event == "failed":
-                    error = RaftmonError(f"{value['text']}{self._see}")
+                    error = RaftmonError(f"{value['text']}{self._log_hint}")
                     error.exit_status = value["status"]
                     raise error
                 say(value)
         finally:
             timer.cancel()
-        if late.is_set():
+
+        # The output has ended without a result, so the process is gone.
+        if timed_out.is_set():
             raise TookTooLong(f"it did not end within {timeout_s:g} s")
         silent = f"it {how_it_ended(self._process.wait())}, without any output"
         self._errors.seek(0)
         last = self._errors.read().decode(errors="replace").strip()[-_TAIL:]
-        raise RaftmonError(f"{last or silent}{self._see}")
+        raise RaftmonError(f"{last or silent}{self._log_hint}")
 
     def forget(self) -> None:
         """Discard the standard error that the process has written so far."""
@@ -128,7 +133,7 @@ class WorkerProcess(contextlib.AbstractContextManager["WorkerProcess"]):
         """Kill the process if it still runs, and close its files."""
         self._process.kill()
         with contextlib.suppress(BrokenPipeError):  # an order that it did not read any more
-            self._open.close()
+            self._cleanup.close()
 
 
 _idle: defaultdict[str, list[WorkerProcess]] = defaultdict(list)
@@ -177,9 +182,12 @@ def worker(play: Callable[[Iterator[Any]], Iterable[dict[str, Any]]]) -> int:
         for result in play(map(orjson.loads, sys.stdin.buffer)):
             tell(result, "done")
     except RaftmonError as error:
-        status, text = error.exit_status, str(error)
+        status = error.exit_status
+        text = str(error)
     except Exception as error:
-        status, text = EXIT_INTERNAL if place_in_user_code(error) is None else EXIT_USAGE, with_place(error)
+        is_in_user_code = place_in_user_code(error) is not None
+        status = EXIT_USAGE if is_in_user_code else EXIT_INTERNAL
+        text = with_place(error)
     else:
         return 0
     tell({"text": text, "status": status}, "failed")
@@ -188,13 +196,17 @@ def worker(play: Callable[[Iterator[Any]], Iterable[dict[str, Any]]]) -> int:
 
 def worker_for_each(play: Callable[[Any], dict[str, Any]]) -> int:
     """Execute each order in its own sandbox, in a process forked from this one. Return the exit status."""
+
+    def play_only(order: Any, _further_orders: Iterator[Any]) -> list[dict[str, Any]]:
+        return [play(order)]
+
     for order in map(orjson.loads, sys.stdin.buffer):
         child = os.fork()
         if child == 0:
             end_with_parent(signal.SIGKILL)
             status = EXIT_INTERNAL
             try:
-                status = worker(partial(lambda order, _rest: [play(order)], order))
+                status = worker(partial(play_only, order))
             except BaseException:
                 traceback.print_exc()
             os._exit(status)  # no code of the parent may run in this process afterwards

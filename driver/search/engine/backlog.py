@@ -24,8 +24,9 @@ class Backlog(Generic[Case, Result]):
         self._is_explained = is_explained
 
     def is_duplicate(self, candidate: Candidate[Case, Result]) -> bool:
-        """Whether a new candidate so probably repeats another one that it is not worth a turn."""
-        if candidate.harmless and self.turns[candidate.group] and self._is_explained(candidate):
+        """Whether a new failure is not worth investigating. Failures of one group probably have the same cause."""
+        group_was_investigated = self.turns[candidate.group] > 0
+        if candidate.harmless and group_was_investigated and self._is_explained(candidate):
             return True
         waiting_in_group = sum(other.group == candidate.group for other in self.waiting)
         return waiting_in_group >= _MAX_WAITING_PER_GROUP
@@ -49,6 +50,7 @@ class Backlog(Generic[Case, Result]):
 
     def _is_ready(self, candidate: Candidate[Case, Result], *, searching: bool) -> bool:
         """Whether a candidate may be triaged in parallel with those that are in triage."""
+        # Candidates of one group probably have the same cause, so only one new and one postponed one run at a time.
         rivals = [other for other in self.in_triage if other.postponed == candidate.postponed]
         if any(other.group == candidate.group for other in rivals):
             return False
@@ -66,6 +68,7 @@ class Backlog(Generic[Case, Result]):
             return None
 
         def rank(candidate: Candidate[Case, Result]) -> tuple[int, ...]:
+            # The lowest wins: new before postponed, then the least investigated group, then the search's priority.
             return candidate.postponed, self.turns[candidate.group], *candidate.priority
 
         best = min(candidates, key=rank)

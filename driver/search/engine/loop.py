@@ -85,6 +85,7 @@ class Engine(Generic[Case, Result]):
             for candidate in self.backlog.waiting:
                 self.result.dismiss(candidate, Dismissal.TIMED_OUT)
 
+        # If every trial was skipped, as when no cluster starts, the reason is the search's error.
         if not self.result.trials and self._cause_of_last_skip is not None:
             raise self._cause_of_last_skip
         return self.result
@@ -138,6 +139,7 @@ class Engine(Generic[Case, Result]):
         try:
             for index in itertools.count():
                 self._triage_in_lane()
+                # Before a new case, rerun the failures that an earlier finding may explain.
                 while (candidate := self._wait_for_worker(lane)) is not None:
                     self._rerun(candidate)
                 if self._is_over() or lane >= self.lanes:
@@ -172,6 +174,7 @@ class Engine(Generic[Case, Result]):
 
         def has_worker() -> bool:
             workers_in_triage = len(self.backlog.in_triage) * self.triage_jobs
+            # Triage borrows the workers of the lanes with the highest numbers.
             return lane < self.lanes - workers_in_triage
 
         with self._changed:
@@ -273,7 +276,7 @@ class Engine(Generic[Case, Result]):
                 self._changed.notify_all()
 
     def _run_triage(self, candidate: Candidate[Case, Result]) -> None:
-        """Report the finding of a candidate, or queue the candidate again. Raises Dismissed."""
+        """Confirm and shrink a failure, and report it. If it is postponed, queue it again. Raises Dismissed."""
         turn = self._plan_turn(candidate)
         if self.triage is None:
             triage = Triage(self.search, candidate, turn, self._execute)
@@ -281,7 +284,8 @@ class Engine(Generic[Case, Result]):
             triage = self.triage(candidate, turn)
 
         is_unconfirmed = candidate.confirmed_at == math.inf
-        if is_unconfirmed and turn.deadline - turn.clock() < self.budget.shrink_s * _MIN_SHARE_TO_BEGIN:
+        min_time_s = self.budget.shrink_s * _MIN_SHARE_TO_BEGIN
+        if is_unconfirmed and turn.deadline - turn.clock() < min_time_s:
             raise Dismissed(Dismissal.TIMED_OUT)
 
         try:
@@ -308,6 +312,7 @@ class Engine(Generic[Case, Result]):
             turn,
             shrink_s=min(budget.shrink_s, left_s * _SHARE_FOR_SHRINKING),
             deadline=deadline,
+            # A second turn gets the full effort, and so does every turn once no new trials run.
             patient=candidate.postponed or not self._active_lanes,
             others_wait=self._others_wait,
         )

@@ -64,7 +64,7 @@ class Triage(Generic[Case, Result]):
             return self.finding
 
         confirmed_at = self.turn.clock()
-        if confirmed_at < self.candidate.confirmed_at:
+        if confirmed_at < self.candidate.confirmed_at:  # that is infinite unless an earlier turn confirmed it
             self.finding.candidate = replace(self.candidate, confirmed_at=confirmed_at)
 
         if self.shrinks:
@@ -95,6 +95,8 @@ class Triage(Generic[Case, Result]):
         finding = self.finding
         shrinker = Shrinker(jobs=self.turn.jobs, stop=self.must_stop_shrinking)
         finding.case = shrinker.simplify(finding.case, self.search.simplify, still_fails)
+
+        # The shrinker returns only the case, so look up its result.
         for case, result, sentence in failures:
             if case is finding.case:
                 finding.result = result

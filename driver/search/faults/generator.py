@@ -198,12 +198,16 @@ class FaultGenerator:
 
     def _ensure_timed_fault(self, faults: list[PlannedFault]) -> list[PlannedFault]:
         """Return the faults. If all wait for an election, which only a fault causes, the first one gets a time."""
-        if any(fault.when is None or fault.when.split()[0] in STEADY_KINDS for fault in faults):
+        # Messages of the steady kinds, such as appends, come without any fault.
+        one_begins_anyway = any(fault.when is None or fault.when.split()[0] in STEADY_KINDS for fault in faults)
+        if one_begins_anyway:
             return faults
-        return [self._move_to(faults[0], self.random.uniform(0.1, 1.0)), *faults[1:]]
+
+        first, *others = faults
+        return [self._move_to(first, start_s=self.random.uniform(0.1, 1.0)), *others]
 
     def _draw_kind(self) -> tuple[str, Mapping[str, str]]:
-        """Return the name and the options of the next fault."""
+        """Return the name and options of a random fault. If ``deal`` is set, all kinds come once before any repeats."""
         if not self.deal:
             return self.random.choice(self.pool)
 
@@ -211,7 +215,8 @@ class FaultGenerator:
             # Shuffle only a little, so that the hard faults at the start of the pool still come early.
             spread = len(self.pool) / 10
             ranks = {index: index + self.random.gauss(0, spread) for index in range(len(self.pool))}
-            self._deck = [self.pool[index] for index in sorted(ranks, key=ranks.__getitem__, reverse=True)]
+            last_first = sorted(ranks, key=lambda index: ranks[index], reverse=True)  # the deck is drawn from its end
+            self._deck = [self.pool[index] for index in last_first]
         return self._deck.pop()
 
     def _draw_fault(self) -> PlannedFault:
@@ -221,11 +226,11 @@ class FaultGenerator:
         return self._move_to(PlannedFault(name, 0.0, lasting_s, dict(options)), start_s)
 
     def _move_to(self, fault: PlannedFault, start_s: float, lasting_s: float | None = None) -> PlannedFault:
-        """Return the fault at this time, moved into the trial and to a multiple of 50 ms."""
+        """Return the fault with a new start, and optionally a new length. Both are clamped to fit into the trial."""
         lasting_s = fault.stop_s - fault.start_s if lasting_s is None else lasting_s
         lasting_s = min(max(lasting_s, _MIN_FAULT_S), _MAX_FAULT_S, self.seconds - _STEP_S)
         start_s = min(max(start_s, _STEP_S), self.seconds - lasting_s)
-        start_s = round(int(start_s / _STEP_S) * _STEP_S, 3)
+        start_s = round(int(start_s / _STEP_S) * _STEP_S, 3)  # down to a multiple of the step
         return replace(fault, start_s=start_s, stop_s=round(start_s + lasting_s, 3), when=None)
 
     def _build_schedule(self, faults: Sequence[PlannedFault]) -> Schedule:

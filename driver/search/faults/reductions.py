@@ -26,8 +26,8 @@ def with_faults(config: RunConfig, faults: Sequence[PlannedFault]) -> RunConfig:
 def move_faults_early(faults: Sequence[PlannedFault]) -> tuple[list[PlannedFault], float]:
     """Return the same faults as early as possible, at most 0.5 s apart, and the duration that the run needs (s)."""
     moved = list(faults)
-    shift_s = 0.0
-    end_s = 0.0
+    shift_s = 0.0  # the idle time that was cut out so far
+    end_s = 0.0  # the latest end of the moved faults
     timed = [index for index, fault in enumerate(faults) if fault.when is None]
     for index in sorted(timed, key=lambda index: faults[index].start_s):
         fault = faults[index]
@@ -40,6 +40,7 @@ def move_faults_early(faults: Sequence[PlannedFault]) -> tuple[list[PlannedFault
         moved[index] = replace(fault, start_s=start_s, stop_s=stop_s)
         end_s = max(end_s, stop_s)
 
+    # Faults that wait for a trigger are not moved, but the run must leave time for them.
     triggered_ends_s = [fault.stop_s + _TRIGGER_WAIT_S for fault in faults if fault.when is not None]
     return moved, max(_MIN_DURATION_S, end_s + _TAIL_S, *triggered_ends_s)
 

@@ -114,7 +114,10 @@ def _sample_fault(name: str, options: Mapping[str, str]) -> PlannedFault:
 
 
 def possible_pool(config: RunConfig, names: tuple[str, ...] | None = None) -> list[tuple[str, dict[str, str]]]:
-    """Return possible faults of ``POOL``, or ``names``. Raises InputError if a name is impossible or none is left."""
+    """Return (name, options) of the faults that this cluster supports, out of ``names`` or else the default pool.
+
+    Raises InputError if one of ``names`` is not supported, or if no fault is left.
+    """
     adapter = system(config.system, config.adapter_options())
     kind_of = partial(fault_kind, nodes=tuple(f"n{number}" for number in range(1, config.nodes + 1)))
     wanted = POOL if names is None else [fault_and_options(name, kind_of) for name in names]
@@ -123,6 +126,7 @@ def possible_pool(config: RunConfig, names: tuple[str, ...] | None = None) -> li
         unclaimed = {CRASH, POWER_CUT}.difference(hooks(adapter).survives)
         wanted = [(name, dict(options)) for name, options in wanted if kind_of(name).hard not in unclaimed]
 
+    # A fault is supported if a run with it can be planned.
     possible = []
     for name, options in wanted:
         fault = _sample_fault(name, options)
@@ -144,8 +148,10 @@ def possible_triggers(config: RunConfig, pool: Sequence[tuple[str, dict[str, str
     adapter = system(config.system, config.adapter_options())
     possible = []
     for when in TRIGGERS:
+        # A trigger is supported if a run can be planned in which any fault waits for it.
         name, options = pool[0]
         with contextlib.suppress(InputError):
-            make_plan(replace(config, faults=schedule_text([PlannedFault(name, 0.0, 0.2, options, when)])), adapter)
+            fault = PlannedFault(name, start_s=0.0, stop_s=0.2, options=options, when=when)
+            make_plan(replace(config, faults=schedule_text([fault])), adapter)
             possible.append(when)
     return possible

@@ -170,16 +170,20 @@ class _ShrinkPasses:
         if self.faults and not self._keep_if_fails("its faults as they were done", self.faults):
             return  # only the original plan fails, so keep it
 
+        # Remove the faults and rules that the failure does not need.
         needed = self._shrinker.remove(range(len(self._recorded)), self._try_faults)
         self._shrinker.remove(self.config.rules, self._try_rules)
 
+        # Cut out idle time.
         early_faults, duration_s = move_faults_early(self.faults)
         if self.faults and duration_s < self.config.duration_s:
             self._keep_if_fails(f"its faults early, in {duration_s:g} s", early_faults, duration_s=duration_s)
 
+        # Try fewer nodes, clients, keys and options.
         for description, change in REDUCTIONS:
             self._reduce(description, change)
 
+        # Let each remaining fault wait for a message instead of a time, which is more repeatable.
         for index, recorded_index in enumerate(needed):
             _fault, row = self._recorded[recorded_index]
             self._replace_time_with_trigger(index, row)

@@ -34,7 +34,7 @@ class FaultWorker(Worker[FaultCase, FaultTrialResult]):
     def execute(self, request: FaultCase, say: Say) -> FaultTrialResult:
         """Run a schedule. Raises RaftmonError if the cluster cannot start."""
         if not self._has_started:
-            self._sandbox.execute(None, say)
+            self._sandbox.execute(None, say)  # an empty request only waits for the cluster's start
             self._has_started = True
 
         try:
@@ -45,6 +45,7 @@ class FaultWorker(Worker[FaultCase, FaultTrialResult]):
         if result.not_begun is not None:
             self._add_broken_rule(result)
 
+        # After a failure the cluster is not reused, and its folder is kept as evidence.
         self.reusable = self._shares_cluster and not result.trouble and not result.failing
         self._has_evidence = bool(result.failing) or result.unrecovered
         if self._has_evidence and not self._is_remote:
