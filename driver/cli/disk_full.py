@@ -47,7 +47,7 @@ class StoreRoom:
         self._watcher: threading.Thread | None = None
 
     def __enter__(self) -> StoreRoom:
-        """Start a thread that interrupts the main thread once the disk is full. Raises RaftmonError if it is already."""
+        """Start a thread that interrupts the main thread once the disk is full. Raises RaftmonError if it is now."""
         if self._free_bytes() < _FULL_BYTES:
             raise RaftmonError(self.sentence)
         if threading.current_thread() is threading.main_thread():

@@ -53,15 +53,19 @@ class StepOdds:
         return all(self.needed[step] >= _SETTLED_PROBABILITY for step in steps)
 
     def choose_omission(self, steps: Iterable[int]) -> frozenset[int]:
-        """Return the steps whose omission removes the most steps on average."""
+        """Return the steps that the next attempt should omit.
+
+        Omitting more steps gains more, but succeeds only if none of them is needed. So take the least needed ones, as
+        many as maximize their count times the probability of success.
+        """
         least_needed_first = sorted(steps, key=self._noisy_probability)
 
         best_count = 0
         best_gain = 0.0
-        none_is_needed = 1.0
+        p_none_is_needed = 1.0
         for count, step in enumerate(least_needed_first, 1):
-            none_is_needed *= 1 - self.needed[step]
-            gain = none_is_needed * count
+            p_none_is_needed *= 1 - self.needed[step]
+            gain = p_none_is_needed * count
             if gain > best_gain:
                 best_count = count
                 best_gain = gain
@@ -135,10 +139,11 @@ class ListRemoval(Removal[_Sublist[Step], Sequence[Step] | None]):
         self._odds = StepOdds(dict.fromkeys(self.shortest, self._initial), random, is_race)
 
     def propose(self) -> _Sublist[Step] | None:
-        """Omit later steps first, because an earlier step may only prepare a later one."""
+        """Return the next attempt, or None if all remaining steps are probably needed."""
         if self._odds.are_settled(self.shortest):
             return None
 
+        # Among equals, later steps go first, because an earlier step may only prepare a later one.
         omitted = self._odds.choose_omission(reversed(self.shortest))
         kept = {number: step for number, step in self.shortest.items() if number not in omitted}
         return _Sublist(kept, omitted)
@@ -148,8 +153,9 @@ class ListRemoval(Removal[_Sublist[Step], Sequence[Step] | None]):
         return self._run(list(attempt.kept.values()))
 
     def learn(self, attempt: _Sublist[Step], outcome: Sequence[Step] | None) -> None:
-        """Continue with the steps that took place, if they failed and are fewer."""
-        if outcome is None or len(outcome) >= len(attempt.kept) + len(attempt.omitted):
+        """Learn from an attempt. ``outcome`` has the steps that took place, or is None if the failure did not show."""
+        length_before = len(attempt.kept) + len(attempt.omitted)
+        if outcome is None or len(outcome) >= length_before:
             self._odds.record_miss(attempt.omitted)
             return
 
@@ -159,17 +165,18 @@ class ListRemoval(Removal[_Sublist[Step], Sequence[Step] | None]):
 
     def _number_steps(self, executed: Sequence[Step], planned: dict[int, Step]) -> dict[int, Step]:
         """Return the executed steps by their numbers in ``planned``. A step that was not planned gets a new number."""
+        # Align both lists as a diff does, because a run may have skipped or changed steps.
         planned_numbers = list(planned)
         matcher = SequenceMatcher(a=list(map(repr, planned.values())), b=list(map(repr, executed)), autojunk=False)
-        number_at = {
-            block.b + offset: planned_numbers[block.a + offset]
-            for block in matcher.get_matching_blocks()
-            for offset in range(block.size)
-        }
+        number_at = {}
+        for planned_start, executed_start, length in matcher.get_matching_blocks():
+            for offset in range(length):
+                number_at[executed_start + offset] = planned_numbers[planned_start + offset]
 
         numbered = {}
         for index, step in enumerate(executed):
-            number = number_at.get(index, len(self._odds.needed))
+            unused_number = len(self._odds.needed)
+            number = number_at.get(index, unused_number)
             self._odds.needed.setdefault(number, self._initial)
             numbered[number] = step
         return numbered

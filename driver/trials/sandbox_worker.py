@@ -65,7 +65,7 @@ def _serve_messages(messages: Iterator[Any]) -> Iterator[dict[str, Any]]:
     # ``serve`` may be in a module that only the parent finds. Its folders come last, so that they hide no module.
     sys.path += [folder for folder in setup["module_path"] if folder not in sys.path]
     serve = _decode(setup["serve"])
-    yield {}
+    yield {}  # acknowledges the first message
 
     for response in serve(map(_decode, messages)):
         yield {"response": _encode(response)}

@@ -92,17 +92,19 @@ class Shrinker:
         misses = Counter[str]()
 
         def attempt_unless_given_up(part: list[Step]) -> Sequence[Step] | None:
+            """Run a part of the steps, unless the same part has already passed ``tries`` times."""
             if misses[repr(part)] >= self.tries:
                 return None
             executed = attempt(part)
-            misses[repr(part)] += executed is None
+            if executed is None:
+                misses[repr(part)] += 1
             return executed
 
         def attempt_if_shorter(part: list[Step]) -> list[Step] | None:
             executed = attempt_unless_given_up(part)
             return None if executed is None or len(executed) > len(part) else list(executed)
 
-        random = self.random if self.jobs > 1 else None
+        random = self.random if self.jobs > 1 else None  # only parallel attempts have to differ
         removal = ListRemoval(steps, attempt_unless_given_up, random, is_race=self.tries > 1)
         self.run_removal(removal)
 
