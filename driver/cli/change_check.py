@@ -112,22 +112,24 @@ def _report(arguments: argparse.Namespace, check: ChangeCheck, answer: ChangeVer
         arguments.markdown.write_text(_format_markdown(arguments, comparisons, answer))
 
     if arguments.junit is not None:
-        cases = []
-        for comparison in comparisons:
-            base_runs, change_runs = check.rows(comparison.fault)
-            runs = base_runs + change_runs
-            cases.append(
-                {
-                    "system": arguments.new,
-                    "workload": arguments.workload,
-                    "name": comparison.fault,
-                    "path": comparison.run,
-                    "seconds": sum(row.seconds or 0.0 for row in runs),
-                    "sentence": comparison.why,
-                    "verdict": _VERDICT[_STATUS[comparison.answer]],
-                }
-            )
+        cases = [_make_junit_case(arguments, check, comparison) for comparison in comparisons]
         arguments.junit.write_bytes(junit(cases, "raftmon change-check"))
+
+
+def _make_junit_case(
+    arguments: argparse.Namespace, check: ChangeCheck, comparison: FaultComparison
+) -> dict[str, object]:
+    """Return the comparison under one fault as a row for JUnit. Its time is that of all runs of both servers."""
+    base_runs, change_runs = check.rows(comparison.fault)
+    return {
+        "system": arguments.new,
+        "workload": arguments.workload,
+        "name": comparison.fault,
+        "path": comparison.run,
+        "seconds": sum(row.seconds or 0.0 for row in base_runs + change_runs),
+        "sentence": comparison.why,
+        "verdict": _VERDICT[_STATUS[comparison.answer]],
+    }
 
 
 def _format_outages(comparison: FaultComparison) -> list[str]:

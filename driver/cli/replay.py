@@ -32,7 +32,7 @@ def parser(options: CommandParser) -> None:
 def main(arguments: argparse.Namespace) -> int:
     """Run it again, and compare."""
     if str(arguments.run).endswith(".py"):
-        return _steps(arguments)
+        return _replay_scenario_file(arguments)
 
     folder = find_run(arguments.run, arguments.store)
     replay = replay_run(folder, arguments.store, say, by_time=arguments.by_time, trusted=arguments.trust)
@@ -50,15 +50,16 @@ def main(arguments: argparse.Namespace) -> int:
     return row.exit_status
 
 
-def _steps(arguments: argparse.Namespace) -> int:
+def _replay_scenario_file(arguments: argparse.Namespace) -> int:
+    """Repeat the steps of a scenario file. Print how often they failed, and how often they had the same effects."""
     check_store(arguments.store)
-    again = steps_again(arguments.run, arguments.store, say)
+    replay = steps_again(arguments.run, arguments.store, say)
     if arguments.json:
-        print_json(again.to_json())
+        print_json(replay.to_json())
     else:
-        seen = f"{again.shown} of {again.of} times {again.sentence}" if again.shown else "nothing wrong was seen"
-        print(f"{again.subject.name}: {seen}")
-        print(f"{again.same} of {again.of} times every step led to the same")
-        if again.differs is not None:
-            print(f"  {again.differs}")
-    return EXIT_INVALID if again.shown else 0
+        seen = f"{replay.shown} of {replay.of} times {replay.sentence}" if replay.shown else "nothing wrong was seen"
+        print(f"{replay.subject.name}: {seen}")
+        print(f"{replay.same} of {replay.of} times every step led to the same")
+        if replay.differs is not None:
+            print(f"  {replay.differs}")
+    return EXIT_INVALID if replay.shown else 0

@@ -126,7 +126,8 @@ class Sweep(Ledger):
             row = thin(complete_row, keep)
             if self.add(cell, row):
                 done += 1
-                left_s = (time.monotonic() - began_s) / done * (len(missing) - done)
+                seconds_per_run = (time.monotonic() - began_s) / done
+                left_s = seconds_per_run * (len(missing) - done)
                 done_in_all = self.matrix.count - len(missing) + done
                 say(cell, row, f"{done_in_all} of {self.matrix.count}, about {_format_duration(left_s)} left")
 
@@ -234,6 +235,7 @@ def summary_table(rows: Sequence[dict[str, Any]]) -> Table:
     for row in rows:
         groups[tuple(row[name] for name in _GROUP)].append(row)
 
+    # Only parameters that differ between runs get a column.
     varying = [name for name in _GROUP if len({row[name] for row in rows}) > 1] or ["system"]
     table = Table(box=None, pad_edge=False, header_style="dim")
     for name in varying:
@@ -246,11 +248,12 @@ def summary_table(rows: Sequence[dict[str, Any]]) -> Table:
         for name, template in _MEDIANS:
             values = [row[name] for row in rows_of_cell if row[name] is not None]
             medians.append(template.format(median(values)) if values else "–")
+
         parameters = dict(zip(_GROUP, key, strict=True))
-        counts = [sum(row["verdict"] == verdict for row in rows_of_cell) for verdict in _VERDICTS]
-        table.add_row(
-            *(str(parameters[name]) for name in varying), *(str(count) if count else "–" for count in counts), *medians
-        )
+        labels = [str(parameters[name]) for name in varying]
+        verdicts = [row["verdict"] for row in rows_of_cell]
+        counts = [str(verdicts.count(verdict) or "–") for verdict in _VERDICTS]
+        table.add_row(*labels, *counts, *medians)
     return table
 
 

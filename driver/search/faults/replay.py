@@ -38,6 +38,7 @@ def replay_run(
         raise InputError(f"{folder.path} has no results: only a run that ended can be replayed")
     check_store(store)
 
+    # Faults that wait for the same message as before are more repeatable. The recorded times are the fallback.
     how = "by time"
     if not by_time and (with_triggers := _add_message_triggers(folder, config)) is not None:
         how = "by messages"
