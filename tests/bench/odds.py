@@ -63,7 +63,7 @@ def parts(api: Api, program: Program) -> Iterator[Program]:
         yield program.joined()
         return
     for index in range(len(program.objects)):
-        yield program.alone(index, 1)
+        yield program.with_single_object(index, 1)
 
 
 def can_show(api: Api, part: Program, fault: KnownFault) -> bool:

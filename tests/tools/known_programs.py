@@ -26,10 +26,10 @@ def test_it_is_shown(tmp_path: Path, fault) -> None:
     server = ON.get(fault.name, "etcd@3.5.1")
     for number in range(10):
         result = played(tmp_path / str(number), "etcd", server, **fault.program.to_json())
-        if any(one.kind.same(fault.kind) for one in result.failures):
+        if any(one.kind.may_share_cause(fault.kind) for one in result.failures):
             break
     else:
         pytest.fail("\n".join(result.trace))
     assert fault.control is not None
     control = played(tmp_path / "control", "etcd", server, **fault.control.to_json())
-    assert not [one for one in control.failures if one.kind.same(fault.kind)]
+    assert not [one for one in control.failures if one.kind.may_share_cause(fault.kind)]

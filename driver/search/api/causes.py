@@ -40,24 +40,24 @@ _PRIOR_PROGRAMS = 5
 class Cause:
     """What a finding needs: requests and operations, settings of objects (``shape``) and of servers, and faults.
 
-    The most common request is left out. ``odd`` has the arguments whose values are not the simplest ones.
+    The most common request is left out. ``unusual_arguments`` has the arguments whose values are not the simplest ones.
     """
 
     kind: FindingKind
     requests: frozenset[str]
     shape: frozenset[str]
     faults: frozenset[str]
-    odd: frozenset[tuple[str, str]] = frozenset()
+    unusual_arguments: frozenset[tuple[str, str]] = frozenset()
     settings: frozenset[str] = frozenset()
 
     def covers(self, other: Cause) -> bool:
         """Whether this cause may explain another failure, because that failure's program has all that it needs."""
         # A system raises an alarm if it notices that its nodes differ.
         explains_alarm = self.kind is FindingKind.DIFFER and other.kind is FindingKind.ALARM
-        if not (explains_alarm or self.kind.same(other.kind)):
+        if not (explains_alarm or self.kind.may_share_cause(other.kind)):
             return False
 
-        has_requests_and_settings = self.requests <= other.requests and self.own_shape <= other.shape
+        has_requests_and_settings = self.requests <= other.requests and self.required_settings <= other.shape
         if not has_requests_and_settings:
             return False
         if self.faults and not other.faults:
@@ -66,14 +66,14 @@ class Cause:
             return False
 
         # A cause with only the most common request is identified by that request's arguments.
-        return bool(self.requests) or self.odd <= other.odd
+        return bool(self.requests) or self.unusual_arguments <= other.unusual_arguments
 
     def identifies(self, other: Cause) -> bool:
         """Whether a finding may be named after this cause. Damage to some data does not explain a missing object."""
         return self.covers(other) and (self.kind is other.kind or other.kind is not FindingKind.GONE)
 
     @property
-    def own_shape(self) -> frozenset[str]:
+    def required_settings(self) -> frozenset[str]:
         """Return the settings that matter. Any setting shows that a new object has something of its predecessor."""
         return frozenset() if RECREATE in self.requests else self.shape
 
@@ -85,11 +85,11 @@ class Cause:
     @property
     def plain(self) -> Cause:
         """Return the cause without arguments and servers' settings, which may not matter, if more can be avoided."""
-        return replace(self, odd=frozenset(), settings=frozenset()) if self.avoidable else self
+        return replace(self, unusual_arguments=frozenset(), settings=frozenset()) if self.avoidable else self
 
     def shows_in(self, other: Cause) -> bool:
         """Whether a program of which ``other`` is the cause has everything that this cause needs."""
-        needs_more = self.odd - other.odd or self.settings - other.settings
+        needs_more = self.unusual_arguments - other.unusual_arguments or self.settings - other.settings
         return self.avoidable and self.kind.may_show_as(other.kind) and self.covers(other) and not needs_more
 
     def avoided(self, api: Api, program: Program, random: Random) -> Program:
@@ -99,7 +99,7 @@ class Cause:
         """
         groups = self._avoidance_groups(api)
         for index in range(len(program.objects)):
-            object_ingredients = cause_of(api, program.alone(index, copies=1), self.kind)
+            object_ingredients = cause_of(api, program.with_single_object(index, copies=1), self.kind)
             if not self.shows_in(object_ingredients):
                 continue
 
@@ -124,8 +124,8 @@ class Cause:
         # Removing reads or arguments leaves most of what other bugs need, so these have their own groups. Few arguments
         # matter, so the other two groups are listed twice, which doubles their chance.
         reads = [name for name in sorted(self.requests) if name in api.requests and api.requests[name].reads]
-        names = [*sorted(self.requests), *sorted(self.own_shape)]
-        return [group for group in (reads, reads, names, names, sorted(self.odd)) if group]
+        names = [*sorted(self.requests), *sorted(self.required_settings)]
+        return [group for group in (reads, reads, names, names, sorted(self.unusual_arguments)) if group]
 
 
 def avoiding(api: Api, program: Program, causes: Iterable[Cause], random: Random, plain: float) -> Program:
@@ -258,7 +258,7 @@ def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
         requests=frozenset(requests | operations),
         shape=frozenset(set_initially | set_later),
         faults=frozenset(faults - set(api.operations)),
-        odd=frozenset(_unusual_arguments(api, calls)),
+        unusual_arguments=frozenset(_unusual_arguments(api, calls)),
         settings=frozenset(program.settings),
     )
 
@@ -357,8 +357,8 @@ def rank_signatures(system: str, cause: Cause, known: Iterable[tuple[str, Cause]
     def rank(bug: tuple[str, Cause]) -> tuple[bool, int, str]:
         """Return a sort key that is higher the more closely a known bug matches ``cause``."""
         name, needs = bug
-        matching_arguments = len(needs.odd & cause.odd)
-        missing_arguments = len(needs.odd - cause.odd)
+        matching_arguments = len(needs.unusual_arguments & cause.unusual_arguments)
+        missing_arguments = len(needs.unusual_arguments - cause.unusual_arguments)
         specificity = len(needs.requests | needs.shape) + matching_arguments - missing_arguments
         return needs.kind is cause.kind, specificity, name
 

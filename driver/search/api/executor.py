@@ -56,7 +56,7 @@ def disagreements(nodes: Nodes, objects: Sequence[ProgramObject], hurried_s: flo
                 last_contents[name] = contents
                 changed_at[name] = now
 
-        node_is_late = any(isinstance(view, str) and nodes.sound(node) for node, view in views.items())
+        node_is_late = any(isinstance(view, str) and nodes.is_healthy(node) for node, view in views.items())
         may_resolve = node_is_late and hurried_s is None
         lasting = []
         for program_object in objects:
@@ -168,7 +168,7 @@ class ProgramResult:
     seconds: float = 0.0
     skipped: list[int] = field(default_factory=list)
 
-    def hit(self, signature: FailureSignature) -> set[int | None]:
+    def failed_objects(self, signature: FailureSignature) -> set[int | None]:
         """Return the numbers of the objects with such a finding. None represents the whole cluster."""
         return {failure.object for failure in self.failures if signature.fits(failure)}
 
@@ -204,7 +204,7 @@ class ProgramRun:
         return ProgramObject(self._nodes, target, number, self._add_failure, self._note, wary=wary)
 
     def play(self, steps_s: float = math.inf) -> ProgramResult:
-        """Run the steps for at most ``steps_s``, heal the cluster, and check it. Then call ``clean`` or ``leave``."""
+        """Run the steps for at most ``steps_s``, heal and check the cluster. Then call ``clean`` or ``disconnect``."""
         with ThreadPoolExecutor(len(self._objects)) as pool:
             self._pool = pool
             self._observer = self._start_observer()
@@ -256,10 +256,10 @@ class ProgramRun:
         with ThreadPoolExecutor(len(self._objects)) as pool:
             list(pool.map(ProgramObject.remove, self._objects))
 
-    def leave(self) -> None:
+    def disconnect(self) -> None:
         """Close the clients, but keep the objects."""
         for program_object in self._objects:
-            program_object.leave()
+            program_object.disconnect()
 
     def _send_requests(self, steps: Sequence[RequestStep], during: FaultStep | None) -> None:
         """Let all clients send their requests. If ``during`` is given, this fault happens in the meantime."""
@@ -301,15 +301,15 @@ class ProgramRun:
             program_object.disturbed(healed=fault.kind in ENDS_WELL)
 
         if self._waits_after_faults:
-            are_served = self._nodes.waits(partial(waits_until, self._serves_objects))
+            are_served = self._nodes.wait_for(partial(waits_until, self._serves_objects))
             if not are_served:
                 self._waits_after_faults = False  # further waits would be in vain
                 self._note("* some objects are not served in time")
 
     def _serves_objects(self) -> bool:
-        """Whether all sound nodes return the contents of all objects. Raises the errors of the API."""
-        names = [program_object.name for program_object in self._objects if program_object.made]
-        hosts = [self._nodes.host(node) for node in self._nodes.names if self._nodes.sound(node)]
+        """Whether all healthy nodes return the contents of all objects. Raises the errors of the API."""
+        names = [program_object.name for program_object in self._objects if program_object.exists]
+        hosts = [self._nodes.host(node) for node in self._nodes.names if self._nodes.is_healthy(node)]
         return all(self._api.contents(host, names) is not None for host in hosts)
 
     def _check_cluster(self) -> None:
@@ -321,17 +321,17 @@ class ProgramRun:
         if self._await_recovery():
             time.sleep(self._api.settles_s)
             self._check_data()
-        for line in self._nodes.logged():
+        for line in self._nodes.read_alarming_lines():
             self._add_failure(Failure(FindingKind.LOGGED, line))
 
         # Count the objects that still exist, and those that the model could check until the end.
-        self.result.made = sum(program_object.made for program_object in self._objects)
+        self.result.made = sum(program_object.exists for program_object in self._objects)
         self.result.judged = sum(program_object.states.judged for program_object in self._objects)
 
     def _check_data(self) -> None:
         """Check the nodes' contents, and if these are right, the events that the observer has watched."""
-        self.leave()
-        existing = [program_object for program_object in self._objects if program_object.made]
+        self.disconnect()
+        existing = [program_object for program_object in self._objects if program_object.exists]
         for failure in disagreements(self._nodes, existing, self._patience_s):
             self._add_failure(failure)
         for text in self._nodes.deaths():  # reading the contents may have crashed a node

@@ -53,13 +53,13 @@ class Nodes:
         self._down: set[str] = set()
         self._paused: set[str] = set()
         self._log_offsets: dict[Path, int] = {}
-        self.logged()  # skips the lines that were logged before now
+        self.read_alarming_lines()  # skips the lines that were logged before now
 
     def host(self, name: str) -> Host:
         """Return the node with this name."""
         return self.cluster.topology.host(name)
 
-    def sound(self, name: str) -> bool:
+    def is_healthy(self, name: str) -> bool:
         """Whether a node runs and is neither paused nor isolated."""
         return name not in self._down | self._paused | self.away and name in self.cluster.alive()
 
@@ -149,19 +149,19 @@ class Nodes:
         self.stops[name] += 1
         self._injector.begin("replace", name)
         self._down.discard(name)
-        if self.settles(name):
+        if self.wait_until_serving(name):
             self._injector.heal("replace", name)  # ending the fault verifies it, which needs a node that serves
 
     def ready(self, name: str, timeout_s: float) -> bool:
         """Whether a node serves clients within ``timeout_s``."""
         return self.api.ready(self.cluster.adapter, self.host(name), self.cluster.topology, timeout_s)
 
-    def settles(self, *names: str) -> bool:
-        """Wait until the sound ones of these nodes serve. Return whether all of them do."""
-        served = self.waits(lambda ask_s: all(self.ready(name, ask_s) for name in names if self.sound(name)))
-        return served and all(map(self.sound, names))
+    def wait_until_serving(self, *names: str) -> bool:
+        """Wait until the healthy ones of these nodes serve. Return whether all of them do."""
+        served = self.wait_for(lambda ask_s: all(self.ready(name, ask_s) for name in names if self.is_healthy(name)))
+        return served and all(map(self.is_healthy, names))
 
-    def waits(self, holds_within: Callable[[float], bool]) -> bool:
+    def wait_for(self, holds_within: Callable[[float], bool]) -> bool:
         """Wait for a condition, and return whether it came true. A timeout, a crash or an alarm ends the wait.
 
         ``holds_within`` gets a number of seconds, and returns whether the condition came true within them.
@@ -174,19 +174,19 @@ class Nodes:
         return True
 
     def alarms(self) -> list[str]:
-        """Return the alarms of the sound nodes. A node that does not serve may not return its own."""
+        """Return the alarms of the healthy nodes. A node that does not serve may not return its own."""
 
         def read_alarms(name: str) -> list[str]:
             alarms, _error = attempt(lambda: list(self.api.alarms(self.host(name))), mistakes=())
             return [f"{name}: {alarm}" for alarm in alarms or ()]
 
-        sound_nodes = [name for name in self.names if self.sound(name)]
-        alarms = [alarm for node_alarms in self.each(read_alarms, sound_nodes) for alarm in node_alarms]
+        healthy_nodes = [name for name in self.names if self.is_healthy(name)]
+        alarms = [alarm for node_alarms in self.each(read_alarms, healthy_nodes) for alarm in node_alarms]
         if alarms:
             self.alarmed = True
         return alarms
 
-    def ranked(self) -> list[str]:
+    def list_leader_first(self) -> list[str]:
         """Return the names of all nodes, with the leader of the newest term first."""
         leadership = {
             name: self.api.leads(self.cluster.adapter, self.host(name)) for name in self.names if self.runs(name)
@@ -200,7 +200,7 @@ class Nodes:
         self._down.update(name for name in self.names if name not in self.cluster.alive())
         return deaths
 
-    def logged(self) -> list[str]:
+    def read_alarming_lines(self) -> list[str]:
         """Return the alarming log lines (``Api.alarming``) since the last call, at most four per file."""
         messages = []
         for name in self.names:
@@ -239,7 +239,7 @@ def _roll(nodes: Nodes, order: Order) -> None:
     for name in order:
         nodes.end(name, gently=True)
         nodes.heal(name)
-        if not nodes.settles(name):
+        if not nodes.wait_until_serving(name):
             break
     nodes.heal()
 
@@ -262,7 +262,7 @@ def _swap(nodes: Nodes, order: Order) -> None:
 
 
 def _settle(nodes: Nodes, order: Order) -> None:
-    nodes.settles(*order)
+    nodes.wait_until_serving(*order)
 
 
 FAULTS: Mapping[str, Callable[[Nodes, Order], None]] = {
@@ -275,7 +275,7 @@ FAULTS: Mapping[str, Callable[[Nodes, Order], None]] = {
     "restart-all": _restart(slice(None)),
     "stop-all": _restart(slice(None), gently=True),
     "restart-others": _restart(slice(1, None)),
-    "restart-rest": lambda nodes, order: _restart(slice(None))(nodes, [*filter(nodes.sound, order)]),
+    "restart-rest": lambda nodes, order: _restart(slice(None))(nodes, [*filter(nodes.is_healthy, order)]),
     "roll": _roll,
     "flap": _flap,
     "swap": _swap,
@@ -314,7 +314,7 @@ def apply_fault(fault: FaultStep, nodes: Nodes) -> str:
         FAULTS[fault.kind](nodes, nodes.names)
         return fault.kind
 
-    leader_first = nodes.ranked()
+    leader_first = nodes.list_leader_first()
     chosen = leader_first[-1] if fault.kind == "wipe" else _choose_node(fault, nodes, leader_first)
     if fault.kind in FAULTS:
         others = [name for name in leader_first if name != chosen]
@@ -331,5 +331,5 @@ def _choose_node(fault: FaultStep, nodes: Nodes, leader_first: Sequence[str]) ->
 
     # Only "start" is meant for a node that is down, paused or isolated.
     wants_healthy = fault.kind != "start"
-    fitting = [name for name in leader_first if nodes.sound(name) == wants_healthy] or leader_first
+    fitting = [name for name in leader_first if nodes.is_healthy(name) == wants_healthy] or leader_first
     return fitting[fault.rank % len(fitting)]

@@ -57,7 +57,7 @@ class FindingKind(enum.StrEnum):
     FAILED = "the search itself failed"
 
     @property
-    def of_object(self) -> bool:
+    def concerns_one_object(self) -> bool:
         """Whether such a finding concerns one object. The same fault may show as any of these kinds."""
         kind = FindingKind
         return self in (kind.GONE, kind.LOST, kind.BACK, kind.OTHER, kind.DIFFER, kind.RESPONSE)
@@ -74,16 +74,16 @@ class FindingKind(enum.StrEnum):
 
         # "Harmless" kinds are wrong responses or watches with intact data. Damaged data can cause them too.
         if other.harmless:
-            return self.harmless or self.of_object
+            return self.harmless or self.concerns_one_object
         # But they cause no damage themselves, and only a crash explains a crash.
         if self.harmless or other is FindingKind.ENDED:
             return False
         # A node's end or an alarm does not explain wrong data, because data is compared only if all nodes serve.
-        return self.of_object or not other.of_object
+        return self.concerns_one_object or not other.concerns_one_object
 
-    def same(self, other: FindingKind) -> bool:
+    def may_share_cause(self, other: FindingKind) -> bool:
         """Whether two findings may have the same cause. Lost data, for example, may also show in a response."""
-        return self is other or (self.of_object and other.of_object)
+        return self is other or (self.concerns_one_object and other.concerns_one_object)
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +135,7 @@ class FailureSignature(NamedTuple):
             return self == failure.signature
         if self.kind.harmless or failure.kind.harmless:
             return self.kind is failure.kind
-        return self.kind.same(failure.kind)
+        return self.kind.may_share_cause(failure.kind)
 
 
 def severity(failure: Failure) -> int:

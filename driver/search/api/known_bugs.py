@@ -66,7 +66,9 @@ class KnownBugs:
         Each program is tried only a few times per search, and never again once it has failed.
         """
         with self._probing:
-            suspects = [variant for variant in self._variants if variant.probes_left and variant.bug.kind.same(kind)]
+            suspects = [
+                variant for variant in self._variants if variant.probes_left and variant.bug.kind.may_share_cause(kind)
+            ]
             for variant in suspects:
                 variant.probes_left -= 1
 

@@ -38,7 +38,7 @@ class _Exchange(NamedTuple):
 
 
 class ProgramObject:
-    """An object, used by one thread at a time. It is only used and checked while ``made``, i.e. if it surely exists.
+    """An object, used by one thread at a time. It is only used and checked while it surely ``exists``.
 
     If it is ``wary``, its client leaves a node that is paused or cut off.
     """
@@ -58,7 +58,7 @@ class ProgramObject:
         self.number = number
         self.shape = target.shape
         self.states = PossibleStates(nodes.api, nodes.api.begin(target.shape))
-        self.made = False
+        self.exists = False
         self.why_missing = ""
 
         self._api = nodes.api
@@ -80,9 +80,9 @@ class ProgramObject:
         """Return a client of a node that serves. Raises NotDone if there is none within ``Api.finds_s``."""
         if self._client is not None:
             node_has_stopped = self._stops_at_connect != self._nodes.stops[self._node]
-            avoids_node = self._avoids_faulty_nodes and not self._nodes.sound(self._node)
+            avoids_node = self._avoids_faulty_nodes and not self._nodes.is_healthy(self._node)
             if node_has_stopped or _hung_up(self._client) or avoids_node:
-                self.leave()
+                self.disconnect()
 
         if self._client is None:
             self._client = self._connect()
@@ -90,7 +90,7 @@ class ProgramObject:
         return self._client
 
     def _connect(self) -> ApiClient:
-        """Connect to the first node that accepts. Each object begins at another node, and prefers sound ones."""
+        """Connect to the first node that accepts. Each object begins at another node, and prefers healthy ones."""
         nodes = self._nodes
         first = self.number % len(nodes.names)
         in_order = [*nodes.names[first:], *nodes.names[:first]]
@@ -98,8 +98,8 @@ class ProgramObject:
         last_error: Exception | None = None
 
         while True:
-            sound_nodes = [node for node in in_order if nodes.sound(node)]
-            for node in sound_nodes or in_order:
+            healthy_nodes = [node for node in in_order if nodes.is_healthy(node)]
+            for node in healthy_nodes or in_order:
                 self._stops_at_connect = nodes.stops[node]  # a higher count later means that the node was stopped
                 try:
                     client: ApiClient = self._api.connect(nodes.host(node), self.target)
@@ -119,7 +119,7 @@ class ProgramObject:
             now_s = time.time()
             self.states.after((request, {}), None, now_s, now_s)
 
-    def leave(self) -> None:
+    def disconnect(self) -> None:
         """Close the client."""
         client = self._client
         self._client = None
@@ -128,17 +128,17 @@ class ProgramObject:
                 client.close()
 
     def create(self) -> None:
-        """Create the object on the servers. If that fails, ``made`` stays false."""
+        """Create the object on the servers. If that fails, ``exists`` stays false."""
         last_error: Exception | None = None
         for _ in range(_CREATE_TRIES):
             try:
                 self._api.create(self.connected(), self.target)
             except Exception as error:
                 last_error = error
-                self.leave()
+                self.disconnect()
                 time.sleep(_CREATE_PAUSE_S)
             else:
-                self.made = True
+                self.exists = True
                 self._tell_client_to_idle()
                 return
 
@@ -148,9 +148,9 @@ class ProgramObject:
     def remove(self) -> None:
         """Delete the object if possible, and close the client."""
         with contextlib.suppress(Exception):
-            if self.made:
+            if self.exists:
                 self._api.remove(self.connected(), self.target)
-        self.leave()
+        self.disconnect()
 
     def disturbed(self, *, healed: bool) -> None:
         """Record a fault. If ``healed``, all nodes run again, and open requests soon take effect or never will."""
@@ -164,7 +164,7 @@ class ProgramObject:
 
         begun = 0
         for step in steps:
-            if not self.made or self._gave_up or time.monotonic() > self._deadline:
+            if not self.exists or self._gave_up or time.monotonic() > self._deadline:
                 break
             self.step(step)
             begun += 1
@@ -185,8 +185,8 @@ class ProgramObject:
             self.target.shape = {**self.target.shape, **step.arguments}
             self._api.create(client, self.target)
         except Exception as error:
-            self.made = False  # the old object, the new one or none may exist
-            self.leave()
+            self.exists = False  # the old object, the new one or none may exist
+            self.disconnect()
             self.why_missing = f"{self.name} {RECREATE} -> unknown: {type(error).__name__}: {short(error)}"
             self._note(self.why_missing)
             return
@@ -215,7 +215,7 @@ class ProgramObject:
         sent = f"{request} {short(dict(arguments))}{repetitions}"
         line = f"{self.name} {sent} -> {exchange.summary} ({time.time() - began_s:.2f} s, {self._node})"
         self._note(line)
-        if not self.made:
+        if not self.exists:
             self.why_missing = line
 
     def _send_with_retries(self, calls: Sequence[Call]) -> _Exchange:
@@ -235,10 +235,10 @@ class ProgramObject:
                 return _Exchange(responses, short(responses[-1]))
             except (NotDone, Definite) as error:  # the request certainly had no effect
                 refusal = error
-                self.leave()
+                self.disconnect()
                 time.sleep(_RETRY_PAUSE_S * 2**attempt)
             except Exception as error:  # the outcome is unknown, of all remaining requests if they were sent together
-                self.leave()
+                self.disconnect()
                 remaining = calls[len(responses) :]
                 return _Exchange(
                     responses,
@@ -285,7 +285,7 @@ class ProgramObject:
         """Record requests with an unknown outcome. After a risky one, the object may no longer exist."""
         kind = self._api.requests[step.request]
         if kind.risky:
-            self.made = False
+            self.exists = False
         elif not kind.reads:
             self.states.lost(calls)
 

@@ -104,7 +104,7 @@ class Program:
                 steps.append(replace(step, object=indexes.index(step.object)))
         return replace(self, steps=tuple(steps), objects=tuple(self.objects[index] for index in indexes))
 
-    def alone(self, index: int, copies: int) -> Program:
+    def with_single_object(self, index: int, copies: int) -> Program:
         """Return the program with only the object ``index`` and all faults. ``copies`` equal objects execute it."""
         return replace(self.only([index]), copies=copies)
 

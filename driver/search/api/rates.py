@@ -30,7 +30,7 @@ class Tally:
 
     def add(self, result: ProgramResult) -> Repeats:
         """Count the objects of a run, and return this run's counts."""
-        failed_objects = result.hit(self.signature)
+        failed_objects = result.failed_objects(self.signature)
         # None represents a failure of the whole cluster, which counts for every object.
         shown = result.objects if None in failed_objects else len(failed_objects)
         counts = Repeats(shown, quiet=max(0, result.made - shown))

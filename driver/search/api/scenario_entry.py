@@ -36,7 +36,7 @@ def play_program(stage: Stage, program: Mapping[str, Any], control: Mapping[str,
 
     run = ProgramRun(parsed, Nodes(stage.inner, api), "p1")
     result = run.play()
-    run.leave()
+    run.disconnect()
     (stage.inner.folder.path / "trace.txt").write_text("\n".join(result.trace))
 
     if not result.made and not result.failures:
@@ -44,7 +44,9 @@ def play_program(stage: Stage, program: Mapping[str, Any], control: Mapping[str,
         raise CouldNotSetUp(f"no object is certainly there: {reason.strip()}")
 
     wanted_kind = FindingKind(program["finding"]) if "finding" in program else None
-    failures = [failure for failure in result.failures if wanted_kind is None or failure.kind.same(wanted_kind)]
+    failures = [
+        failure for failure in result.failures if wanted_kind is None or failure.kind.may_share_cause(wanted_kind)
+    ]
     if not failures:
         return None
 

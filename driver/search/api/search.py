@@ -193,7 +193,7 @@ class ApiSearch(Search[ProgramCase, ProgramResult]):
         crashes = [failure for failure in failures if failure.kind is FindingKind.ENDED]
         if crashes:
             # A crash explains a node's silence, its log and wrong responses, but not damaged data.
-            damage = [failure for failure in failures if failure.kind.of_object and not failure.kind.harmless]
+            damage = [failure for failure in failures if failure.kind.concerns_one_object and not failure.kind.harmless]
             return worst([*crashes, *damage])
 
         if not worst(failures).kind.harmless:

@@ -69,17 +69,17 @@ class _Oracle:
     @property
     def shares_runs(self) -> bool:
         """Whether different programs can share a run, because the failure names an independent object."""
-        return self.api.separate and self.signature.kind.of_object
+        return self.api.separate and self.signature.kind.concerns_one_object
 
     def fails_alone(self, program: Program) -> bool:
         copies = _COPIES if self.api.separate else 1
-        return bool(self.play(replace(program, copies=copies)).hit(self.signature))
+        return bool(self.play(replace(program, copies=copies)).failed_objects(self.signature))
 
     def run_batch(self, programs: Sequence[Program]) -> list[bool]:
         """Return for each program whether it fails. All have the same faults."""
         if not self.shares_runs:
             return [self.fails_alone(program) for program in programs]
-        failed_objects = self.play(merged(programs)).hit(self.signature)
+        failed_objects = self.play(merged(programs)).failed_objects(self.signature)
         return [index in failed_objects for index in range(len(programs))]
 
 

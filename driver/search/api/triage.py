@@ -156,7 +156,9 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
             if not essential or essential & known.requests:
                 return True
             # The control of a long program may lack what hardly matters. Then the bug's unusual arguments decide.
-            return self._is_long and bool(known.odd) and known.odd <= cause.odd
+            return (
+                self._is_long and bool(known.unusual_arguments) and known.unusual_arguments <= cause.unusual_arguments
+            )
 
         present = self._context.known_bugs.select_present(is_relevant, self._meter)
         return rank_signatures(self.search.config.system, cause, present)
@@ -218,20 +220,22 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
 
         if not self._api.separate and object_count > 1:
             # Objects disturb each other, so the failure may need the steps of all.
-            return [program.joined(), *(program.alone(index, copies=1) for index in blamed_objects)]
+            return [program.joined(), *(program.with_single_object(index, copies=1) for index in blamed_objects)]
 
         suspects = blamed_objects or list(range(object_count))
         if len(suspects) > 2 * self.turn.jobs:
             # Trying each object would take long, so move the most probable one to the front.
             probable = self._bisect_objects(program)
             suspects.sort(key=lambda index: index not in probable)
-        return [program.alone(index, self._meter.copies) for index in suspects]
+        return [program.with_single_object(index, self._meter.copies) for index in suspects]
 
     def _bisect_objects(self, program: Program) -> Sequence[int]:
         """Return the object that probably caused a failure of the whole cluster, or all if it does not show again."""
 
         def fails(variant: Program) -> bool:
-            return not self.turn.is_over() and bool(self.search.execute(ProgramCase(variant)).hit(self._signature))
+            return not self.turn.is_over() and bool(
+                self.search.execute(ProgramCase(variant)).failed_objects(self._signature)
+            )
 
         suspects = range(len(program.objects))
         faster = with_plain_faults(self._api, program, once=True)
@@ -350,7 +354,7 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
             options = list(islice(controls_of(self._api, program), self.turn.jobs))
             results = self._meter.run_all([control for control, _omitted in options])
             for (control, omitted), result in zip(options, results, strict=True):
-                if not result.hit(self._signature):
+                if not result.failed_objects(self._signature):
                     return program, control, omitted
 
             if not options or self.turn.is_over():
@@ -367,9 +371,9 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         causes = self.search.found_causes
         for index, cause in enumerate(causes):
             if cause.covers(recurrence):
-                common_arguments = cause.odd & recurrence.odd
+                common_arguments = cause.unusual_arguments & recurrence.unusual_arguments
                 common_settings = cause.settings & recurrence.settings
-                causes[index] = replace(cause, odd=common_arguments, settings=common_settings)
+                causes[index] = replace(cause, unusual_arguments=common_arguments, settings=common_settings)
 
     def _causes_to_avoid(self) -> list[Cause]:
         """Return the causes that later programs avoid, so that the search does not find this bug again."""

@@ -156,7 +156,7 @@ class ApiWorker:
         if self._is_reusable_after(program, result):
             run.clean()
         else:
-            run.leave()
+            run.disconnect()
             self._stop_cluster()
         return result
 

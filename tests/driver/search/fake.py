@@ -156,4 +156,4 @@ def search_fake(
 ) -> ClusterResult:
     """Search a fake etcd. The clock advances by 4 s for each executed schedule, however busy the machine is."""
     request = ClusterRequest(Subject("etcd"), seed, seconds, shrink_s=50_000, **settings)
-    return MessageSearch(executor, request, say, broken).run(clock=lambda: 4.0 * executor._number)
+    return MessageSearch(executor, request, say, broken).run(clock=lambda: 4.0 * executor._schedule_count)

@@ -50,7 +50,7 @@ def test_a_known_bug_is_known_by_what_it_needs(tmp_path: Path) -> None:
     assert known_as(cause("put"), [("deleted", known["deleted"])]) is None
     assert known_as(replace(known["deleted"], kind=FindingKind.BACK), known.items()) == "deleted"
     assert known_as(replace(known["deleted"], kind=FindingKind.GONE), known.items()) is None
-    large = replace(known["blue"], odd=frozenset({("put", "size")}))
+    large = replace(known["blue"], unusual_arguments=frozenset({("put", "size")}))
     assert not large.covers(known["blue"])
     assert large.covers(replace(large, requests=frozenset({"get"})))
 
@@ -62,7 +62,9 @@ def test_each_object_lacks_one_thing_that_a_finding_needs(tmp_path: Path) -> Non
     steps = [replace(step, object=index) for index in range(8) for step in (put, delete)]
     program = Program((*steps, kill), ({"colour": "blue"},) * 7 + ({"colour": "red"},))
     left = cause.avoided(api, program, Random(1))
-    assert not any(cause.covers(cause_of(api, left.alone(index, 1), FindingKind.LOST)) for index in range(8))
+    assert not any(
+        cause.covers(cause_of(api, left.with_single_object(index, 1), FindingKind.LOST)) for index in range(8)
+    )
     deleting = {step.object for step in left.steps if isinstance(step, RequestStep) and step.request == "delete"}
     blue = {index for index, shape in enumerate(left.objects) if shape["colour"] == "blue"}
     assert (7 in deleting, deleting & blue, deleting | blue) == (True, set(), set(range(8)))
@@ -92,8 +94,10 @@ def test_a_cause_is_avoided_inside_transactions_too() -> None:
     cause, had = cause_of(api, fault.program, fault.kind), 0
 
     def has(program: Program) -> bool:
-        causes = [cause_of(api, program.alone(index, 1), fault.kind) for index in range(len(program.objects))]
-        return any(cause.covers(one) and cause.odd <= one.odd for one in causes)
+        causes = [
+            cause_of(api, program.with_single_object(index, 1), fault.kind) for index in range(len(program.objects))
+        ]
+        return any(cause.covers(one) and cause.unusual_arguments <= one.unusual_arguments for one in causes)
 
     for _ in range(100):
         program = ProgramGenerator(api, random).program({})

@@ -65,7 +65,7 @@ def test_what_a_restart_does_wrong_is_found(tmp_path: Path, fault: str, kind: Fi
     found = played(LossyCluster(tmp_path, fault), PUT, RESTART, copies=3)
     assert {one.kind for one in found.failures} == {kind}
     assert text in found.failures[0].text
-    assert found.hit(FailureSignature(kind)) == ({None} if kind is FindingKind.ENDED else {0, 1, 2})
+    assert found.failed_objects(FailureSignature(kind)) == ({None} if kind is FindingKind.ENDED else {0, 1, 2})
 
 
 def test_a_wrong_response_does_not_hide_a_wrong_watch_but_lost_data_explains_it(tmp_path, monkeypatch) -> None:
@@ -82,7 +82,7 @@ def test_no_fault_waits_for_a_node_that_ended_by_itself(tmp_path: Path) -> None:
     cluster = LossyCluster(tmp_path)
     found = Nodes(cluster, LossyApi(cluster))
     cluster.down.add("n2")
-    assert [found.sound(name) for name in found.names] == [True, False, True]
+    assert [found.is_healthy(name) for name in found.names] == [True, False, True]
 
 
 def test_no_fault_waits_for_the_others_when_a_node_has_ended_by_itself(tmp_path, monkeypatch) -> None:
@@ -90,7 +90,7 @@ def test_no_fault_waits_for_the_others_when_a_node_has_ended_by_itself(tmp_path,
     monkeypatch.setattr(LossyApi, "ready", lambda *_: False)
     cluster = LossyCluster(tmp_path)
     cluster.down.add("n2")
-    assert not Nodes(cluster, LossyApi(cluster)).settles("n1")
+    assert not Nodes(cluster, LossyApi(cluster)).wait_until_serving("n1")
 
 
 def test_a_program_ends_when_a_node_has_ended_by_itself(tmp_path: Path) -> None:

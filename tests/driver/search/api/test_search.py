@@ -215,7 +215,9 @@ def test_a_finding_that_shows_without_an_earlier_cause_is_confirmed(tmp_path: Pa
     _, *others = confirmed
     assert others
     for program in others:
-        assert not any(cause.shows_in(cause_of(api, program.alone(index, 1), cause.kind)) for index in range(8))
+        assert not any(
+            cause.shows_in(cause_of(api, program.with_single_object(index, 1), cause.kind)) for index in range(8)
+        )
 
 
 def _known(folder: Path) -> list[KnownFault]:

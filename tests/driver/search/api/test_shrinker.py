@@ -24,8 +24,8 @@ def test_objects_of_one_play_try_different_programs() -> None:
     other = Program((put, put, FaultStep("restart")), ({"colour": "blue"},))
     both = merged([one, other])
     assert both.objects == ({"colour": "red"}, {"colour": "blue"})
-    assert both.alone(0, 1) == one
-    assert both.alone(1, 1) == other
+    assert both.with_single_object(0, 1) == one
+    assert both.with_single_object(1, 1) == other
 
 
 @pytest.mark.slow
@@ -43,7 +43,7 @@ def test_a_program_gets_plainer(tmp_path: Path) -> None:
 
 def test_changes_that_succeed_in_one_run_are_combined_in_the_next() -> None:
     def play(one: Program) -> ProgramResult:
-        alone = [one.alone(number, 1) for number in range(len(one.objects))]
+        alone = [one.with_single_object(number, 1) for number in range(len(one.objects))]
         shows = [n for n, its in enumerate(alone) if len(its.steps) == 3 and its.objects[0]["discard"] == "new"]
         return ProgramResult([Failure(FindingKind.LOST, "", number) for number in shows])
 

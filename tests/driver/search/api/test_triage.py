@@ -173,11 +173,13 @@ def test_an_argument_without_which_a_finding_comes_again_does_not_avoid_it(tmp_p
     program = Program((put, delete, FaultStep("restart")), ({"colour": "red"},))
     triager = Triager(api, players, Random(1), lambda _: None, lambda _: None, 60, clock=Ticks())
     triager.found_causes = [cause_of(api, program, FindingKind.LOST)]
-    assert triager.found_causes[0].odd == {("put", "key"), ("delete", "key")}
+    assert triager.found_causes[0].unusual_arguments == {("put", "key"), ("delete", "key")}
     wrong = Failure(FindingKind.LOST, "gone", 0)
     assert triager.confirm(1, program, wrong, 1.0, tmp_path / "findings") is Dismissal.DUPLICATE
     assert triager.found_causes[0].requests == {"delete"}
-    assert len(triager.found_causes[0].odd) == 1  # one of both keys must differ, or the delete leaves nothing to lose
+    assert (
+        len(triager.found_causes[0].unusual_arguments) == 1
+    )  # one of both keys must differ, or the delete leaves nothing to lose
 
 
 @pytest.mark.parametrize(

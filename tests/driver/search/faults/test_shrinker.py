@@ -154,7 +154,7 @@ def test_a_scenario_of_a_users_files_plays_from_any_folder(tmp_path: Path, monke
     played = []
     monkeypatch.setattr(stages.FaultWorkers, "played", lambda _cluster, faults, *_: played.append(faults) or [])
     clients = SimpleNamespace(working=lambda *_, **_options: contextlib.nullcontext())
-    stage = SimpleNamespace(scenario=scenario, inner=None, clients=clients, _seed="1", _folder=loaded.folder)
+    stage = SimpleNamespace(scenario=scenario, inner=None, clients=clients, _seed="1", _scenario_folder=loaded.folder)
     stage.work_under = functools.partial(stages.Stage.work_under, stage)
     stage.broken = lambda *_checkers: None
     loaded.play(stage)
