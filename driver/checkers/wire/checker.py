@@ -106,9 +106,11 @@ class _LaterWrites:
         writes = [row for row in located if row.operation.f != "read"]
         self._calls_ns = [write.operation.call_ns for write in writes]
 
+        def choose_lower(lowest: _Located, write: _Located) -> _Located:
+            return write if write.first < lowest.first else lowest
+
         # _lowest[i] is the write in writes[i:] with the lowest place in the log.
-        backwards = accumulate(reversed(writes), lambda lowest, write: write if write.first < lowest.first else lowest)
-        self._lowest = list(backwards)[::-1]
+        self._lowest = list(accumulate(reversed(writes), choose_lower))[::-1]
 
     def lowest_after(self, time_ns: int) -> _Located | None:
         position = bisect_right(self._calls_ns, time_ns)
