@@ -275,7 +275,10 @@ class Queue(SearchWrapper):
                 sentence = f"{newer.put.value!r} was enqueued after {older.put.value!r}, and dequeued while that {fate}"
                 findings.add("overtaken", sentence, [*older.operations, *newer.operations], key=newer.put.key)
         good = f"valid: {len(history)} operations are linearizable as fifo-queue"
-        return findings.result(self.name, good=good, details=result.details)
+        details = result.details
+        if findings.counts:  # the empty findings of the bag must not replace these
+            details = {name: value for name, value in details.items() if name not in ("anomalies", "examples")}
+        return findings.result(self.name, good=good, details=details)
 
 
 class DrainedQueue(Queue):

@@ -214,6 +214,11 @@ def test_a_planted_fault_of_an_unordered_queue_is_found(name):
     assert Queue("any").check(history(*BAG_FAULTS[name])).valid is Valid.NO
 
 
+def test_an_overtaken_value_is_listed_among_the_anomalies():
+    details = Queue("fifo").check(history(*FIFO_FAULTS["overtaken-and-left"])).details
+    assert details["anomalies"] == {"overtaken": 1}
+
+
 def test_order_does_not_matter_to_an_unordered_queue():
     for name in ("order", "overtaken-and-left"):
         assert Queue("any").check(history(*FIFO_FAULTS[name])).valid is Valid.YES
