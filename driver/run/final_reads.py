@@ -222,6 +222,10 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
         return
 
     have_same_index = len(applied_indexes) == len(nodes) and len(set(applied_indexes.values())) == 1
+    if inspect is not None and have_same_index and len(set(revisions.values())) > 1:
+        # A write whose client gave up may have been applied between the queries.
+        have_same_index = _await_equal_indices(inspect, nodes, timeout_s) == applied_indexes
+
     states: dict[str, dict[str, Any]] = {}
     call_ns: dict[str, int] = {}
     for node in nodes:

@@ -68,6 +68,16 @@ def test_equal_stores_agree(judged):
     assert judged(dict.fromkeys(("n1", "n2", "n3"), (40, 9, GOOD))).valid is Valid.YES
 
 
+def test_a_write_that_arrives_between_the_queries_is_no_difference(judged):
+    class LateWrite(Stores):
+        def hash_at(self, node, revision, timeout_s):
+            response = super().hash_at(node, revision, timeout_s)
+            self.stores = dict.fromkeys(self.stores, (41, 10, GOOD))
+            return response
+
+    assert judged(dict.fromkeys(("n1", "n2", "n3"), (40, 9, GOOD)), LateWrite).valid is Valid.YES
+
+
 def test_a_lost_change_at_the_same_applied_index_is_invalid_with_the_key(judged):
     """etcd issue 13766: after a crash a node's store lacks what its log says it applied."""
     result = judged({"n1": (40, 8, {"k": [5, "v"]}), "n2": (40, 9, GOOD), "n3": (40, 9, GOOD)})

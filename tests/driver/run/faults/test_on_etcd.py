@@ -52,6 +52,7 @@ DAMAGES = [
 ]
 
 
+@pytest.mark.cluster(judge=False)  # the database has no checksums, so a flipped bit may make the stores differ
 def test_a_damaged_file_of_one_node_loses_nothing_that_a_majority_has(cluster, clients, history):
     with clients.working(at_least=50, rate=RATE):
         for name, options, ends in DAMAGES:
