@@ -12,6 +12,7 @@ import asyncio
 import base64
 import functools
 import inspect
+import os
 import threading
 import time
 from collections.abc import Awaitable, Mapping
@@ -237,6 +238,9 @@ def _loop() -> asyncio.AbstractEventLoop:
     loop = asyncio.new_event_loop()
     threading.Thread(target=loop.run_forever, name="nats-loop", daemon=True).start()
     return loop
+
+
+os.register_at_fork(after_in_child=_loop.cache_clear)  # a forked process lacks the thread
 
 
 def _run(work: Awaitable[Any], timeout_s: float) -> Any:

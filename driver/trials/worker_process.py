@@ -22,7 +22,7 @@ import traceback
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -137,12 +137,21 @@ class WorkerProcess(contextlib.AbstractContextManager["WorkerProcess"]):
 
 
 _idle: defaultdict[str, list[WorkerProcess]] = defaultdict(list)
-_starter = ThreadPoolExecutor(1)
+
+
+@cache
+def _get_starter() -> ThreadPoolExecutor:
+    return ThreadPoolExecutor(1)
+
+
+# A forked process, such as the sandbox of a test, has neither its parent's thread nor its workers.
+os.register_at_fork(after_in_child=_get_starter.cache_clear)
+os.register_at_fork(after_in_child=_idle.clear)
 
 
 def start_process(module: str, log: Path | None = None, *, hears_ctrl_c: bool = True) -> WorkerProcess:
     """Start a module from a thread that stays, because the process ends with the thread that started it."""
-    return _starter.submit(WorkerProcess, module, log, hears_ctrl_c=hears_ctrl_c).result()
+    return _get_starter().submit(WorkerProcess, module, log, hears_ctrl_c=hears_ctrl_c).result()
 
 
 @contextlib.contextmanager

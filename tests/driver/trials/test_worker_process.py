@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import multiprocessing
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -128,3 +129,17 @@ def test_one_that_took_too_long_is_asked_no_more_wherever_that_is_caught(module:
     with kept(module) as process, pytest.raises(TookTooLong):
         process.ask("sleep", 0.1)
     assert ask(module, "a")["imported_by"] != first["imported_by"]
+
+
+def test_a_forked_process_starts_its_own_workers(module):
+    first = ask(module, "a")
+
+    def ask_again():
+        assert ask(module, "a")["imported_by"] != first["imported_by"]
+
+    child = multiprocessing.get_context("fork").Process(target=ask_again)
+    child.start()
+    child.join(60)
+    child.kill()
+    assert child.exitcode == 0
+    assert ask(module, "a")["imported_by"] == first["imported_by"]
