@@ -43,6 +43,7 @@ class NodeAvailability:
     responses, or between a response and the edge of the period. ``first_failure_ms`` is the time from the fault's start
     to the call of the first operation without a response, ``first_success_ms`` from the heal to the first response.
     ``undecided`` counts failures that may have been responses (``answered``). No other count includes them.
+    ``longest_wait_ms`` is the longest time for which one request was open during the fault.
     """
 
     node: str
@@ -57,11 +58,19 @@ class NodeAvailability:
     first_success_ms: float | None = None
     failed_itself: bool = False
     undecided: int = 0
+    longest_wait_ms: float | None = None
 
     @property
     def requests(self) -> int:
         """The number of all requests to the node."""
         return self.operations + self.undecided
+
+    @property
+    def was_idle(self) -> bool:
+        """Whether the node answered every request promptly, so that its longest gap is a pause of the clients."""
+        if self.longest_wait_ms is None or self.answered < self.requests:
+            return False
+        return self.longest_wait_ms < (self.longest_gap_ms or 0) / 2
 
 
 def answered(operation: Operation) -> bool | None:
@@ -132,6 +141,7 @@ def _measure_during(
 
     first_failure = next((operation for operation, is_answered in inside if is_answered is False), None)
     served_again_ns = next((time_ns for time_ns in answers_ns if has_healed and time_ns >= stop_ns), None)
+    waits_ns = [min(operation.last_ns, stop_ns) - max(operation.call_ns, start_ns) for operation, _ in requests]
     return _summarize(
         node,
         window.name,
@@ -139,6 +149,7 @@ def _measure_during(
         longest_gap_ms=longest_silence_ms(answers_ns, start_ns, stop_ns),
         first_failure_ms=None if first_failure is None else max(0, first_failure.call_ns - start_ns) / 1e6,
         first_success_ms=None if served_again_ns is None else (served_again_ns - stop_ns) / 1e6,
+        longest_wait_ms=max([0, *waits_ns]) / 1e6,
         failed_itself=node in window.nodes and not window.links,
     )
 
@@ -363,12 +374,13 @@ def _find_unserved(
             if share is not None:
                 relative_shares.append(share / usual if usual else share)
 
-        several_unanswered = (
-            period.operations - period.answered > 1
-        )  # a single request may have been under way at the heal
+        # A single request may have been under way at the heal.
+        several_unanswered = period.operations - period.answered > 1
         length_ns = cut_lengths_ns[period.window]
         silent = length_ns is not None and (period.longest_gap_ms or 0) * 1e6 >= SILENT_SHARE * length_ns
-        if (several_unanswered and max(relative_shares, default=1.0) < SERVED_SHARE) or silent:
+        if (several_unanswered and max(relative_shares, default=1.0) < SERVED_SHARE) or (
+            silent and not period.was_idle
+        ):
             unserved.append(period)
     return unserved
 

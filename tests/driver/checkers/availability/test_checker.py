@@ -4,8 +4,16 @@ from dataclasses import replace
 
 import pytest
 
-from raftmon.driver.checkers.availability.checker import Availability, FaultWindow, Label, answered
+from raftmon.driver.checkers.availability.checker import (
+    Availability,
+    FaultWindow,
+    Label,
+    answered,
+    cap_verdict,
+    measure,
+)
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
+from raftmon.driver.histories.operation import Operation, Outcome
 from tests.driver.checkers.making import FAIL, INFO, OK, history, op
 
 MS = 1_000_000
@@ -232,3 +240,11 @@ def test_two_faults_of_one_name_are_told_apart():
     result = Availability([CUT, again], [GOOD]).check(run(cut_off))
     assert row(result, "n1", "cut n1")["operations"] == 200
     assert row(result, "n1", "cut n1 #2")["operations"] == 20
+
+
+@pytest.mark.parametrize(("return_ns", "label"), [(110, Label.UNHURT), (900, Label.CP)])
+def test_a_gap_is_unavailability_only_if_a_client_waited(return_ns, label):
+    write = Operation(0, "write", "k", 1, 100, return_ns, Outcome.OK, node="n1")
+    cut = FaultWindow("cut", 0, 1000, ("n1",), ("n1->n2",))
+    verdict = cap_verdict(measure([write], [cut]), [cut], [Result(Valid.YES, "register", "valid", {})])
+    assert verdict.label is label
