@@ -46,7 +46,7 @@ def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterat
     if is_rule and summary.fails_by_verdict:
         word = summary.ending.value  # another rule is broken, and the verdict names it
         details = [*observations, *details]
-        observations = ["the run is invalid, although the check of this rule found no violation"]
+        observations = ["the run has a violation, and it is not this test's decision"]
     if messages and (summary.ending is Ending.NOT_APPLICABLE or not observations):
         observations = [messages.pop(0)]
     yield f"  {title_of(test):<{title_width}}   {word}   {', '.join(observations)}".rstrip()

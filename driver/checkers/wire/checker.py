@@ -355,7 +355,7 @@ def _describe_agreement(entries: int, writes: list[Operation], reads: int, unsai
         f"{counts[Outcome.OK]} acknowledged writes, {counts[Outcome.FAIL]} refused, "
         f"{counts[Outcome.INFO]} without an answer"
     )
-    agrees = f"the log on the wire ({entries} committed entries) agrees with the clients: {attempts}"
+    agrees = f"the log on the wire ({entries} committed writes) agrees with the clients: {attempts}"
     if unsaid:
         names = ", ".join(unsaid)
         return f"{agrees}; nothing else was compared, as the codec does not say what {names} entries do (docs/raft.md)"
