@@ -7,6 +7,7 @@ from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.faults.base import Unavailable
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.steering.conditions import (
+    FOLLOWS,
     LEADS,
     accepted,
     pre_votes,
@@ -39,6 +40,12 @@ def add_spare(raft: TestRaft, *, learner: bool = False) -> str:
         raft.members.add(node, learner=learner)
     except Unavailable as error:
         raise NotSetUp(str(error)) from error
+
+    # A new node may give up if the peer that it asks for the members is behind. That breaks no rule of Raft.
+    raft.may_exit.add(node)
+    raft.expect(f"source {node} {FOLLOWS}")
+    raft.may_exit.remove(node)
+
     raft.expect(f"source {node} MsgAppResp index > {raft.index}", accepted)
     return node
 

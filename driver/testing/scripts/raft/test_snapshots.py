@@ -189,7 +189,8 @@ def test_snapshot_keeps_later_entries(raft: TestRaft) -> None:
 @pytest.mark.cluster(spares=1, unless=lambda adapter: _lacks_snapshots(adapter) or lacks_members(adapter))
 def test_snapshot_brings_members(raft: TestRaft) -> None:
     """A follower takes the members from a snapshot, because the entries that changed them are gone (5.1)."""
-    leader, follower, _ = raft.nodes
+    # The last node stays behind, because a new member may ask the first one for the members.
+    leader, _, follower = raft.nodes
     raft.only(f"not (source {follower} or target {follower})", raft.heartbeats(leader))
     add_spare(raft)
     _install_snapshot(raft, follower)
