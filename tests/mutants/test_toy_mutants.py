@@ -8,12 +8,21 @@ import pytest
 
 from tests.machine import has_fuse
 from tests.mutants.bugs import BUGS
+from tests.mutants.edits import Edit, apply_edits
 from tests.mutants.toy import build_toy, list_switches
 from tests.mutants.trials import DIRECTED, Detection, run_trial
 
 pytestmark = pytest.mark.servers
 
 _PATIENT = ("--attempts", "6")  # on a busy machine, a step may miss its moment
+_ONE_APPEND_BEHIND = (
+    Edit("async def peer(self, reader, writer):", '@\n        unread = {"type": "hello"}'),
+    Edit(
+        'if message["type"] != "hello":',
+        'if message["type"] == "append": message, unread = unread, message\n                @',
+    ),
+)
+"""A follower handles an append when the next one arrives, like a server that leaves a line in its input buffer."""
 
 
 @pytest.mark.parametrize("name", list_switches())
@@ -33,3 +42,14 @@ def test_the_same_tests_reach_the_bugs_and_pass_if_they_are_off(tmp_path: Path) 
 
     assert control.detection is Detection.PASSED, control.output
     assert control.reached == list_switches()
+
+
+def test_a_response_to_an_earlier_append_does_not_show_that_a_late_one_was_harmless(tmp_path: Path) -> None:
+    options = build_toy(tmp_path)
+    server = tmp_path / "toy_raft.py"
+    server.write_text(apply_edits(server.read_text(), _ONE_APPEND_BEHIND, server.name))
+
+    trial = run_trial(DIRECTED, BUGS["cuts_log_at_late_append"], options)
+
+    assert trial.detection is Detection.UNDECIDED, trial.output
+    assert "did not respond to a late append" in trial.output

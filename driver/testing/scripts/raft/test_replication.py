@@ -127,16 +127,30 @@ def _check_log_stays(raft: TestRaft, late: str, ack: Message, what: str) -> None
     raft.only()
     released_ns = raft.now()
     raft.release(late)
-    response = raft.sent(f"{responses} index < {ack.index}", within_s=raft.quiet_s) or raft.sent(responses)
+    raft.within(lambda: _find_late_response(raft, ack, released_ns), raft.quiet_s)
 
     (end,) = raft.stand(follower)
     last_sent = max(append.last_index for append in raft.messages(f"target {follower} MsgApp", after=0))
     if not ack.index <= end.index <= last_sent:
         raft.broken(f"{follower} acknowledged {ack.index}, and its log ends at {end.index} after {what}", ack, end)
     raft.need(not raft.sent(f"{responses} term > {raft.term}", after=released_ns), f"{follower} had left the term")
-    response = response or raft.sent(responses, after=released_ns)
+    response = _find_late_response(raft, ack, released_ns)
     raft.need(response or raft.traits.refuses_silently, f"{follower} did not respond to {what}")
     raft.kept(f"{follower} kept entry {ack.index} after {what}", ack, response, end)
+
+
+def _find_late_response(raft: TestRaft, ack: Message, released_ns: int) -> Message | None:
+    """Return the follower's response to the late message, or None if its responses may all belong to other appends."""
+    responses = f"{ack.source}->{ack.target} {FOLLOWS}"
+    if response := raft.sent(f"{responses} index < {ack.index}", after=released_ns):
+        return response
+
+    # Some followers respond with the end of their log. Then only a surplus response can belong to the late message.
+    arrived = raft.messages(f"{ack.target}->{ack.source} {LEADS}", delivered, after=0)
+    appends = [append for append in arrived if max(append.index, append.last_index) >= ack.index]
+    if appends and len(raft.messages(f"{responses} (reject or index >= {ack.index})", after=appends[0])) > len(appends):
+        return raft.sent(responses, after=released_ns)
+    return None
 
 
 def test_leader_keeps_its_entries(raft: TestRaft) -> None:
