@@ -123,7 +123,7 @@ class StartedCluster(LeaderFinder):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        monitor_failure = self._monitor_process.why_died(error)
+        monitor_failure = self.why_monitor_died(error)
         self._stack.close()
         if monitor_failure is not None:
             raise RaftmonError(monitor_failure) from error
@@ -351,7 +351,11 @@ class StartedCluster(LeaderFinder):
         self._launched.setdefault(host, []).append(process)
         return process
 
+    def why_monitor_died(self, error: BaseException | None = None) -> str | None:
+        """Return why the monitor died, or None if it runs. ``error`` was just raised, and may show that it is dying."""
+        return self._monitor_process.why_died(error)
+
     def check_alive(self) -> None:
         """Raise RaftmonError if the monitor died."""
-        if (monitor_failure := self._monitor_process.why_died()) is not None:
+        if (monitor_failure := self.why_monitor_died()) is not None:
             raise RaftmonError(monitor_failure)

@@ -73,8 +73,9 @@ class FaultTrialResult:
     """The contents of history.jsonl, if the trial failed."""
     cluster: str | None = None
     """The cluster's folder, if that is kept."""
-    not_begun: RaftmonError | None = None
-    """Why raftmon's clients did not connect, if that is no failure of the cluster. No fault was injected then."""
+    own_failure: RaftmonError | None = None
+    """Why raftmon could not complete the trial: its clients did not connect, or its monitor died."""
+    monitor_died: bool = False
 
 
 class _ClientsNotConnected(Exception):
@@ -99,12 +100,22 @@ class FaultExecutor:
     def execute(self, case: FaultCase) -> FaultTrialResult:
         """Run clients under faults, heal the cluster, and check the history."""
         try:
+            return self._attempt_trial(case)
+        except RaftmonError as error:
+            # Without the monitor no packet arrives, so the cluster is not to blame for what followed.
+            if reason := self._cluster.why_monitor_died(error):
+                return FaultTrialResult(trouble=reason, own_failure=RaftmonError(reason), monitor_died=True)
+            raise
+
+    def _attempt_trial(self, case: FaultCase) -> FaultTrialResult:
+        """Run a trial. If its clients do not connect to a cluster that serves, return that as raftmon's own failure."""
+        try:
             return self._run_trial(case)
         except _ClientsNotConnected as failure:
             # Clients also time out on a busy machine. Only the nodes show whether an earlier trial damaged them.
             if self._must_recover() and (trouble := self._await_recovery(self._plan.config.start_timeout_s)):
                 raise RaftmonError(trouble) from failure
-            return FaultTrialResult(trouble=str(failure.error), not_begun=failure.error)
+            return FaultTrialResult(trouble=str(failure.error), own_failure=failure.error)
 
     def _run_trial(self, case: FaultCase) -> FaultTrialResult:
         cluster = self._cluster

@@ -74,7 +74,7 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
         return FaultCase(slot.number, self._guide.next(self._generator.fresh, self._generator.mutated))
 
     def execute(self, case: FaultCase) -> FaultTrialResult:
-        """Run a schedule. The trial is skipped if its clients do not connect, or if one of Dask's workers fails."""
+        """Run a schedule. The trial is skipped if raftmon's clients or monitor fail, or one of Dask's workers."""
         try:
             result = self.pool.execute(case)
         except (RaftmonError, OSError) as error:
@@ -83,10 +83,12 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
             self.say(f"      a worker's trial failed: {type(error).__name__}: {str(error)[:_MAX_REASON_CHARS]}")
             raise TrialSkipped from error
 
-        if result.not_begun is not None and not result.failing:
-            reason = str(result.not_begun).partition("\n")[0][:_MAX_REASON_CHARS]
-            self.say(f"      a trial was skipped, because raftmon's clients did not connect: {reason}")
-            raise TrialSkipped from result.not_begun
+        if result.own_failure is not None and not result.failing:
+            reason = str(result.own_failure).partition("\n")[0][:_MAX_REASON_CHARS]
+            self.say(f"      a trial was skipped, because raftmon failed: {reason}")
+            if result.cluster is not None:
+                self.say(f"      its run is kept in {result.cluster}")
+            raise TrialSkipped from result.own_failure
         return result
 
     def simplify(self, case: FaultCase) -> Iterator[FaultCase]:

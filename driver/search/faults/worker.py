@@ -18,7 +18,7 @@ class FaultWorker(Worker[FaultCase, FaultTrialResult]):
     """Runs one schedule after another on one cluster. ``config`` has a fault of every kind that may be requested.
 
     The cluster's folder stays, with the messages and the nodes' logs, if the cluster cannot start, if a trial failed,
-    or if the cluster has not recovered.
+    if the cluster has not recovered, or if the monitor died.
     """
 
     def __init__(self, config: RunConfig, site: WorkerSite) -> None:
@@ -42,12 +42,12 @@ class FaultWorker(Worker[FaultCase, FaultTrialResult]):
         except RaftmonError as error:
             result = FaultTrialResult(trouble=str(error), unrecovered=True)
             self._add_broken_rule(result)
-        if result.not_begun is not None:
+        if result.own_failure is not None:
             self._add_broken_rule(result)
 
         # After a failure the cluster is not reused, and its folder is kept as evidence.
         self.reusable = self._shares_cluster and not result.trouble and not result.failing
-        self._has_evidence = bool(result.failing) or result.unrecovered
+        self._has_evidence = bool(result.failing) or result.unrecovered or result.monitor_died
         if self._has_evidence and not self._is_remote:
             result.cluster = str(self._folder.path)
         return result

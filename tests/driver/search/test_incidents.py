@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import re
 import shutil
 import subprocess
 import sys
 from collections.abc import Callable
 from copy import deepcopy
 from pathlib import Path
+from subprocess import PIPE, STDOUT
 from typing import Any
 
+import psutil
 import pytest
 
 from raftmon.driver.cli import search, search_messages
@@ -19,6 +23,7 @@ from raftmon.driver.search.messages.records import ClusterResult
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.violations import Violation, Witness
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.waiting import until
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 CODEC = str(EXAMPLES / "codecs" / "my_codec.py")
@@ -97,3 +102,19 @@ def test_a_node_that_cannot_restart_is_a_finding_of_an_exploration(tmp_path: Pat
     (finding,) = json.loads(process.stdout)["found"]
     assert finding["checkers"] == ["recovery"]
     assert any("cannot read my journal" in log.read_text() for log in Path(finding["cluster"]).glob("nodes/*/*.log"))
+
+
+@pytest.mark.servers
+def test_an_exploration_does_not_blame_the_cluster_for_a_monitor_that_died(tmp_path: Path) -> None:
+    command = [sys.executable, "-m", "raftmon", "explore", "--faults", "halves", "--rate", "10", "--minutes", "0.1"]
+    with subprocess.Popen([*command, "--store", tmp_path], stdout=PIPE, stderr=STDOUT, text=True) as process:
+        assert until(lambda: list(tmp_path.glob("**/trials/*")), 120)
+        for child in psutil.Process(process.pid).children(recursive=True):
+            with contextlib.suppress(psutil.NoSuchProcess):
+                if "raftmon.monitor" in child.cmdline():
+                    child.kill()
+        output, _ = process.communicate(timeout=300)
+
+    assert "not recovered" not in output
+    (kept_run,) = re.findall(r"a trial was skipped, because raftmon failed: the monitor .*\n.* kept in (\S+)", output)
+    assert Path(kept_run, "messages.sqlite").exists()

@@ -239,6 +239,7 @@ def late_clients(monkeypatch, tmp_path: Path) -> MagicMock:
 
     cluster = MagicMock()
     cluster.deaths.return_value = []
+    cluster.why_monitor_died.return_value = None
     first_executor = executor.FaultExecutor(cluster, MagicMock(config=RunConfig(system="memory")), tmp_path)
     execute_others = Cluster.execute
 
