@@ -298,9 +298,7 @@ class TestRaft(SteeredNetwork):
     def paused(self, *nodes: str) -> Iterator[None]:
         """Stop nodes (SIGSTOP) for the length of a block. Blocks may be nested."""
         running = set(nodes) - self._paused
-        # A caller may wait for the greeting of a paused node for ever, and hold a lock meanwhile.
-        refused = running if self.needs_greeting else ()
-        refusals = [self.monitor.add(f"target {node} syn and not ack reject") for node in refused]
+        refusals = self.refuse_connections(*running) if self.needs_greeting else []
         self.cluster.pause(*running)
         self._paused |= running
         try:
@@ -310,6 +308,13 @@ class TestRaft(SteeredNetwork):
             for refusal in refusals:
                 self.monitor.remove(refusal)
             self.cluster.resume(*running)
+
+    def refuse_connections(self, *nodes: str) -> list[str]:
+        """Reject new connections to nodes that will be paused, and return the names of these rules.
+
+        Otherwise a caller may wait for the greeting of a paused node for ever, and hold a lock meanwhile.
+        """
+        return [self.monitor.add(f"target {node} syn and not ack reject") for node in nodes]
 
     @property
     def cuts_power(self) -> bool:

@@ -169,7 +169,7 @@ class Rivals:
         for candidate in candidates:
             raft.get_ahead(candidate, self._voter, terms=2 * _TERMS_AHEAD)
 
-        raft.monitor.add(f"target {','.join(candidates)} syn and not ack reject")  # see ``TestRaft.paused``
+        raft.refuse_connections(*candidates)
         self.term = raft.newest_term() + _TERMS_AHEAD
         self._pause_before_term(candidates)
 
