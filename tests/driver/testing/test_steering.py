@@ -11,6 +11,8 @@ import pytest
 from raftmon.adapters.kafka.codec import CODEC as KAFKA
 from raftmon.adapters.nats.codec import CODEC as NATS
 from raftmon.adapters.zookeeper.codec import QUORUM
+from raftmon.driver.testing.scripts.raft import test_snapshots
+from raftmon.driver.testing.scripts.test_restart import with_early_snapshots
 from raftmon.driver.testing.steering.network import why_not_steerable
 from raftmon.setup.errors import InputError
 from raftmon.testing import Definite, NotSetUp, Pending, RuleBroken, TestRaft
@@ -89,3 +91,16 @@ def test_a_pending_call_keeps_a_refusal_and_raises_a_mistake() -> None:
 
     with pytest.raises(AttributeError):
         Pending(lambda: refused.misspelt).succeeded(_WAIT_S)
+
+
+# The new member must need no snapshot, because etcd pauses compaction after it has sent one.
+@pytest.mark.cluster(spares=1, configure=with_early_snapshots, snapshot_count=20)
+def test_a_member_joins_beside_a_lagging_node_if_the_first_node_does_not_lead(raft: TestRaft) -> None:
+    raft.stand(*raft.nodes)
+    raft.elect("n2")
+    raft.settle()
+    raft.need(raft.leader == "n2", "n2 lost its office")
+
+    test_snapshots.test_snapshot_brings_members(raft)
+
+    assert "n4" in raft.cluster.inner.alive()
