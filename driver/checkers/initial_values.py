@@ -228,6 +228,8 @@ def _infer_counter_start(operations: list[Operation]) -> int | None:
 
 REGISTERS = Beginnings(_guess_register_values, by_key=True)
 TRANSACTIONS = Beginnings(
-    lambda history: _guess_register_values(History(part for one in history.operations for part in parts_of(one)))
+    lambda history: _guess_register_values(
+        History(part for transaction in history.operations for part in parts_of(transaction))
+    )
 )
 COUNTERS = STORES = Beginnings(_guess_from_early_reads, by_key=True)
