@@ -22,6 +22,7 @@ from raftmon.driver.testing.launch import (
     ContractConfig,
     ScriptConfig,
     check_contract,
+    list_tests,
     run_scripts,
 )
 from raftmon.monitor.raft.codec_contract import entry_effects, said_of_entries, said_of_rules, test_codec
@@ -46,6 +47,7 @@ def parser(options: CommandParser) -> None:
     options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
     options.add("--seed N", "random seed", default="0")
     options.add("-k EXPRESSION", "only tests whose name fits, as in pytest")
+    options.add("--list", "print the tests' names for -k, and run nothing")
     options.add("--repeat N", "run it N times, stop at a failure", int, default=1)
     options.add("-x --exitfirst", "begin no more tests after one has failed")
     options.add("--attempts N", "attempts at a test that is not set up or has no verdict", int, default=3)
@@ -118,7 +120,7 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.repeat < 1:
         raise InputError(f"--repeat is {arguments.repeat}: give 1 or more")
     if arguments.script in ("adapter", "codec"):
-        for option in ("server-flag", "codec", "rule", "rule-option", "jobs", "exitfirst"):
+        for option in ("server-flag", "codec", "rule", "rule-option", "jobs", "exitfirst", "list"):
             if getattr(arguments, option.replace("-", "_")):
                 raise InputError(f"--{option} is an option of the scripts: leave it out of test {arguments.script}")
 
@@ -130,4 +132,6 @@ def main(arguments: argparse.Namespace) -> int:
         return check_contract(_make_contract_config(arguments), _say)
     if arguments.path is not None:
         raise InputError(f"raftmon test {arguments.script} takes no {arguments.path!r}; use --system {arguments.path}")
+    if arguments.list:
+        return list_tests(_make_script_config(arguments))
     return run_scripts(_make_script_config(arguments), _say)

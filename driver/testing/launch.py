@@ -77,7 +77,15 @@ def run_scripts(config: ScriptConfig, say: Callable[[str], None]) -> int:
     ``say`` announces each of several rounds. Raises InputError if the configuration is invalid or selects no test.
     """
     _check_config(config)
+    return _run_rounds(_build_command(config), config.rounds, say, config.junit)
 
+
+def list_tests(config: ScriptConfig) -> int:
+    """Print the names of the selected tests, and return the exit status. Raises InputError if there are none."""
+    return _run_child([*_build_command(config), "--collect-only"])
+
+
+def _build_command(config: ScriptConfig) -> list[str]:
     names = list(SCRIPTS) if config.script == "all" else [config.script]
     command = [*module_command("raftmon.driver.testing.script_session"), str(config.jobs or _choose_jobs())]
     command += [str(_FOLDER / SCRIPTS[name]) for name in names]
@@ -86,7 +94,7 @@ def run_scripts(config: ScriptConfig, say: Callable[[str], None]) -> int:
         command += ["-k", config.name_filter]
     if config.stop_at_failure:
         command.append("--exitfirst")
-    return _run_rounds(command, config.rounds, say, config.junit)
+    return command
 
 
 def check_contract(config: ContractConfig, say: Callable[[str], None]) -> int:
@@ -177,7 +185,7 @@ def _run_child(command: list[str]) -> int:
     """Run a command, and translate its exit status into one of raftmon."""
     status = subprocess.run(command, check=False, preexec_fn=end_with_parent).returncode
     if status == _NO_TESTS:
-        raise InputError("no test of the script has a name that fits -k: leave -k out to run them all")
+        raise InputError("no test of the script has a name that fits -k: leave -k out, and add --list to see the names")
     if status in (EXIT_VALID, EXIT_INVALID, EXIT_UNKNOWN) or status >= EXIT_USAGE:
         return status
     return EXIT_INTERNAL

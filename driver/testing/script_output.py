@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import inspect
+import itertools
+import re
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -33,6 +35,18 @@ def title_of(test: pytest.Item) -> str:
         return test.name.removeprefix("test_")
     parameters = test.callspec.params if hasattr(test, "callspec") else {}
     return str(marker.args[0]).format(**parameters)
+
+
+def keyword_of(test: pytest.Item) -> str:
+    """Return a test's title as one word that ``-k`` accepts."""
+    return re.sub(r"[^\w-]+", "-", title_of(test).replace("'", ""))
+
+
+def format_names(tests: Sequence[pytest.Item]) -> Iterator[str]:
+    """Yield the name of each script, and below it the keywords of its tests."""
+    for script, its_tests in itertools.groupby(tests, script_of):
+        yield script
+        yield from (f"  {keyword_of(test)}" for test in its_tests)
 
 
 def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterator[str]:

@@ -27,7 +27,14 @@ from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import Summary, gravest, summarize
 from raftmon.driver.testing.sandboxed import SandboxRunner, publish
-from raftmon.driver.testing.script_output import format_test, format_totals, script_of, title_of
+from raftmon.driver.testing.script_output import (
+    format_names,
+    format_test,
+    format_totals,
+    keyword_of,
+    script_of,
+    title_of,
+)
 from raftmon.driver.testing.selection import share_sandbox
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, RaftmonError
 from raftmon.setup.network.firewall import import_iptc
@@ -90,7 +97,7 @@ class ScriptSession:
 
     def pytest_itemcollected(self, item: pytest.Item) -> None:
         """Let ``-k`` match the words of a test's title."""
-        item.extra_keyword_matches.add(title_of(item).replace(" ", "-"))
+        item.extra_keyword_matches.add(keyword_of(item))
 
     def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
         """Record an interruption by the user. pytest reports errors of the collection in the same way."""
@@ -102,6 +109,11 @@ class ScriptSession:
         """Run all tests. If there are none, or if they could not be collected, pytest's own loop reports that."""
         if session.testsfailed or not session.items:
             return None
+        if session.config.getoption("collectonly"):
+            for line in format_names(session.items):
+                _say(line)
+            self.exit_status = EXIT_VALID
+            return True
 
         began_s = time.monotonic()
         remove_replaceable(Path(session.config.getoption("raftmon_store")))

@@ -107,6 +107,16 @@ def test_what_a_system_lacks_is_not_applicable_and_what_stays_open_has_status_2(
     assert "1 unknown, 3 not applicable" in output
 
 
+def test_each_listed_name_selects_its_test(tmp_path: Path):
+    listing = raftmon(tmp_path, "test all --list", 0)
+    names = re.findall(r"^  (.*)", listing, re.MULTILINE)
+
+    assert {"one_vote", "isolate-leader", "leaders-side-has-2-of-4"} <= set(names)
+    assert raftmon(tmp_path, f"test all --list -k '{' or '.join(names)}'", 0) == listing
+    assert raftmon(tmp_path, "test all --list -k rolling-restart", 0) == "restart\n  rolling-restart\n"
+    assert not list(tmp_path.iterdir())
+
+
 def test_a_server_that_does_not_start_ends_the_tests_early(tmp_path: Path):
     output = raftmon(tmp_path, "test restart --server-flag=--no-such-flag --jobs 1", 70)
     assert re.search(r"3 error, \d+ not run", output)
