@@ -127,7 +127,8 @@ class Control:
             added = tuple(rule for rule in ruleset if rule.stage == "message" and rule not in before.rules)
             MessageRules(why_not=ENCRYPTED).check(RuleSet(added, ruleset.names))
 
-        engine.load(ruleset, time.monotonic_ns())
+        loaded_ns = time.monotonic_ns()
+        engine.load(ruleset, loaded_ns)
         # The kernel queues a client's packets only while a rule names it. If it cannot, restore the old rules.
         if clients is not None:
             try:
@@ -135,7 +136,16 @@ class Control:
             except InputError:
                 engine.load(before, time.monotonic_ns())
                 raise
+
+        # Until the refresh has ended, the kernel forwards the packets of links that had no rule.
+        self._refresh_handler()
+        engine.tallies.confirm(loaded_ns, time.monotonic_ns())
+
+    def _refresh_handler(self) -> None:
+        """Let the handler use the active rules. If they are paused, record that packets pass them."""
         self._monitor.handler.refresh()
+        if self._monitor.handler.paused:
+            self._monitor.engine.mark_leaky(self._ruleset)
 
     def _with_current_roles(self, rule: Rule) -> Rule:
         """Return the rule for the nodes that have its roles now. Raises InputError if there is no leader for 2 s."""
@@ -348,7 +358,7 @@ class Control:
     def _set_paused(self, paused: bool, request: Request) -> Any:
         def pause() -> None:
             self._monitor.handler.paused = paused
-            self._monitor.handler.refresh()
+            self._refresh_handler()
 
         self._on_loop(pause)
         self._log.info("paused" if paused else "resumed", author=author(request))

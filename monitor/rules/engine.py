@@ -12,7 +12,7 @@ change of the rules on one link therefore does not affect the random numbers of 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 
@@ -132,6 +132,7 @@ class Engine:
         self.clock = RunClock()
         self.tallies = Tallies(clock=self.clock)
         self.hung: list[str] = []
+        self._leaky_names: set[str] = set()
         self.codec_failures: dict[str, Any] = {"codec_failures": 0, "codec_failure": ""}
         """How often a codec raised an exception, after which no rule was evaluated, and the first error."""
         self.ruleset = RuleSet()
@@ -215,11 +216,16 @@ class Engine:
         """Return the counters of each current and former rule; see ``Tallies.stats``."""
         return self.tallies.stats()
 
+    def mark_leaky(self, rules: Iterable[Rule]) -> None:
+        """Record that packets may pass these rules without being evaluated by them."""
+        self._leaky_names.update(rule.name for rule in rules)
+
     def windows(self, now_ns: int) -> list[dict[str, Any]]:
         """Return the periods in which rules were active, for the rules that acted.
 
         Each has ``name``, ``rule`` (its text), ``start_ns``, ``stop_ns`` (None: still active), ``hits``, and ``links``,
         on which the rule dropped every packet. Rules of user scripts are left out, because their times are unknown.
+        A rule that was paused, or that stood behind an ``accept``, also has ``"leaky": True``.
         """
         return [
             {
@@ -229,6 +235,7 @@ class Engine:
                 "stop_ns": stop_ns,
                 "hits": hits,
                 "links": [str(state.link) for state in self._link_states if rule.cuts(state.link)],
+                **({"leaky": True} if rule.name in self._leaky_names else {}),
             }
             for rule, start_ns, stop_ns, hits in self.tallies.windows(now_ns)
             if rule.action.parsable
@@ -244,6 +251,7 @@ class Engine:
             return  # most changes affect only a few links
 
         self._bind_rules(state, rules)
+        self.mark_leaky(_find_rules_behind_accept(rules))
 
         effect = None if stage is None else stage.bind(state.link, list(state.gates.values()))
         state.message_effect = effect
@@ -388,6 +396,14 @@ class Engine:
             raise UserCodeError(f"rule {name}: {text}") from error
         if self._on_error is not None:
             self._on_error(name, text)
+
+
+def _find_rules_behind_accept(rules: Sequence[Rule]) -> Sequence[Rule]:
+    """Return the rules of a link that follow its first rule that accepts packets."""
+    for position, rule in enumerate(rules):
+        if isinstance(rule.action, Accept) and rule.stage != "message":
+            return rules[position + 1 :]
+    return ()
 
 
 def _describe_error(error: BaseException) -> str:

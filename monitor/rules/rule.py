@@ -258,6 +258,7 @@ class RuleCounters:
     def __init__(self, rule: Rule, now_ns: int, before: RuleCounters | None = None) -> None:
         self.rule = rule
         self.since_ns = now_ns
+        self.confirmed_ns = 0  # since when all packets of its links come to the rule; 0 if that is not known
         self.in_force = True
         self.packets = 0  # matches
         self.hits = 0  # matches on which the rule acted
@@ -292,7 +293,7 @@ class RuleCounters:
             return None
         start_ns, stop_ns = clock.window(self.rule, self.since_ns)
         end_ns = stop_ns if stop_ns <= now_ns else removed_ns
-        return self.rule, start_ns, end_ns, self.hits
+        return self.rule, max(start_ns, min(self.confirmed_ns, stop_ns)), end_ns, self.hits
 
 
 class RuleGate:
@@ -403,6 +404,12 @@ class Tallies:
         for name in removed[: max(0, len(removed) - self._most_removed)]:
             del self._tallies[name]
             self.forgotten += 1
+
+    def confirm(self, loaded_ns: int, now_ns: int) -> None:
+        """Record that all packets come to the rules that were new at ``loaded_ns``. Their windows begin no earlier."""
+        for tally in self._tallies.values():
+            if tally.since_ns == loaded_ns:
+                tally.confirmed_ns = now_ns
 
     def windows(self, now_ns: int) -> list[RuleWindow]:
         """Return the periods in which rules that acted were active, by start. Only the last 200 ended ones are kept."""

@@ -130,10 +130,12 @@ def _report_isolated_leader(isolation: Isolation, writes: list[Operation], began
 def find_isolations(nodes: Sequence[str], windows: Iterable[Mapping[str, Any]]) -> Iterator[Isolation]:
     """Yield the times in which a node was cut off from all others, from ``rule_windows`` of monitor.json.
 
-    One direction is enough, because TCP needs acknowledgements.
+    One direction is enough, because TCP needs acknowledgements. A cut that packets could pass does not count.
     """
     cuts: dict[frozenset[str], list[tuple[int, int]]] = {}
     for window in windows:
+        if window.get("leaky"):
+            continue
         for pair in {frozenset(str(link).split("->")) for link in window["links"]}:
             cuts.setdefault(pair, []).append((int(window["start_ns"]), int(window["stop_ns"] or NEVER)))
 

@@ -23,6 +23,7 @@ from raftmon.setup.topology import Link
 from raftmon.testing import eventually
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import chunk, frame, raftpb
+from tests.monitor.rules.test_engine import PACKET
 
 NAMES = ("n1", "n2")
 LINKS = (Link("n1", "n2"), Link("n2", "n1"))
@@ -357,3 +358,40 @@ def test_a_stop_is_told_with_the_message_at_which_it_happened(tmp_path):
             assert taken.stops == [Stop("t1", second.message, 5, 6)]
     finally:
         one.server.close()
+
+
+def window_of_cut(served):
+    """Let a packet meet the rule ``cut``, and return the rule's window."""
+    served.engine.chain(0)(PACKET, time.monotonic_ns())
+    (window,) = [window for window in served.engine.windows(time.monotonic_ns()) if window["name"] == "cut"]
+    return window
+
+
+def test_a_cut_begins_when_the_kernel_has_stopped_forwarding_its_link(served, client):
+    refreshed_ns = []
+    served.refresh = lambda: refreshed_ns.append(time.monotonic_ns())
+    client.add("cut: n1->n2 drop")
+    client.add("n2->n1 drop")
+
+    assert refreshed_ns[0] <= window_of_cut(served)["start_ns"] < refreshed_ns[1]
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_leaky"),
+    [
+        (["cut: n1->n2 drop", "pause", "resume"], True),
+        (["pause", "cut: n1->n2 drop", "resume"], True),
+        (["pause", "resume", "cut: n1->n2 drop"], False),
+        (["port 1 accept", "cut: n1->n2 drop"], True),
+        (["cut: n1->n2 drop", "port 1 accept"], False),
+        (["n2->n1 accept", "cut: n1->n2 drop"], False),
+    ],
+)
+def test_a_cut_is_leaky_if_packets_could_pass_it(served, client, steps, is_leaky):
+    for step in steps:
+        if step in ("pause", "resume"):
+            getattr(client, step)()
+        else:
+            client.add(step)
+
+    assert window_of_cut(served).get("leaky", False) is is_leaky

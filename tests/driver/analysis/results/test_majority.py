@@ -82,3 +82,7 @@ def test_whether_a_majority_is_needed_is_known_of_raft_and_of_what_the_adapter_s
 def test_a_cluster_whose_members_changed_is_not_asked():
     removed = {"event": "fault started", "fault": "member-remove", "time_ns": 0}
     assert judged(write(3, 3.1), events=[says(0), removed]) == (None, "")
+
+
+def test_a_cut_that_packets_could_pass_isolates_nobody():
+    assert judged(write(3, 3.1), windows=[CUT[0], {**CUT[1], "leaky": True}]) == (None, "")
