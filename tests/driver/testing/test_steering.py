@@ -11,7 +11,7 @@ import pytest
 from raftmon.adapters.kafka.codec import CODEC as KAFKA
 from raftmon.adapters.nats.codec import CODEC as NATS
 from raftmon.adapters.zookeeper.codec import QUORUM
-from raftmon.driver.testing.scripts.raft import test_snapshots
+from raftmon.driver.testing.scripts.raft import test_snapshots, test_timers
 from raftmon.driver.testing.scripts.test_restart import with_early_snapshots
 from raftmon.driver.testing.steering.network import why_not_steerable
 from raftmon.setup.errors import InputError
@@ -104,3 +104,16 @@ def test_a_member_joins_beside_a_lagging_node_if_the_first_node_does_not_lead(ra
     test_snapshots.test_snapshot_brings_members(raft)
 
     assert "n4" in raft.cluster.inner.alive()
+
+
+def test_timeouts_that_are_equal_in_one_term_by_chance_break_no_rule(raft: TestRaft, monkeypatch) -> None:
+    first_term = raft.term
+    measure = test_timers._measure_timeouts
+
+    def measure_with_equal_first_draws(raft: TestRaft, node: str) -> list[float]:
+        return [0.65 if raft.term == first_term else timeout_s for timeout_s in measure(raft, node)]
+
+    monkeypatch.setattr(test_timers, "_measure_timeouts", measure_with_equal_first_draws)
+    test_timers.test_timeouts_are_random(raft)
+
+    assert raft.term > first_term

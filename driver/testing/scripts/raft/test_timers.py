@@ -29,6 +29,7 @@ from raftmon.driver.testing.steering.fixture import TestRaft
 pytestmark = pytest.mark.cluster(nodes=3)
 
 _SILENT_TERMS = 3
+_FURTHER_TERMS = 2
 _TIMEOUTS_PER_NODE = 5
 _SAME_TIMEOUT = 0.05  # the relative difference up to which two measured timeouts count as equal
 
@@ -94,21 +95,39 @@ def test_timeout_starts_election(raft: TestRaft) -> None:
 
 def test_timeouts_are_random(raft: TestRaft) -> None:
     """Election timeouts are chosen at random, so that split votes do not repeat (3.4)."""
+    timeouts_s = _collect_timeouts(raft)
+
+    # With pre-vote, a node may keep one timeout for a whole term, and all nodes may have drawn the same one by chance.
+    for _ in range(_FURTHER_TERMS):
+        if raft.has_pre_vote and _are_fixed(raft, timeouts_s):
+            raft.elect(raft.leader)
+            raft.settle()
+            timeouts_s += _collect_timeouts(raft)
+
+    evidence = raft.messages(f"{raft.leader}->{raft.nodes[1]} {ASKS}")[:2]
+    if _are_fixed(raft, timeouts_s):
+        median_s = statistics.median(timeouts_s)
+        raft.broken(f"nearly all of {len(timeouts_s)} election timeouts were {median_s:.2f} s", *evidence)
+    raft.kept(f"{len(timeouts_s)} election timeouts from {min(timeouts_s):.2f} to {max(timeouts_s):.2f} s", *evidence)
+
+
+def _collect_timeouts(raft: TestRaft) -> list[float]:
+    """Drop all messages until each node has started several elections, and return the timeouts in seconds."""
     raft.stand(*raft.nodes)
     raft.until(
         lambda: all(len(_measure_timeouts(raft, node)) >= _TIMEOUTS_PER_NODE for node in raft.nodes),
         f"{_TIMEOUTS_PER_NODE} elections of each node",
     )
+    return [timeout_s for node in raft.nodes for timeout_s in _measure_timeouts(raft, node)]
 
-    timeouts_s = [timeout_s for node in raft.nodes for timeout_s in _measure_timeouts(raft, node)]
-    evidence = raft.messages(f"{raft.leader}->{raft.nodes[1]} {ASKS}")[:2]
+
+def _are_fixed(raft: TestRaft, timeouts_s: list[float]) -> bool:
+    """Whether nearly all timeouts are equal. A busy machine distorts some measurements."""
     median_s = statistics.median(timeouts_s)
     shortest_s, longest_s = raft.traits.election_timeout_s
     tolerance_s = _SAME_TIMEOUT * min(median_s, longest_s - shortest_s or median_s)
     equal = [timeout_s for timeout_s in timeouts_s if abs(timeout_s - median_s) < tolerance_s]
-    if len(equal) >= 0.8 * len(timeouts_s):  # a busy machine distorts some measurements
-        raft.broken(f"{len(equal)} of {len(timeouts_s)} election timeouts were {median_s:.2f} s", *evidence)
-    raft.kept(f"{len(timeouts_s)} election timeouts from {min(timeouts_s):.2f} to {max(timeouts_s):.2f} s", *evidence)
+    return len(equal) >= 0.8 * len(timeouts_s)
 
 
 def _measure_timeouts(raft: TestRaft, node: str) -> list[float]:
