@@ -145,7 +145,7 @@ class Control:
         """Let the handler use the active rules. If they are paused, record that packets pass them."""
         self._monitor.handler.refresh()
         if self._monitor.handler.paused:
-            self._monitor.engine.mark_leaky(self._ruleset)
+            self._monitor.engine.tallies.mark_leaky(self._ruleset)
 
     def _with_current_roles(self, rule: Rule) -> Rule:
         """Return the rule for the nodes that have its roles now. Raises InputError if there is no leader for 2 s."""

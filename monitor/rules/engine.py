@@ -12,7 +12,7 @@ change of the rules on one link therefore does not affect the random numbers of 
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, Protocol
 
@@ -132,7 +132,6 @@ class Engine:
         self.clock = RunClock()
         self.tallies = Tallies(clock=self.clock)
         self.hung: list[str] = []
-        self._leaky_names: set[str] = set()
         self.codec_failures: dict[str, Any] = {"codec_failures": 0, "codec_failure": ""}
         """How often a codec raised an exception, after which no rule was evaluated, and the first error."""
         self.ruleset = RuleSet()
@@ -216,10 +215,6 @@ class Engine:
         """Return the counters of each current and former rule; see ``Tallies.stats``."""
         return self.tallies.stats()
 
-    def mark_leaky(self, rules: Iterable[Rule]) -> None:
-        """Record that packets may pass these rules without being evaluated by them."""
-        self._leaky_names.update(rule.name for rule in rules)
-
     def windows(self, now_ns: int) -> list[dict[str, Any]]:
         """Return the periods in which rules were active, for the rules that acted.
 
@@ -235,9 +230,9 @@ class Engine:
                 "stop_ns": stop_ns,
                 "hits": hits,
                 "links": [str(state.link) for state in self._link_states if rule.cuts(state.link)],
-                **({"leaky": True} if rule.name in self._leaky_names else {}),
+                **({"leaky": True} if is_leaky else {}),
             }
-            for rule, start_ns, stop_ns, hits in self.tallies.windows(now_ns)
+            for rule, start_ns, stop_ns, hits, is_leaky in self.tallies.windows(now_ns)
             if rule.action.parsable
         ]
 
@@ -251,7 +246,7 @@ class Engine:
             return  # most changes affect only a few links
 
         self._bind_rules(state, rules)
-        self.mark_leaky(_find_rules_behind_accept(rules))
+        self.tallies.mark_leaky(_find_rules_behind_accept(rules))
 
         effect = None if stage is None else stage.bind(state.link, list(state.gates.values()))
         state.message_effect = effect

@@ -14,8 +14,8 @@ import re
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from operator import itemgetter
-from typing import Any, Literal
+from operator import attrgetter
+from typing import Any, Literal, NamedTuple
 
 from raftmon.monitor.rules.actions.kinds import Action, Drop, Kill, Pause, Reject, check_number
 from raftmon.monitor.rules.conditions import (
@@ -245,8 +245,16 @@ _COUNTED = ("packets", "hits", "bytes", "errors")
 _MAX_WINDOWS = 200
 _MAX_REASONS = 8
 _OTHER_REASONS = "other reasons"
-RuleWindow = tuple[Rule, int, int | None, int]
-"""A rule that acted, when it began and ended to be active (ns; None: it still is), and how often it acted."""
+
+
+class RuleWindow(NamedTuple):
+    """The period in which a rule that acted was active. ``stop_ns`` is None if it still is."""
+
+    rule: Rule
+    start_ns: int
+    stop_ns: int | None
+    hits: int
+    is_leaky: bool
 
 
 class RuleCounters:
@@ -259,6 +267,7 @@ class RuleCounters:
         self.rule = rule
         self.since_ns = now_ns
         self.confirmed_ns = 0  # since when all packets of its links come to the rule; 0 if that is not known
+        self.is_leaky = False  # packets could pass the rule without being evaluated by it
         self.in_force = True
         self.packets = 0  # matches
         self.hits = 0  # matches on which the rule acted
@@ -288,12 +297,13 @@ class RuleCounters:
         return {key: count + getattr(self, key) for key, count in self._earlier.items()}
 
     def window(self, removed_ns: int | None, now_ns: int, clock: RunClock) -> RuleWindow | None:
-        """Return (rule, start, end or None, hits) of its active period. None without hits, or with a ``count``."""
+        """Return the rule's active period. None without hits, or with a ``count``."""
         if not self.hits or self.rule.count is not None:
             return None
         start_ns, stop_ns = clock.window(self.rule, self.since_ns)
         end_ns = stop_ns if stop_ns <= now_ns else removed_ns
-        return self.rule, max(start_ns, min(self.confirmed_ns, stop_ns)), end_ns, self.hits
+        start_ns = max(start_ns, min(self.confirmed_ns, stop_ns))
+        return RuleWindow(self.rule, start_ns, end_ns, self.hits, self.is_leaky)
 
 
 class RuleGate:
@@ -411,10 +421,15 @@ class Tallies:
             if tally.since_ns == loaded_ns:
                 tally.confirmed_ns = now_ns
 
+    def mark_leaky(self, rules: Iterable[Rule]) -> None:
+        """Record that packets may pass these active rules without being evaluated by them."""
+        for rule in rules:
+            self._tallies[rule.name].is_leaky = True
+
     def windows(self, now_ns: int) -> list[RuleWindow]:
         """Return the periods in which rules that acted were active, by start. Only the last 200 ended ones are kept."""
         current = [tally.window(None, now_ns, self._clock) for tally in self._tallies.values() if tally.in_force]
-        return sorted([*self._closed, *filter(None, current)], key=itemgetter(1))
+        return sorted([*self._closed, *filter(None, current)], key=attrgetter("start_ns"))
 
     def __getitem__(self, name: str) -> RuleCounters:
         """Return the counters of an active rule. A changed rule of the same name has a different object."""

@@ -395,3 +395,16 @@ def test_a_cut_is_leaky_if_packets_could_pass_it(served, client, steps, is_leaky
             client.add(step)
 
     assert window_of_cut(served).get("leaky", False) is is_leaky
+
+
+def test_cuts_of_the_same_name_are_leaky_independently(served, client):
+    for is_paused in (False, True, False):
+        client.add("cut: n1->n2 drop")
+        if is_paused:
+            client.pause()
+            client.resume()
+        served.engine.chain(0)(PACKET, time.monotonic_ns())
+        client.remove("cut")
+
+    windows = served.engine.windows(time.monotonic_ns())
+    assert [window.get("leaky", False) for window in windows] == [False, True, False]
