@@ -58,7 +58,7 @@ def check_experiment(history: History, faults: Sequence[FaultRow], counters: Cou
 
 
 def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> list[str]:
-    """Return what had no effect although nothing failed. Warnings do not change the verdict."""
+    """Return what lacked its full effect although nothing failed. Warnings do not change the verdict."""
     counters = counters or {}
     warnings = list(describe_idle_rules(counters).values())
     for fault in faults:
@@ -68,7 +68,18 @@ def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> l
             warnings.append(f"the fault {fault['name']} showed no effect: {fault['receipt']['sentence']}")
         elif _is_mismatch(fault) and (rival := _find_rival(fault, faults, counters)):
             warnings.append(f"the fault {fault['name']} is not confirmed, because {rival} hit the same node meanwhile")
-    return warnings
+    return warnings + _describe_leaky_cuts(counters)
+
+
+def _describe_leaky_cuts(counters: Counters) -> list[str]:
+    """Return a sentence for each rule that should have dropped all packets of a link, and that some could pass."""
+    windows = counters.get("rule_windows") or ()
+    names = {window["name"] for window in windows if window.get("leaky") and window["links"]}
+    return [
+        f"packets could pass rule {name}, because it was paused or stood behind an accept; "
+        "the check for a leader without a majority does not count this cut"
+        for name in sorted(names)
+    ]
 
 
 def describe_failure(fault: FaultRow) -> str:

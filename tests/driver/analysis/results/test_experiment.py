@@ -89,6 +89,22 @@ def test_checking_again_gives_the_recorded_verdict(tmp_path, capsys):
     assert main(["check", str(tmp_path)]) == 0
 
 
+@pytest.mark.parametrize(
+    ("links", "is_leaky", "warnings"),
+    [
+        (["n1->n2"], True, ["packets could pass rule cut, because it was paused or stood behind an accept"]),
+        (["n1->n2"], False, []),
+        ([], True, []),
+    ],
+)
+def test_a_cut_that_packets_could_pass_gets_one_warning(tmp_path, links, is_leaky, warnings):
+    window = {"name": "cut", "rule": "drop", "start_ns": SECOND, "stop_ns": 2 * SECOND, "hits": 9}
+    results = judge(tmp_path, rule_windows=2 * [{**window, "links": links, "leaky": is_leaky}])
+
+    assert results.valid is Valid.YES
+    assert [warning.partition(";")[0] for warning in results.warnings] == warnings
+
+
 def test_only_the_users_idle_rules_get_a_warning(tmp_path):
     idle = {**ACTED, "packets": 0, "hits": 0}
     rules = dict.fromkeys(("mine", "first-leader", "loss-1", "dead-n1", "fault-ring-12345678"), idle)
