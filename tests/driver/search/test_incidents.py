@@ -7,7 +7,6 @@ import json
 import re
 import shutil
 import subprocess
-import sys
 from collections.abc import Callable
 from copy import deepcopy
 from pathlib import Path
@@ -24,6 +23,7 @@ from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.violations import Violation, Witness
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import until
+from tests.command_line import command_line
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 CODEC = str(EXAMPLES / "codecs" / "my_codec.py")
@@ -95,7 +95,7 @@ def test_a_node_that_cannot_restart_is_a_finding_of_an_exploration(tmp_path: Pat
     (tmp_path / "toy_raft.py").write_text(bug + (EXAMPLES / "systems" / "toy_raft.py").read_text())
 
     options = ["--system", system, "--codec", CODEC, "--faults", "restart-one", "--rate", "10", "--seed", "1"]
-    command = [sys.executable, "-m", "raftmon", "explore", *options, "--confirm", "0", "--minutes", "3", "--json"]
+    command = command_line("explore", *options, "--confirm", "0", "--minutes", "3", "--json")
     process = subprocess.run([*command, "--store", tmp_path / "store"], capture_output=True, check=False, timeout=400)
 
     assert process.returncode == 1, process.stderr
@@ -106,7 +106,8 @@ def test_a_node_that_cannot_restart_is_a_finding_of_an_exploration(tmp_path: Pat
 
 @pytest.mark.servers
 def test_an_exploration_does_not_blame_the_cluster_for_a_monitor_that_died(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "raftmon", "explore", "--faults", "halves", "--rate", "10", "--minutes", "0.1"]
+    # The first trial begins at once, and runs to its end however short the budget is.
+    command = command_line("explore", "--faults", "halves", "--rate", "10", "--minutes", "0.02")
     with subprocess.Popen([*command, "--store", tmp_path], stdout=PIPE, stderr=STDOUT, text=True) as process:
         assert until(lambda: list(tmp_path.glob("**/trials/*")), 120)
         for child in psutil.Process(process.pid).children(recursive=True):
