@@ -102,3 +102,8 @@ def with_defaults(options: Mapping[str, Any], defaults: Mapping[str, Any]) -> di
         flags = options["server_flags"]
         merged["server_flags"] = [*defaults["server_flags"], *(flags.split(",") if isinstance(flags, str) else flags)]
     return merged
+
+
+def with_early_snapshots(adapter: object, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an adapter's options with those that make its server compact the log after few writes."""
+    return with_defaults(options, traits_of(adapter).snapshot_options)

@@ -9,7 +9,7 @@ import pytest
 
 from raftmon.adapters.capabilities import Members
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, POWER_CUT, hooks
-from raftmon.adapters.raft_traits import traits_of, with_defaults
+from raftmon.adapters.raft_traits import traits_of, with_early_snapshots
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.testing import not_applicable, note, under_load
@@ -82,10 +82,6 @@ def test_what_was_acknowledged_survives_a_restart_of_all(cluster, clients):
 def test_what_was_acknowledged_survives_a_power_cut(cluster, clients, who):
     with under_load(cluster, clients) as load:
         load.outlast(f"power-cut(node={who})")
-
-
-def with_early_snapshots(adapter, options):
-    return with_defaults(options, traits_of(adapter).snapshot_options)
 
 
 def without_snapshots(adapter):

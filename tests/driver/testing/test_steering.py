@@ -10,9 +10,9 @@ import pytest
 
 from raftmon.adapters.kafka.codec import CODEC as KAFKA
 from raftmon.adapters.nats.codec import CODEC as NATS
+from raftmon.adapters.raft_traits import with_early_snapshots
 from raftmon.adapters.zookeeper.codec import QUORUM
-from raftmon.driver.testing.scripts.raft import test_snapshots, test_timers
-from raftmon.driver.testing.scripts.test_restart import with_early_snapshots
+from raftmon.driver.testing.scripts.raft import test_replication, test_snapshots, test_timers
 from raftmon.driver.testing.steering.network import why_not_steerable
 from raftmon.setup.errors import InputError
 from raftmon.testing import Definite, NotSetUp, Pending, RuleBroken, TestRaft
@@ -117,3 +117,16 @@ def test_timeouts_that_are_equal_in_one_term_by_chance_break_no_rule(raft: TestR
     test_timers.test_timeouts_are_random(raft)
 
     assert raft.term > first_term
+
+
+def test_a_response_to_a_heartbeat_does_not_show_that_a_late_append_arrived(raft: TestRaft, monkeypatch) -> None:
+    leader, follower, _ = raft.nodes
+    heartbeat = raft.hold(f"{leader}->{follower} MsgHeartbeat", 1)
+    raft.wait_held(heartbeat)
+    release = raft.release
+    monkeypatch.setattr(raft, "release", lambda _append: release(heartbeat))
+
+    with pytest.raises(NotSetUp) as failure:
+        test_replication.test_late_append_cuts_nothing(raft)
+
+    raft.need("did not respond to a late append" in str(failure.value), str(failure.value))

@@ -105,7 +105,7 @@ def test_late_append_cuts_nothing(raft: TestRaft) -> None:
     acks = f"{follower}->{leader} MsgAppResp"
     raft.only(uncommitted, raft.heartbeats(leader, raft.nodes[2]), f"{follower}->{leader} {FOLLOWS}")
     ack = raft.expect(f"{acks} index >= {second.index}", accepted, after=first.append)
-    _check_log_stays(raft, late, ack, f"a late append of entry {first.index}")
+    _check_log_stays(raft, late, ack, f"a late append of entry {first.index}", response_kinds="MsgAppResp")
 
 
 def test_late_heartbeat_cuts_nothing(raft: TestRaft) -> None:
@@ -117,35 +117,35 @@ def test_late_heartbeat_cuts_nothing(raft: TestRaft) -> None:
     raft.only(raft.heartbeats(leader, third), f"{leader}->{follower} {LEADS}")
     write = raft.propose(leader)
     ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
-    _check_log_stays(raft, late, ack, "a late heartbeat")
+    _check_log_stays(raft, late, ack, "a late heartbeat", response_kinds=FOLLOWS)
 
 
-def _check_log_stays(raft: TestRaft, late: str, ack: Message, what: str) -> None:
+def _check_log_stays(raft: TestRaft, late: str, ack: Message, what: str, *, response_kinds: str) -> None:
     """Deliver a held message to the sender of an acknowledgement, and check the end of its log."""
     follower = ack.source
     responses = f"{follower}->{ack.target} {FOLLOWS}"
     raft.only()
     released_ns = raft.now()
     raft.release(late)
-    raft.within(lambda: _find_late_response(raft, ack, released_ns), raft.quiet_s)
+    raft.within(lambda: _find_late_response(raft, ack, response_kinds, released_ns), raft.quiet_s)
 
     (end,) = raft.stand(follower)
     last_sent = max(append.last_index for append in raft.messages(f"target {follower} MsgApp", after=0))
     if not ack.index <= end.index <= last_sent:
         raft.broken(f"{follower} acknowledged {ack.index}, and its log ends at {end.index} after {what}", ack, end)
     raft.need(not raft.sent(f"{responses} term > {raft.term}", after=released_ns), f"{follower} had left the term")
-    response = _find_late_response(raft, ack, released_ns)
-    raft.need(response or raft.traits.refuses_silently, f"{follower} did not respond to {what}")
+    response = _find_late_response(raft, ack, response_kinds, released_ns)
+    raft.need(response, f"{follower} did not respond to {what}")
     raft.kept(f"{follower} kept entry {ack.index} after {what}", ack, response, end)
 
 
-def _find_late_response(raft: TestRaft, ack: Message, released_ns: int) -> Message | None:
+def _find_late_response(raft: TestRaft, ack: Message, kinds: str, released_ns: int) -> Message | None:
     """Return the follower's response to the late message, or None if its responses may all belong to other appends."""
-    responses = f"{ack.source}->{ack.target} {FOLLOWS}"
-    if response := raft.sent(f"{responses} index < {ack.index}", after=released_ns):
+    if response := raft.sent(f"{ack.source}->{ack.target} {kinds} index < {ack.index}", after=released_ns):
         return response
 
     # Some followers respond with the end of their log. Then only a surplus response can belong to the late message.
+    responses = f"{ack.source}->{ack.target} {FOLLOWS}"
     arrived = raft.messages(f"{ack.target}->{ack.source} {LEADS}", delivered, after=0)
     appends = [append for append in arrived if max(append.index, append.last_index) >= ack.index]
     if appends and len(raft.messages(f"{responses} (reject or index >= {ack.index})", after=appends[0])) > len(appends):

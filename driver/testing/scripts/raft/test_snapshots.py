@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import time
-from typing import Any
 
 import pytest
 
-from raftmon.adapters.raft_traits import traits_of, with_defaults
+from raftmon.adapters.raft_traits import traits_of, with_early_snapshots
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.members import (
     add_spare,
@@ -36,11 +35,7 @@ def _lacks_snapshots(adapter: object) -> str | None:
     return None
 
 
-def _compact_early(adapter: object, options: dict[str, Any]) -> dict[str, Any]:
-    return with_defaults(options, traits_of(adapter).snapshot_options)
-
-
-pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_snapshots, configure=_compact_early)
+pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_snapshots, configure=with_early_snapshots)
 
 
 def _fall_behind(raft: TestRaft, follower: str) -> None:
