@@ -17,7 +17,7 @@ from raftmon.driver.analysis.messages.source import (
 )
 from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.standard_input import spooled_input
-from raftmon.driver.storage.run_folder import CONFIG, find_run
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -107,6 +107,8 @@ def message_source(arguments: argparse.Namespace) -> Iterator[MessageSource]:
             for note in decode_capture(capture, target, names, ports=ports, codecs=codecs)["notes"]:
                 print(f"raftmon: {capture}: {note}", file=sys.stderr)
             yield MessageSource(open_store(target), run, capture)
+        elif run is not None and not record.exists() and RunFolder(run).is_held:
+            raise InputError(f"{run} has recorded nothing yet: try again when its nodes run, unless it has --no-record")
         else:
             what = f"no {_PACKETS}, which --port needs" if record.exists() else f"neither {_RECORD} nor {_PACKETS}"
             raise InputError(f"{run} has {what}: it was run without recording")

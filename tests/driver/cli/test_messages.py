@@ -368,3 +368,15 @@ def test_a_leader_that_was_killed_did_not_step_down(
     text = capsys.readouterr().out
     assert "n2 steps down" not in text
     assert "n2 is a follower" in text
+
+
+@pytest.mark.parametrize("command", ["messages", "timeline"])
+def test_a_run_that_is_starting_is_not_said_to_have_run_without_recording(command, tmp_path, capsys):
+    starting = RunFolder.create(tmp_path, "starting")
+    starting.save("config.json", {})
+    ended = shutil.copytree(starting.path, tmp_path / "ended")  # nobody holds the lock of a copy
+
+    assert main([command, str(starting.path)]) == 64
+    assert "try again" in capsys.readouterr().err
+    assert main([command, str(ended)]) == 64
+    assert "it was run without recording" in capsys.readouterr().err
