@@ -374,7 +374,7 @@ def test_a_leader_that_was_killed_did_not_step_down(
 def test_a_run_that_is_starting_is_not_said_to_have_run_without_recording(command, tmp_path, capsys):
     starting = RunFolder.create(tmp_path, "starting")
     starting.save("config.json", {})
-    ended = shutil.copytree(starting.path, tmp_path / "ended")  # nobody holds the lock of a copy
+    ended = shutil.copytree(starting.path, tmp_path / "ended")  # no process holds the lock of a copy
 
     assert main([command, str(starting.path)]) == 64
     assert "try again" in capsys.readouterr().err
