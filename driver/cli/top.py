@@ -150,10 +150,15 @@ def main(arguments: argparse.Namespace) -> int:
         if arguments.once:
             console.print(next(frames))
             return 0
-        with (
-            Live(console=console, auto_refresh=False, screen=sys.stdout.isatty()) as live,
-            contextlib.suppress(KeyboardInterrupt),
-        ):
+        # Redirected, rich's own control characters would pass NeutralStream, and appear as text.
+        live = Live(
+            console=console,
+            auto_refresh=False,
+            screen=sys.stdout.isatty(),
+            redirect_stdout=False,
+            redirect_stderr=False,
+        )
+        with live, contextlib.suppress(KeyboardInterrupt):
             for frame in frames:
                 live.update(frame, refresh=True)
     return 0

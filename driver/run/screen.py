@@ -73,6 +73,9 @@ class RunScreen:
                 TextColumn("{task.fields[counts]}"),
                 console=self._console,
                 transient=True,
+                # rich would wrap the streams that escape control characters, and then write its own through them.
+                redirect_stdout=False,
+                redirect_stderr=False,
             )
             self._task = self._bar.add_task("work", total=whole_s, counts="")
             self._bar.start()
