@@ -17,19 +17,22 @@ from rich.filesize import decimal
 
 from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.results.final_log import find_final_terms
+from raftmon.driver.analysis.results.long_values import LongValues
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.checkers.advice import SAID, Advice
-from raftmon.driver.checkers.base import Checker, Result, Valid
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.checkers.revision_reads import RevisionReads
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.wire.checker import Committed, Wire, same_text, written_value
-from raftmon.driver.histories.byte_text import recorded_text, without_unrecorded
+from raftmon.driver.histories.byte_text import RECORDED_BYTES, recorded_text, without_unrecorded
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.base import hooks
+from raftmon.driver.workloads.registry import parameters_of
 from raftmon.driver.workloads.registry import workload as make_workload
+from raftmon.driver.workloads.values import UniformWorkload
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 from raftmon.monitor.raft.checks import describe_coverage, list_never_at_stake, said_of_rules_not_asked
 from raftmon.monitor.raft.codecs.table import BUILT_IN
@@ -40,6 +43,7 @@ from raftmon.monitor.raft.inferences import describe_doubts, describe_inferred, 
 from raftmon.monitor.raft.message import CONDITIONAL, WRITE, effect_of
 from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.setup.errors import InputError
 
 CLIENTS_CAPTURE = "clients.pcapng"
 """The traffic of a user's program, which was the clients of the run."""
@@ -112,6 +116,7 @@ def committed_puts(
     unpack: Callable[[Any], Any] = lambda value: value,
     *,
     captured: bool = False,
+    long_values: LongValues | None = None,
 ) -> Iterator[Committed]:
     """Yield every write whose entry was committed according to the messages, in the order of each Raft group's log.
 
@@ -121,7 +126,8 @@ def committed_puts(
     conditional, because etcd checks permissions when it applies an entry.
 
     If the history was ``captured`` from a user's program, values are compared as bytes. Every write is conditional
-    then, because it may have an option that fails when it is applied, such as a lease that has ended.
+    then, because it may have an option that fails when it is applied, such as a lease that has ended. Otherwise
+    ``long_values`` names the values of which only the beginning is recorded.
     """
     effects = operation_effects(connection)
     names = {name: effect for name, effect in effects.items() if effect in (WRITE, CONDITIONAL)}
@@ -143,19 +149,22 @@ def committed_puts(
             commit = bisect.bisect_left(indexes, log_index)
             if commit == len(indexes) or term != final_terms.get(log_index):
                 continue
-            if captured:
+            is_truncated = value is not None and len(value) != size
+            if captured or (is_truncated and long_values is None):
                 text = recorded_text(value or b"", size)
-            elif value is None or len(value) == size:
+            elif long_values is None:
                 text = _workload_text(value, unpack)
-            else:
-                continue
+            elif is_truncated:
+                text = long_values.name_entry(key, value, size)
+            else:  # a value may be long in only some of its spellings
+                text = long_values.name_written(key, _workload_text(value, unpack))
 
             unconditional = (
                 not captured and names[operation] == WRITE and (auth_index is None or log_index < auth_index)
             )
             if (key, text) in effective or (unconditional and (key, text) not in only_by_cas):
                 at_ns = max(times[commit], sent[log_index, term])
-                yield Committed(term, log_index, key, text, at_ns, group, part)
+                yield Committed(term, log_index, key, text, at_ns, group, part, is_truncated)
 
 
 def _workload_text(value: bytes | None, unpack: Callable[[Any], Any]) -> Any:
@@ -166,11 +175,10 @@ def _workload_text(value: bytes | None, unpack: Callable[[Any], Any]) -> Any:
         return same_text(value)
 
 
-def _as_recorded(history: History) -> tuple[History, bool]:
+def _as_recorded(history: History) -> History:
     """Return the clients' own operations of a captured history, with long values as the message database has them.
 
     Results of an absent key are left out, as the log does not show each deletion and expiry of a key.
-    The second result is whether there was such a value.
     """
 
     def shorten(value: Any) -> Any:
@@ -184,9 +192,7 @@ def _as_recorded(history: History) -> tuple[History, bool]:
             sent.append(replace(operation, f="write", value=operation.value[1]))
         elif operation.node is not None and operation.value is not None:
             sent.append(operation)
-    shortened = [replace(operation, value=shorten(operation.value)) for operation in sent]
-    has_long_values = any(short.value != full.value for short, full in zip(shortened, sent, strict=True))
-    return history.with_operations(shortened), has_long_values
+    return history.with_operations([replace(operation, value=shorten(operation.value)) for operation in sent])
 
 
 def _has_refused_copy(history: History) -> bool:
@@ -237,6 +243,7 @@ def _effective_writes(history: History) -> tuple[set[tuple[Any, Any]], set[tuple
 
 
 _SHOWN = 5
+_MISSED = ("unparsed_bytes", "hole_bytes", "lost_at_join")
 _UNREAD = ("unparsed_bytes", "skipped_bytes", "foreign_bytes")
 
 
@@ -429,33 +436,64 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
             disturbance.spoils is Spoils.RECORD for disturbance in find_disturbances(counters, math.inf)
         )
         codec_error = str(decoder_counts.get("unparsed_first") or "")
-        checkers: list[Checker] = [Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=codec_error)]
+        invariants = Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=codec_error)
 
         has_puts = WRITE in operation_effects(connection).values()
         knows_commits = "state_machine_safety" not in list_doubted(read_meta(connection))
         if workload in ("register", "uniform", "reads") and has_puts and knows_commits:
-            # Long values are truncated and cannot be compared, so a missing write proves nothing.
-            has_truncated = connection.execute(
-                "SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1"
-            ).fetchone()
-            captured = (folder.path / CLIENTS_CAPTURE).exists()
-            if captured:
-                history, compares_beginnings = _as_recorded(history)
-                has_truncated = has_truncated and not compares_beginnings
-            unpack = hooks(make_workload(workload)).unpacked
-            complete = not has_truncated and not any(
-                decoder_counts.get(name) for name in ("unparsed_bytes", "hole_bytes", "lost_at_join")
-            )
-            complete = complete and not (live or lossy)
-            puts = list(committed_puts(connection, history, unpack, captured=captured))
-            unsaid = unsaid_operations(connection, any_client=captured)
-            if captured and _has_refused_copy(history):
-                unsaid.append("refused put")
-            # A user's codec may ignore connections that have entries. Built-in codecs ignore only others.
-            foreign = bool(history.meta.config.get("codecs") and decoder_counts.get("foreign_bytes"))
-            checkers.append(Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=codec_error))
-            if workload == "reads":
-                checkers.append(RevisionReads(puts, complete=complete))
-        return [check_safely(checker, history) for checker in checkers]
+            complete = not (live or lossy or any(decoder_counts.get(name) for name in _MISSED))
+            return [
+                check_safely(invariants, history),
+                *_compare_with_log(folder, connection, history, workload, decoder_counts, complete=complete),
+            ]
+        return [check_safely(invariants, history)]
     finally:
         connection.close()
+
+
+def _compare_with_log(
+    folder: RunFolder,
+    connection: sqlite3.Connection,
+    history: History,
+    workload: str,
+    decoder_counts: Mapping[str, Any],
+    *,
+    complete: bool,
+) -> list[Result]:
+    """Compare the clients' operations with the committed entries. ``complete``: the recording has all messages."""
+    captured = (folder.path / CLIENTS_CAPTURE).exists()
+    unpack = hooks(make_workload(workload)).unpacked
+    long_values = None
+    if captured:
+        history = _as_recorded(history)
+    elif connection.execute("SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1").fetchone():
+        long_values = LongValues(history, _find_packing(workload, history.meta.config), unpack)
+        history = long_values.rename(history)
+    puts = list(committed_puts(connection, history, unpack, captured=captured, long_values=long_values))
+
+    unsaid = unsaid_operations(connection, any_client=captured)
+    if (captured and _has_refused_copy(history)) or (long_values is not None and long_values.has_indistinct_failure):
+        unsaid.append("refused put")
+    # A user's codec may ignore connections that have entries. Built-in codecs ignore only others.
+    foreign = bool(history.meta.config.get("codecs") and decoder_counts.get("foreign_bytes"))
+    codec_error = str(decoder_counts.get("unparsed_first") or "")
+    wire = Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=codec_error)
+    results = [check_safely(wire, history)]
+    if workload == "reads":
+        results.append(check_safely(RevisionReads(puts, complete=complete), history))
+
+    if long_values is not None and long_values.has_unmatched_spelling and results[0].valid is Valid.NO:
+        why = (
+            f"the log was not compared: only {RECORDED_BYTES} bytes of a long value are recorded, and those of an "
+            "entry match no write in a known spelling of JSON"
+        )
+        return [Result(Valid.UNKNOWN, Wire.name, f"unknown: {why}").with_advice("write shorter values, or plain texts")]
+    return results
+
+
+def _find_packing(workload: str, config: Mapping[str, Any]) -> Callable[[Any], Any]:
+    """Return the function that gives what the run's workload wrote for a value of the history."""
+    if workload == UniformWorkload.name:
+        with contextlib.suppress(InputError):  # the options of an older run
+            return UniformWorkload(**parameters_of(workload, config.get("workload_options") or ())).payload
+    return lambda value: value

@@ -23,8 +23,10 @@ from typing import Any, NamedTuple
 from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.findings import Findings
+from raftmon.driver.histories.byte_text import RECORDED_BYTES
 from raftmon.driver.histories.history import History, is_pair
 from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
+from raftmon.driver.quantities import counted
 
 _PLACES_PER_INDEX = 1 << 20
 
@@ -33,7 +35,8 @@ _PLACES_PER_INDEX = 1 << 20
 class Committed:
     """A committed put in a Raft group's log (``value`` None: a delete). Messages show this from ``time_ns`` on.
 
-    ``part`` orders the puts at one index, such as those of a transaction.
+    ``part`` orders the puts at one index, such as those of a transaction. ``is_truncated``: only the beginning and the
+    size of the value are recorded, and ``value`` stands for these.
     """
 
     term: int
@@ -43,6 +46,7 @@ class Committed:
     time_ns: int
     group: str = ""
     part: int = 0
+    is_truncated: bool = False
 
     @property
     def place(self) -> int:
@@ -218,7 +222,8 @@ class Wire:
     some connections. In both cases, a missing entry makes the verdict unknown, and order and times are not checked.
     ``initial`` is the value of keys before the first entry. ``unsaid`` are operations in the log whose effect is not
     defined. They may have changed any key, so only writes are then compared. ``not_understood`` describes the first
-    unreadable message. ``details``: ``entries``, ``writes``, ``reads``, ``repeated`` (pairs left out), ``unsaid``.
+    unreadable message. ``details``: ``entries``, ``writes``, ``reads``, ``repeated`` (pairs left out), ``unsaid``,
+    ``truncated`` (entries whose values were compared only as far as they are recorded).
     If the run's system promises local reads, only the final reads must be up to date.
     """
 
@@ -282,13 +287,14 @@ class Wire:
             log_reads = [operation for operation in by_log[id(log)] if operation.f == "read"]
             repeated += self._compare(log, log_writes, log_reads, findings, local_reads=local_reads)
 
-        entries = sum(len(log.entries) for log in logs)
-        return self._build_result(findings, entries, writes, reads, repeated)
+        return self._build_result(findings, logs, writes, reads, repeated)
 
     def _build_result(
-        self, findings: Findings, entries: int, writes: list[Operation], reads: list[Operation], repeated: int
+        self, findings: Findings, logs: list[Log], writes: list[Operation], reads: list[Operation], repeated: int
     ) -> Result:
         """Return the verdict. If the recording has gaps, a missing entry makes it only unknown."""
+        entries = sum(len(log.entries) for log in logs)
+        truncated = sum(entry.is_truncated for log in logs for entry in log.entries.values())
         missing = ("acked-not-committed", "read-never-committed")
         doubtful = [] if self._fully_decoded else [name for name in missing if name in findings.counts]
         unknown = None
@@ -300,10 +306,16 @@ class Wire:
         elif not self._complete:
             unknown = f"{self._gap_reason}; what was seen agrees with the clients"
         sizes = {"entries": entries, "writes": len(writes), "reads": len(reads), "repeated": repeated}
+        agreement = _describe_agreement(entries, writes, len(reads), self._unknown_effects)
+        if truncated:
+            agreement += (
+                f"; of {counted(truncated, 'long value')}, the bytes after the first {RECORDED_BYTES} are not recorded "
+                "and were not compared"
+            )
         result = findings.result(
             self.name,
-            good=_describe_agreement(entries, writes, len(reads), self._unknown_effects),
-            details={**sizes, "unsaid": self._unknown_effects},
+            good=agreement,
+            details={**sizes, "unsaid": self._unknown_effects, "truncated": truncated},
             harmless=doubtful,
             unknown=unknown,
         )
