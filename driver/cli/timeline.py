@@ -24,7 +24,7 @@ def parser(options: CommandParser) -> None:
     add_message_source(options)
     options.add(
         "--outage-ms MS",
-        "shortest interval without a successful operation that is an outage (default: 500)",
+        "shortest interval without an answer that is an outage (default: 500)",
         float,
         default=OUTAGE_MS,
     )

@@ -1,4 +1,4 @@
-"""Finds periods without a successful response."""
+"""Finds periods in which no client was served. A success is an answer, and so is a failure that saw a value."""
 
 from __future__ import annotations
 
@@ -7,13 +7,28 @@ from collections.abc import Iterable
 import numpy as np
 from numpy.typing import NDArray
 
-from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History, Integers
+from raftmon.driver.histories.history import NEVER, OUTCOME_FAIL, OUTCOME_OK, Columns, History, Integers
 
 
-def successes(history: History) -> Integers:
-    """Return when each successful operation returned (CLOCK_MONOTONIC), unordered."""
-    columns = history.columns
-    returns_ns: Integers = columns.return_ns[(columns.outcome == OUTCOME_OK) & (columns.return_ns != NEVER)]
+def find_lost_races(columns: Columns) -> NDArray[np.bool_]:
+    """Return for each operation whether it failed because it found another value, as a compare-and-set may."""
+    saw_value = np.zeros(len(columns), np.bool_)
+    for row, fields in columns.rare.items():
+        saw_value[row] = bool(fields.get("has_seen") or (fields.get("extra") or {}).get("mismatch"))
+    lost_races: NDArray[np.bool_] = saw_value & (columns.outcome == OUTCOME_FAIL)
+    return lost_races
+
+
+def find_answered(columns: Columns) -> NDArray[np.bool_]:
+    """Return for each operation whether the system answered it."""
+    has_result = (columns.outcome == OUTCOME_OK) | find_lost_races(columns)
+    answered: NDArray[np.bool_] = has_result & (columns.return_ns != NEVER)
+    return answered
+
+
+def answer_times(history: History) -> Integers:
+    """Return when each answered operation returned (CLOCK_MONOTONIC), unordered."""
+    returns_ns: Integers = history.columns.return_ns[find_answered(history.columns)]
     return returns_ns
 
 

@@ -53,7 +53,7 @@ class RunRow:
     p50_ms: float | None = None
     p99_ms: float | None = None
     outage_ms: float | None = None
-    """The longest time without a successful operation."""
+    """The longest time without an answer."""
     terms: int | None = None
     """The increase of the term from before the clients' work to after it."""
     disturbed: bool | None = None

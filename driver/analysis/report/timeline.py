@@ -20,6 +20,7 @@ import orjson
 from raftmon.driver.analysis.applications.timeline import build_application_story
 from raftmon.driver.checkers.availability.rule_windows import by_one_clock, rule_windows
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, OUTCOMES, Columns, Meta
+from raftmon.driver.histories.outages import find_answered
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.readers.jsonl import read_jsonl
 from raftmon.driver.histories.readers.pairing import pair
@@ -461,7 +462,7 @@ def _build_operation_dots(
 
 
 def _bin_operations(columns: Columns, began_ns: int) -> dict[str, Any]:
-    """Return per bin the number of operations by outcome, and latency quantiles of the successful ones."""
+    """Return per bin the number of operations by outcome, that of the answered ones, and latencies of successes."""
     call_s = (columns.call_ns - began_ns) / 1e9
     codes = columns.outcome
     start = float(call_s.min())
@@ -478,6 +479,7 @@ def _bin_operations(columns: Columns, began_ns: int) -> dict[str, Any]:
     latencies_by_bin = np.split(latency_ms[order], bin_starts)
 
     service: dict[str, Any] = {"start": start, "bin": (end - start) / BINS, "counts": counts}
+    service["answered"] = np.histogram(call_s[find_answered(columns)], edges)[0].tolist()
     for percentile in (50, 99):
         service[f"p{percentile}"] = [
             round(float(np.percentile(latencies, percentile)), 3) if len(latencies) else None

@@ -23,6 +23,7 @@ from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import OUTCOMES, History
 from raftmon.driver.histories.operation import LAST_READS, Outcome
+from raftmon.driver.histories.outages import find_answered
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 
@@ -243,13 +244,12 @@ def last_reads_result(
 
 
 def _is_silent_since_heal(history: History, faults: Sequence[Mapping[str, Any]]) -> bool:
-    """Whether a fault was healed, and no operation that was called after the last heal succeeded."""
+    """Whether a fault was healed, and no operation that was called after the last heal was answered."""
     heals_ns = [fault["stop_ns"] for fault in faults if fault.get("stop_ns")]
     if not heals_ns:
         return False
     columns = history.columns
-    succeeded = columns.outcome == OUTCOMES.index(Outcome.OK)
-    return not np.any(succeeded & (columns.call_ns >= max(heals_ns)))
+    return not np.any(find_answered(columns) & (columns.call_ns >= max(heals_ns)))
 
 
 def kept_last_reads(folder: RunFolder, history: History) -> list[Result]:

@@ -19,8 +19,7 @@ import numpy as np
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, OUTCOMES, History
-from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.histories.outages import longest_silence_ms, silences, successes
+from raftmon.driver.histories.outages import answer_times, find_answered, find_lost_races, longest_silence_ms, silences
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.raft.database.query import busiest_group
@@ -52,7 +51,7 @@ def with_terms(faults: Iterable[Mapping[str, Any]], record: Path, ended_ns: int 
 
 
 OUTAGE_MS = 500.0
-"""The shortest time without a successful operation that counts as an outage."""
+"""The shortest time without an answer that counts as an outage."""
 
 
 def operation_table(history: History) -> dict[str, dict[str, Any]]:
@@ -61,6 +60,7 @@ def operation_table(history: History) -> dict[str, dict[str, Any]]:
     ``lost_races`` counts the failed operations that found another value than expected.
     """
     columns = history.columns
+    has_lost_race = find_lost_races(columns)
     table = {}
     for code, name in enumerate(columns.f_names):
         rows = columns.f == code
@@ -76,11 +76,7 @@ def operation_table(history: History) -> dict[str, dict[str, Any]]:
             p50, p99 = np.percentile(latency_ms, [50, 99])
             quantiles = {"p50": float(p50), "p99": float(p99), "max": float(latency_ms.max())}
 
-        failed = np.flatnonzero(rows & (columns.outcome == OUTCOMES.index(Outcome.FAIL))).tolist()
-        rare = [columns.rare.get(row, {}) for row in failed]
-        # A lost race reports the value that it found, or is marked as a mismatch.
-        lost_races = sum(1 for fields in rare if fields.get("has_seen") or (fields.get("extra") or {}).get("mismatch"))
-        if lost_races:
+        if lost_races := int(np.count_nonzero(rows & has_lost_race)):
             counts["lost_races"] = lost_races
         table[name] = {**counts, "latency_ms": quantiles}
     return table
@@ -91,20 +87,21 @@ def client_outages(
 ) -> list[dict[str, float]]:
     """Return the outages during which a client waited for at least ``least_ms``.
 
-    The last outage ends with the clients' work. Later successes, such as the last reads, do not count. An operation
+    The last outage ends with the clients' work. Later answers, such as the last reads, do not count. An operation
     without a response counts as waiting for the clients' timeout.
     """
     columns = history.columns
     timeout_ns = round(config.get("op_timeout_s", 2.0) * 1e9)
     until_ns = np.where(columns.return_ns == NEVER, columns.call_ns + timeout_ns, columns.return_ns)
+    is_answered = find_answered(columns)
     noticed = []
     for outage in outages(history, facts.began_ns, work_ended_ns(config, facts), least_ms):
         start_ns = (facts.began_ns or 0) + outage["start_s"] * 1e9
         stop_ns = start_ns + outage["ms"] * 1e6
         is_waiting = (columns.call_ns < stop_ns) & (until_ns > start_ns)
-        if config.get("programs"):  # unlike raftmon's clients, an application may be idle after a quick success
+        if config.get("programs"):  # unlike raftmon's clients, an application may be idle after a quick answer
             is_slow = until_ns - columns.call_ns >= least_ms * 1e6
-            is_waiting &= is_slow | (columns.outcome != OUTCOMES.index(Outcome.OK))
+            is_waiting &= is_slow | ~is_answered
 
         calls_ns = columns.call_ns[is_waiting]
         if not len(calls_ns):
@@ -118,13 +115,13 @@ def client_outages(
 def outages(
     history: History, began_ns: int | None, ended_ns: int | None, least_ms: float = OUTAGE_MS
 ) -> list[dict[str, float]]:
-    """Return the periods of at least ``least_ms`` in which no operation succeeded. Empty if a time is None.
+    """Return the periods of at least ``least_ms`` in which no operation was answered. Empty if a time is None.
 
     ``start_s`` counts from ``began_ns``, and ``ms`` is the length.
     """
     if began_ns is None or ended_ns is None:
         return []
-    starts_ns, lengths_ms = silences(successes(history), began_ns, ended_ns)
+    starts_ns, lengths_ms = silences(answer_times(history), began_ns, ended_ns)
     periods = zip(starts_ns.tolist(), lengths_ms.tolist(), strict=True)
     return [
         {"start_s": round((start_ns - began_ns) / 1e9, 3), "ms": round(ms, 1)}
@@ -173,7 +170,7 @@ AFTER_S = 10.0
 class Observation:
     """The numbers of one run that are compared with other runs.
 
-    ``longest_gap_before_ms`` and ``outage_at_heal_ms`` are the longest times without a successful operation: before the
+    ``longest_gap_before_ms`` and ``outage_at_heal_ms`` are the longest times without an answer: before the
     first fault, and in the 10 s after its heal. ``term_jump`` is the increase of the newest recorded term from just
     before the fault to 10 s after the heal, and ``cut_off_terms`` that during the fault. ``leader_changes`` counts the
     new leaders in the 10 s after the heal.
@@ -204,7 +201,7 @@ def observe(folder: RunFolder) -> Observation:
     after_ns = min(heal_ns + round(AFTER_S * 1e9), ended_ns)
     work_end_ns = work_ended_ns(results.config, results.facts) or after_ns
     clients_end_ns = max(heal_ns, min(after_ns, work_end_ns))
-    answers = successes(read_history(folder.path))
+    answers = answer_times(read_history(folder.path))
 
     leaders = "SELECT count(*) FROM changes WHERE grp = ? AND what = 'leader' AND time_ns BETWEEN ? AND ?"
     with contextlib.closing(open_store(folder.path / "messages.sqlite")) as wire:

@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 
 from raftmon.adapters.registry import system_kind, system_names
 from raftmon.driver.analysis.results.statistics import newest_term
-from raftmon.driver.histories.history import NEVER, History
-from raftmon.driver.histories.outages import longest_silence_ms
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.outages import find_answered, longest_silence_ms
 from raftmon.monitor.raft.database.query import busiest_group
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
@@ -65,15 +65,15 @@ MEASURES = tuple(field.name for field in fields(Measurements))
 
 
 def successes(history: History) -> dict[str, NDArray[np.int64]]:
-    """Return the sorted times at which operations succeeded, by the node that served them."""
+    """Return the sorted times at which operations were answered, by the node that served them."""
     columns = history.columns
-    succeeded = (columns.outcome == 0) & (columns.return_ns != NEVER)  # 0 is the code of "ok"
+    answered = find_answered(columns)
 
     # For each operation, ``columns.place`` has an index into ``columns.places``, a list of (node, client host).
     times_by_node: dict[str, NDArray[np.int64]] = {}
     for node in sorted({node for node, _host in columns.places if node}):
         node_place_codes = [code for code, (name, _host) in enumerate(columns.places) if name == node]
-        times_by_node[node] = np.sort(columns.return_ns[succeeded & np.isin(columns.place, node_place_codes)])
+        times_by_node[node] = np.sort(columns.return_ns[answered & np.isin(columns.place, node_place_codes)])
     return times_by_node
 
 

@@ -17,10 +17,10 @@ function electionsOf(states) {
   return found;
 }
 
-/** Stretches of a second or more, after the first success, in which no operation that succeeded was called. */
+/** Stretches of a second or more, after the first answer, in which no operation that was answered was called. */
 function outagesOf(service) {
   const found = [];
-  const good = service.counts[0];
+  const good = service.answered;
   let last = good.findIndex((count) => count > 0);
   for (let n = last + 1; last >= 0 && n <= good.length; n++) {
     if (n < good.length && !good[n]) continue;

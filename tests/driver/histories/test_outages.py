@@ -1,0 +1,34 @@
+"""A failure that saw a value is an answer, wherever outages are measured."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.driver.analysis.report.timeline import _bin_operations
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.statistics import client_outages
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.scenarios.experiments.published import successes
+
+STEP_NS = 200_000_000
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_answer"),
+    [({"seen": None, "has_seen": True}, True), ({"extra": {"mismatch": True}}, True), ({"error": "no leader"}, False)],
+    ids=["saw a value", "mismatch", "refused"],
+)
+def test_compare_and_sets_that_lose_a_race_are_no_outage(fields, is_answer):
+    rows = [Operation(0, "write", "k", 1, 0, 1, Outcome.OK, node="n1")]
+    rows += [
+        Operation(0, "cas", "k", [0, step], step * STEP_NS, step * STEP_NS + 1, Outcome.FAIL, node="n1", **fields)
+        for step in range(1, 10)
+    ]
+    history = History(rows)
+    outages = client_outages(history, {}, RunFacts(began_ns=0, ended_ns=10 * STEP_NS))
+    assert outages == ([] if is_answer else [{"start_s": 0.0, "ms": 2000.0}])
+
+    answers = 10 if is_answer else 1
+    assert len(successes(history)["n1"]) == answers
+    assert sum(_bin_operations(history.columns, 0)["answered"]) == answers
