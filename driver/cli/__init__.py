@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.commands import COMMANDS, GROUPS, LASTING, command_module
 from raftmon.driver.cli.environment import discard_streams, ending_in_time, ready_streams, why_failed
-from raftmon.driver.cli.output import neutral_output
+from raftmon.driver.cli.output import keep_lines_whole, neutral_output
 from raftmon.driver.run.interruption import EXIT_INTERRUPTED
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, NO_ROOM, InputError, RaftmonError
 from raftmon.setup.plugins.registry import unknown
@@ -117,6 +117,8 @@ def _run_command(name: str, words: list[str], *, owns_process: bool) -> int:
     parser = module.parser()
     parse = parser.parse_intermixed_args if parser.intermixed else parser.parse_args
     arguments = parse(words)
+    if getattr(arguments, "json", False) is True:
+        keep_lines_whole()
 
     # Long commands are faster with compiled modules, so have the missing ones built for the next time.
     if name in LASTING and loader.wanted() and (loader.missing() or loader.sources_left()):

@@ -18,7 +18,8 @@ import orjson
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 
-from raftmon.driver.cli.output import neutral
+from raftmon.driver.cli.output import keep_lines_whole, neutral
+from raftmon.driver.wrapping import print_wrapped
 
 
 class NeutralConsole(Console):
@@ -42,12 +43,13 @@ def show(what: RenderableType, width: int) -> None:
 
 def print_json(value: Any) -> None:
     """Print what ``--json`` asks for."""
+    keep_lines_whole()
     print(orjson.dumps(value, option=orjson.OPT_INDENT_2).decode())
 
 
 def say(text: str) -> None:
-    """Print a text on standard error; a terminal may break its lines, nothing else does."""
-    NeutralConsole(stderr=True, highlight=False).print(text, soft_wrap=True)
+    """Print a text on standard error at once. Its lines are wrapped only on a terminal."""
+    print_wrapped(text, file=sys.stderr, flush=True)
 
 
 def machine() -> str:

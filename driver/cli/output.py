@@ -1,7 +1,8 @@
 r"""Everything the command prints passes here: what could steer a terminal is shown instead of obeyed.
 
 File names, errors of servers and values of histories come from outside. See ``raftmon.driver.escaping``. Characters
-that the stream's encoding does not have (a terminal that is not UTF-8) are written as ``\uXXXX``, too.
+that the stream's encoding does not have (a terminal that is not UTF-8) are written as ``\uXXXX``, too. On a terminal,
+long lines are wrapped between words (``raftmon.driver.wrapping``).
 """
 
 from __future__ import annotations
@@ -10,13 +11,15 @@ import codecs
 import io
 import json
 import sys
+import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, TextIO
 
 from raftmon.driver.escaping import neutral
+from raftmon.driver.wrapping import terminal_columns, wrap_text
 
-__all__ = ["NeutralStream", "neutral", "neutral_output"]
+__all__ = ["NeutralStream", "keep_lines_whole", "neutral", "neutral_output"]
 
 _ESCAPES = "raftmon-escapes"
 
@@ -31,16 +34,55 @@ def _escape_unencodable(error: UnicodeError) -> tuple[str, int]:
 codecs.register_error(_ESCAPES, _escape_unencodable)
 
 
+class _UnfinishedLine(threading.local):
+    """What a thread has written since its last line ended. ``print`` writes a line in several pieces."""
+
+    text = ""
+
+
 class NeutralStream:
-    """A text stream that writes ``neutral`` text to ``stream``; everything else is that stream's own."""
+    """A text stream that writes ``neutral`` text to ``stream``; everything else is that stream's own.
+
+    If ``wraps``, as on a terminal, lines are fitted to its width. They are written when they end or are flushed.
+    """
 
     def __init__(self, stream: TextIO) -> None:
         self.rich_proxied_file = stream  # rich styles its text with escapes: driver.cli.console neutralises that text
+        self.wraps = terminal_columns(stream) is not None
+        self._unfinished = _UnfinishedLine()
 
     def write(self, text: str) -> int:
         """Write ``text``, neutralised; returns how long it was."""
-        self.rich_proxied_file.write(neutral(text))
+        if not self.wraps:
+            self.rich_proxied_file.write(neutral(text))
+            return len(text)
+        self._unfinished.text += text
+        if text.endswith("\n"):
+            self._write_wrapped()
         return len(text)
+
+    def flush(self) -> None:
+        """Write an unfinished line, such as a prompt, and flush the stream."""
+        self._write_wrapped()
+        self.rich_proxied_file.flush()
+
+    def _write_wrapped(self) -> None:
+        text, self._unfinished.text = self._unfinished.text, ""
+        if text:
+            stream = self.rich_proxied_file
+            shown = neutral(text).encode(stream.encoding, _ESCAPES).decode(stream.encoding)  # escapes take room
+            stream.write(wrap_text(shown, terminal_columns(stream)))
+
+    @contextmanager
+    def redirected(self, stream: TextIO) -> Iterator[None]:
+        """Write to another stream inside the block."""
+        original = self.rich_proxied_file
+        self.rich_proxied_file = stream
+        try:
+            yield
+            self._write_wrapped()
+        finally:
+            self.rich_proxied_file = original
 
     def writelines(self, lines: Iterator[str]) -> None:
         """Write each of ``lines``."""
@@ -51,6 +93,14 @@ class NeutralStream:
         return getattr(self.rich_proxied_file, name)
 
 
+def keep_lines_whole() -> None:
+    """Stop wrapping standard output, because it is JSON, CSV or other text for a program."""
+    stdout: object = sys.stdout
+    if isinstance(stdout, NeutralStream):
+        stdout.flush()
+        stdout.wraps = False
+
+
 @contextmanager
 def neutral_output() -> Iterator[None]:
     """Escape control characters on ``sys.stdout`` and ``sys.stderr`` inside the block."""
@@ -58,9 +108,13 @@ def neutral_output() -> Iterator[None]:
     for stream in originals:
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors=_ESCAPES)
-    sys.stdout = NeutralStream(originals[0])
-    sys.stderr = NeutralStream(originals[1])
+    streams = NeutralStream(originals[0]), NeutralStream(originals[1])
+    sys.stdout, sys.stderr = streams
     try:
         yield
     finally:
         sys.stdout, sys.stderr = originals
+        for neutral_stream in streams:
+            if neutral_stream.wraps:
+                with suppress(OSError):  # the terminal was closed
+                    neutral_stream.flush()

@@ -1,0 +1,124 @@
+"""Fits lines to the terminal: they break between words, with a hanging indent. Pipes and files get whole lines.
+
+Whatever a command prints is wrapped by ``raftmon.driver.cli.output``, which infers the indent from the line. Call
+``print_wrapped`` to choose the indent yourself, or to print from a process that is not the command's.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from typing import TextIO
+
+from rich.cells import cell_len
+
+from raftmon.driver.escaping import neutral
+
+_DEFAULT_COLUMNS = 80  # of a terminal that does not know its size
+_HANGING_INDENT = 2
+_COLUMN_GAP = re.compile(r"(?<=\S) {2,}(?=\S)")
+_WORD = re.compile(r"( *)([^ ]+)")
+_PHRASE = re.compile(
+    r"""([ ]*) (
+        (?<=:[ ]) raftmon [ ] [^;,]+ $                       # a command to copy
+        | [(\[]? `[^`]+` [^ ]*                               # code
+        | \[ [^\]]+ \] [^ ]*                                 # a reference, such as [packet 135]
+        | [^ ]* \d [ ] (?: [mµun]?s | [kMG]?B | min ) \b [^ ]*  # a number and its unit
+        | [^ ]+
+    )""",
+    re.VERBOSE,
+)
+"""Spaces, and then the words that stay in one row if they fit."""
+_CARET = re.compile(r" *\^+")
+
+
+def terminal_columns(stream: TextIO | None = None) -> int | None:
+    """Return the width of the terminal behind a stream (default: standard output), or None if it is not a terminal.
+
+    The environment variable COLUMNS takes precedence over the terminal's own width.
+    """
+    stream = stream or sys.stdout
+    try:
+        if not stream.isatty():
+            return None
+        columns = os.get_terminal_size(stream.fileno()).columns
+    except (OSError, ValueError):
+        return None
+    given = os.environ.get("COLUMNS", "")
+    return (int(given) if given.isdecimal() else 0) or columns or _DEFAULT_COLUMNS
+
+
+def print_wrapped(text: str, *, indent: int | None = None, file: TextIO | None = None, flush: bool = False) -> None:
+    """Print a text with its control characters escaped. On a terminal, wrap its lines as ``wrap_line`` does."""
+    print(wrap_text(neutral(text), terminal_columns(file), indent), file=file, flush=flush)
+
+
+def wrap_text(text: str, columns: int | None, indent: int | None = None) -> str:
+    """Return a text with ``wrap_line`` applied to each line. A caret stays below the character that it points at."""
+    if columns is None:
+        return text
+    rows: list[str] = []
+    previous = ""
+    previous_start = 0
+    for line in text.split("\n"):
+        if _CARET.fullmatch(line) and len(previous) > columns:
+            rows[previous_start:] = _crop_around_caret(previous, line, columns)
+            continue
+        previous, previous_start = line, len(rows)
+        rows += wrap_line(line, columns, indent)
+    return "\n".join(rows)
+
+
+def wrap_line(line: str, columns: int | None, indent: int | None = None) -> list[str]:
+    """Break a line into rows of at most ``columns`` cells. With None for ``columns``, the line stays whole.
+
+    Rows after the first begin with ``indent`` spaces. By default they align with the line's last column, where columns
+    are separated by two or more spaces. A word is never split: one that is wider than the terminal, such as a long
+    path, gets its own row, so that it can be copied.
+    """
+    if columns is None or cell_len(line.expandtabs()) <= columns:
+        return [line]
+    line = line.expandtabs()
+    if indent is None:
+        indent = _infer_indent(line, columns)
+
+    rows = [""]
+    for spaces, phrase in _split_phrases(line, columns):
+        if cell_len(rows[-1] + spaces + phrase) <= columns:
+            rows[-1] += spaces + phrase
+            continue
+        row = " " * min(indent, columns - cell_len(phrase)) + phrase
+        if rows[-1]:
+            rows.append(row)
+        else:
+            rows[-1] = row
+    return rows
+
+
+def _infer_indent(line: str, columns: int) -> int:
+    """Return where the last column in the left half of the terminal begins, or else a little more than the margin."""
+    starts = [cell_len(line[: gap.end()]) for gap in _COLUMN_GAP.finditer(line, 0, columns)]
+    margin = len(line) - len(line.lstrip(" "))
+    return max((start for start in starts if start <= columns // 2), default=margin + _HANGING_INDENT)
+
+
+def _split_phrases(line: str, columns: int) -> list[tuple[str, str]]:
+    """Return the pieces between which a line may break, each with the spaces before it."""
+    pieces = []
+    for spaces, phrase in _PHRASE.findall(line):
+        is_command = phrase.startswith("raftmon ")
+        if cell_len(phrase) <= (columns if is_command else columns // 2):
+            pieces.append((spaces, phrase))
+        else:
+            pieces += _WORD.findall(spaces + phrase)
+    return pieces
+
+
+def _crop_around_caret(line: str, carets: str, columns: int) -> list[str]:
+    """Return as much of a line as fits around its first caret, and the same part of the line of carets below it."""
+    start = max(0, min(carets.index("^") - columns // 2, len(line) - columns + 1))
+    shown = "…" + line[start + 1 :] if start else line
+    if len(shown) > columns:
+        shown = shown[: columns - 1] + "…"
+    return [shown, carets[start : start + columns]]
