@@ -227,6 +227,7 @@ class MonitorCounters:
     passed: int = 0
     """Packets that the kernel forwarded itself, because no rule concerned their link. Included in ``packets``."""
     clock_sets: int = 0
+    """Steps of the wall clock. They are no disturbance: from the first one on, all packets are queued."""
     copies_lost: int = 0
     copies_cut: int = 0
     hold_overflow: int = 0
@@ -279,10 +280,6 @@ _MUST_BE_ZERO = {
     ),
     "queue_id_gaps": ("{} packets never reached the monitor, as the gaps in their numbers show", _REDUCE_LOAD),
     "copies_lost": ("{} packets passed whose copies never reached the monitor, which did not keep up", _REDUCE_LOAD),
-    "clock_sets": (
-        "this machine's clock was set {} times during the run, so that some packets' times are not known",
-        "run it again while nothing sets the clock",
-    ),
     "copies_cut": (
         "{} packets were larger than the kernel's log can hand over and are recorded without their end",
         "run it again with smaller values",

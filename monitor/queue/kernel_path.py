@@ -8,7 +8,8 @@ is either queued or copied. When the monitor ends, no packet passes.
 Copies come from the packet log (NFLOG, linux/netfilter/nfnetlink_log.h), stamped with the wall clock. Everything else
 in a run has CLOCK_MONOTONIC, so the difference is measured. The recording has all packets in the order of their times:
 the kernel delivers copies in groups, and the monitor fetches those before it passes queued packets to the recorder. For
-that it sends a *call*, a packet without a receiver, at which the kernel delivers everything.
+that it sends a *call*, a packet without a receiver, at which the kernel delivers everything. After a step of the wall
+clock, all packets are queued for the rest of the run, so that no further step can disturb their order.
 
 ``_frames.pyx`` of the recorder has the compiled version of ``Copies`` and ``in_order``, with the same results.
 """
@@ -24,6 +25,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import merge
 from operator import itemgetter
+from typing import NamedTuple
 
 from raftmon.monitor.packets.addresses import Route
 from raftmon.monitor.packets.headers import IPV4_ADDRESSES, IPV4_PAIR_BYTES, IPV4_TOTAL_LENGTH
@@ -45,6 +47,7 @@ from raftmon.setup.network.nftables import (
 )
 from raftmon.setup.speedups.loader import twin
 from raftmon.setup.topology import CLIENT_NET, NODE_NET
+from raftmon.setup.util.wall_clock import WallClock
 
 _NETLINK_HEADER = struct.Struct("=IHHII")  # nlmsghdr
 _ATTRIBUTE = struct.Struct("=HH")  # nlattr
@@ -53,6 +56,49 @@ _NFGENMSG_BYTES = 4
 _NFULA_TIMESTAMP = 3
 _NFULA_PAYLOAD = 9
 _NFULA_SEQ = 12
+
+
+def _split_logged_packets(messages: memoryview) -> Iterator[memoryview]:
+    """Yield each netlink message that has a packet."""
+    offset = 0
+    end = len(messages)
+    while offset + _NETLINK_HEADER.size <= end:
+        size, kind, _, _, _ = _NETLINK_HEADER.unpack_from(messages, offset)
+        if size < _NETLINK_HEADER.size or offset + size > end:
+            return
+        if kind == _LOGGED_PACKET:
+            yield messages[offset : offset + size]
+        offset += (size + 3) & ~3  # aligned to 4 bytes
+
+
+class _LoggedPacket(NamedTuple):
+    """A packet with its time on the wall clock and its sequence number, if the kernel gave those."""
+
+    data: bytes
+    stamp_ns: int | None
+    number: int | None
+
+
+def _read_attributes(logged: memoryview) -> _LoggedPacket:
+    """Return the packet that this netlink message describes."""
+    offset = _NETLINK_HEADER.size + _NFGENMSG_BYTES
+    end = len(logged)
+    data = b""
+    stamp_ns = number = None
+    while offset + _ATTRIBUTE.size <= end:
+        size, kind = _ATTRIBUTE.unpack_from(logged, offset)
+        if size < _ATTRIBUTE.size or offset + size > end:
+            break
+        value = bytes(logged[offset + _ATTRIBUTE.size : offset + size])
+        if kind == _NFULA_TIMESTAMP and len(value) == 16:
+            seconds, microseconds = struct.unpack(">QQ", value)
+            stamp_ns = seconds * 1_000_000_000 + microseconds * 1000
+        elif kind == _NFULA_PAYLOAD:
+            data = value
+        elif kind == _NFULA_SEQ and len(value) == 4:
+            number = int.from_bytes(value, "big")
+        offset += (size + 3) & ~3  # aligned to 4 bytes
+    return _LoggedPacket(data, stamp_ns, number)
 
 
 class CopiesInPython:
@@ -81,38 +127,12 @@ class CopiesInPython:
 
         The wall clock may be set, so times are limited to the range from the previous packet to ``now_ns``.
         """
-        offset = 0
-        end = len(messages)
-        while offset + _NETLINK_HEADER.size <= end:
-            size, kind, _, _, _ = _NETLINK_HEADER.unpack_from(messages, offset)
-            if size < _NETLINK_HEADER.size or offset + size > end:
-                return
-            if kind == _LOGGED_PACKET:
-                self._add_packet(
-                    messages[offset + _NETLINK_HEADER.size + _NFGENMSG_BYTES : offset + size], offset_ns, now_ns
-                )
-            offset += (size + 3) & ~3  # aligned to 4 bytes
+        for logged in _split_logged_packets(messages):
+            self._add_packet(_read_attributes(logged), offset_ns, now_ns)
 
-    def _add_packet(self, attributes: memoryview, offset_ns: int, now_ns: int) -> None:
-        """Keep the packet that these netlink attributes describe."""
-        offset = 0
-        end = len(attributes)
-        time_ns = now_ns
-        data = b""
-        number = None
-        while offset + _ATTRIBUTE.size <= end:
-            size, kind = _ATTRIBUTE.unpack_from(attributes, offset)
-            if size < _ATTRIBUTE.size or offset + size > end:
-                break
-            value = bytes(attributes[offset + _ATTRIBUTE.size : offset + size])
-            if kind == _NFULA_TIMESTAMP and len(value) == 16:
-                seconds, microseconds = struct.unpack(">QQ", value)
-                time_ns = seconds * 1_000_000_000 + microseconds * 1000 - offset_ns
-            elif kind == _NFULA_PAYLOAD:
-                data = value
-            elif kind == _NFULA_SEQ and len(value) == 4:
-                number = int.from_bytes(value, "big")
-            offset += (size + 3) & ~3  # aligned to 4 bytes
+    def _add_packet(self, packet: _LoggedPacket, offset_ns: int, now_ns: int) -> None:
+        data, stamp_ns, number = packet
+        time_ns = now_ns if stamp_ns is None else stamp_ns - offset_ns
 
         # The kernel numbers its copies with 32 bits, so a gap means that some were lost.
         if number is not None:
@@ -235,48 +255,10 @@ class PacketLog:
         self._socket.close()
 
 
-_CALIBRATION_SAMPLES = 20
-_CLOCK_JUMP_NS = 1_000_000
-
-
-class WallClock:
-    """Measures the difference between the wall clock and the monotonic clock, although they cannot be read at once.
-
-    Reading the wall clock between two readings of the monotonic clock gives a lower and an upper bound. The previous
-    difference is kept if it is within these bounds. ``sets`` counts the jumps of more than a millisecond, which occur
-    when the wall clock is set.
-    """
-
-    def __init__(
-        self, monotonic_ns: Callable[[], int] = time.monotonic_ns, wall_ns: Callable[[], int] = time.time_ns
-    ) -> None:
-        self._monotonic_ns = monotonic_ns
-        self._wall_ns = wall_ns
-        self.sets = 0
-
-        # The narrowest bounds are those of the measurement that was interrupted least.
-        samples = [self._bounds() for _ in range(_CALIBRATION_SAMPLES)]
-        lower, upper = min(samples, key=lambda bounds: bounds[1] - bounds[0])
-        self._ahead_ns = (lower + upper) // 2
-
-    def _bounds(self) -> tuple[int, int]:
-        before = self._monotonic_ns()
-        wall = self._wall_ns()
-        return wall - self._monotonic_ns(), wall - before
-
-    def ahead_ns(self) -> int:
-        """Return the difference between the wall clock and the monotonic clock."""
-        lower, upper = self._bounds()
-        difference_ns = min(max(self._ahead_ns, lower), upper)  # the previous one, moved into the bounds
-        if abs(difference_ns - self._ahead_ns) > _CLOCK_JUMP_NS:
-            self.sets += 1
-        self._ahead_ns = difference_ns
-        return difference_ns
-
-
 _GROUP = 77
 _COPIES_PER_BATCH = 100
 _GATHER_NS = 20_000_000
+_LOG_DELAY_NS = 30_000_000  # the kernel keeps a copy for _DELAY_CS and up to two ticks of its timer
 _MAX_DEFERRED_BYTES = 32 << 20
 _FLUSH_ADDRESS = "127.77.0.1"
 _DISCARD_PORT = 9
@@ -373,6 +355,19 @@ class KernelPath:
             self._flows.close()
             self._flows = None
 
+    def wake(self, slept_ns: int, *, has_copies: bool) -> None:
+        """Read the copies, and stop forwarding if the wall clock was stepped. Call it before reading queued packets.
+
+        The loop began to wait at ``slept_ns``. ``has_copies`` is whether it then found ``descriptor`` readable.
+        """
+        if has_copies:
+            self.gather()
+        else:
+            self._clock.advance(slept_ns - _LOG_DELAY_NS)
+        self._clock.ahead_ns()
+        if self._clock.sets and not self._ended:
+            self.end()
+
     def gather(self, *, whole: bool = False, patient: bool = False) -> bool:
         """Read the available copies. If ``whole``, have the kernel deliver those first that it still keeps.
 
@@ -387,12 +382,25 @@ class KernelPath:
 
         for messages in self._log.read():
             now_ns = time.monotonic_ns()
-            self._copies.add(messages, self._clock.ahead_ns(), now_ns)
+            self._add_copies(messages, now_ns)
             if whole and self._copies.last_ns > began_ns:
                 return True
             if now_ns > began_ns + _GATHER_NS and not (patient or self._ended):
                 return False
+        self._clock.advance(began_ns if whole else began_ns - _LOG_DELAY_NS)
         return True
+
+    def _add_copies(self, messages: memoryview, now_ns: int) -> None:
+        """Keep the packets of ``messages``. After a step of the wall clock, each needs an offset of its own."""
+        ahead_ns = self._clock.ahead_ns()
+        if not self._clock.sets:
+            self._copies.add(messages, ahead_ns, now_ns)
+            return
+
+        self._clock.advance(self._copies.last_ns)
+        for logged in _split_logged_packets(messages):
+            stamp_ns = _read_attributes(logged).stamp_ns
+            self._copies.add(logged, ahead_ns if stamp_ns is None else stamp_ns - self._clock.convert(stamp_ns), now_ns)
 
     def with_copies(self, judged: Batch | None) -> Batch | None:
         """Return the forwarded and the queued packets since the last call, in the order of their times.

@@ -128,9 +128,10 @@ class QueueLoop:
 
         while not self._stopping:
             self._choose_policy()
-            ready, _, _ = select.select(sources, (), (), self._timeout_s(time.monotonic_ns()))
-            if kernel_path is not None and kernel_path.descriptor in ready:
-                kernel_path.gather()
+            slept_ns = time.monotonic_ns()
+            ready, _, _ = select.select(sources, (), (), self._timeout_s(slept_ns))
+            if kernel_path is not None:
+                kernel_path.wake(slept_ns, has_copies=kernel_path.descriptor in ready)
             if queue_fd in ready:
                 self._drain()
             if self._wakeup_fd in ready:

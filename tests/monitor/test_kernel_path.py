@@ -2,10 +2,14 @@
 
 import os
 import signal
+import struct
+import subprocess
+import time
+from pathlib import Path
 
 import pytest
 
-from tests.machine import skip_without_kernel_path
+from tests.machine import needs_compiler, skip_without_kernel_path
 from tests.monitor.live import Live, echo, exchange, retransmitted, until
 
 pytestmark = pytest.mark.net
@@ -86,6 +90,34 @@ def test_the_record_has_everything_in_the_order_in_which_it_happened(live):
     assert [row[1] for row in rows[::2]] == [row[1] for row in rows[1::2]]
     times = [float(row[2]) for row in rows]
     assert times == sorted(times)
+
+
+@needs_compiler
+@pytest.mark.parametrize("step_ms", [5000, -5000])
+def test_steps_of_the_wall_clock_disturb_neither_the_order_nor_the_verdict(tmp_path, monkeypatch, step_ms):
+    library, steps = tmp_path / "stepped_clock.so", tmp_path / "steps"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("stepped_clock.c")], check=True)
+    steps.touch()
+    for name, value in {"LD_PRELOAD": library, "STEPS": steps, "STEP_MS": step_ms}.items():
+        monkeypatch.setenv(name, str(value))
+
+    with Live(tmp_path, leave_to_kernel=True) as live, steps.open("ab", buffering=0) as step_times:
+        monkeypatch.undo()
+        dialled, accepted = live.connect()
+        echo(accepted)
+        live.client.add("n2 -> n1 accept")
+        for number in range(300):
+            if number % 100 == 50:  # the kernel still holds the copies of the last exchanges
+                step_times.write(struct.pack("q", time.monotonic_ns()))
+            exchange(dialled, b"%d" % number)
+        counters = live.finish()
+        rows = live.packets("frame.interface_name", "frame.time_epoch", where="tcp.len > 0")
+
+    assert [link for link, _ in rows] == ["n1->n2", "n2->n1"] * 300
+    times = [float(seconds) for _, seconds in rows]
+    assert times == sorted(times)
+    assert (counters["clock_sets"], counters["disturbed"]) == (3, [])
+    assert counters["passed"] >= 50
 
 
 @both_ways

@@ -71,13 +71,15 @@ class ApplicationEvent:
 class LineTimes:
     """A line was printed between ``earliest_ns`` and ``read_ns``, by a process that began at ``started_ns``.
 
-    ``wall_offset_ns`` is Unix time minus CLOCK_MONOTONIC.
+    ``wall_offset_ns`` is Unix time minus CLOCK_MONOTONIC. ``earlier_offsets_ns`` are the same before each step of the
+    wall clock during that process.
     """
 
     started_ns: int
     earliest_ns: int
     read_ns: int
     wall_offset_ns: int
+    earlier_offsets_ns: tuple[int, ...] = ()
 
 
 def parse_report(line: str, instance: str, times: LineTimes) -> ApplicationEvent | None:
@@ -134,8 +136,11 @@ def _parse_since(text: str, times: LineTimes) -> int:
     if not _SECONDS.fullmatch(text):
         raise ValueError("since is not a Unix time in seconds")
 
-    since_ns = round(float(text) * _SECOND_NS) - times.wall_offset_ns - _CLOCK_ERROR_NS
-    if not times.started_ns - 2 * _SECOND_NS <= since_ns <= times.read_ns:  # whole seconds are rounded down
+    wall_ns = round(float(text) * _SECOND_NS) - _CLOCK_ERROR_NS
+    earliest_ns = times.started_ns - 2 * _SECOND_NS  # whole seconds are rounded down
+    candidates_ns = (wall_ns - offset_ns for offset_ns in (times.wall_offset_ns, *times.earlier_offsets_ns))
+    since_ns = min((time_ns for time_ns in candidates_ns if earliest_ns <= time_ns <= times.read_ns), default=None)
+    if since_ns is None:
         raise ValueError("since is not between the start of the program and this line")
     return since_ns
 

@@ -11,6 +11,8 @@ import socket
 import struct
 import time
 
+from raftmon.setup.util.wall_clock import WallClock
+
 _SOL_PACKET = 263
 _PACKET_RX_RING = 5
 _PACKET_VERSION = 10
@@ -40,32 +42,31 @@ class PacketRing:
         self._source = source
         self._memory = mmap.mmap(source.fileno(), _BLOCK_BYTES * _BLOCKS)
         self._block = 0
+        self._clock = WallClock()
 
     def read_block(self) -> list[tuple[int, bytes]] | None:
         """Return the next IP packets with their times in ns (CLOCK_MONOTONIC), or None if none came for a while."""
+        began_ns = time.monotonic_ns()
         select.select([self._source], [], [], _WAIT_S)
         start = self._block * _BLOCK_BYTES
         status, _, _ = _BLOCK_HEADER.unpack_from(self._memory, start)
         if not status & _STATUS_USER:
+            self._clock.ahead_ns()  # frequent measurements narrow down the time of a step
+            self._clock.advance(began_ns - 2 * _RETIRE_MS * 1_000_000)
             return None  # the kernel is still filling this block
 
         _, count, offset = _BLOCK_HEADER.unpack_from(self._memory, start)
         offset += start
-        wall_offset_ns = _measure_wall_offset_ns()
+        self._clock.ahead_ns()
         packets = []
         for _ in range(count):
             step, seconds, rest_ns, length, data_offset, protocol = _PACKET_HEADER.unpack_from(self._memory, offset)
             if protocol in _IP:
                 data = self._memory[offset + data_offset : offset + data_offset + length]
-                packets.append((seconds * 1_000_000_000 + rest_ns - wall_offset_ns, data))
+                packets.append((self._clock.convert(seconds * 1_000_000_000 + rest_ns), data))
             offset += step
 
         # Hand the block back to the kernel.
         struct.pack_into("I", self._memory, start + _STATUS_OFFSET, 0)
         self._block = (self._block + 1) % _BLOCKS
         return packets
-
-
-def _measure_wall_offset_ns() -> int:
-    """Return Unix time minus CLOCK_MONOTONIC. A preemption between the two calls makes a sample too small."""
-    return max(time.time_ns() - time.monotonic_ns() for _ in range(5))

@@ -18,6 +18,7 @@ from pathlib import Path
 from raftmon.driver.analysis.captures.packet_ring import PacketRing
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.setup.topology import CLIENT_NET
+from raftmon.setup.util.wall_clock import WallClock
 
 _CLIENT_PREFIX = bytes(map(int, CLIENT_NET.split(".")))
 _EVERY_PROTOCOL = 3  # ETH_P_ALL: packets in both directions
@@ -70,6 +71,7 @@ class PacketSocket(socket.socket):
         except PermissionError:  # only the host's root may exceed net.core.rmem_max
             self.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
         self.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
+        self._clock = WallClock()
         self.settimeout(0.1)
         if interface is not None:
             self.bind((interface, _EVERY_PROTOCOL))
@@ -77,16 +79,19 @@ class PacketSocket(socket.socket):
     def packet(self) -> tuple[int, bytes] | None:
         """Return the next packet with its time in ns (CLOCK_MONOTONIC), or None if there was none for 0.1 s."""
         while True:
+            began_ns = time.monotonic_ns()
             try:
                 data, ancillary, _, address = self.recvmsg(_LARGEST, socket.CMSG_SPACE(_TIMESPEC.size))
             except TimeoutError:
+                self._clock.ahead_ns()  # frequent measurements narrow down the time of a step
+                self._clock.advance(began_ns)
                 return None
             ether_type = address[1]
             if ether_type in _IP:
                 _, _, timestamp = ancillary[0]
                 seconds, rest_ns = _TIMESPEC.unpack(timestamp)
-                ahead_ns = time.time_ns() - time.monotonic_ns()  # clocks may be set meanwhile
-                return seconds * 1_000_000_000 + rest_ns - ahead_ns, data
+                self._clock.ahead_ns()
+                return self._clock.convert(seconds * 1_000_000_000 + rest_ns), data
 
     def dropped(self) -> int:
         """Return the number of packets that the kernel dropped since the last call."""

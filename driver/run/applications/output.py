@@ -11,6 +11,7 @@ import select
 import time
 
 from raftmon.driver.analysis.applications.events import LineTimes
+from raftmon.setup.util.wall_clock import WallClock
 
 _POLL_MS = 10
 _READ_BYTES = 1 << 16
@@ -27,6 +28,7 @@ class TimedLineReader:
         self._started_ns = started_ns
         self._partial = b""
         self._partial_ns = started_ns
+        self._clock = WallClock()
         self._poll = select.poll()
         self._poll.register(descriptor, select.POLLIN)
 
@@ -35,13 +37,13 @@ class TimedLineReader:
         before_ns = time.monotonic_ns()
         if not self._poll.poll(_POLL_MS):
             self.empty_ns = before_ns
+            self._clock.ahead_ns()  # the program may read the wall clock between two steps
             return []
 
         before_ns = time.monotonic_ns()
         data = os.read(self._descriptor, _READ_BYTES)
         read_ns = time.monotonic_ns()
-        # A delay between these two calls makes converted times earlier, which cannot cause a false conflict.
-        wall_offset_ns = time.time_ns() - read_ns
+        wall_offset_ns = self._clock.ahead_ns()
         self.is_closed = not data
 
         # A line was printed after the pipe was last seen empty. That time is remembered for an incomplete line.
@@ -54,5 +56,5 @@ class TimedLineReader:
         self._partial_ns = self.empty_ns if lines else earliest_ns
         if len(data) < _READ_BYTES:  # this read has emptied the pipe
             self.empty_ns = before_ns
-        times = LineTimes(self._started_ns, earliest_ns, read_ns, wall_offset_ns)
+        times = LineTimes(self._started_ns, earliest_ns, read_ns, wall_offset_ns, self._clock.earlier_differences_ns)
         return [(line, times) for line in lines]

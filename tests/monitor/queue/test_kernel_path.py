@@ -21,9 +21,15 @@ class EndlessLog:
 
 
 class Clock:
+    sets = 0
+
     @staticmethod
     def ahead_ns():
         return 0
+
+    @staticmethod
+    def advance(_until_ns):
+        pass
 
 
 class Caller:

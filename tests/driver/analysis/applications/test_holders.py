@@ -86,6 +86,15 @@ def test_a_report_is_found_in_a_log_line(line):
     assert (event.kind, event.lock, event.token) == (EventKind.HOLDER, "x", 7)
 
 
+@pytest.mark.parametrize("step_s", [-3600, -1, 1, 3600])
+def test_a_step_of_the_wall_clock_does_not_move_since_to_a_later_time(step_s):
+    second = 10**9
+    times = LineTimes(10 * second, 19 * second, 20 * second, (10_000 + step_s) * second, (10_000 * second,))
+    event = parse_report("raftmon: holder x since=10015", "c1", times)
+    assert event.kind is EventKind.HOLDER
+    assert 13 * second < event.earliest_ns <= 15 * second
+
+
 def test_the_stored_sample_keeps_its_verdict():
     assert [result.valid for result in check_applications(SAMPLE)] == ["valid", "invalid"]
     broken = [text for _, origin, text in list_application_lines(SAMPLE, verbose=False) if origin == "BROKEN"]
