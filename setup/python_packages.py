@@ -53,6 +53,13 @@ def requirements(setup_cfg: Path, *, compiled: bool) -> list[str]:
     return selected
 
 
+def list_test_tools(setup_cfg: Path) -> list[str]:
+    """Return the packages that ``make test`` needs besides raftmon's dependencies."""
+    parser = configparser.ConfigParser()
+    parser.read(setup_cfg)
+    return list(filter(None, parser.get("options.extras_require", "test", fallback="").splitlines()))
+
+
 def _read_pip_config(given: Mapping[str, str]) -> configparser.RawConfigParser:
     """Read pip's configuration files, from the locations that the environment ``given`` implies."""
     home = Path(given.get("HOME", "/"))
@@ -109,18 +116,20 @@ class Installer:
         status, _ = self._run([self._venv_python, "-m", "pip", *words], environment={"PYTHONPATH": pip})
         return str(self._folder / "bin" / "uv") if status == 0 else None
 
-    def for_a_run(self, quiet: bool) -> tuple[int, str]:
-        """Install raftmon and the dependencies that need no compiler. Return the exit status and the output."""
+    def without_compiler(self, *tools: str, quiet: bool) -> tuple[int, str]:
+        """Install raftmon, ``tools`` and the dependencies that need no compiler. Return exit status and output."""
         if self._uv is not None:
             # A marker that is never true makes uv skip these packages.
             without = self._folder / "without.txt"
             without.write_text("".join(f"{name} ; python_version < '3'\n" for name in COMPILED))
             override = without.relative_to(self._folder.parent)  # uv would split an absolute path at its spaces
-            status, output = self._by_uv("pip", "-e", ".", quiet=quiet, environment={"UV_OVERRIDE": str(override)})
+            environment = {"UV_OVERRIDE": str(override)}
+            status, output = self._by_uv("pip", *tools, "-e", ".", quiet=quiet, environment=environment)
             if status == 0:
                 return status, output
 
-        status, output = self._by_pip(*requirements(self._folder.parent / "setup.cfg", compiled=False), quiet=quiet)
+        dependencies = requirements(self._folder.parent / "setup.cfg", compiled=False)
+        status, output = self._by_pip(*dependencies, *tools, quiet=quiet)
         if status != 0:
             return status, output
         return self._by_pip("--no-deps", "-e", ".", quiet=quiet)
