@@ -1,6 +1,6 @@
 """Tests marked ``net``, and those that use raftmon's fixtures, run in a sandbox of their own: the plugin does it.
 
-`make test` runs two tests at a time (pytest-xdist). A file's tests stay together, in their order, since what a file
+`make test` runs several tests at a time (pytest-xdist). A file's tests stay together, in their order, since what a file
 sets up is then set up once; those of ``SPREAD`` take long and share little, so they are dealt out one by one. What has
 servers comes first: at the end short tests fill up whatever processor is free.
 """
@@ -12,7 +12,14 @@ import os
 import pytest
 from hypothesis import HealthCheck, settings
 
-pytest_plugins = ["tests.tiers", "tests.missing_servers"]
+pytest_plugins = [
+    "tests.tiers",
+    "tests.selection",
+    "tests.deadlines",
+    "tests.missing_servers",
+    "tests.retries",
+    "tests.skips",
+]
 
 # How long an example takes says nothing of what is tested: the machine may be busy. Properties are tried on the same
 # examples each time, unless tests/tools/properties.py draws others.
@@ -26,7 +33,12 @@ settings.load_profile("raftmon")
 
 os.environ.pop("COLUMNS", None)  # pytest-xdist tells its workers a width, and commands would break their lines there
 
-SPREAD = ("adapters/contract/test_systems.py", "setup/test_unprivileged.py", "driver/run/test_real.py")
+SPREAD = (
+    "adapters/contract/test_systems.py",
+    "setup/test_unprivileged.py",
+    "driver/run/test_real.py",
+    "driver/testing/test_shipped_scripts.py",
+)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -36,6 +36,10 @@ def has_namespaces():
     return subprocess.run([sys.executable, "-S", "-c", program], check=False).returncode == 0
 
 
+def has_program(name):
+    return shutil.which(name, path=os.environ.get("PATH", "") + ":/usr/sbin:/sbin") is not None
+
+
 def has_fuse():
     return os.access("/dev/fuse", os.R_OK | os.W_OK) and ctypes.util.find_library("fuse3") is not None
 
@@ -75,15 +79,14 @@ def can_set_cpu_quota():
     return controllers.exists() and "cpu" in controllers.read_text().split() and os.access(top, os.W_OK)
 
 
-def _can_compile():
+def can_use_compiled_modules():
+    if os.environ.get("RAFTMON_INTERPRETED", "") not in ("", "0"):
+        return False
     has_headers = Path(sysconfig.get_path("include"), "Python.h").exists()
     return has_headers and any(map(shutil.which, ("cc", "gcc")))
 
 
-needs_compiler = pytest.mark.skipif(
-    not _can_compile() or os.environ.get("RAFTMON_INTERPRETED", "") not in ("", "0"),
-    reason="needs a C compiler and Python's headers, and no RAFTMON_INTERPRETED",
-)
+needs_compiler = pytest.mark.compiled
 needs_clocks = pytest.mark.skipif(
     platform.machine() != "x86_64" or "[vdso]" not in Path("/proc/self/maps").read_text(),
     reason="needs x86-64 with a vDSO",

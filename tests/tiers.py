@@ -13,9 +13,10 @@ from _pytest import runner
 
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.util.cache import cache_home
-from tests.machine import has_namespaces
+from tests.machine import can_use_compiled_modules, has_namespaces, has_program
 
 NEED_NAMESPACES = ("net", "sandbox", "servers")
+NOT_FAST = (*NEED_NAMESPACES, "browser", "slow")
 ADVICE = "this test needs pytest.mark.servers"
 _CACHE_WITHOUT_SERVERS = pytest.StashKey[Path]()
 
@@ -56,9 +57,15 @@ def pytest_run_without_sandbox(item, nextitem):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
+    if item.get_closest_marker("compiled") and not can_use_compiled_modules():
+        pytest.skip("needs a C compiler and Python's headers, and no RAFTMON_INTERPRETED")
+    for marker in item.iter_markers("programs"):
+        if missing := [name for name in marker.args if not has_program(name)]:
+            pytest.skip(f"needs {' and '.join(missing)}")
+
     if not lacks_namespaces(item):
         return
-    reason = "this machine allows no network namespaces; `raftmon doctor` says what to change"
+    reason = "this machine allows no network namespaces; `make doctor` says what to change"
     if os.environ.get("CI") == "true":
         pytest.fail(reason, pytrace=False)
     pytest.skip(reason)

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.setup.binaries.servers import resolve
+from tests.retries import attempts
 
 PROGRAMS = Path(__file__).with_name("programs")
 RAFTMON = Path(sys.executable).with_name("raftmon")
@@ -25,13 +26,12 @@ def reproduce(name, store):
 
 
 def test_the_finding_of_a_search_shows_its_bug(tmp_path):
-    # The real server's timing can spoil an attempt.
-    assert any(reproduce("found.py", tmp_path)["shown"] for _ in range(3))
+    assert any(reproduce("found.py", tmp_path)["shown"] for _ in attempts(3, "the server's timing hid the bug"))
 
 
 def test_the_example_scenario_runs_to_its_end(tmp_path):
-    attempts = (reproduce("my_scenario.py", tmp_path) for _ in range(3))
-    completed = next(attempt for attempt in attempts if not attempt["could_not_be_set_up"])
+    results = (reproduce("my_scenario.py", tmp_path) for _ in attempts(3, "the scenario could not be set up"))
+    completed = next(result for result in results if not result["could_not_be_set_up"])
     assert (completed["shown"], completed["of"]) == (0, 1)
 
 

@@ -1,4 +1,4 @@
-"""Runs test scripts on etcd for ``make test``, or says why this machine cannot. With ``CI=true`` they always run."""
+"""Runs test scripts on etcd for ``make test-all``, or says why this machine cannot. With ``CI=true`` they must run."""
 
 import json
 import os
@@ -13,7 +13,7 @@ from tests.tools.fetch_servers import get_record_path
 def find_obstacle() -> str | None:
     """Return why no cluster of etcd can start on this machine, or None."""
     if not has_namespaces():
-        return "this machine allows no network namespaces; `raftmon doctor` says what to change"
+        return "this machine allows no network namespaces; `make doctor` says what to change"
     if get_record_path().exists():
         return json.loads(get_record_path().read_text()).get(f"etcd@{own_versions('etcd')[0]}")
     return None

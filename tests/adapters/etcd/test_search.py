@@ -13,6 +13,7 @@ import pytest
 from raftmon.adapters.etcd.network import EtcdNetwork
 from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult
 from raftmon.driver.search.messages.systems import SEARCHED
+from tests.retries import attempts
 
 pytestmark = [pytest.mark.servers, pytest.mark.cluster(server="etcd@3.4.23", **SEARCHED["etcd"].options)]
 
@@ -41,7 +42,7 @@ STALE = [  # etcd issue 20418
 
 def undisturbed(player: ScheduleExecutor, steps: list[str]) -> ScheduleResult:
     """Play a schedule until no message was late, as one is if the machine's disk is busy."""
-    for _ in range(5):
+    for _ in attempts(5, "a message was late"):
         played = player.play(RecordedSteps(steps))
         if not played.missed:
             break
@@ -56,8 +57,8 @@ def test_a_copied_read_is_answered_with_an_old_value(cluster: Any) -> None:
         plain = undisturbed(player, PLAIN)
         assert (plain.steps, plain.wrong) == (PLAIN, None)
         assert plain.trace[2].endswith("n1 acknowledges 1")
-        wrong = [player.play(RecordedSteps(STALE)).wrong for _ in range(5)]
-        assert any(wrong), "none of five"
+        stale_reads = (player.play(RecordedSteps(STALE)).wrong for _ in attempts(5, "the read was not stale"))
+        assert any(stale_reads), "none of five"
         crashed = player.play(RecordedSteps([*PLAIN, "kill n1"]))
         assert (crashed.steps[-1], crashed.wrong) == ("kill n1", None)
         assert undisturbed(player, PLAIN).trace == plain.trace

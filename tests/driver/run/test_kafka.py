@@ -8,12 +8,13 @@ from pathlib import Path
 import pytest
 
 from tests.command_line import raftmon
+from tests.retries import attempts
 
 
 @pytest.mark.servers
 def test_transactions_of_three_brokers_are_valid_and_read_on_the_wire(tmp_path: Path) -> None:
     words = ["run", "--system", "kafka", "--workload", "log", "--workload-option", "transactions=2", "--fault", "none"]
-    done = raftmon(*words, "--duration", 3, "--start-timeout", "3m", cwd=tmp_path, timeout=None)  # the store is ./store
+    done = raftmon(*words, "--duration", 3, "--start-timeout", "3m", cwd=tmp_path, timeout=600)  # the store is ./store
     assert done.returncode == 0, done.stdout + done.stderr
     latest = tmp_path / "store" / "latest"
     results = json.loads((latest / "results.json").read_text())
@@ -27,8 +28,8 @@ def test_transactions_of_three_brokers_are_valid_and_read_on_the_wire(tmp_path: 
 @pytest.mark.servers
 def test_a_controller_is_replaced_while_clients_work(tmp_path: Path) -> None:
     words = ["run", "--system", "kafka", "--workload", "log", "--fault", "member-replace@1s..2s"]
-    for _ in range(3):  # Kafka 4.1.1 ends a leader that gets the late response of a controller that was removed
-        done = raftmon(*words, "--duration", 4, "--start-timeout", "3m", cwd=tmp_path, timeout=None)
+    for _ in attempts(3, "Kafka 4.1.1 ended a leader that got the late response of a removed controller"):
+        done = raftmon(*words, "--duration", 4, "--start-timeout", "3m", cwd=tmp_path, timeout=600)
         logs = [path.read_text() for path in (tmp_path / "store" / "latest" / "nodes").glob("*/stdout.log")]
         if not any("Unexpected acknowledgement from non-voter" in log for log in logs):
             break

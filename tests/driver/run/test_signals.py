@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.retries import attempts
+
 pytestmark = pytest.mark.servers
 
 
@@ -59,7 +61,7 @@ def results(tmp_path: Path) -> dict:
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGHUP])  # SIGTERM: below, and in test_live.py
 def test_a_signal_ends_a_run_with_a_verdict_on_what_there_is(tmp_path, number):
     # A run that a busy machine keeps from ending in time rightly gives up. One that waits for a node always does.
-    for attempt in range(5):
+    for attempt in attempts(5, "the run did not end in time"):
         folder = tmp_path / str(attempt)
         with start_run(folder) as process:
             process.send_signal(number)

@@ -3,7 +3,6 @@
 import sys
 import time
 
-import distributed
 import pytest
 
 from raftmon.driver.run.config import RunConfig
@@ -23,6 +22,8 @@ class HostWorker(Worker):
     """Reports the address of its host as the only state that a trial reached."""
 
     def __init__(self, *_arguments):
+        import distributed  # `make test` collects this module without Dask
+
         self.host = distributed.get_worker().address
 
     def execute(self, request, say):
@@ -34,7 +35,7 @@ class HostWorker(Worker):
 def hosts(tmp_path, monkeypatch, pytestconfig):
     """Yield a scheduler with one worker process."""
     monkeypatch.syspath_prepend(pytestconfig.rootpath)  # for the workers to import this module
-    with distributed.LocalCluster(
+    with pytest.importorskip("distributed").LocalCluster(
         n_workers=1,
         threads_per_worker=1,
         processes=True,

@@ -1,0 +1,30 @@
+"""A part of each shipped script passes on etcd. ``make test-all`` runs the whole of ``raftmon test all``."""
+
+import re
+
+import pytest
+
+from tests.command_line import raftmon
+from tests.retries import record_retries_in
+
+pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
+
+
+@pytest.mark.parametrize(
+    ("script", "selection", "count"),
+    [
+        ("sanity", "", 5),
+        ("multi-client", "one-key", 1),
+        ("restart", "kill-leader or restart-all-twice", 2),
+        ("partition", "isolate-leader or halves", 2),
+        ("raft", "commit_needs_majority or no_vote_for_shorter_log", 2),
+    ],
+    ids=["sanity", "multi-client", "restart", "partition", "raft"],
+)
+def test_the_script_passes_on_etcd(tmp_path, script, selection, count):
+    selecting = ["-k", selection] if selection else []
+    done = raftmon("test", script, *selecting, "--jobs", 1, cwd=tmp_path, timeout=800)
+
+    record_retries_in(done.stdout)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert re.search(rf"\b{count} passed", done.stdout), done.stdout

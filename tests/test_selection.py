@@ -1,0 +1,111 @@
+"""``make test`` and ``make test-rest`` divide all tests between them, and say what did not go as planned."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.selection import ON_ETCD, WITHOUT_SERVERS, belongs_to_make_test
+
+ROOT = Path(__file__).parents[1]
+
+SAMPLE = """
+import threading
+import pytest
+from tests.retries import attempts
+
+def test_passes_at_the_third_attempt():
+    assert any(attempt == 2 for attempt in attempts(5, "the race was lost"))
+
+def test_passes_at_once():
+    assert any(attempt == 0 for attempt in attempts(5, "this is never said"))
+
+@pytest.mark.parametrize("number", [1, 2])
+def test_lacks_a_tool(number):
+    pytest.skip("no abacus here")
+
+@pytest.mark.sandbox
+def test_cluster():
+    pytest.skip("no such kernel")
+
+def wait_for_ever():
+    threading.Event().wait()
+
+@pytest.mark.timeout(0.5)
+def test_hangs():
+    wait_for_ever()
+"""
+
+
+def run_pytest(*words, **variables):
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *words]
+    return subprocess.run(command, cwd=ROOT, env=os.environ | variables, capture_output=True, text=True, check=False)
+
+
+def collect(*words):
+    done = run_pytest("--collect-only", "-q", *words)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return [line for line in done.stdout.splitlines() if line.startswith("tests/") and "::" in line]
+
+
+def read_selection(target):
+    """Return the expression of markers with which a target of the Makefile first calls pytest, on all tests."""
+    recipe = subprocess.check_output(["make", "-n", target, "ARGS="], cwd=ROOT, text=True)
+    return re.search(r'-m pytest [^|]*-m "([^"]+)" +\|\|', recipe)[1]
+
+
+@pytest.mark.extended
+@pytest.mark.slow
+def test_the_two_selections_are_the_whole_collection():
+    basic = collect("-m", read_selection("test"))
+    rest = collect("-m", read_selection("test-rest"))
+
+    assert sorted(basic + rest) == sorted(collect())
+    listed = [*WITHOUT_SERVERS, *(prefix for prefixes in ON_ETCD.values() for prefix in prefixes)]
+    assert [prefix for prefix in listed if not any(test.startswith(prefix) for test in basic)] == []
+
+
+@pytest.mark.parametrize(
+    ("test_id", "markers", "belongs"),
+    [
+        ("tests/driver/search/test_x.py::test", set(), True),
+        ("tests/driver/search/test_x.py::test", {"slow"}, False),
+        ("tests/driver/search/test_x.py::test", {"extended"}, False),
+        ("tests/monitor/test_x.py::test", {"net"}, True),
+        ("tests/monitor/test_x.py::test", {"net", "servers"}, False),
+        ("tests/monitor/test_x.py::test", {"compiled"}, False),
+        ("tests/monitor/test_x.py::test", {"programs"}, False),
+        ("tests/driver/testing/test_shipped_scripts.py::test", {"servers"}, True),
+    ],
+)
+def test_make_test_has_the_fast_and_the_listed_tests(test_id, markers, belongs):
+    assert belongs_to_make_test(test_id, markers) == belongs
+
+
+def test_every_collected_test_has_a_deadline(request):
+    assert [item.nodeid for item in request.session.items if item.get_closest_marker("timeout") is None] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ci", ["", "true"])
+def test_the_last_lines_name_retries_skips_and_hangs(tmp_path, ci):
+    (tmp_path / "test_sample.py").write_text(SAMPLE)
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = sandbox\n")
+    plugins = ["-p", "pytest_timeout", "-p", "tests.deadlines", "-p", "tests.retries", "-p", "tests.skips"]
+
+    output = run_pytest(*plugins, tmp_path, CI=ci, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1").stdout
+
+    assert "retries: 2" in output
+    assert "test_passes_at_the_third_attempt: attempt 3 of 5: the race was lost" in output
+    assert "this is never said" not in output
+    assert re.search(r"in wait_for_ever\n.*Timeout", output, re.DOTALL)
+    assert re.search(r"2  no abacus here\n +\S*test_sample.py \(2\)", output)
+    if ci:
+        assert "CI=true allows no skipped cluster test: no such kernel" in output
+        assert "2 failed, 2 passed, 2 skipped" in output
+    else:
+        assert "could not run here: 3" in output
+        assert "1 failed, 2 passed, 3 skipped" in output
