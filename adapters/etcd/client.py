@@ -22,6 +22,7 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Granted
+from raftmon.adapters.etcd.api import CHANNEL_OPTIONS as CHANNEL_OPTIONS  # earlier releases had it in this module
 from raftmon.adapters.etcd.api import open_channel, range_end, watch_requests
 from raftmon.adapters.etcd.http import EtcdLogin, wants_user
 from raftmon.adapters.etcd.outcomes import BROKEN, ETCD
@@ -129,6 +130,23 @@ def _build_step(kind: str, key: Any, *operands: Any) -> Any:
 def value_of(response: Any) -> Any:
     """Return the value in the response to a read of one key, or None."""
     return orjson.loads(response.kvs[0].value) if response.kvs else None
+
+
+def hash_kv(target: str, revision: int, timeout_s: float, login: EtcdLogin | None = None) -> tuple[int, int]:
+    """Return the hash of a node's keys up to a revision (0: its newest), and that revision.
+
+    Raises Definite if the node has not reached the revision, or does not respond.
+    """
+    if login is not None:
+        login.renew(timeout_s)
+    metadata = [("token", login.token)] if login is not None and login.token else []
+    request = rpc_pb2.HashKVRequest(revision=revision)
+    with open_channel(target, tls=None) as channel:
+        try:
+            response = rpc_pb2_grpc.MaintenanceStub(channel).HashKV(request, timeout=timeout_s, metadata=metadata)
+        except grpc.RpcError as error:
+            raise_outcome(ETCD, error.code().name, error.details() or "", read=True, cause=error)
+    return response.hash, revision or response.header.revision
 
 
 class EtcdClient:

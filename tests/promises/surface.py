@@ -16,6 +16,7 @@ from typing import Any
 from unittest.mock import MagicMock
 
 _PLACES = re.compile(r" at 0x[0-9a-f]+|/(?:home|root|tmp|work)/\S*")
+_PATH = re.compile(r"\b((?:adapters|driver|monitor|setup)(?:/\w+)+)\.py\b")
 
 
 def _text(value: Any) -> str:
@@ -87,7 +88,8 @@ def _class(thing: type) -> dict[str, Any]:
         if isinstance(member, enum.Enum):
             found[name] = _text(member.value)
         else:
-            found[name] = _signature(member) if inspect.isfunction(member) else "attribute"
+            is_compiled = inspect.ismethoddescriptor(member) and callable(member)
+            found[name] = _signature(member) if inspect.isfunction(member) or is_compiled else "attribute"
     return found
 
 
@@ -111,10 +113,10 @@ def module(name: str, names: Iterable[str] | None = None) -> dict[str, Any]:
     return {one: _member(getattr(found, one)) for one in sorted(names) if hasattr(found, one)}
 
 
-def pages(root: Path) -> list[str]:
-    """The texts that make promises: README, docs and examples."""
+def pages(root: Path, without: str = "") -> list[str]:
+    """The texts that make promises: README, docs and examples, except the file with the name ``without``."""
     files = [root / "README.md", *sorted((root / "docs").glob("*.md")), *sorted((root / "examples").rglob("*.py"))]
-    return [file.read_text() for file in files]
+    return [file.read_text() for file in files if file.name != without]
 
 
 def documented_modules(texts: Iterable[str], tops: str = "raftmon") -> list[str]:
@@ -132,6 +134,12 @@ def documented_modules(texts: Iterable[str], tops: str = "raftmon") -> list[str]
                 except ImportError:
                     parts.pop()
     return sorted(found)
+
+
+def modules_named_by_path(texts: Iterable[str], root: Path, package: str = "raftmon.") -> list[str]:
+    """The modules whose files the texts name or link to, such as ``driver/workloads/base.py``."""
+    paths = {path for text in texts for path in _PATH.findall(text) if (root / f"{path}.py").is_file()}
+    return sorted(package + path.removesuffix("/__init__").replace("/", ".") for path in paths)
 
 
 def rule_lines(texts: Iterable[str]) -> dict[str, str]:
@@ -243,7 +251,9 @@ def surface(root: Path) -> dict[str, Any]:
 
     texts, commands = pages(root), parsers()
     public = [f"raftmon.{file.stem}" for file in (root / "raftmon").glob("*.py") if file.stem != "__init__"]
-    modules = sorted({*documented_modules(texts), *public})
+    # The architecture page is a tour of the internals. Only the names of its modules are kept (programs/*/modules.txt).
+    by_path = modules_named_by_path(pages(root, without="architecture.md"), root)
+    modules = sorted({*documented_modules(texts), *by_path, *public})
     return {
         "commands": {name: command(parser) for name, parser in commands.items()},
         "modules": {name: module(name) for name in modules},

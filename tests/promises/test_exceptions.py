@@ -1,5 +1,6 @@
 """The lists of exceptions from the promises hold only what they may."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -8,6 +9,8 @@ from tests.promises.difference import gone
 from tests.promises.kept import CORRECTED, SUPERSEDED, surface_of
 
 CHANGELOG = Path(__file__).parents[2] / "CHANGELOG.md"
+DIFFERENCES = json.loads((Path(__file__).with_name("released") / "fff93d7" / "differences.json").read_text())
+"""By release: the places in its modules named by path that differ when they are imported from the code of fff93d7."""
 
 
 @pytest.mark.parametrize("entry", CORRECTED, ids=lambda entry: entry["place"])
@@ -22,6 +25,8 @@ def test_what_is_superseded_was_changed_by_a_released_main(release):
     later = surface_of("fff93d7")
     changed = [line.partition(": ")[0] for line in gone(surface_of(release), later)]
     for place in SUPERSEDED[release]:
+        if any(f"{place} > ".startswith(f"{difference} > ") for difference in DIFFERENCES[release]):
+            continue
         if place.startswith("modules"):  # the later release has the class in another module
             _, module, name, member = place.split(" > ")
             signature = next(names[name][member] for names in later["modules"].values() if name in names)

@@ -55,9 +55,12 @@ def test_every_run_is_listed_found_and_judged_as_it_was(
         assert said.splitlines()[-1].startswith(f"verdict: {run['verdict']}")
 
 
-@pytest.mark.parametrize(("name", "operations", "messages"), [("etcd-kill", 209, 1522), ("etcd-client", 12, 184)])
-def test_a_run_with_its_captures_opens_whole(name, operations, messages, tmp_path, capsys):
-    shutil.unpack_archive(Path(__file__).with_name("released") / "fff93d7" / "runs.tar.xz", tmp_path)
+@pytest.mark.parametrize(
+    ("release", "name", "operations", "messages"),
+    [("fff93d7", "etcd-kill", 209, 1522), ("fff93d7", "etcd-client", 12, 184), ("68d00a8", "etcd-kill", 209, 1568)],
+)
+def test_a_run_with_its_captures_opens_whole(release, name, operations, messages, tmp_path, capsys):
+    shutil.unpack_archive(Path(__file__).with_name("released") / release / "runs.tar.xz", tmp_path)
     assert main(["check", "--store", str(tmp_path), name]) == 0
     assert f"{operations} operations" in capsys.readouterr().out
     assert main(["messages", "--store", str(tmp_path), name, "--stats", "--format", "json"]) == 0

@@ -61,6 +61,12 @@ def test_a_replay_asks_what_the_recorded_run_asked(release: str, tmp_path: Path)
     assert reasons_missing(release, others) == []
 
 
+def test_modules_that_a_page_names_by_path_are_promised():
+    page = "See `driver/workloads/base.py`, [a codec](../adapters/etcd/codec/__init__.py) and your driver/mine.py."
+    found = surface.modules_named_by_path([page], Path(__file__).parents[2])
+    assert found == ["raftmon.adapters.etcd.codec", "raftmon.driver.workloads.base"]
+
+
 PROTOCOL = {"implemented by users": True, "connect": ["node", "timeout_s"]}
 
 

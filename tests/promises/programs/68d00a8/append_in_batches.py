@@ -1,0 +1,18 @@
+"""Hold the appends to n3, and deliver them in batches: --rule-option batch=5."""
+
+from raftmon.rules import hold, release
+
+
+class Batches:
+    match = "*->n3 MsgApp op = put"
+
+    def configure(self, context):
+        self.batch = int(context.options.get("batch", 3))
+        self.held = 0
+
+    def message(self, view):
+        if self.held < self.batch:
+            self.held += 1
+            return hold()
+        self.held = 1
+        return [release(), hold()]

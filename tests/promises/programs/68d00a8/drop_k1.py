@@ -1,0 +1,12 @@
+"""Drop the first append of each write of k1 to n2. The leader has to send it again."""
+
+from raftmon.rules import drop
+
+match = "*->n2 MsgApp"
+seen = set()
+
+
+def message(view):
+    if "k1" in view.keys and view.index not in seen:
+        seen.add(view.index)
+        return drop()
