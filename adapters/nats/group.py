@@ -14,7 +14,7 @@ _LEADER = """SELECT source FROM messages
 _TERM = """SELECT max(term) FROM messages
     WHERE grp = ?1 AND kind IN ('MsgApp', 'MsgHeartbeat') AND source = coalesce(?2, source)"""
 LAST_DROPPED_INDEX = """SELECT max(last_index) FROM messages
-    WHERE grp = ?1 AND source = ?2 AND kind = 'MsgApp' AND verdict LIKE 'drop%'"""
+    WHERE grp = ?1 AND source = ?2 AND kind = 'MsgApp' AND action IN ('drop', 'drop packet')"""
 """The last entry of a leader (?2) of a group (?1) whose append was dropped."""
 
 

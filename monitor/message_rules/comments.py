@@ -1,8 +1,9 @@
 """Describes edits of single messages in packets' comments, and assigns them to the recorded messages.
 
-A comment is all that the recorder learns about a rule. An edit is decided at a message's header, often packets before
-its last byte arrives, and a packet may contain several messages. Kind, term and index distinguish them. If these are
-equal, the order decides (an append and the empty one before it often have all three in common).
+A comment is all that the recorder learns about a rule. ``monitor/raft/treatment.py`` parses it. An edit is decided at a
+message's header, often packets before its last byte arrives, and a packet may contain several messages. Kind, term and
+index distinguish them. If these are equal, the order decides (an append and the empty one before it often have all
+three in common).
 """
 
 from __future__ import annotations
@@ -14,19 +15,9 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
-
-HELD = "held: a message's header goes on in the next segment"
-"""The comment on a segment that is held until the next one, or a retransmission, arrives."""
-
-SAME = "same edit as before"
-"""The comment if an edit continues in another packet, or is repeated. It refers to no other message."""
+from raftmon.monitor.raft.treatment import REMOVALS, Effect, Step, Treatment
 
 _MAX_OPEN = 256  # per kind; a message that was removed permanently never completes
-_LOSES = frozenset({"drop", "delay", "hold"})
-_EDIT = re.compile(
-    r"(?:^|, )((drop|delay|duplicate|hold|forge|rewrite) (Msg\w+) term (\d+|\?) index (\d+|\?)(?: \([^)]*\))?)"
-    r"(?: #(\d+))?"
-)
 _MAX_CHANGES_SHOWN = 8
 _MAX_BYTES_SHOWN = 40
 _ESCAPED = re.compile(rb'[^ -~]|[,)"\\]')  # a comma or a parenthesis would end the edit's comment
@@ -73,56 +64,55 @@ def describe(action: str, head: MessageHead, ordinal: int = 1, changes: Sequence
 @dataclass(slots=True)
 class _Edit:
     packet: int
-    text: str
-    action: str
-    kind: str
-    term: int | None
-    index: int | None
+    step: Step
     left: int  # the number of such messages up to the edited one
 
     def may_be_of(self, message: RaftMessage) -> bool:
         """Whether this edit may refer to the message. A term or index of None matches any."""
         return (
             message.first_packet <= self.packet <= message.last_packet
-            and message.kind == self.kind
-            and self.term in (None, message.term)
-            and self.index in (None, message.index)
+            and message.kind == self.step.kind
+            and self.step.term in (None, message.term)
+            and self.step.index in (None, message.index)
         )
 
 
 class EditLog:
-    """Edits from comments whose messages are not complete yet. ``open`` is empty if there are none."""
+    """Edits whose messages are not complete yet. ``open`` is empty if there are none."""
 
     def __init__(self) -> None:
         self.open: dict[str, deque[_Edit]] = {}
         self._held: deque[int] = deque(maxlen=_MAX_OPEN)  # packets that ended within a header
 
-    def note(self, packet: int, comment: str) -> str:
-        """Store the edits that a packet's comment describes, and return the rest of the comment.
+    def note(self, packet: int, treatment: Treatment) -> Treatment | None:
+        """Store a packet's steps on single messages until these are complete.
 
-        An edit is a part such as ``drop MsgApp term 3 index 17``. It is kept until its message is complete.
+        Returns the rest, which applies to all messages of the packet, or None if there is no rest.
         """
-        comment = comment.removesuffix(SAME).removesuffix(", ")
-        if HELD in comment:
-            self._held.append(packet)
-        if "Msg" not in comment:
-            return comment
+        packet_steps = []
+        for step in treatment.steps:
+            if step.kind:
+                same_kind = self.open.setdefault(step.kind, deque(maxlen=_MAX_OPEN))
+                same_kind.append(_Edit(packet, step, step.ordinal))
+                continue
+            packet_steps.append(step)
+            if step.effect is Effect.HOLD_PACKET:
+                self._held.append(packet)
 
-        for text, action, kind, term, index, ordinal in _EDIT.findall(comment):
-            same_kind = self.open.setdefault(kind, deque(maxlen=_MAX_OPEN))
-            same_kind.append(_Edit(packet, text, action, kind, _number(term), _number(index), int(ordinal or 1)))
-        return _EDIT.sub("", comment).removeprefix(", ")
+        if not packet_steps and not treatment.user_comment:
+            return None
+        return Treatment(tuple(packet_steps), treatment.user_comment)
 
-    def verdict(
-        self, message: RaftMessage, comment: str | None, delivered: bool | None
-    ) -> tuple[str | None, bool | None]:
-        """Return the comment on one message, and whether it was delivered.
+    def assign(
+        self, message: RaftMessage, of_packet: Treatment | None, delivered: bool | None
+    ) -> tuple[Treatment | None, bool | None]:
+        """Return the treatment of one message, and whether it was delivered.
 
-        ``comment`` and ``delivered`` are those of its last packet. The stored edits of this message are added to them.
+        ``of_packet`` and ``delivered`` are those of its last packet. The stored edits of the message are added to them.
         """
         same_kind = self.open.get(message.kind)
         if not same_kind:
-            return comment, delivered
+            return of_packet, delivered
 
         own_edits: list[_Edit] = []
         for edit in same_kind:
@@ -133,14 +123,13 @@ class EditLog:
                 edit.left -= 1
                 if edit.left == 0:
                     own_edits.append(edit)
+        if not own_edits:
+            return of_packet, delivered
         for edit in own_edits:
             same_kind.remove(edit)
 
-        texts = [edit.text for edit in own_edits] + ([comment] if comment else [])
-        if any(edit.action in _LOSES for edit in own_edits):
+        own_steps = tuple(edit.step for edit in own_edits)
+        if any(step.effect in REMOVALS for step in own_steps):
             delivered = False
-        return ", ".join(texts) or comment, delivered
-
-
-def _number(text: str) -> int | None:
-    return None if text == "?" else int(text)
+        of_packet = of_packet or Treatment()
+        return Treatment(own_steps + of_packet.steps, of_packet.user_comment), delivered

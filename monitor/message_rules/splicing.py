@@ -7,7 +7,7 @@ from typing import Any
 
 from raftmon.monitor.message_rules.bound_rule import BoundRule
 from raftmon.monitor.message_rules.call_connection import CallConnection
-from raftmon.monitor.message_rules.comments import HELD, FieldChange
+from raftmon.monitor.message_rules.comments import FieldChange
 from raftmon.monitor.message_rules.spliced_connection import (
     SplicedConnection,
     UnitFate,
@@ -17,6 +17,7 @@ from raftmon.monitor.message_rules.stage import MessageRules, PacketAtHand
 from raftmon.monitor.packets.view import TCP, PacketView
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.message import MessageHead
+from raftmon.monitor.raft.treatment import HELD
 from raftmon.monitor.rules.actions.decision import Decision
 from raftmon.monitor.rules.actions.kinds import Action, Forge, RewriteMessage
 from raftmon.setup.errors import InputError

@@ -211,9 +211,8 @@ def _parse_packet_block(
     padded_size = (size + 3) & ~3
     options_offset = _PACKET_HEADER_BYTES + padded_size
     if options_offset < len(block):
-        for code, value in _parse_options(block[options_offset:], order):
-            if code == _OPT_COMMENT:
-                comment = value.decode("utf-8", "replace")
+        options = _parse_options(block[options_offset:], order)
+        comment = b"\n".join(value for code, value in options if code == _OPT_COMMENT).decode("utf-8", "replace")
     time_ns = (ticks_high << 32 | ticks_low) * 1_000_000_000 // interface.ticks_per_s
     frame = block[_PACKET_HEADER_BYTES : _PACKET_HEADER_BYTES + size]
     is_cut = original_size > size

@@ -53,13 +53,18 @@ class PcapngWriter:
         return _block(_INTERFACE, body)
 
     def packet(self, interface: int, time_ns: int, data: bytes, comment: str = "") -> bytes:
-        """Return an enhanced packet block. ``time_ns`` does not include ``wall_offset_ns``. ``comment`` is any text."""
+        """Return an enhanced packet block. ``time_ns`` does not include ``wall_offset_ns``.
+
+        ``comment`` is any text. Its first line is the monitor's. The rest, a user's, becomes a comment of its own.
+        """
         stamp = time_ns + self.wall_offset_ns
         size = len(data)
         padding = _PADDING[size & 3]
         options = b""
         if comment:
-            options = _option(_OPT_COMMENT, comment.encode()[:_MAX_OPTION_BYTES]) + _option(_OPT_END, b"")
+            for part in comment.encode().split(b"\n", 1):
+                options += _option(_OPT_COMMENT, part[:_MAX_OPTION_BYTES])
+            options += _option(_OPT_END, b"")
 
         total = _PACKET_BLOCK_OVERHEAD + size + len(padding) + len(options)
         # The time takes two words. The captured size equals the original one.

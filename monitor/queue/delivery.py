@@ -18,6 +18,7 @@ from raftmon.monitor import cpu
 from raftmon.monitor.config import INJECT_MARK
 from raftmon.monitor.fidelity import MonitorCounters
 from raftmon.monitor.packets.addresses import Route, readdress
+from raftmon.monitor.raft.treatment import join_comment
 from raftmon.monitor.recorder.pipe import PipeFrame
 from raftmon.monitor.rules.verdict import Task, Verdict
 from raftmon.setup.errors import RaftmonError
@@ -179,7 +180,8 @@ class Delivery:
 
         for forged in verdict.inject:
             counters.injected += self.send(forged)
-        return PipeFrame(now_ns, route.link_id, data, verdict.comment, delivered=bool(copies), sent=sent)
+        comment = verdict.comment if verdict.steps is None else join_comment(verdict.steps, verdict.comment)
+        return PipeFrame(now_ns, route.link_id, data, comment, delivered=bool(copies), sent=sent)
 
     def send(self, packet: bytes) -> bool:
         """Send an IP packet, with delivery addresses, past the queue. Return whether it was sent."""

@@ -22,7 +22,7 @@ cdef class SteadyTraffic:
     cdef int64_t _majorities, _heartbeats
 
     @cython.locals(message=RaftMessage, accepted=bint)
-    cpdef bint feed(self, message, comment, delivered) except -1
+    cpdef bint feed(self, message, treatment, delivered) except -1
     @cython.locals(message=RaftMessage, channel=Channel, state=GroupState, group=Group)
     cdef bint _knows_parties(self) except -1
     @cython.locals(message=RaftMessage, channel=Channel, group=Group, sender_term=tuple, stream_term=tuple)

@@ -14,6 +14,7 @@ from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.steady import SteadyTraffic
 from raftmon.monitor.raft.tracker import ClusterChange, Tracker
+from raftmon.monitor.raft.treatment import Treatment
 from raftmon.monitor.raft.variant import Variant
 from raftmon.monitor.raft.violations import LIMITS, Violation
 from raftmon.setup.speedups.loader import fastest
@@ -77,17 +78,17 @@ class MessageChecks:
         self._collect_fast_path_counts = fast_path.settle
 
     def feed(
-        self, message: RaftMessage, comment: str | None, delivered: bool | None
+        self, message: RaftMessage, treatment: Treatment | None, delivered: bool | None
     ) -> tuple[Sequence[ClusterChange], Sequence[Violation]]:
         """Return the changes in the cluster that a message shows, and the rules of Raft that it violates.
 
-        ``comment`` is what a packet or message rule did to it. ``delivered`` is whether it arrived, or
+        ``treatment`` is what the monitor did to it. ``delivered`` is whether it arrived, or
         None if that is unknown.
         """
         while self._replaced:
             self.tracker.replaced(self._replaced.pop())
         changes = self.tracker.feed(message, delivered=delivered is not False)
-        return changes, self.conformance.feed(message, comment)
+        return changes, self.conformance.feed(message, treatment)
 
     def summary(self) -> dict[str, Any]:
         """Return for each invariant and rule how often it was checked and violated, and what it cannot detect.

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 
 from raftmon.monitor.fidelity import Histogram, codec_failures
-from raftmon.monitor.message_rules.comments import HELD, EditLog
+from raftmon.monitor.message_rules.comments import EditLog
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.checks import MessageChecks
@@ -30,6 +30,7 @@ from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.database.unsent import continuous, unsent
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, RaftMessage
+from raftmon.monitor.raft.treatment import Effect, Treatment, parse_treatment
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.speedups.loader import fastest
@@ -154,14 +155,16 @@ class MessageRecord:
     def packet(self, number: int, time_ns: int, data: bytes, comment: str | None, delivered: bool | None) -> int:
         """Decode a packet, store and check the messages that it completes, and return their number.
 
-        ``comment`` describes what rules did to the packet. ``delivered`` is whether it was sent on, None if unknown.
+        ``comment`` is the packet's recorded comment. ``delivered`` is whether it was sent on, None if unknown.
         """
         messages = self._decode(number, time_ns, data)
+        of_packet = None
         if comment:
+            recorded = parse_treatment(comment)
             # Note which messages were changed, so that no node is blamed for them.
-            self.checks.conformance.tampering.add_comment(comment, time_ns)
-            comment = self._edits.note(number, comment)
-            if comment == HELD:
+            self.checks.conformance.tampering.add_rewrites(recorded, time_ns)
+            of_packet = self._edits.note(number, recorded)
+            if of_packet is not None and of_packet.has(Effect.HOLD_PACKET):
                 delivered = True  # the packet is sent with the next segment
         if not messages:
             return 0
@@ -171,13 +174,13 @@ class MessageRecord:
         edits = self._edits
         for message in messages:
             if edits.open:  # rules acted on single messages, so this one's fate may differ from its packet's
-                verdict, arrived = edits.verdict(message, comment, delivered)
+                treatment, arrived = edits.assign(message, of_packet, delivered)
             else:
-                verdict = comment
+                treatment = of_packet
                 arrived = delivered
-            store_message(message, verdict, arrived)
-            if not check_fast(message, verdict, arrived):  # the fast path takes only routine messages
-                self._check(message, verdict, arrived)
+            store_message(message, treatment, arrived)
+            if not check_fast(message, treatment, arrived):  # the fast path takes only routine messages
+                self._check(message, treatment, arrived)
 
         # Store the nodes' states at regular intervals.
         if time_ns >= self._state_due_ns:
@@ -192,10 +195,10 @@ class MessageRecord:
         if not known_reason and (missing := self.decoder.what_is_missing()):
             self.checks.conformance.misses(missing, self.decoder.now_ns)
 
-    def _check(self, message: RaftMessage, comment: str | None, delivered: bool | None) -> None:
+    def _check(self, message: RaftMessage, treatment: Treatment | None, delivered: bool | None) -> None:
         """Run the complete checks on a message, and store the changes of the cluster and the violations."""
         self._report_missing_bytes()
-        changes, violations = self.checks.feed(message, comment, delivered)
+        changes, violations = self.checks.feed(message, treatment, delivered)
         if changes:
             self.store.add_changes(changes)
             self._state_due_ns = 0  # store the nodes' states with this packet
@@ -258,10 +261,10 @@ class MessageRecord:
         """Complete and close the file, and return the ``summary``."""
         # These messages waited behind packets that were never captured.
         for message in self.decoder.finish():
-            verdict, arrived = self._edits.verdict(message, None, None)
-            self._store_message(message, verdict, arrived)
-            if not self._check_fast(message, verdict, arrived):
-                self._check(message, verdict, arrived)
+            treatment, arrived = self._edits.assign(message, None, None)
+            self._store_message(message, treatment, arrived)
+            if not self._check_fast(message, treatment, arrived):
+                self._check(message, treatment, arrived)
 
         # Complete the checks, and withdraw violations that gaps or doubts may explain.
         self._report_missing_bytes()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 
@@ -33,6 +33,9 @@ class Verdict:
     ``task`` is expensive work for a worker thread. The loop starts it unless it is already running. ``copies`` leave
     when it has ended or was abandoned. Without copies, the packet is dropped immediately. To hold or drop later packets
     too, a rule returns the same Task until ``task.ended``.
+
+    ``steps`` is set by the monitor on a verdict that your function returned: what the verdict does, in the monitor's
+    own words. Checks rely on it, and never on your ``comment``.
     """
 
     copies: tuple[Copy, ...]
@@ -41,6 +44,7 @@ class Verdict:
     inject: tuple[bytes, ...] = ()
     record: bool | None = None
     task: Task | None = None
+    steps: str | None = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 ACCEPT = Verdict((Copy(),))

@@ -26,11 +26,11 @@ from raftmon.adapters.etcd.editing.snapshots import SnapshotMemory
 from raftmon.adapters.etcd.editing.spliced_stream import SplicedStream
 from raftmon.adapters.etcd.editing.stream_editor import StreamEditor, find_frames
 from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
-from raftmon.monitor.message_rules.comments import HELD, SAME
 from raftmon.monitor.message_rules.interest import KINDS_WITH_WRITES, RuleInterest
 from raftmon.monitor.message_rules.stage import MessageRules, PacketAtHand, Reach
 from raftmon.monitor.packets.view import RST, SYN, TCP, Connection, PacketView, with_payload
 from raftmon.monitor.raft.message import KINDS, LoggedOperation, MessageHead, RaftMessage
+from raftmon.monitor.raft.treatment import HELD, SAME
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision
 from raftmon.monitor.rules.actions.effects import draw_delay_ns
 from raftmon.monitor.rules.actions.kinds import (

@@ -16,11 +16,11 @@ from dataclasses import dataclass, field
 
 from raftmon.adapters.etcd.codec import identify_stream, message_chunks
 from raftmon.adapters.etcd.editing.scanner import ENTRY_HEAD, LONGEST_PATCH, MessageScanner, Patch
-from raftmon.monitor.message_rules.comments import HELD
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, Request, Response
 from raftmon.monitor.raft.message import MessageHead
+from raftmon.monitor.raft.treatment import HELD
 
 HOLD_NS = 50_000_000
 _RESYNC_NS = 2_000_000_000

@@ -24,7 +24,7 @@ SCENARIO = Scenario(
     ),
 )
 HELD_ACK = """SELECT id FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp' AND source = ?2 AND target = ?3
-    AND log_index >= ?4 AND verdict LIKE 'hold%' LIMIT 1"""
+    AND log_index >= ?4 AND action = 'hold' LIMIT 1"""
 CAMPAIGN_AFTER_TERM = (
     "SELECT id FROM messages WHERE grp = ?1 AND kind = 'MsgVote' AND source = ?2 AND term > ?3 LIMIT 1"
 )

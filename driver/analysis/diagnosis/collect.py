@@ -370,7 +370,7 @@ class RecordedGroup(NamedTuple):
         acknowledged = """
             SELECT min(time_ns) FROM messages WHERE grp = ?1 AND kind = 'MsgAppResp' AND NOT reject AND target = ?2
                 AND log_index >= ?3 AND time_ns >= ?4 AND term < ?5
-                AND (delivered IS NOT 0 OR verdict LIKE 'delay Msg%' OR verdict LIKE 'hold Msg%')
+                AND (delivered IS NOT 0 OR action IN ('delay', 'hold'))
             GROUP BY source ORDER BY 1
         """
         # Some systems' responses have no index. Then a missing quorum proves nothing.
@@ -523,7 +523,7 @@ def copies(wire: sqlite3.Connection | None, events: Iterable[Mapping[str, Any]])
     """Yield descriptions of messages that were copied or forged, by rules or by ``ctl deliver``."""
     query = """
         SELECT kind, count(*) FROM messages
-        WHERE verdict LIKE '%duplicate %' OR verdict LIKE '%replay %' OR verdict LIKE '%forge %' GROUP BY kind
+        WHERE action IN ('duplicate', 'duplicate packet', 'forge') GROUP BY kind
     """
     for kind, count in () if wire is None else wire.execute(query):
         yield f"rules copied or forged {count} {kind}"

@@ -111,7 +111,7 @@ def _overlaps_in_messages(wire: sqlite3.Connection, ends: Mapping[str, list[int]
     query = """
         SELECT grp, source, term, min(time_ns), max(time_ns) FROM messages
         WHERE kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap') AND term > 0 AND source IS NOT NULL
-            AND (verdict IS NULL OR (verdict NOT LIKE '%forge%' AND verdict NOT LIKE '%replay%'))
+            AND action IS NOT 'forge'
         GROUP BY grp, source, term, time_ns / ? ORDER BY 4
     """
     # Join the intervals of a (node, term) into reigns. A silence as long as an interval ends a reign.

@@ -5,7 +5,6 @@ The evidence is the receiver's TCP acknowledgement in the run's capture, not the
 
 from __future__ import annotations
 
-import re
 import sqlite3
 from collections import defaultdict, deque
 from collections.abc import Container, Iterable
@@ -20,9 +19,9 @@ from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Effect
 
 _SEQUENCE_SPACE = 1 << 32
-_REMOVED_BY_RULE = re.compile(r"\b(drop|delay|hold) Msg")
 _Endpoint = tuple[str | None, int | None]
 
 
@@ -96,10 +95,9 @@ class Arrivals:
         if message["delivered"] is None:
             return None
 
-        if removal := _REMOVED_BY_RULE.search(message["verdict"] or ""):
+        if message["action"] in REMOVALS:
             # The monitor delivers delayed and held messages itself, outside of the recorded stream.
-            action = removal[1]
-            return Arrival(Fate.LOST if action == "drop" else Fate.UNKNOWN)
+            return Arrival(Fate.LOST if message["action"] == Effect.DROP else Fate.UNKNOWN)
 
         packet = message["last_packet"]
         # The cheap conditions come first, because the fates need the whole capture to be read.
@@ -111,21 +109,18 @@ class Arrivals:
     def _dropped(self) -> frozenset[int]:
         """The numbers of the dropped packets that completed a message, except on connections known to be spliced."""
         rows = self._connection.execute(
-            "SELECT m.last_packet, m.verdict, m.delivered, m.channel, c.system FROM messages m "
-            "JOIN channels c ON c.id = m.channel WHERE m.delivered = 0 OR m.verdict LIKE '% Msg%'"
+            "SELECT m.last_packet, m.action, m.delivered, m.channel, c.system FROM messages m "
+            "JOIN channels c ON c.id = m.channel WHERE m.delivered = 0 OR m.action IS NOT NULL"
         ).fetchall()
 
         # Splicing shifts sequence numbers, so the receiver's acknowledgements do not fit the sender's segments.
         edited_in_place = {codec.name for codec in BUILT_IN if codec.editable}
-        # A verdict such as "drop MsgApp" is that of a rule on messages, not on packets.
-        edited = [row for row in rows if " Msg" in (row["verdict"] or "")]
+        edited = [row for row in rows if row["action"] in MESSAGE_EFFECTS]
         spliced = {row["channel"] for row in edited if row["system"] not in edited_in_place}
         return frozenset(
             row["last_packet"]
             for row in rows
-            if row["delivered"] == 0
-            and row["channel"] not in spliced
-            and not _REMOVED_BY_RULE.search(row["verdict"] or "")
+            if row["delivered"] == 0 and row["channel"] not in spliced and row["action"] not in REMOVALS
         )
 
     @cached_property

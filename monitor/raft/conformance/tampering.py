@@ -6,10 +6,11 @@ message as dropped although ``raftmon ctl deliver`` delivered it later.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
+
+from raftmon.monitor.raft.treatment import Effect, Treatment
 
 FORGED = "forged"
 REWRITTEN = "rewritten"
@@ -47,7 +48,7 @@ _RELY_ON_LOSS = {
     "MsgAppResp": _OF_COMMITS,
     "MsgHeartbeatResp": ("read_index",),
 }
-_REWRITE = re.compile(r"(?:^|, )(?:rewrite|corrupt|user verdict)(?: (Msg\w+))?")
+_CHANGE_CONTENT = (Effect.REWRITE, Effect.REWRITE_PACKET, Effect.INJECT_PACKET)
 
 
 class Intervention(NamedTuple):
@@ -80,10 +81,11 @@ class Tampering:
     rewrites: dict[str, Intervention] = field(default_factory=dict)
     excused: dict[str, str] = field(default_factory=dict)
 
-    def add_comment(self, comment: str, time_ns: int) -> None:
-        """Record the rewrites that a packet's comment describes."""
-        for kind in _REWRITE.findall(comment):
-            self.rewrites.setdefault(kind, Intervention(time_ns, REWRITTEN, kind))
+    def add_rewrites(self, treatment: Treatment, time_ns: int) -> None:
+        """Record the steps of a packet's treatment that gave its receiver other bytes than were sent."""
+        for step in treatment.steps:
+            if step.effect in _CHANGE_CONTENT:
+                self.rewrites.setdefault(step.kind, Intervention(time_ns, REWRITTEN, step.kind))
 
     def excuses(self, rule: str, time_ns: int) -> bool:
         """Whether an intervention before ``time_ns`` explains a violation of this rule."""

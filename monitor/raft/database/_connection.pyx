@@ -30,7 +30,7 @@ cdef extern from "pthread.h" nogil:
 
 cdef enum:
     NULL_CELL, INT_CELL, TEXT_CELL, BLOB_CELL, REAL_CELL
-    MOST_COLUMNS = 24
+    MOST_COLUMNS = 25
     BATCH_ROWS = 512
     INSERTS = 2
     OK = 0

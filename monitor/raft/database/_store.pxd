@@ -15,10 +15,10 @@ cdef class MessageStore:
     cdef dict _effects, _times_written
     cdef tuple _exhausted_entries
 
-    cpdef add(self, RaftMessage message, verdict=*, delivered=*)
+    cpdef add(self, RaftMessage message, treatment=*, delivered=*)
     cdef _update_ranges(self, RaftMessage message)
     @cython.locals(entry=Entry, entries=tuple)
     cdef _add_entries(self, message_id, RaftMessage message)
 
 @cython.locals(entries=tuple)
-cdef tuple message_row(message_id, RaftMessage message, verdict, delivered)
+cdef tuple message_row(message_id, RaftMessage message, treatment, delivered)

@@ -18,7 +18,8 @@ _MAX_UNANSWERED = 10_000
 _COLUMNS = (
     "m.id, m.time_ns, m.kind, m.source, m.target, m.term, m.log_term, m.log_index, m.commit_index, m.entries, "
     "m.first_index, m.last_index, m.reject, m.reject_hint, m.context, m.snapshot_index, m.snapshot_term, m.grp, "
-    "c.name AS channel, c.system AS system, m.first_packet, m.last_packet, m.size, m.verdict, m.delivered"
+    "c.name AS channel, c.system AS system, m.first_packet, m.last_packet, m.size, m.verdict, m.delivered, "
+    "m.action"
 )
 
 

@@ -23,6 +23,7 @@ from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import RaftMessage
+from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.format_versions import check_format
 
@@ -51,7 +52,7 @@ class LiveConnection(sqlite3.Connection):
         return super().execute(sql, parameters)
 
 
-SCHEMA_VERSION = 1
+SCHEMA_VERSION = 2
 
 TABLES = """
 CREATE TABLE meta (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
@@ -65,7 +66,7 @@ CREATE TABLE messages (
     entries INTEGER NOT NULL, first_index INTEGER, last_index INTEGER, reject INTEGER NOT NULL,
     reject_hint INTEGER NOT NULL, context BLOB, snapshot_index INTEGER, snapshot_term INTEGER, grp TEXT NOT NULL,
     channel INTEGER NOT NULL REFERENCES channels(id), first_packet INTEGER NOT NULL, last_packet INTEGER NOT NULL,
-    size INTEGER NOT NULL, verdict TEXT, delivered INTEGER
+    size INTEGER NOT NULL, verdict TEXT, delivered INTEGER, action TEXT
 );
 CREATE TABLE entries (
     message INTEGER NOT NULL REFERENCES messages(id), position INTEGER NOT NULL, part INTEGER NOT NULL,
@@ -105,6 +106,7 @@ CREATE INDEX messages_link ON messages(source, target, time_ns);
 INDEXES = """
 CREATE INDEX entries_key ON entries(key);
 """
+_COMPUTED_ACTION = "CASE WHEN verdict IS NOT NULL THEN action_of(verdict) END"  # for schema 1
 
 
 def open_store(path: Path) -> sqlite3.Connection:
@@ -121,6 +123,7 @@ def open_store(path: Path) -> sqlite3.Connection:
         connection = sqlite3.connect(f"{path.absolute().as_uri()}?{options}", uri=True, factory=LiveConnection)
         connection.folder = path.parent
         connection.row_factory = sqlite3.Row
+        connection.execute("PRAGMA temp_store = MEMORY")  # to set this later would remove the temporary views
         row = connection.execute("SELECT value FROM meta WHERE key = 'schema_version'").fetchone()
     except sqlite3.Error as error:
         raise InputError(f"{path} is no message record ({error}); make one with raftmon decode") from error
@@ -149,7 +152,8 @@ def _columns_of(connection: sqlite3.Connection, table: str) -> tuple[str, ...]:
 def _adapt_or_find_foreign_table(connection: sqlite3.Connection, *, older: bool) -> str | None:
     """Compare the tables with the current schema, and return the first that raftmon cannot have created, or None.
 
-    If the database is ``older``, temporary views supply missing columns as NULL, and missing tables as empty.
+    If the database is ``older``, temporary views supply missing columns as NULL, and missing tables as empty. A
+    message's ``action`` is computed from its ``verdict``.
     """
     kinds = dict(connection.execute("SELECT name, type FROM sqlite_master").fetchall())
     for table, columns in _columns().items():
@@ -163,10 +167,20 @@ def _adapt_or_find_foreign_table(connection: sqlite3.Connection, *, older: bool)
         if not present:
             connection.execute(f"CREATE TEMP TABLE {table} ({', '.join(columns)})")
             continue
-        rowid = "" if table in ("meta", "entries") else "rowid AS rowid, "  # they are WITHOUT ROWID
-        missing = ", ".join(f"NULL AS {column}" for column in columns if column not in present)
-        connection.execute(f"CREATE TEMP VIEW {table} AS SELECT {rowid}*, {missing} FROM main.{table}")
+        added = {column: "NULL" for column in columns if column not in present}
+        if table == "messages" and "action" in added and "verdict" in present:
+            connection.create_function("action_of", 1, _compute_action, deterministic=True)
+            added["action"] = _COMPUTED_ACTION
+        if table not in ("meta", "entries"):  # they are WITHOUT ROWID
+            added["rowid"] = "rowid"
+        selected = ", ".join(f"{value} AS {column}" for column, value in added.items())
+        connection.execute(f"CREATE TEMP VIEW {table} AS SELECT *, {selected} FROM main.{table}")
     return None
+
+
+def _compute_action(verdict: object) -> str | None:
+    action = parse_treatment(str(verdict)).action
+    return None if action is None else action.value
 
 
 def find_recorded(record: Path, capture: Path, number: int, codecs: Sequence[Codec] = BUILT_IN) -> RaftMessage:

@@ -24,6 +24,7 @@ from raftmon.monitor.raft.database.reading import (
     open_store,
 )
 from raftmon.monitor.raft.message import merge_effect, text_of
+from raftmon.monitor.raft.treatment import Treatment, parse_treatment
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.speedups.loader import twin
 
@@ -41,7 +42,7 @@ KEPT_VALUE = 256
 _LARGEST = (1 << 63) - 1
 MOST_TIMES = 16  # the same entry is written; a leader may send the same thousand entries a thousand times
 MAX_SENT = 40_000
-INSERT_MESSAGE = f"INSERT INTO messages VALUES ({','.join('?' * 24)})"
+INSERT_MESSAGE = f"INSERT INTO messages VALUES ({','.join('?' * 25)})"
 INSERT_ENTRY = f"INSERT INTO entries VALUES ({','.join('?' * 11)})"
 
 
@@ -77,10 +78,13 @@ _compiled = twin("raftmon.monitor.raft.database._connection")
 Connection: type[PlainConnection] = PlainConnection if _compiled is None else _compiled.Connection
 
 
-def message_row(message_id: int, message: RaftMessage, verdict: str | None, delivered: bool | None) -> tuple[Any, ...]:
+def message_row(
+    message_id: int, message: RaftMessage, treatment: Treatment | None, delivered: bool | None
+) -> tuple[Any, ...]:
     """Return the row for the table ``messages``."""
     entries = message.entries
     first = entries[0].index if entries else None
+    action = None if treatment is None else treatment.action
     return (
         message_id,
         message.time_ns,
@@ -104,8 +108,9 @@ def message_row(message_id: int, message: RaftMessage, verdict: str | None, deli
         message.first_packet,
         message.last_packet,
         message.size,
-        verdict or None,
+        None if treatment is None else treatment.text or None,
         delivered,
+        None if action is None else action.value,
     )
 
 
@@ -145,8 +150,13 @@ class MessageStore:
         self.skips = False  # whether the entries that were sent to some node have a gap
         self.set_meta({"schema_version": SCHEMA_VERSION, **(meta or {})})
 
-    def add(self, message: RaftMessage, verdict: str | None = None, delivered: bool | None = None) -> int:
-        """Write a message, and return its id. ``verdict`` is its last packet's comment. Raises RaftmonError."""
+    def add(self, message: RaftMessage, treatment: Treatment | str | None = None, delivered: bool | None = None) -> int:
+        """Write a message, and return its id. Raises RaftmonError.
+
+        ``treatment`` is what the monitor did to it, parsed or as a recorded comment.
+        """
+        if isinstance(treatment, str):
+            treatment = parse_treatment(treatment)
         self.messages = message_id = self.messages + 1
         self.waiting += 1
         try:
@@ -154,7 +164,7 @@ class MessageStore:
                 self._begin()
             self._labels.add(message.source)
             self._labels.add(message.target)
-            self._connection.insert(0, message_row(message_id, message, verdict, delivered))  # 0: INSERT_MESSAGE
+            self._connection.insert(0, message_row(message_id, message, treatment, delivered))  # 0: INSERT_MESSAGE
             if message.entries:
                 self._add_entries(message_id, message)
             if message.entries or message.snapshot_index:

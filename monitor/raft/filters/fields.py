@@ -77,6 +77,7 @@ MESSAGE_FIELDS: Mapping[str, FilterField] = {
     "packet": FilterField("number", "m.last_packet"),
     "size": FilterField("number", "m.size", attrgetter("size"), units=BYTES | TC_BYTES),
     "verdict": FilterField("text", "COALESCE(m.verdict, '')"),
+    "action": FilterField("text", "COALESCE(m.action, '')"),
     "delivered": FilterField("flag", "m.delivered"),
     "context": FilterField("bytes", "COALESCE(m.context, '')", lambda head: [head.context or b""]),
     "snapshot": FilterField("number", "COALESCE(m.snapshot_index, 0)", lambda head: head.snapshot_index or 0),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from typing import Literal, Protocol
 
@@ -107,8 +107,9 @@ class Decision:
         """Return the verdict. ``order`` keeps the packet behind earlier ones of its connection."""
         rule = "+".join(self.rules)
         if self.verdict is not None:
-            user_verdict = self.verdict
-            return replace(user_verdict, rule=user_verdict.rule or rule, comment=user_verdict.comment or "user verdict")
+            own = self.verdict
+            steps = ", ".join(_describe_verdict(own, self.view))
+            return replace(own, rule=own.rule or rule, comment=own.comment or "user verdict", steps=steps)
 
         if not self.lost:
             for corrupt in self.corrupts:
@@ -145,6 +146,27 @@ class Decision:
         if due_ns > self.now_ns:
             self.comments.append(f"rate: held {(due_ns - self.now_ns) / 1e6:.3f} ms")
         return due_ns + self.delay_ns
+
+
+def _describe_verdict(verdict: Verdict, view: PacketView) -> Iterator[str]:
+    """Yield what a user's verdict does to a packet, in the words of the actions that do the same."""
+    copies = verdict.copies
+    if not copies:
+        yield "drop"
+    else:
+        changed = [bytes(copy.data) for copy in copies if copy.data is not None and copy.data != view.data]
+        if rewritten := [data for data in changed if PacketView(data).payload != view.payload]:
+            yield f"rewrite {view.size} B to {len(rewritten[0])} B"
+        elif changed:
+            yield "headers changed"
+        if (delay_ns := copies[0].due_ns - view.now_ns) > 0:
+            yield f"delay {delay_ns / 1e6:.3f} ms"
+        if len(copies) > 1:
+            yield f"duplicate x{len(copies) - 1}"
+
+    # A packet without a payload, such as a reset, brings its receiver no message.
+    if injected_bytes := sum(PacketView(bytes(packet)).payload_size for packet in verdict.inject):
+        yield f"inject {injected_bytes} B"
 
 
 ActionEffect = Callable[[Decision], bool]

@@ -5,8 +5,9 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
-from raftmon.monitor.message_rules.comments import HELD, EditLog, describe
+from raftmon.monitor.message_rules.comments import EditLog, describe
 from raftmon.monitor.raft.message import MessageHead
+from raftmon.monitor.raft.treatment import HELD, parse_treatment
 from raftmon.monitor.recorder.message_sink import MessageRecord
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import (
@@ -142,5 +143,5 @@ def test_what_was_done_to_the_packet_stays_with_all_its_messages(tmp_path: Path)
 def test_edits_whose_messages_never_come_are_forgotten() -> None:
     log = EditLog()
     for number in range(10_000):
-        assert log.note(number, f"drop MsgApp term ? index {number}") == ""
+        assert log.note(number, parse_treatment(f"drop MsgApp term ? index {number}")) is None
     assert sum(map(len, log.open.values())) < 1000

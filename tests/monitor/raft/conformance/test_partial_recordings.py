@@ -19,6 +19,7 @@ from raftmon.monitor.raft.checks import MessageChecks, describe_coverage
 from raftmon.monitor.raft.codecs.table import variants_of
 from raftmon.monitor.raft.conformance import tampering
 from raftmon.monitor.raft.decoder import Decoder
+from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.monitor.recorder.message_sink import MessageRecord, decode_capture
 from tests.monitor.raft.conformance.raft_model import NAMES, Model
 from tests.monitor.raft.conformance.test_checker import FORGED, broken
@@ -110,7 +111,7 @@ def test_an_intervention_excuses_only_what_it_explains(
 )
 def test_a_voter_is_not_blamed_for_a_rewritten_request(comment: str, rules: list[str]) -> None:
     checks = MessageChecks(variants=variants_of())
-    checks.conformance.tampering.add_comment(comment, 0)
+    checks.conformance.tampering.add_rewrites(parse_treatment(comment), 0)
     assert feed_violation(checks, "vote_log") == rules
 
 

@@ -1,0 +1,132 @@
+"""What the monitor did to a packet or a message, as typed fields, and the only parser of packets' comments.
+
+A comment has two parts. The first line is the monitor's, and lists its steps, such as ``drop MsgApp term 3 index 17``.
+If a user's function returned a ``Verdict``, its comment follows on the next lines, and is never interpreted. A capture
+stores the two parts as two comments of the packet.
+
+Older recordings have a user's comment in place of the monitor's line. A step therefore counts only in the monitor's
+exact words.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+from dataclasses import dataclass
+from enum import StrEnum
+
+HELD = "held: a message's header goes on in the next segment"
+"""The comment on a segment that is held until the next one, or a retransmission, arrives."""
+
+SAME = "same edit as before"
+"""The comment if an edit continues in another packet, or is repeated. It refers to no other message."""
+
+UNCHANGED = "accept"
+"""The monitor's line for a user's verdict that lets the packet pass as it is."""
+
+
+class Effect(StrEnum):
+    """What was done to a message, or to its packet. The column ``action`` has the first of them that applies."""
+
+    DROP = "drop"
+    HOLD = "hold"
+    DELAY = "delay"
+    REWRITE = "rewrite"
+    DUPLICATE = "duplicate"
+    FORGE = "forge"
+    DROP_PACKET = "drop packet"
+    REWRITE_PACKET = "rewrite packet"
+    INJECT_PACKET = "inject packet"
+    DUPLICATE_PACKET = "duplicate packet"
+    HOLD_PACKET = "hold packet"
+    DELAY_PACKET = "delay packet"
+    OTHER = "other"
+
+
+REMOVALS = frozenset({Effect.DROP, Effect.HOLD, Effect.DELAY})
+"""These take a message out of its stream. The monitor delivers a held or delayed one itself, which is not recorded."""
+
+MESSAGE_EFFECTS = frozenset({*REMOVALS, Effect.REWRITE, Effect.DUPLICATE, Effect.FORGE})
+"""The effects of message rules. All others are those on a whole packet."""
+
+_RANK = {effect: rank for rank, effect in enumerate(Effect)}
+_EDIT = re.compile(
+    r"(?P<text>(?P<effect>drop|delay|duplicate|hold|forge|rewrite) (?P<kind>\w+)"
+    r" term (?P<term>\d{1,20}|\?) index (?P<index>\d{1,20}|\?)(?: \([^)]*\))?)(?: #(?P<ordinal>\d{1,9}))?"
+)
+_PACKET_STEPS = {
+    Effect.DROP_PACKET: re.compile(r"drop|reject|loss|loss burst|rate: queue full"),
+    # Older recordings do not say what a "user verdict" did, so it may have changed anything.
+    Effect.REWRITE_PACKET: re.compile(r"rewrite \d+ B to \d+ B|corrupt \d+ bits?|user verdict"),
+    Effect.INJECT_PACKET: re.compile(r"inject \d+ B"),
+    Effect.DUPLICATE_PACKET: re.compile(r"duplicate x\d+"),
+    Effect.HOLD_PACKET: re.compile(re.escape(HELD)),
+    Effect.DELAY_PACKET: re.compile(r"(?:delay|rate: held|held) [\d.e+]+ ms|reorder|waits its turn"),
+}
+_EXPORTED_MESSAGES = re.compile(r"; Msg\w+ \S+->\S+ term .*")  # `raftmon export` appends them to a comment
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """One thing that the monitor did. ``text`` is for display.
+
+    The step of a message rule names its message by ``kind``, ``term`` and ``index`` (None: not in its header).
+    ``ordinal`` counts the messages of the packet that have all three in common. A step on the packet has no ``kind``.
+    """
+
+    effect: Effect
+    text: str
+    kind: str = ""
+    term: int | None = None
+    index: int | None = None
+    ordinal: int = 1
+
+
+@dataclass(frozen=True, slots=True)
+class Treatment:
+    """What the monitor did to a packet or a message. ``user_comment`` is for display, and decides nothing."""
+
+    steps: tuple[Step, ...] = ()
+    user_comment: str = ""
+
+    def has(self, effect: Effect) -> bool:
+        """Whether one of the steps has this effect."""
+        return any(step.effect is effect for step in self.steps)
+
+    @property
+    def action(self) -> Effect | None:
+        """The effect that matters most, or None if nothing was done."""
+        return min((step.effect for step in self.steps), key=_RANK.__getitem__, default=None)
+
+    @property
+    def text(self) -> str:
+        """The steps as people read them. A user's comment replaces those on the packet."""
+        if not self.user_comment:
+            return ", ".join(step.text for step in self.steps)
+        return ", ".join([*(step.text for step in self.steps if step.kind), self.user_comment])
+
+
+def join_comment(steps: str, user_comment: str) -> str:
+    """Return the comment to record for a user's verdict. ``steps`` are the monitor's words for what it does."""
+    return f"{steps or UNCHANGED}\n{user_comment}"
+
+
+@functools.lru_cache(maxsize=1024)
+def parse_treatment(comment: str) -> Treatment:
+    """Return what a packet's comment, or the column ``verdict`` of an older database, says that the monitor did."""
+    monitors_line, _, user_comment = comment.partition("\n")
+    parts = (part for part in monitors_line.split(", ") if part not in ("", SAME, UNCHANGED))
+    return Treatment(tuple(map(_parse_step, parts)), user_comment)
+
+
+def _parse_step(part: str) -> Step:
+    words = _EXPORTED_MESSAGES.sub("", part)
+    if edit := _EDIT.fullmatch(words):
+        term = None if edit["term"] == "?" else int(edit["term"])
+        index = None if edit["index"] == "?" else int(edit["index"])
+        return Step(Effect(edit["effect"]), edit["text"], edit["kind"], term, index, int(edit["ordinal"] or 1))
+
+    for effect, pattern in _PACKET_STEPS.items():
+        if pattern.fullmatch(words):
+            return Step(effect, part)
+    return Step(Effect.OTHER, part)
