@@ -9,7 +9,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import RaftmonError
@@ -26,20 +27,22 @@ def differences(before: RunFolder, after: RunFolder) -> list[str]:
 
 
 def _compare_verdicts(before: RunFolder, after: RunFolder) -> Iterator[str]:
-    old = before.load(RESULTS) or {}
-    new = after.load(RESULTS) or {}
+    old = before.results()
+    new = after.results()
     if old.get("valid") != new.get("valid"):
         yield f"the verdict: {new.get('valid')}, it was {old.get('valid')}"
-    for name in sorted({*old.get("checkers", {}), *new.get("checkers", {})}):
-        was, now = (results.get("checkers", {}).get(name, {}).get("valid") for results in (old, new))
+    old_verdicts = {name: row["valid"] for name, row in old.get("checkers", {}).items()}
+    new_verdicts = {name: row["valid"] for name, row in new.get("checkers", {}).items()}
+    for name in sorted({*old_verdicts, *new_verdicts}):
+        was, now = old_verdicts.get(name), new_verdicts.get(name)
         if was != now:
             yield f"the checker {name}: {now}, it was {was}"
 
 
 def _compare_faults(before: RunFolder, after: RunFolder) -> Iterator[str]:
     """Yield how the faults of two runs differ in their effects, their start times and their number."""
-    old = _injected_faults(before.load(RESULTS) or {})
-    new = _injected_faults(after.load(RESULTS) or {})
+    old = _injected_faults(before.results())
+    new = _injected_faults(after.results())
     for number, ((old_effect, old_s), (new_effect, new_s)) in enumerate(zip(old, new, strict=False), 1):
         if old_effect != new_effect:
             yield f"fault {number}: {new_effect}, it was {old_effect}"
@@ -49,13 +52,13 @@ def _compare_faults(before: RunFolder, after: RunFolder) -> Iterator[str]:
         yield f"{len(new)} faults took place, there were {len(old)}"
 
 
-def _injected_faults(results: dict[str, Any]) -> list[tuple[str, float]]:
+def _injected_faults(results: StoredResults) -> list[tuple[str, float]]:
     """Return (effect, start in seconds) of each fault that took place."""
     began_ns = results.get("began_ns") or 0
     return [
-        (row["did"], (row["start_ns"] - began_ns) / 1e9)
+        (effect, (start_ns - began_ns) / 1e9)
         for row in results.get("faults") or []
-        if row.get("did") and row.get("start_ns")
+        if (effect := row.get("did")) and (start_ns := row.get("start_ns"))
     ]
 
 

@@ -18,7 +18,7 @@ from raftmon.driver.analysis.results.statistics import client_outages
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.histories.history import NEVER
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.storage.run_folder import CONFIG, NODE_ENDS, RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import CONFIG, NODE_ENDS, RunFolder
 from raftmon.monitor.fidelity import standstills
 from raftmon.monitor.raft.tracker import PRE_CANDIDATE, SUPERSEDED
 from raftmon.setup.errors import InputError
@@ -196,7 +196,7 @@ def _list_outages(
     if not len(calls_ns):
         return
 
-    facts = RunFacts.from_json(folder.load(RESULTS) or {})
+    facts = RunFacts.from_json(folder.results())
     if facts.began_ns is None:
         facts.began_ns = int(calls_ns.min()) if began_ns is None else began_ns
     if facts.ended_ns is None:

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import enum
-import re
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Iterable
 
 SAID = "What to do: "
 """Begins the advice in messages that contain their own."""
@@ -37,27 +35,8 @@ _TEXTS = {
     Advice.CHECK_AGAIN: "see why: raftmon check {}",
 }
 
-_RELEASED_WORDING = {
-    Advice.IN_SENTENCE: r"What to do: ",
-    Advice.GIVE_INITIAL: r"say so with --initial",
-    Advice.RAISE_LIMITS: r"was not done after|ran out of|time-out|undecided|had to be searched|limit",
-    Advice.FIX_FUNCTION_NAME: r"did you mean \S+ by \S+\?",
-    Advice.CHOOSE_CHECKER: r"passed over: |understands none|no checker understands|knows none of",
-    Advice.STATE_PROMISE: r"only if|if more is promised",
-    Advice.FIX_CHECKER: r"the checker \S+ failed: .*, line \d+, in ",
-    Advice.CHECK_AGAIN: r"the checker \S+ (failed|was interrupted|died|was killed)",
-}
-"""The sentences of releases whose results have no field ``advice``. New sentences need no pattern."""
-
 
 def what_to_do(advice: Iterable[Advice], target: str) -> str:
     """Return the text of the most important advice, or "". ``target`` is the run or file, as on a command line."""
     applicable = set(advice)
     return next((_TEXTS[kind].format(target) for kind in Advice if kind in applicable), "")
-
-
-def read_advice(stored_result: Mapping[str, Any]) -> list[Advice]:
-    """Return the advice of a result in results.json. Kinds that this version does not know are left out."""
-    if "advice" in stored_result:
-        return [kind for kind in Advice if kind in stored_result["advice"]]
-    return [kind for kind, pattern in _RELEASED_WORDING.items() if re.search(pattern, stored_result["sentence"])]

@@ -6,9 +6,10 @@ says, and does not change the history. ``runner.py`` turns its exceptions into *
 
 from __future__ import annotations
 
+import copy
 import enum
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 
 from raftmon.driver.checkers.advice import SAID, Advice
@@ -17,6 +18,7 @@ from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
 
 if TYPE_CHECKING:  # it imports numpy, which a run does not need while its clients work
     from raftmon.driver.histories.history import History
+    from raftmon.driver.storage.stored_results import CheckerRow
 
 ASSUMPTIONS_NAME = "assumptions"
 """The checker whose *unknown* overrides every *invalid*, unless findings stand (see ``assumptions.py``)."""
@@ -29,6 +31,8 @@ ABOUT_APPLICATIONS = (APPLICATION_NAME, HOLDERS_NAME)
 FINDINGS_STAND = "findings_stand"
 """Key in the details of the assumptions' result: true if the broken assumptions cannot cause false findings."""
 
+UNDERSTOOD = "understood"
+"""Key in a result's details: the counts of its ``extent`` (see ``coverage.py``)."""
 
 ONLY_IF = "only_if"
 """Key in the details of an invalid result: the condition under which it is invalid, and how to confirm it.
@@ -74,12 +78,28 @@ class Counterexample:
     anomaly: str = ""
 
 
-@dataclass(slots=True)
+def _to_verdict(given: object) -> Valid:
+    """Convert a bool or a text to ``Valid``. Raises TypeError for anything else."""
+    verdicts = {"true": Valid.YES, "false": Valid.NO, **{str(verdict): verdict for verdict in Valid}}
+    if str(given).lower() not in verdicts:
+        raise TypeError(f"Result: valid is {given!r}: give Valid.YES, Valid.NO or Valid.UNKNOWN")
+    return verdicts[str(given).lower()]
+
+
+def _compose(text: str, remedy: str, extent: str) -> str:
+    body = f"{text}. {SAID}{remedy}" if remedy else text
+    return f"{body} ({extent})" if body and extent else body or extent
+
+
+@dataclass
 class Result:
     """A checker's verdict. ``sentence`` is a complete description, and ``details`` are plain JSON values.
 
     ``valid`` may also be given as True, False or its text. Raises TypeError for anything else. ``advice`` says what may
     resolve an unknown verdict.
+
+    ``sentence`` is composed of the verdict (if ``names_verdict``), ``text`` (what was found), ``remedy`` (what to do)
+    and ``extent`` (how much was checked). To use or change a part of it, use these fields.
     """
 
     valid: Valid
@@ -89,19 +109,44 @@ class Result:
     counterexample: Counterexample | None = None
     seconds: float = 0.0
     advice: list[Advice] = field(default_factory=list)
+    text: str = field(init=False, repr=False, compare=False)
+    remedy: str = field(init=False, repr=False, compare=False)
+    extent: str = field(init=False, repr=False, compare=False)
+    names_verdict: bool = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        """Convert ``valid`` from a bool or a text to ``Valid``. Raises TypeError for anything else."""
-        verdicts = {"true": Valid.YES, "false": Valid.NO, **{str(verdict): verdict for verdict in Valid}}
-        if str(self.valid).lower() not in verdicts:
-            raise TypeError(f"Result: valid is {self.valid!r}: give Valid.YES, Valid.NO or Valid.UNKNOWN")
-        self.valid = verdicts[str(self.valid).lower()]
+        """Convert ``valid`` from a bool or a text to ``Valid``."""
+        self.valid = _to_verdict(self.valid)
+
+    @property
+    def finding(self) -> str:
+        """The sentence for a summary: without the verdict, and with the extent only if something was skipped."""
+        has_skipped = self.details.get(UNDERSTOOD, {}).get("passed_over")
+        return _compose(self.text, self.remedy, self.extent if has_skipped else "")
 
     def with_advice(self, text: str) -> Result:
         """Return a copy whose sentence ends with what to do. Commands then add no advice of their own."""
-        return replace(self, sentence=f"{self.sentence}. {SAID}{text}", advice=[Advice.IN_SENTENCE])
+        advised = copy.copy(self)
+        advised.remedy = text
+        advised.advice = [Advice.IN_SENTENCE]
+        return advised
 
-    def as_json(self) -> dict[str, Any]:
+    def retract(self, why: str) -> None:
+        """Make the verdict unknown, and replace the sentence."""
+        self.valid = Valid.UNKNOWN
+        self.sentence = why
+        self.names_verdict = True
+
+    @classmethod
+    def from_json(cls, row: CheckerRow) -> Result:
+        """Return a stored result, without its counterexample. Raises TypeError if it has no known verdict."""
+        advice = [kind for kind in Advice if kind in row["advice"]]
+        result = cls(_to_verdict(row["valid"]), row["checker"], "", row["details"], advice=advice)
+        result.text, result.remedy, result.extent = row["text"], row["remedy"], row["extent"]
+        result.names_verdict = True
+        return result
+
+    def as_json(self) -> CheckerRow:
         """Return a dict of JSON values for results.json and ``--json``. Operations are dicts with their indexes."""
         counterexample = self.counterexample
         example = None
@@ -114,11 +159,32 @@ class Result:
             "valid": self.valid.value,
             "checker": self.checker,
             "sentence": self.sentence,
+            "text": self.text,
+            "remedy": self.remedy,
+            "extent": self.extent,
             "seconds": round(self.seconds, 6),
             "details": self.details,
             "advice": [kind.value for kind in self.advice],
             "counterexample": example,
         }
+
+
+def _get_sentence(result: Result) -> str:
+    body = _compose(result.text, result.remedy, result.extent)
+    return f"{result.valid.value}: {body}" if result.names_verdict else body
+
+
+def _set_sentence(result: Result, sentence: str) -> None:
+    """Take what a checker wrote. It may begin with the verdict, which is no part of ``text``."""
+    prefix = f"{_to_verdict(result.valid).value}: "
+    written = str(sentence or "")
+    result.names_verdict = written.startswith(prefix)
+    result.text = written.removeprefix(prefix)
+    result.remedy = result.extent = ""
+
+
+# Users' checkers pass ``sentence`` to the constructor and to ``dataclasses.replace``, so it is declared as a field.
+Result.sentence = property(_get_sentence, _set_sentence)  # type: ignore[assignment]
 
 
 def operation_as_json(operation: Operation) -> dict[str, Any]:

@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
 import numpy as np
 
-from raftmon.driver.checkers.base import Result
+from raftmon.driver.checkers.base import UNDERSTOOD, Result
 from raftmon.driver.histories.history import History
 
-UNDERSTOOD = "understood"
-"""Key in a result's details: the extent, as JSON. The message of such a result ends with the clause."""
-
-_ALL_JUDGED = re.compile(r" \(\d+ [a-z ]+ judged, \d+ indefinite, 0 [a-z ]*passed over\)$")
 _OK, _FAIL = 0, 1  # codes of Columns.outcome; all others are indefinite
 
 
@@ -49,12 +44,6 @@ def with_extent(result: Result, extent: Extent, what: str = "operations", passed
     """Add the counts of examined and skipped operations to a result. Raises TypeError if it is not a ``Result``."""
     if not isinstance(result, Result):  # from a user's checker
         raise TypeError(f"check returned {type(result).__name__} and no Result(valid, name, sentence)")
-    clause = extent.clause(what, passed)
-    result.sentence = f"{result.sentence} ({clause})" if result.sentence else clause
+    result.extent = extent.clause(what, passed)
     result.details[UNDERSTOOD] = extent._asdict()
     return result
-
-
-def judged_words(sentence: str) -> str:
-    """Return a checker's message without the clause, if nothing was skipped."""
-    return _ALL_JUDGED.sub("", sentence)

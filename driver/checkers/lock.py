@@ -122,7 +122,7 @@ class Lock:
                     "(--checker lock)"
                 )
             elif "overlap" in result.details["anomalies"]:
-                result.sentence += " (as a mutex; --checker semaphore:permits=N judges a semaphore)"
+                result.text += " (as a mutex; --checker semaphore:permits=N judges a semaphore)"
         return result
 
     def _check_as(

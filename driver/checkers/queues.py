@@ -216,14 +216,13 @@ class Queue(SearchWrapper):
         if result.valid is not Valid.NO:
             return result
         if self.order == "fifo":
-            result.sentence += " (as a FIFO queue: --checker queue:order=any judges it without regard to the order)"
+            result.text += " (as a FIFO queue: --checker queue:order=any judges it without regard to the order)"
         self._note_weaker_queues(result, history, expanded)
 
         open_drains = sum(operation.f == "drain" and operation.indefinite for operation in history.operations)
         if open_drains:
-            result.valid = Valid.UNKNOWN
-            result.sentence = (
-                f"unknown: {open_drains} drains never ended, and what they took is unknown. Without them it would be: "
+            result.retract(
+                f"{open_drains} drains never ended, and what they took is unknown. Without them it would be: "
                 f"{result.sentence}"
             )
         return result

@@ -127,7 +127,7 @@ class RegisterChecker(SearchingChecker):
 
         result = self._check(unversioned)
         result.details["versions"] = True
-        result.sentence += " (values judged; of versions only that each has one value)"
+        result.text += " (values judged; of versions only that each has one value)"
         return result
 
     def _check(self, history: History) -> Result:
@@ -173,7 +173,7 @@ class RegisterChecker(SearchingChecker):
             result.details |= details
             if result.valid is Valid.UNKNOWN:
                 reasons = " and ".join(dict.fromkeys(names.values()))
-                result.sentence += f" (keys with {reasons} had to be searched)"
+                result.text += f" (keys with {reasons} had to be searched)"
             if result.valid is not Valid.YES:
                 return result
 

@@ -17,12 +17,11 @@ import signal
 import sys
 import time
 import traceback
-from dataclasses import replace
 from typing import Protocol, runtime_checkable
 
 from raftmon.driver.checkers.advice import Advice
-from raftmon.driver.checkers.base import Checker, Result, Valid, stops_by_itself
-from raftmon.driver.checkers.coverage import UNDERSTOOD, extent_of, with_extent
+from raftmon.driver.checkers.base import UNDERSTOOD, Checker, Result, Valid, stops_by_itself
+from raftmon.driver.checkers.coverage import extent_of, with_extent
 from raftmon.driver.histories.history import History
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
 from raftmon.setup.process.limits import limit_memory
@@ -57,10 +56,9 @@ def check_safely(
     if UNDERSTOOD not in result.details:
         # The checker did not finish, so all operations count as skipped.
         with_extent(result, extent_of(history, functions=()))
-    word = result.valid.value
-    if result.checker != "availability" and not result.sentence.lower().startswith(word):  # availability has a label
-        result.sentence = f"{word}: {result.sentence}"
-    return replace(result, seconds=time.perf_counter() - start)
+    result.names_verdict = result.checker != "availability"  # which only measures
+    result.seconds = time.perf_counter() - start
+    return result
 
 
 def _check_within_limits(

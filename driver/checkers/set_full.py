@@ -62,7 +62,7 @@ class SetFull:
             unknown=next((reason_if_zero[name] for name, count in totals.items() if not count), None),
         )
         if result.valid is Valid.NO and findings.counts.keys() <= {"stale", "never-read"}:
-            result.sentence += " (where reads may be stale, as by default in Jepsen's set-full: --checker g-set)"
+            result.text += " (where reads may be stale, as by default in Jepsen's set-full: --checker g-set)"
         return result
 
 

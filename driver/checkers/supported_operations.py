@@ -20,8 +20,8 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from raftmon.driver.checkers.advice import SAID, Advice
-from raftmon.driver.checkers.base import BY_GRAVITY, ONLY_IF, Checker, Result, Valid, stops_by_itself
-from raftmon.driver.checkers.coverage import UNDERSTOOD, Extent, extent_of, judged_words, with_extent
+from raftmon.driver.checkers.base import BY_GRAVITY, ONLY_IF, UNDERSTOOD, Checker, Result, Valid, stops_by_itself
+from raftmon.driver.checkers.coverage import Extent, extent_of, with_extent
 from raftmon.driver.checkers.formatting import value_text
 from raftmon.driver.checkers.initial_values import check_with_initial_values
 from raftmon.driver.checkers.interpretations import other_interpretations
@@ -136,9 +136,8 @@ class Understanding:
         for reading in other_interpretations(history, result.counterexample, fields=try_fields):
             valid = check(history.with_operations(reading.operations)).valid
             if valid is Valid.YES or (valid is Valid.UNKNOWN and not reading.needs_proof):
-                result.valid = Valid.UNKNOWN
-                result.sentence = (
-                    f"unknown: {reading.doubt}, nothing is wrong. {SAID}{reading.advice}. Otherwise: {result.sentence}"
+                result.retract(
+                    f"{reading.doubt}, nothing is wrong. {SAID}{reading.advice}. Otherwise: {result.sentence}"
                 )
                 result.advice = [Advice.IN_SENTENCE]
                 return
@@ -148,7 +147,7 @@ class Understanding:
         if doubt:
             result.details[ONLY_IF] = doubt
             result.advice.append(Advice.GIVE_INITIAL)
-            result.sentence += "" if self.guessed else f". But {doubt}"
+            result.text += "" if self.guessed else f". But {doubt}"
         if self.guessed:
             self._retract_guess(result, history)
 
@@ -162,13 +161,12 @@ class Understanding:
             if lenient_result.valid is Valid.YES and not lenient_result.details[UNDERSTOOD]["passed_over"]:
                 result.advice = [Advice.STATE_PROMISE]
                 result.details[ONLY_IF] = (
-                    f"{self.lenient.name} finds it in order ({judged_words(lenient_result.sentence)}); "
+                    f"{self.lenient.name} finds it in order ({lenient_result.finding}); "
                     "if more is promised name "
                     f"the checker (--checker {self.name})"
                 )
         if ONLY_IF in result.details:
-            result.valid = Valid.UNKNOWN
-            result.sentence = f"unknown: {result.details[ONLY_IF]}. Otherwise: {result.sentence}"
+            result.retract(f"{result.details[ONLY_IF]}. Otherwise: {result.sentence}")
 
     def _make_trial(self, started: float) -> Callable[[History], Result]:
         """Return a function that checks another interpretation, in about twice the time of the first check."""
@@ -209,13 +207,12 @@ class Understanding:
 
         message = f"passed over: {'; '.join(clauses)}"
         if result.valid is Valid.NO and unknown_functions.keys() <= READ_ONLY and only_reads:
-            result.sentence += f" ({message})"
+            result.text += f" ({message})"
             return
         rest = f"; of the rest: {result.sentence}" if result.sentence else ""
         if result.valid is Valid.NO:
             rest = f"; they may have written what was read. Without them it would be: {result.sentence}"
-        result.valid = Valid.UNKNOWN
-        result.sentence = f"unknown: {message}{rest}"
+        result.retract(message + rest)
 
     def _restrict(self, history: History, supported: set[str]) -> tuple[History, Counter[str], bool]:
         """Return the history that the checker gets: its operations, under its own names, with values that it can read.
@@ -322,11 +319,9 @@ class PerKey:
         extents = [
             Extent(**extent) for result in results.values() if (extent := result.details.get(UNDERSTOOD)) is not None
         ]
-        sentence = worst.sentence
-        if UNDERSTOOD in worst.details:
-            sentence = sentence.removesuffix(f" ({Extent(**worst.details[UNDERSTOOD]).clause()})")
-        sentence = f"{alike} of {len(results)} keys {worst.valid.value}; key {value_text(key)}: {sentence}"
+        sentence = f"{alike} of {len(results)} keys {worst.valid.value}; key {value_text(key)}: {worst.text}"
         details = {**worst.details, "keys": {value_text(key): result.valid.value for key, result in results.items()}}
         result = Result(worst.valid, self.name, sentence, details, worst.counterexample, advice=worst.advice)
+        result.remedy = worst.remedy
         totals = [sum(counts) for counts in zip(*extents, strict=True)]
         return with_extent(result, Extent(*totals)) if extents else result

@@ -20,13 +20,12 @@ from raftmon.driver.analysis.diagnosis.explain import Explanation
 from raftmon.driver.analysis.report.report import outage_sentences
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.verdict import explain_run
-from raftmon.driver.checkers.coverage import judged_words
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, print_json
 from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome
 from raftmon.driver.scenarios.runner import read_call_results
 from raftmon.driver.storage.index import attempt_words
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, find_run
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.setup.errors import InputError
 
 _NOTHING = "nothing to explain: no checker says invalid"
@@ -48,7 +47,7 @@ def main(arguments: argparse.Namespace) -> int:
     if folder.config.get("attached"):
         raise InputError(f"{folder.path} has Raft messages and no clients: use raftmon check or raftmon timeline")
 
-    results = folder.read(RESULTS)
+    results = folder.results()
     scenario = results.get("scenario")
     explanations: list[Explanation] = []
     try:
@@ -57,7 +56,7 @@ def main(arguments: argparse.Namespace) -> int:
         if not scenario:  # only a scenario may lack a history
             raise
 
-    has_shown_bug = (scenario or {}).get("outcome") == "shown"
+    has_shown_bug = scenario is not None and scenario.get("outcome") == "shown"
     status = 1 if explanations or has_shown_bug else 0
     if arguments.json:
         print_json([explanation.to_json() for explanation in explanations])
@@ -116,5 +115,5 @@ def _make_panel(explanation: Explanation, width: int) -> Panel:
     cause = [Text(f"blame: {explanation.blame}", style="bold")]
     if explanation.known:
         cause.append(Text(explanation.known))
-    body = Group(Text(judged_words(explanation.anomaly)), *cause, Text(), table)
+    body = Group(Text(f"invalid: {explanation.finding}"), *cause, Text(), table)
     return Panel(body, title=Text(explanation.checker), title_align="left")

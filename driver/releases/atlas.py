@@ -20,7 +20,7 @@ from raftmon.driver.releases.documented import find_promise
 from raftmon.driver.releases.tables import BAD, GOOD, OPEN, AtlasCell, AtlasRow, AtlasTable, in_order
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.runner import to_reproduce
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.campaign import Workers, workers
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.driver.trials.sweep import open_sweep
@@ -152,8 +152,8 @@ def _make_fault_cell(
     worst = next((verdict for verdict in ("invalid", "unknown", "error") if verdict in verdicts), "valid")
     worst_run = runs[verdicts.index(worst)]
 
-    results = RunFolder(Path(worst_run["path"])).load(RESULTS) if worst_run["path"] else None
-    checkers: Mapping[str, Any] = (results or {}).get("checkers") or {}
+    results = RunFolder(Path(worst_run["path"])).results() if worst_run["path"] else None
+    checkers: Mapping[str, Any] = results.get("checkers", {}) if results else {}
     availability = (checkers.get("availability") or {}).get("details") or {}
     sentences = filter(None, (worst_run["sentence"], availability.get("sentence")))
     why = " ".join(sentence.removesuffix(".") + "." for sentence in sentences)

@@ -17,6 +17,7 @@ from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, Play
 from raftmon.driver.scenarios.scenario import CouldNotSetUp
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.storage.stored_results import ExplanationRow
 from raftmon.setup.binaries.servers import ServerMissing
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
@@ -133,7 +134,7 @@ class ScenarioExecution:
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:
         """Add the explanations of a reproduced bug to ``result``, save ``results.json``, and clean up the folder."""
-        explanations: list[dict[str, Any]] = []
+        explanations: list[ExplanationRow] = []
         if result["outcome"] == AttemptOutcome.SHOWN:
             with contextlib.suppress(RaftmonError):  # its anomalies may be neither in the history nor on the wire
                 explanations = [explanation.to_json() for explanation in explain_run(folder)]

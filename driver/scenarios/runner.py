@@ -16,7 +16,7 @@ from raftmon.adapters.registry import with_servers
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentSettings
 from raftmon.driver.scenarios.scenario import Scenario
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, list_runs
+from raftmon.driver.storage.run_folder import CONFIG, list_runs
 from raftmon.driver.trials.repeats import Policy, Repeats
 from raftmon.driver.trials.scheduling import side_by_side
 from raftmon.driver.trials.worker_process import TookTooLong, kept
@@ -230,8 +230,8 @@ def _read_attempts(store: Path) -> Iterator[tuple[dict[str, Any], AttemptResult]
     """Yield the configuration and the result of every attempt in a store, oldest first, with present scenario names."""
     known = by_any_name()
     for folder in list_runs(store):
-        attempt = (folder.load(RESULTS) or {}).get("scenario")
-        if isinstance(attempt, dict):
+        attempt = folder.results().get("scenario")
+        if attempt is not None:
             config = folder.load(CONFIG) or {}
             # The scenario may have been renamed since the attempt was stored.
             name = str(config.get("scenario"))

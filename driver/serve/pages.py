@@ -16,6 +16,7 @@ from raftmon.driver.analysis.report.templates import render
 from raftmon.driver.escaping import is_web_address
 from raftmon.driver.serve.query import Campaign, QueryResult, Trial
 from raftmon.driver.storage.index import attempt_words, verdict_of
+from raftmon.driver.storage.stored_results import StoredResults
 
 _WIDTH = 900
 _HEIGHT = 260
@@ -125,7 +126,7 @@ def runs_page(runs: Sequence[Mapping[str, Any]], where: str, error: str | None, 
 
 def run_page(
     name: str,
-    results: Mapping[str, Any],
+    results: StoredResults,
     command: str,
     files: Sequence[tuple[str, int]],
     sql: str,
@@ -136,9 +137,9 @@ def run_page(
     """Return the page of a run. ``files`` are (path, size), and ``answer`` is the result of ``sql``, or an error."""
     scenario = results.get("scenario")
     sources = []
-    sentences = results.get("sentences") or [results.get("error")]
+    sentences = results.get("sentences") or [results.get("error") or ""]
     sentences = [*(results.get("interventions") or ()), *sentences, *(results.get("warnings") or ())]
-    if isinstance(scenario, Mapping):  # an attempt of raftmon reproduce
+    if scenario is not None:  # an attempt of raftmon reproduce
         sentences = attempt_words(scenario)
         sources = [source for source in scenario.get("sources") or () if is_web_address(source)]
     return render(

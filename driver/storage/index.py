@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 from raftmon.driver.storage.run_folder import CONFIG, LIVE, RESULTS, RunFolder, list_runs
+from raftmon.driver.storage.stored_results import ScenarioRow, StoredResults
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.setup.binaries.servers import spec_of
 from raftmon.setup.errors import InputError
@@ -145,7 +145,7 @@ def _read_row(run: RunFolder) -> dict[str, Any]:
         verdict = _NEWER
         notify_once(str(error))
 
-    results = None if (run.path / RESULTS).is_symlink() else run.load(RESULTS)
+    results = StoredResults() if (run.path / RESULTS).is_symlink() else run.results()
     values = {
         **{name: config.get(name) for name in ("system", "workload", "seed", "nodes")},
         "server": spec_of(server) if isinstance(server, str) else None,
@@ -165,7 +165,7 @@ LIKE = {"shown": "invalid", "not shown": "valid", "not set up": "unknown"}
 """The verdict that an attempt at a scenario looks like."""
 
 
-def attempt_words(scenario: Mapping[str, Any]) -> list[str]:
+def attempt_words(scenario: ScenarioRow) -> list[str]:
     """Return the result of an attempt at a scenario (``scenario`` of results.json) in sentences."""
     sentences = [scenario.get("title"), f"{scenario.get('outcome')}: {scenario.get('sentence') or 'nothing was seen'}"]
     sentences += [f"needs: {scenario['needs']}"] if scenario.get("needs") else []
@@ -173,12 +173,7 @@ def attempt_words(scenario: Mapping[str, Any]) -> list[str]:
     return [str(sentence) for sentence in sentences if sentence]
 
 
-def verdict_of(results: Any) -> str:
-    """Return the verdict in the content of results.json, as described at FIELDS."""
-    if not isinstance(results, dict):
-        return "none"
-    scenario = results.get("scenario")
-    verdict = scenario.get("outcome") if isinstance(scenario, dict) else results.get("valid")
-    if verdict == _NOT_SET_UP:
-        return "not set up"
-    return verdict if isinstance(verdict, str) else "none"
+def verdict_of(results: StoredResults) -> str:
+    """Return the verdict of a run, as described at FIELDS."""
+    verdict = results["scenario"].get("outcome") if "scenario" in results else results.get("valid")
+    return "not set up" if verdict == _NOT_SET_UP else verdict or "none"

@@ -24,6 +24,8 @@ from typing import Any
 import orjson
 import psutil
 
+from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, own_to_caller
 from raftmon.setup.util.format_versions import is_run_config, run_config
@@ -269,6 +271,10 @@ class RunFolder:
         value = self.load(name)
         return value if isinstance(value, dict) else {}
 
+    def results(self) -> StoredResults:
+        """Return the content of ``results.json`` as today's records. Empty if the file is missing or incomplete."""
+        return upgrade_results(self.read(RESULTS))
+
     @property
     def config(self) -> dict[str, Any]:
         """The recorded configuration of the run (``RunConfig.to_json``), empty if there is none."""
@@ -280,8 +286,8 @@ class RunFolder:
 
         ``raftmon run`` records this time. In a test, or an attempt at a scenario, it is that of the first call.
         """
-        recorded_ns = self.read(RESULTS).get("began_ns")
-        if isinstance(recorded_ns, int):
+        recorded_ns = self.results().get("began_ns")
+        if recorded_ns is not None:
             return recorded_ns
         for event in json_lines(self.events):
             if event.get("event") == "workload began" and isinstance(event.get("begin_ns"), int):

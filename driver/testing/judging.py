@@ -13,7 +13,6 @@ from typing import Any
 
 from raftmon.adapters.hooks import CRASH
 from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
-from raftmon.driver.analysis.diagnosis.explain import blames_rule_only
 from raftmon.driver.analysis.results.experiment import check_experiment
 from raftmon.driver.analysis.results.recovery import LAST_READS_NAME
 from raftmon.driver.analysis.results.results import Results, RunFacts
@@ -22,8 +21,7 @@ from raftmon.driver.analysis.results.verdict import add_application_verdict, jud
 from raftmon.driver.analysis.results.wire import Invariants
 from raftmon.driver.checkers.advice import SAID
 from raftmon.driver.checkers.availability.checker import Availability
-from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, BY_GRAVITY, HOLDERS_NAME, Valid
-from raftmon.driver.checkers.coverage import judged_words
+from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, BY_GRAVITY, HOLDERS_NAME, Result, Valid
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import Wire, same_text, written_value
@@ -171,17 +169,16 @@ def describe_verdict(results: Results) -> str:
 
     lines = []
     for result in decisive:
-        sentence = judged_words(result["sentence"])
-        if result["checker"] == RECOVERY:
-            sentence = sentence.partition(f". {SAID}")[0]  # its advice is an option of ``raftmon run``
-        lines.append(sentence)
+        # The remedy for a node that did not recover is an option of ``raftmon run``.
+        finding = result["text"] if result["checker"] == RECOVERY else Result.from_json(result).finding
+        lines.append(f"{result['valid']}: {finding}")
         if result["checker"] == Invariants.name:
             for violation in result["details"].get("violations", ())[:1]:
                 lines += [f"{sent['sentence']} [packet {sent['first_packet']}]" for sent in violation["witnesses"]]
     if results.valid is Valid.UNKNOWN:
         lines += [f"unknown: {reason}" for reason in results.reasons]
 
-    causes = [explanation["blame"] for explanation in results.explanations if not blames_rule_only(explanation)]
+    causes = [explanation["blame"] for explanation in results.explanations if not explanation["rule_only"]]
     causes += results.facts.deaths
     lines += [f"cause: {cause}" for cause in dict.fromkeys(causes)]
     return "\n".join(lines)

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.storage.run_folder import RESULTS, json_object
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import Summary
 
@@ -83,7 +83,7 @@ def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterat
 def _suggest_command(summary: Summary) -> str:
     if summary.ending in (Ending.ERROR, Ending.BAD_INPUT):
         return f"the run is kept in {summary.run}"
-    has_explanation = json_object(Path(summary.run) / RESULTS).get("explanations")
+    has_explanation = RunFolder(Path(summary.run)).results().get("explanations")
     command = "explain" if has_explanation else "timeline"
     return f"next: raftmon {command} {shlex.quote(summary.run)}"
 

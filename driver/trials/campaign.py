@@ -18,7 +18,7 @@ from typing import Any
 import psutil
 
 from raftmon.driver.analysis.exports.archive import pack, unpack
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.dask_client import connect_dask
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.pool import WorkerPool
@@ -143,7 +143,7 @@ class DaskWorkers:
         if not packed.archive:
             return packed.row
         folder = _unpack_run(packed.archive, store)
-        return replace(packed.row, path=str(folder.path), results=folder.load(RESULTS))
+        return replace(packed.row, path=str(folder.path), results=folder.results() or None)
 
     def close(self) -> None:
         """End the runs that are left, disconnect from the scheduler, and end the local workers."""

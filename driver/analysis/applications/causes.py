@@ -44,7 +44,7 @@ def _explain_failure(folder: Path, result: Result, zero_ns: int) -> Explanation:
         f"its output is in clients/{first.instance}/stdout.log of the run's folder"
     )
     clients = tuple(f"{failure.instance} {failure.text}" for failure in failures)
-    return Explanation(result.checker, result.sentence, blame, clients, (), ())
+    return Explanation(result.checker, result.sentence, blame, clients, (), (), finding=result.finding)
 
 
 def _explain_conflict(folder: Path, result: Result, zero_ns: int) -> Explanation:
@@ -65,7 +65,9 @@ def _explain_conflict(folder: Path, result: Result, zero_ns: int) -> Explanation
         for lease in read_leases(folder)
         if lease.stop_ns is not None and lease.start_ns <= stale.start_ns <= lease.stop_ns <= successor.start_ns
     )
-    return Explanation(result.checker, result.sentence, blame, clients, wire[:_SHOWN_LEASES], ())
+    return Explanation(
+        result.checker, result.sentence, blame, clients, wire[:_SHOWN_LEASES], (), finding=result.finding
+    )
 
 
 def _advise(conflict: HolderConflict) -> str:

@@ -24,7 +24,7 @@ def check_applications(folder: Path) -> list[Result]:
 
     exits = check_exits(events)
     if exits.valid is Valid.YES:
-        exits.sentence += "; it reported no holder, so its locks and elections were not checked"
+        exits.text += "; it reported no holder, so its locks and elections were not checked"
     return [exits]
 
 

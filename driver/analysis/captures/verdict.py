@@ -102,7 +102,7 @@ def count_uncertain(results: Sequence[Result], observed: Observed) -> None:
     if results:
         result = results[-1]
         result.details |= {"unknown_effects": dict(observed.not_understood), "excused": observed.excuses.excused}
-        result.sentence = "; ".join([result.sentence, *describe_uncertain(observed)])
+        result.text = "; ".join([result.text, *describe_uncertain(observed)])
 
 
 def _describe_nothing_checked(traffic: Traffic) -> str:
@@ -165,15 +165,15 @@ def _check_registers(history: History, others: set[str], check: Check, *, closed
     why = "clients outside the capture may have caused it (--closed: there are none that write)"
     if not complete:
         why = "the missing part of the capture may explain it"
-    result.valid, result.sentence = Valid.UNKNOWN, f"unknown: {why}: {result.sentence.removeprefix('invalid: ')}"
+    result.valid = Valid.UNKNOWN
+    result.text = f"{why}: {result.text}"
     return result
 
 
 def _unless(result: Result, condition: str) -> Result:
-    """Insert "; unless CONDITION" into the sentence of an *invalid* result, before its final parentheses."""
+    """Add "; unless CONDITION" to the text of an *invalid* result."""
     if result.valid is Valid.NO:
-        finding, bracket, extent = result.sentence.rpartition(" (")
-        result.sentence = f"{finding}; unless {condition}{bracket}{extent}"
+        result.text += f"; unless {condition}"
     return result
 
 

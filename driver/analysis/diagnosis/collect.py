@@ -32,6 +32,7 @@ from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation
+from raftmon.driver.storage.older_runs import read_lost_data, read_sender_and_term
 from raftmon.driver.storage.run_folder import NODE_ENDS
 from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
 from raftmon.monitor.raft.database.query import list_violations_by_time, read_meta
@@ -45,7 +46,6 @@ _MOST_READ = 2000
 _APPLY_NS = 50_000_000  # a node may answer its client this long before it answers the append
 _STORES_DIFFER = ("hash-differs", "revision-differs")  # the other anomalies of stores concern a single node
 _SENT_BY_LEADER = "kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap')"
-_POWER_CUT = re.compile(r"(?:^|[:;] )(n\d+|[A-Za-z][\w.-]*) lost (?!nothing)(.+?)(?=; |$)")
 _OF_KEY = """(e.key IN (SELECT value FROM json_each(?4))
     OR (e.key IS NULL AND e.value IS NOT NULL AND instr(e.value, CAST(?3 AS BLOB))))"""
 _ROWS = f"""
@@ -150,7 +150,7 @@ def _name_anomalies(result: Result) -> frozenset[str]:
 
 def _read_witnesses(rows: Iterable[Mapping[str, Any]]) -> tuple[ViolatingMessage, ...]:
     return tuple(
-        ViolatingMessage(row["time_ns"], row["first_packet"], row["sentence"], row.get("source"), row.get("term", 0))
+        ViolatingMessage(row["time_ns"], row["first_packet"], row["sentence"], *read_sender_and_term(row))
         for row in rows
     )
 
@@ -495,20 +495,11 @@ def _find_restarts(events: Iterable[Mapping[str, Any]], group: RecordedGroup | N
         if name in NODE_ENDS:
             down_since_ns.setdefault(node, int(event["time_ns"]))
         elif name == "fault started":
-            lost_data.update(_read_lost_data(event))
+            lost_data.update(read_lost_data(event))
         elif name == "node started" and node in down_since_ns:
             span = down_since_ns.pop(node), int(event["time_ns"])
             log_and_term = {} if group is None else group.around(node, *span)
             yield NodeRestart(node, *span, lost=lost_data.pop(node, None), **log_and_term)
-
-
-def _read_lost_data(event: Mapping[str, Any]) -> dict[str, str]:
-    """Return what the fault of an event ``fault started`` removed from each node's disk."""
-    if "lost_data" in event:
-        return dict(event["lost_data"])
-    # Older runs have only the fault's sentence.
-    effect = str(event.get("effect", ""))
-    return dict(_POWER_CUT.findall(effect)) if "power cut" in effect else {}
 
 
 def _describe_last_reads(of_key: Iterable[Operation]) -> dict[str, str]:

@@ -13,6 +13,7 @@ from itertools import chain
 from typing import Any, NamedTuple
 
 from raftmon.driver.histories.operation import NEVER, Operation
+from raftmon.driver.storage.older_runs import read_offender
 from raftmon.driver.storage.run_folder import NODE_ENDS
 
 _INTERVAL_NS = 1_000_000_000
@@ -261,7 +262,7 @@ class IgnoredCondition(NamedTuple):
 
 
 class ViolatingMessage(NamedTuple):
-    """A recorded message of a counterexample. Older recordings have ``source`` and ``term`` only in the sentence."""
+    """A recorded message of a counterexample."""
 
     time_ns: int
     packet: int
@@ -274,8 +275,7 @@ def find_offender(messages: Sequence[ViolatingMessage], sentence: str) -> str:
     """Return the node that a violation is about. It sent the last of the violation's messages."""
     if messages and messages[-1].source is not None:
         return messages[-1].source
-    # Older recordings lack the source. Their sentence about the violation begins with the node.
-    return sentence.partition(" ")[0].removesuffix("'s")
+    return read_offender(sentence)
 
 
 @dataclass(frozen=True, slots=True)

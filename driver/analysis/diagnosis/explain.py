@@ -9,10 +9,10 @@ from __future__ import annotations
 import contextlib
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import orjson
 
@@ -34,6 +34,7 @@ from raftmon.driver.checkers.wire.checker import Wire, written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.storage.run_folder import json_lines, json_object
+from raftmon.driver.storage.stored_results import ExplanationRow
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import InputError
 
@@ -81,20 +82,6 @@ def blame(evidence: Evidence) -> str:
     read = f"the {evidence.read:,} Raft messages of this run carry no entries"
     why = read if evidence.read else "no Raft message of this run was decoded"
     return f"cause unknown: {why}{_describe_user_rules(evidence)}"
-
-
-def blames_rule_only(explanation: Mapping[str, Any]) -> bool:
-    """Return ``Explanation.rule_only`` of a stored explanation. Older runs have only the sentence."""
-    if "rule_only" in explanation:
-        return bool(explanation["rule_only"])
-    return str(explanation["blame"]).startswith("a server broke a rule of Raft")
-
-
-def read_violating_messages(explanation: Mapping[str, Any]) -> list[str]:
-    """Return ``Explanation.messages`` of a stored explanation. Older runs have them only among other lines."""
-    if "messages" in explanation:
-        return list(explanation["messages"])
-    return [line for line in explanation["wire"] if line.startswith("Msg")]
 
 
 def _describe_earlier_violation(evidence: Evidence) -> str:
@@ -508,6 +495,7 @@ class Explanation:
     kept over a restart. ``known`` names a known bug that has the ``symptoms``.
 
     ``rule_only`` is whether ``blame`` only repeats the broken rule of Raft. ``messages`` are those that broke it.
+    ``anomaly`` is the sentence of the result of ``checker``, and ``finding`` its short form (``Result.finding``).
     """
 
     checker: str
@@ -520,10 +508,11 @@ class Explanation:
     rule_only: bool = False
     messages: tuple[str, ...] = ()
     symptoms: Symptoms | None = None
+    finding: str = ""
 
-    def to_json(self) -> dict[str, Any]:
+    def to_json(self) -> ExplanationRow:
         """Return plain values."""
-        return {name: value for name, value in asdict(self).items() if name != "symptoms"}
+        return cast(ExplanationRow, {name: value for name, value in asdict(self).items() if name != "symptoms"})
 
 
 def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Explanation:
@@ -617,10 +606,11 @@ def explain_results(
                 together = find_leader_overlaps(wire, events)
                 ruled = _describe_rule_hits(json_object(folder / "monitor.json"))
                 evidence = collect(result, history, wire, events, stores, zero_ns, together, ruled)
-                explanations.append(explain(evidence, config if isinstance(config, dict) else {}))
+                explanation = explain(evidence, config if isinstance(config, dict) else {})
             except Exception as error:
                 why = f"cause unknown: the evidence could not be read ({type(error).__name__}: {error})"
-                explanations.append(Explanation(result.checker, result.sentence, why, (), (), ()))
+                explanation = Explanation(result.checker, result.sentence, why, (), (), ())
+            explanations.append(replace(explanation, finding=result.finding))
     return explanations
 
 

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import re
 import sqlite3
 from collections.abc import Sequence
 
 from raftmon.driver.analysis.diagnosis.evidence import ViolatingMessage
 
-_WITNESS = re.compile(r"Msg\w+ (\S+)->\S+ term (\d+)")
 _SENT_BY_LEADER = "kind IN ('MsgApp', 'MsgHeartbeat')"
 
 
 def find_origin(wire: sqlite3.Connection, rule: str | None, witnesses: Sequence[ViolatingMessage]) -> str:
     """Return a sentence about what led to a violation. Empty if the messages do not show that."""
-    senders = list(filter(None, map(_sender_and_term, witnesses)))
+    senders = [(witness.source, witness.term) for witness in witnesses if witness.source is not None]
     if (
         not senders or _select_number(wire, "count(DISTINCT grp)", condition="1") > 1
     ):  # the queries assume one Raft group
@@ -31,13 +29,6 @@ def find_origin(wire: sqlite3.Connection, rule: str | None, witnesses: Sequence[
         sentences = (_describe_deposed_leader(wire, sender, term, last_ns) for sender, _ in senders)
         return next(filter(None, sentences), "")
     return ""
-
-
-def _sender_and_term(witness: ViolatingMessage) -> tuple[str, int] | None:
-    if witness.source is not None:
-        return witness.source, witness.term
-    match = _WITNESS.match(witness.sentence)  # an older recording
-    return (match[1], int(match[2])) if match else None
 
 
 def _select_number(wire: sqlite3.Connection, column: str, condition: str, *values: object) -> int:

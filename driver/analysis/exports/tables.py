@@ -21,7 +21,7 @@ from raftmon.driver.checkers.availability.rule_windows import by_one_clock
 from raftmon.driver.histories.history import NEVER, OUTCOMES
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.atomic_write import written_whole
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, find_run, json_objects
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run, json_objects
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import InputError, RaftmonError
 
@@ -121,11 +121,11 @@ class RunRows:
 
     def faults(self) -> Iterator[tuple[int, dict[str, Any], int]]:
         """Yield (number from 1, row of results.json, end in ns) for each started fault. The run's end ends all."""
-        results = by_one_clock(self.folder.read(RESULTS))
+        results = by_one_clock(self.folder.results())
         for number, fault in enumerate(results.get("faults") or [], 1):
-            if isinstance(fault, dict) and isinstance(fault.get("start_ns"), int):
-                end_ns = fault.get("stop_ns") or results.get("ended_ns") or fault["start_ns"]
-                yield number, fault, end_ns
+            if (start_ns := fault.get("start_ns")) is not None:
+                end_ns = fault.get("stop_ns") or results.get("ended_ns") or start_ns
+                yield number, dict(fault), end_ns
 
 
 def text_of(value: Any) -> str | None:
@@ -226,7 +226,7 @@ class LoadedRun:
     @property
     def results(self) -> dict[str, Any]:
         """The content of results.json."""
-        return self.rows.folder.read(RESULTS)
+        return dict(self.rows.folder.results())
 
     @property
     def config(self) -> dict[str, Any]:

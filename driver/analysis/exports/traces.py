@@ -21,7 +21,6 @@ import orjson
 
 from raftmon.driver.analysis.exports.tables import RunRows
 from raftmon.driver.storage.atomic_write import written_whole
-from raftmon.driver.storage.run_folder import RESULTS
 
 CLIENTS = 1
 NODES = 2
@@ -215,7 +214,7 @@ def otlp(rows: RunRows) -> dict[str, Any]:
     resource = {
         "service.name": f"raftmon {config.get('system', '')}".strip(),
         "raftmon.run": str(rows.folder.path),
-        "raftmon.verdict": str(rows.folder.read(RESULTS).get("valid", "unknown")),
+        "raftmon.verdict": str(rows.folder.results().get("valid", "unknown")),
     }
     return {
         "resourceSpans": [
@@ -233,7 +232,7 @@ def _spans(rows: RunRows) -> Iterator[dict[str, Any]]:
     root = _make_span_id(trace, "run")
     wall_ns = rows.wall_ns
     began_ns = rows.folder.zero_ns()
-    ended_ns = rows.folder.read(RESULTS).get("ended_ns") or began_ns
+    ended_ns = rows.folder.results().get("ended_ns") or began_ns
     wall_end_ns = wall_ns + ended_ns - began_ns
     yield _span(
         trace, root, parent="", name="run", kind=_INTERNAL, start_ns=wall_ns, stop_ns=wall_end_ns, attributes={}

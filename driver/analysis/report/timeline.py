@@ -25,6 +25,7 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.readers.jsonl import read_jsonl
 from raftmon.driver.histories.readers.pairing import pair
 from raftmon.driver.storage.run_folder import NODE_ENDS, RunFolder, json_object, json_objects
+from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.raft.database.query import busiest_group
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import RaftmonError
@@ -242,7 +243,7 @@ _TYPE_ERRORS = (TypeError, ValueError, KeyError, AttributeError)
 """What values of another type raise."""
 
 
-def build_story(folder: Path, results: dict[str, Any], *, live: bool = False) -> dict[str, Any]:
+def build_story(folder: Path, results: StoredResults, *, live: bool = False) -> dict[str, Any]:
     """Return the data of the time axis. ``results`` is the content of results.json, empty during a run.
 
     If the run is ``live``, only its newest operations and messages are read, so that it takes a bounded time. Results
@@ -254,7 +255,7 @@ def build_story(folder: Path, results: dict[str, Any], *, live: bool = False) ->
         return _assemble_story(folder, {}, live=live)
 
 
-def _assemble_story(folder: Path, results: dict[str, Any], *, live: bool) -> dict[str, Any]:
+def _assemble_story(folder: Path, results: StoredResults, *, live: bool) -> dict[str, Any]:
     """Read the run's history, events and messages, and combine them into the data of the report's time axis."""
     results = by_one_clock(results)
     began_ns = results.get("began_ns")
@@ -297,7 +298,7 @@ def _assemble_story(folder: Path, results: dict[str, Any], *, live: bool) -> dic
 
 
 def _collect_faults(
-    folder: Path, results: dict[str, Any], events: list[dict[str, Any]], began_ns: int
+    folder: Path, results: StoredResults, events: list[dict[str, Any]], began_ns: int
 ) -> list[dict[str, Any]]:
     """Return a bar for each fault in the results or the events, and for each rule that was active for a time."""
     faults = _build_fault_bars(results.get("faults") or (), began_ns)
@@ -365,9 +366,8 @@ def _build_fault_bars(rows: Iterable[Mapping[str, Any]], began_ns: int) -> list[
     faults = []
     for fault in rows:
         if fault.get("start_ns") is not None:
-            receipt = fault.get("receipt") or ""
-            if isinstance(receipt, dict):  # a text in the first releases
-                receipt = ": ".join(receipt[name] for name in ("verdict", "sentence") if receipt.get(name))
+            shown = fault.get("receipt") or {}
+            receipt = ": ".join(shown[name] for name in ("verdict", "sentence") if shown.get(name))
             start, stop = (_to_seconds(fault.get(name), began_ns) for name in ("start_ns", "stop_ns"))
             did = fault.get("did") or fault.get("error") or ""
             faults.append({"name": fault["name"], "start": start, "stop": stop, "did": did, "receipt": receipt})
@@ -407,7 +407,7 @@ def events_of(lines: Iterable[bytes], began_ns: int) -> Iterator[dict[str, Any]]
         yield row
 
 
-def _find_anomalous_indexes(results: dict[str, Any]) -> set[int]:
+def _find_anomalous_indexes(results: StoredResults) -> set[int]:
     """Return the indexes of the operations in checkers' counterexamples."""
     indexes = set()
     for result in (results.get("checkers") or {}).values():

@@ -15,10 +15,12 @@ from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.run_folder import RunFolder, json_object
+from raftmon.driver.storage.stored_results import NoteRow
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 from raftmon.monitor.packets.tls_share import ENCRYPTED
 
 MONITOR_CONFIG = "monitor-config.json"
+_NO_HISTORY = "what clients saw was not checked"
 
 
 def is_attached_recording(path: Path) -> bool:
@@ -42,7 +44,8 @@ def judge_recording(folder: RunFolder) -> Results:
     return Results(
         valid=combine(results),
         facts=RunFacts(began_ns=config.get("monotonic_ns")),
-        sentences=[*(result.sentence for result in results), "what clients saw was not checked"],
+        sentences=[*(result.sentence for result in results), _NO_HISTORY],
+        notes=[NoteRow(topic="history", text=_NO_HISTORY)],
         checkers={result.checker: result.as_json() for result in results},
         monitor=counters or None,
         config={

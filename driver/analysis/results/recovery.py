@@ -18,13 +18,12 @@ from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.diagnosis.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_node_acts
-from raftmon.driver.checkers.advice import read_advice
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import OUTCOMES, History
 from raftmon.driver.histories.operation import LAST_READS, Outcome
 from raftmon.driver.histories.outages import find_answered
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 
 __all__ = ["ABOUT_NODES", "exceeds_promises", "kept_of_nodes", "recovery_result"]
@@ -97,13 +96,9 @@ def kept_of_nodes(folder: RunFolder) -> list[Result]:
 
 def read_kept_results(folder: RunFolder, names: Sequence[str]) -> list[Result]:
     """Return those of the named results that results.json has."""
-    with contextlib.suppress(KeyError, TypeError, AttributeError):  # a damaged file says nothing
-        kept = folder.read(RESULTS).get("checkers") or {}
-        rows = [kept[name] for name in names if name in kept]
-        return [
-            Result(row["valid"], row["checker"], row["sentence"], row.get("details") or {}, advice=read_advice(row))
-            for row in rows
-        ]
+    kept = folder.results().get("checkers", {})
+    with contextlib.suppress(TypeError):  # a damaged file says nothing
+        return [Result.from_json(kept[name]) for name in names if name in kept]
     return []
 
 
@@ -254,7 +249,7 @@ def _is_silent_since_heal(history: History, faults: Sequence[Mapping[str, Any]])
 
 def kept_last_reads(folder: RunFolder, history: History) -> list[Result]:
     """Return ``last_reads_result`` for a run that is checked again. Empty if its results.json lacks the facts."""
-    if "final_reads" not in (saved := folder.read(RESULTS)):
+    if "final_reads" not in (saved := folder.results()):
         return []
     try:
         facts = RunFacts.from_json(saved)

@@ -7,6 +7,8 @@ from dataclasses import MISSING, dataclass, field, fields
 from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.base import Valid
+from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.stored_results import CheckerRow, ExplanationRow, NoteRow
 
 
 class LeaderAt(NamedTuple):
@@ -93,6 +95,7 @@ class Results:
     """The results of a run.
 
     - ``sentences`` state the verdict, and ``reasons`` why it is *unknown*, or other problems.
+    - ``notes`` are those of the sentences that no checker wrote: limits of what was checked.
     - ``checkers`` has ``Result.as_json`` by name. For ``operations`` and ``outages`` see ``statistics``.
     - ``monitor`` is the content of ``monitor.json``, or None. ``config`` is ``RunConfig.to_json``.
     - ``explanations`` has ``Explanation.to_json`` of each anomaly (raftmon.driver.analysis.diagnosis.explain).
@@ -109,19 +112,24 @@ class Results:
     facts: RunFacts
     sentences: list[str] = field(default_factory=list)
     reasons: list[str] = field(default_factory=list)
-    checkers: dict[str, dict[str, Any]] = field(default_factory=dict)
+    checkers: dict[str, CheckerRow] = field(default_factory=dict)
     operations: dict[str, dict[str, Any]] = field(default_factory=dict)
     outages: list[dict[str, Any]] = field(default_factory=list)
     monitor: dict[str, Any] | None = None
     config: dict[str, Any] = field(default_factory=dict)
     error: str | None = None
-    explanations: list[dict[str, Any]] = field(default_factory=list)
+    explanations: list[ExplanationRow] = field(default_factory=list)
     rule_windows: list[dict[str, Any]] = field(default_factory=list)
     disturbed: list[str] = field(default_factory=list)
     leaders_at_once: list[dict[str, Any]] = field(default_factory=list)
     interventions: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     verdicts: dict[str, str] = field(default_factory=dict)
+    notes: list[NoteRow] = field(default_factory=list)
+
+    def details(self, checker: str) -> dict[str, Any]:
+        """Return the details of a checker's result. Empty if the checker did not run."""
+        return self.checkers[checker]["details"] if checker in self.checkers else {}
 
     def to_json(self) -> dict[str, Any]:
         """Return the content of ``results.json``."""
@@ -140,6 +148,7 @@ class Results:
 
         Raises ValueError or TypeError if the object has other content.
         """
-        arguments = _read_fields(cls, value)
-        arguments |= {"valid": Valid(value.get("valid", Valid.UNKNOWN)), "facts": RunFacts.from_json(value)}
+        stored = upgrade_results(value)
+        arguments = _read_fields(cls, stored)
+        arguments |= {"valid": Valid(stored.get("valid", Valid.UNKNOWN)), "facts": RunFacts.from_json(stored)}
         return cls(**arguments)

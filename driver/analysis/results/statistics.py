@@ -21,7 +21,7 @@ from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.history import NEVER, OUTCOME_OK, OUTCOMES, History
 from raftmon.driver.histories.outages import answer_times, find_answered, find_lost_races, longest_silence_ms, silences
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.query import busiest_group
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import InputError, RaftmonError
@@ -189,7 +189,7 @@ def observe(folder: RunFolder) -> Observation:
 
     Raises InputError if no fault was healed, or no message decoded.
     """
-    results = Results.from_json(folder.read(RESULTS))
+    results = Results.from_json(folder.results())
     began_ns = results.facts.began_ns
     ended_ns = results.facts.ended_ns
     healed_faults = [fault for fault in results.facts.faults if fault["did"] and fault["stop_ns"]]

@@ -13,14 +13,12 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
-from raftmon.driver.analysis.diagnosis.explain import blames_rule_only, read_violating_messages
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.statistics import work_ended_ns
-from raftmon.driver.checkers.advice import read_advice, what_to_do
+from raftmon.driver.checkers.advice import what_to_do
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, format_rule_count, in_force_ns
-from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.coverage import UNDERSTOOD, judged_words
+from raftmon.driver.checkers.base import UNDERSTOOD, Result, Valid
 from raftmon.monitor.message_rules.stage import what_rules_missed
 from raftmon.setup.binaries.servers import spec_of
 
@@ -227,13 +225,13 @@ def _order_sentences(results: Results, verdict_of: Mapping[str, str]) -> list[st
     doubted = results.valid is Valid.UNKNOWN
     order = ("unknown", "invalid", "valid") if doubted else ("invalid", "unknown", "valid")
 
-    availability = results.checkers.get("availability", {})
+    availability: Mapping[str, Any] = results.checkers.get("availability", {})
     details = availability.get("details", {})
     sentences = list(results.sentences)
     if details.get("label") == "unknown" and not details.get("how"):  # another checker gives that reason
         sentences = [sentence for sentence in sentences if sentence != availability["sentence"]]
 
-    invariants = results.checkers.get("invariants", {})
+    invariants: Mapping[str, Any] = results.checkers.get("invariants", {})
     if invariants.get("valid") == "invalid":  # what clients saw is usually a consequence
         sentences.sort(key=lambda sentence: sentence == invariants["sentence"], reverse=True)
     return sorted(sentences, key=lambda sentence: order.index(verdict_of.get(sentence, "valid")))
@@ -243,11 +241,12 @@ def _verdict_lines(results: Results) -> Iterator[Text]:
     """Yield the checkers' messages, each followed by its explanation. They do not repeat the run's verdict."""
     verdict_of = {row["sentence"]: row["valid"] for row in results.checkers.values()}
     explanations = {explanation["anomaly"]: explanation for explanation in results.explanations}
+    findings = {row["sentence"]: Result.from_json(row).finding for row in results.checkers.values()}
     doubted = results.valid is Valid.UNKNOWN  # a broken assumption makes every finding doubtful
 
     for sentence in _order_sentences(results, verdict_of):
         verdict = verdict_of.get(sentence, "valid")
-        plain = _COUNTED.sub("", judged_words(sentence).removeprefix(f"{verdict}: "))
+        plain = _COUNTED.sub("", findings.get(sentence, sentence))
         if doubted and verdict == "invalid":
             yield Text(f"doubtful: {plain}", style="dim")
             continue
@@ -262,8 +261,8 @@ def _verdict_lines(results: Results) -> Iterator[Text]:
 
 def _explanation_lines(explanation: Mapping[str, Any]) -> Iterator[Text]:
     """Yield an anomaly's cause and the similar known bugs. A mere broken rule is shown by its messages."""
-    if blames_rule_only(explanation):
-        for line in read_violating_messages(explanation):
+    if explanation["rule_only"]:
+        for line in explanation["messages"]:
             yield Text(f"  {line}")
     else:
         yield Text(f"  blame: {explanation['blame']}")
@@ -274,7 +273,7 @@ def _explanation_lines(explanation: Mapping[str, Any]) -> Iterator[Text]:
 def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str, Iterable[RenderableType]]]:
     """Yield (label, lines) for each row of the summary. The caller leaves out rows without lines."""
     config = results.config
-    causes = results.checkers.get(EXPERIMENT, {}).get("details", {}).get("causes", ())  # shown above the rows
+    causes = results.details(EXPERIMENT).get("causes", ())  # shown above the rows
     yield "verdicts", (Text(f"{part}: {word}", style=COLOURS[word]) for part, word in results.verdicts.items())
     yield "because", (Text(reason, style="yellow") for reason in results.reasons if reason not in causes)
     yield "warning", _truncate([Text(warning, style="yellow") for warning in results.warnings], "results.json")
@@ -293,7 +292,7 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
     yield "crash", (Text(death, style="red") for death in results.facts.deaths)
     yield "leaders", leader_words(results)
 
-    raft_details = results.checkers.get("invariants", {}).get("details", {})
+    raft_details = results.details("invariants")
     if inferred := raft_details.get("inferred"):
         yield "inferred", [Text(inferred)]
     deviations = raft_details.get("deviations", ()) if verbose else ()
@@ -328,7 +327,7 @@ def _suggest_next_step(results: Results, quoted_folder: str) -> str:
     """Return the checkers' advice if the verdict is unknown, or else the command that fits the verdict."""
     if results.valid is Valid.UNKNOWN:
         undecided = [row for row in results.checkers.values() if row["valid"] == "unknown"]
-        kinds = [kind for row in undecided for kind in read_advice(row)]
+        kinds = [kind for row in undecided for kind in Result.from_json(row).advice]
         if advice := what_to_do(kinds, quoted_folder):
             return advice
         if results.config.get("programs"):

@@ -49,6 +49,7 @@ from raftmon.driver.histories.history import NEVER, OUTCOMES, History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.run_folder import CONFIG, NODE_ENDS, STORES, RunFolder, json_lines
+from raftmon.driver.storage.stored_results import NoteRow
 from raftmon.monitor.fidelity import Spoils
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import RaftmonError
@@ -328,11 +329,7 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
         for result in [*results, availability]
         if not (result.checker == Assumptions().name and result.valid is Valid.YES)
     ]
-    sentences += unread_words(monitor, config)
-    if not missing_reads and (partly := describe_partial_reads(facts.final_reads)):
-        sentences.append(partly)
-    if raised := facts.clients.get("raised"):
-        sentences.append(f"operations have no known outcome where the adapter's client fails: {raised}")
+    notes = list(_collect_notes(facts, monitor, config, has_final_reads=not missing_reads))
 
     valid = combine(results)
     if valid is Valid.YES and reasons:
@@ -344,7 +341,8 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
     return Results(
         valid=valid,
         facts=facts,
-        sentences=sentences,
+        sentences=sentences + [note["text"] for note in notes],
+        notes=notes,
         reasons=reasons,
         checkers={result.checker: result.as_json() for result in [*results, availability]},
         operations=operation_table(history),
@@ -358,6 +356,19 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
         interventions=describe_interventions(monitor or {}),
         warnings=collect_warnings(facts.faults, monitor),
     )
+
+
+def _collect_notes(
+    facts: RunFacts, monitor: Mapping[str, Any] | None, config: Mapping[str, Any], *, has_final_reads: bool
+) -> Iterator[NoteRow]:
+    """Yield the limits of what was checked that change no verdict."""
+    for text in unread_words(monitor, config):
+        yield NoteRow(topic="Raft", text=text)
+    if has_final_reads and (partly := describe_partial_reads(facts.final_reads)):
+        yield NoteRow(topic="final reads", text=partly)
+    if raised := facts.clients.get("raised"):
+        text = f"operations have no known outcome where the adapter's client fails: {raised}"
+        yield NoteRow(topic="history", text=text)
 
 
 def _describe_disturbed_times(folder: RunFolder, history: History) -> list[str]:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from raftmon.driver.quantities import counted
+from raftmon.driver.storage.stored_results import StoredResults
 
 RULES_OF_FAULTS = ("fault-", "dead-")
 """Prefixes of the names of rules that belong to faults. Faults have their own rows."""
@@ -17,13 +18,11 @@ def in_force_ns(fault: Mapping[str, Any]) -> int | None:
     return time_ns
 
 
-def by_one_clock(results: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a copy of results.json in which each fault starts when it took effect, not when it was requested."""
-    faults = results.get("faults")
-    if not isinstance(faults, list):
-        return dict(results)
-    rows = [{**fault, "start_ns": in_force_ns(fault)} if isinstance(fault, dict) else fault for fault in faults]
-    return {**results, "faults": rows}
+def by_one_clock(results: StoredResults) -> StoredResults:
+    """Return a copy of the results in which each fault starts when it took effect, not when it was requested."""
+    if "faults" not in results:
+        return results
+    return results | {"faults": [fault | {"start_ns": in_force_ns(fault)} for fault in results["faults"]]}
 
 
 def format_rule_count(counters: Mapping[str, Any], rule: str, count: int) -> str:

@@ -12,7 +12,7 @@ from raftmon.driver.run.faults.schedule import schedule_text
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of, replayed
 from raftmon.driver.search.faults.recorded import recorded_faults, with_nth_trigger
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store
+from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.driver.trials.oracle import SPARE_S
 from raftmon.driver.trials.single_run import RunRow, run_or_raise
 from raftmon.setup.errors import InputError
@@ -33,8 +33,8 @@ def replay_run(
 ) -> RunReplay:
     """Execute a recorded run again, and compare the two. Raises InputError if the recorded run has not ended."""
     config = replayed(folder, trusted=trusted)
-    results = folder.load(RESULTS)
-    if not isinstance(results, dict):
+    results = folder.results()
+    if not results:
         raise InputError(f"{folder.path} has no results: only a run that ended can be replayed")
     check_store(store)
 
@@ -54,7 +54,7 @@ def replay_run(
 
 def _add_message_triggers(folder: RunFolder, config: RunConfig) -> RunConfig | None:
     """Return the configuration with faults that wait for messages. None if the system does not support that."""
-    results = folder.load(RESULTS) or {}
+    results = folder.results()
     faults = []
     for fault, row in recorded_faults(config, results):
         triggered = None

@@ -23,7 +23,8 @@ from raftmon.driver.search.engine.report import check_scenario_file, write_scena
 from raftmon.driver.search.faults.recorded import recorded_faults, trigger_variants
 from raftmon.driver.search.faults.reductions import REDUCTIONS, Change, move_faults_early, with_faults
 from raftmon.driver.search.faults.scenario_file import scenario_text, server_spec, steps_of
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder, check_store, find_run
+from raftmon.driver.storage.run_folder import RunFolder, check_store, find_run
+from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.driver.trials.campaign import dask_workers
 from raftmon.driver.trials.oracle import Oracle, failing_checkers
 from raftmon.driver.trials.repeats import Policy, Repeats
@@ -99,7 +100,7 @@ def shrink(
     folder: RunFolder, config: RunConfig, *, target: Path, minutes: float, trials: int, oracle: Oracle
 ) -> ShrinkResult:
     """Shrink a run, write the scenario, and run it ``trials`` times. Raises InputError if the run is not *invalid*."""
-    results = folder.load(RESULTS) or {}
+    results = folder.results()
     oracle.wanted = failing_checkers(results)
     if not oracle.wanted:
         raise InputError(f"{folder.path} is {results.get('valid', 'no run')}: only a run that is invalid can be shrunk")
@@ -156,7 +157,7 @@ class _ShrinkPasses:
     """Gives the parts of a run to the shrinker in turn. ``config`` and ``faults`` are the smallest run that failed."""
 
     def __init__(
-        self, folder: RunFolder, config: RunConfig, results: dict[str, Any], oracle: Oracle, shrinker: Shrinker
+        self, folder: RunFolder, config: RunConfig, results: StoredResults, oracle: Oracle, shrinker: Shrinker
     ) -> None:
         self._folder = folder
         self._oracle = oracle

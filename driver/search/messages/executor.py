@@ -393,7 +393,7 @@ def _check_history(requests: Sequence[PendingOperation]) -> str | None:
     operations = [request.operation(number) for number, request in enumerate(requests)]
     if search(operations, CasRegister()).valid is not Valid.NO:
         return None
-    return RegisterChecker().check(History(operations)).sentence.removeprefix("invalid: ")
+    return RegisterChecker().check(History(operations)).text
 
 
 def _has_stale_read(requests: Sequence[PendingOperation]) -> bool:

@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from raftmon.checkers import History, Operation, Outcome, Result, Valid, check_safely, checkers_for_history
-from raftmon.driver.checkers.advice import SAID, Advice, read_advice, what_to_do
+from raftmon.driver.checkers.advice import SAID, Advice, what_to_do
+from raftmon.driver.storage.older_runs import upgrade_results
+
+
+def read_advice(row):
+    return Result.from_json(upgrade_results({"checkers": {"mine": row}})["checkers"]["mine"]).advice
 
 
 @pytest.mark.parametrize(

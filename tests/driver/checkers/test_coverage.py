@@ -10,8 +10,7 @@ from raftmon.driver.analysis.results.wire import Invariants
 from raftmon.driver.checkers import runner
 from raftmon.driver.checkers.assumptions import Assumptions
 from raftmon.driver.checkers.availability.checker import Availability
-from raftmon.driver.checkers.base import Result, Valid
-from raftmon.driver.checkers.coverage import UNDERSTOOD
+from raftmon.driver.checkers.base import UNDERSTOOD, Result, Valid
 from raftmon.driver.checkers.linearizability.linearizable import Linearizable
 from raftmon.driver.checkers.linearizability.models import MODELS
 from raftmon.driver.checkers.registry import CHECKERS

@@ -6,7 +6,6 @@ The pictures are SVG, made from a history and a checker's result. ``picture`` se
 from __future__ import annotations
 
 import html
-import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from textwrap import wrap
 from typing import Any, TypeVar
@@ -352,7 +351,6 @@ def _anomalous_adds(operations: Sequence[Operation], examples: _Examples) -> lis
 _MOST_SESSIONS = 40
 _MOST_WRITES = 3000
 _LINE_STYLES = ("median", "p99", "maximum")  # CSS classes with different colours
-_REVISION = re.compile(r"\brevision (\d+)")
 
 
 def _draw_watches(operations: Sequence[Operation], examples: _Examples, zero_ns: int | None) -> str:
@@ -389,7 +387,7 @@ def _draw_watches(operations: Sequence[Operation], examples: _Examples, zero_ns:
     shown = {operation.index for operation in drawn}
 
     for example in examples:  # a cross where the finding's revision meets its watch
-        finding_revision = _revision_of(example)
+        finding_revision = example.get("revision")
         watches = [index for index in example.get("operations") or () if index in shown]
         if watches and finding_revision is not None:
             points = deliveries[watches[-1]]
@@ -413,15 +411,6 @@ def _list_written_revisions(operations: Sequence[Operation], first: int, last: i
             if isinstance(revision, int) and first <= revision <= last:
                 writes.append((operation.return_ns or operation.call_ns, revision))
     return writes
-
-
-def _revision_of(example: Mapping[str, Any]) -> int | None:
-    """Return the revision that a finding is about, or None. Older runs have it only in the sentence."""
-    if "revision" in example:
-        revision: int | None = example["revision"]
-        return revision
-    match = _REVISION.search(str(example.get("sentence")))
-    return int(match[1]) if match else None
 
 
 def _delivered_revisions(session: Operation) -> Iterator[tuple[int, int]]:

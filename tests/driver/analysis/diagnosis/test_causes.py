@@ -8,9 +8,10 @@ import pytest
 
 from raftmon.driver.analysis.diagnosis.collect import collect
 from raftmon.driver.analysis.diagnosis.evidence import NodeRestart, ViolatingMessage
-from raftmon.driver.analysis.diagnosis.explain import UNKNOWN, blame, blames_rule_only, explain
+from raftmon.driver.analysis.diagnosis.explain import UNKNOWN, blame, explain
 from raftmon.driver.analysis.diagnosis.origins import find_origin
 from raftmon.driver.histories.history import History
+from raftmon.driver.storage.older_runs import read_sender_and_term, upgrade_results
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import summarize
 from tests.driver.analysis.diagnosis import test_collect
@@ -23,7 +24,11 @@ DISPLACED = "a client got the result of the entry that replaced its own"
 
 
 def witnesses(first, second):
-    return ViolatingMessage(2 * S, 1, first), ViolatingMessage(6 * S, 2, second)
+    """Two messages as older recordings have them, with the sender and the term only in the sentence."""
+    return (
+        ViolatingMessage(2 * S, 1, first, *read_sender_and_term({"sentence": first})),
+        ViolatingMessage(6 * S, 2, second, *read_sender_and_term({"sentence": second})),
+    )
 
 
 LOST = evidence(rule="leader_completeness", messages=witnesses("MsgApp n1->n2 term 1", "MsgApp n2->n1 term 2"))
@@ -39,8 +44,9 @@ def test_a_node_that_was_still_down_is_not_blamed(anomaly, up_s, is_blamed):
 def test_entries_that_a_fault_removed_are_blamed_on_the_fault():
     assert "a fault changed the stored data of n2" in blame(replace(LOST, changed_data=((3 * S, "n2"),)))
     explanation = explain(replace(LOST, changed_data=((7 * S, "n2"),)))
-    assert blames_rule_only(explanation.to_json())
-    assert blames_rule_only({"blame": explanation.blame})  # as older runs stored it
+    assert explanation.to_json()["rule_only"]
+    (older,) = upgrade_results({"explanations": [{"blame": explanation.blame}]})["explanations"]
+    assert older["rule_only"]
 
 
 def test_the_first_violation_is_the_one_that_was_complete_first(wire):

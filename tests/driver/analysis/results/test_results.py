@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from raftmon.driver.analysis.results.results import FinalReads, LeaderAt, Results, RunFacts
-from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.base import Result, Valid
 
 FACTS = RunFacts(
     began_ns=5,
@@ -23,7 +23,7 @@ WHOLE = Results(
     FACTS,
     sentences=["invalid: x"],
     reasons=["a fault failed"],
-    checkers={"register": {"valid": "invalid"}},
+    checkers={"register": Result(Valid.NO, "register", "invalid: x").as_json()},
     operations={"read": {"ok": 3}},
     outages=[{"start_s": 1.0, "ms": 600.0}],
     monitor={"packets": 7},

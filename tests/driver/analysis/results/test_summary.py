@@ -21,12 +21,12 @@ CUT = {
     "stop_ns": 6 * S,
     "receipt": {"verdict": "confirmed", "sentence": "81 of 81 packets stopped"},
 }
+LINEARIZABLE = "valid: 993 operations on 5 keys are linearizable (993 operations judged, 3 indefinite, 0 passed over)"
 VALID = {
     "valid": "valid",
     "began_ns": 0,
-    "sentences": [
-        "valid: 993 operations on 5 keys are linearizable (993 operations judged, 3 indefinite, 0 passed over)"
-    ],
+    "sentences": [LINEARIZABLE],
+    "checkers": {"register": {"valid": "valid", "sentence": LINEARIZABLE}},
     "operations": {"read": ROW, "write": ROW},
     "faults": [CUT],
     "outages": [{"start_s": 3.2, "ms": 1500.0, "during": {"halves": 1500.0}}],

@@ -1,0 +1,142 @@
+"""Upgrades what earlier releases recorded, while it is read. The files stay as they are.
+
+Those releases had many facts only inside their sentences, so this is the one module that searches a stored sentence.
+Its patterns match the released wording, and never follow a change of today's.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from raftmon.driver.storage.stored_results import (
+    CheckerRow,
+    ExplanationRow,
+    NoteRow,
+    StoredResults,
+    parse_results,
+)
+
+_SENTENCE = re.compile(
+    r"(?P<text>.*?)(?:\. What to do: (?P<remedy>.*?))?"
+    r"(?: \((?P<extent>[\d,]+ [a-z ]+ judged, [\d,]+ indefinite, [\d,]+ [a-z ]*passed over)\))?",
+    re.DOTALL,
+)
+_ADVICE_BY_WORDING = {
+    "in-sentence": r"What to do: ",
+    "give-initial": r"say so with --initial",
+    "raise-limits": r"was not done after|ran out of|time-out|undecided|had to be searched|limit",
+    "fix-function-name": r"did you mean \S+ by \S+\?",
+    "choose-checker": r"passed over: |understands none|no checker understands|knows none of",
+    "state-promise": r"only if|if more is promised",
+    "fix-checker": r"the checker \S+ failed: .*, line \d+, in ",
+    "check-again": r"the checker \S+ (failed|was interrupted|died|was killed)",
+}
+_NOTE_TOPICS = {
+    r"last reads: ": "final reads",
+    r"operations have no known outcome|what clients saw was not checked": "history",
+    r"the nodes talk TLS|0 Raft messages|only [\d,]+ messages read": "Raft",
+}
+_LEADING_COUNT = re.compile(r"^\d{4,}(?= operations)")
+_NO_VIOLATION = re.compile(r"no Raft invariant violated in [\d,]+ messages; (.*?)(?:(?:; )?never at stake: .*)?")
+_WITNESS = re.compile(r"Msg\w+ (\S+)->\S+ term (\d+)")
+_POWER_CUT = re.compile(r"(?:^|[:;] )(n\d+|[A-Za-z][\w.-]*) lost (?!nothing)(.+?)(?=; |$)")
+_REVISION = re.compile(r"\brevision (\d+)")
+
+
+def upgrade_results(content: Mapping[str, Any]) -> StoredResults:
+    """Return the content of a ``results.json`` of any release as today's records. Nothing that it has is changed."""
+    if isinstance(faults := content.get("faults"), list):
+        content = {**content, "faults": [_upgrade_receipt(fault) for fault in faults]}
+    results = parse_results(content)
+
+    checkers = results.get("checkers", {})
+    for name, row in checkers.items():
+        _upgrade_checker(name, row)
+    for explanation in results.get("explanations", ()):
+        _upgrade_explanation(explanation, checkers)
+    if "notes" not in results and (notes := _find_notes(results)):
+        results["notes"] = notes
+    return results
+
+
+def _upgrade_receipt(fault: Any) -> Any:
+    """The first releases had the verdict of a receipt as a text, and its evidence beside it."""
+    if not isinstance(fault, dict) or not isinstance(fault.get("receipt"), str):
+        return fault
+    return {**fault, "receipt": {"verdict": fault["receipt"], "sentence": fault.get("shown_by") or ""}}
+
+
+def _upgrade_checker(name: str, row: CheckerRow) -> None:
+    """Add the fields that a row has only inside its sentence."""
+    verdict = row.setdefault("valid", "unknown")
+    sentence = row.setdefault("sentence", "")
+    details = row.setdefault("details", {})
+    row.setdefault("checker", name)
+    if {"text", "remedy", "extent", "advice"} <= row.keys():
+        return
+
+    row.setdefault("advice", [kind for kind, pattern in _ADVICE_BY_WORDING.items() if re.search(pattern, sentence)])
+    parts = _SENTENCE.fullmatch(sentence.removeprefix(f"{verdict}: "))
+    assert parts is not None  # each part is optional
+    row["text"] = _LEADING_COUNT.sub(lambda count: f"{int(count[0]):,}", parts["text"])
+    row["remedy"] = parts["remedy"] or ""
+    row["extent"] = parts["extent"] or ""
+
+    if name == "invariants" and (passed := _NO_VIOLATION.fullmatch(row["text"])) and passed[1]:
+        details.setdefault("caveats", [passed[1]])
+    if name in ("watch", "kubernetes") and isinstance(details.get("examples"), list):
+        details["examples"] = [_upgrade_watch_finding(example) for example in details["examples"]]
+
+
+def _upgrade_watch_finding(example: Any) -> Any:
+    if isinstance(example, dict) and (revision := _REVISION.search(str(example.get("sentence")))):
+        return {"revision": int(revision[1]), **example}
+    return example
+
+
+def _upgrade_explanation(explanation: ExplanationRow, checkers: Mapping[str, CheckerRow]) -> None:
+    """Name an explanation's checker, and add the fields that it has only inside its lines."""
+    anomaly = explanation.setdefault("anomaly", "")
+    blame = explanation.setdefault("blame", "")
+    wire = explanation.setdefault("wire", [])
+    finder = next((row for row in checkers.values() if row["sentence"] == anomaly), None)
+
+    explanation.setdefault("checker", finder["checker"] if finder else "")
+    explanation.setdefault("finding", finder["text"] if finder else anomaly.removeprefix("invalid: "))
+    explanation.setdefault("rule_only", blame.startswith("a server broke a rule of Raft"))
+    explanation.setdefault("messages", [line for line in wire if line.startswith("Msg")])
+    explanation.setdefault("known", "")
+
+
+def _find_notes(results: StoredResults) -> list[NoteRow]:
+    """Return the sentences of a run that are not those of its checkers, each with its topic."""
+    of_checkers = {row["sentence"] for row in results.get("checkers", {}).values()}
+    notes = []
+    for sentence in results.get("sentences", ()):
+        if sentence not in of_checkers:
+            topic = next((topic for pattern, topic in _NOTE_TOPICS.items() if re.match(pattern, sentence)), "note")
+            notes.append(NoteRow(topic=topic, text=sentence))
+    return notes
+
+
+def read_sender_and_term(witness: Mapping[str, Any]) -> tuple[str | None, int]:
+    """Return who sent a message of a violation in ``messages.sqlite``, and its term. (None, 0) if that is unknown."""
+    if witness.get("source") is not None:
+        return witness["source"], witness.get("term", 0)
+    match = _WITNESS.match(witness["sentence"])
+    return (match[1], int(match[2])) if match else (None, 0)
+
+
+def read_offender(violation_sentence: str) -> str:
+    """Return the node that a violation is about, if its messages have no sender. The sentence begins with the node."""
+    return violation_sentence.partition(" ")[0].removesuffix("'s")
+
+
+def read_lost_data(event: Mapping[str, Any]) -> dict[str, str]:
+    """Return what the fault of an event ``fault started`` removed from each node's disk."""
+    if "lost_data" in event:
+        return dict(event["lost_data"])
+    effect = str(event.get("effect", ""))
+    return dict(_POWER_CUT.findall(effect)) if "power cut" in effect else {}
