@@ -28,6 +28,10 @@ class Definite(Exception):
         self.has_seen = has_seen
 
 
+class NoConnection(Definite):
+    """The operation did not happen, because the client had no connection to the node. The node refused nothing."""
+
+
 class Indefinite(Exception):
     """It is unknown whether the operation happened (``info`` in the history)."""
 

@@ -44,6 +44,14 @@ class KeyVersion(Protocol):
 
 
 @runtime_checkable
+class OneNode(Protocol):
+    """Capability of a client that looks for the leader: it can be told not to. ``raftmon test raft`` needs that."""
+
+    def stay_at_node(self) -> None:
+        """Send all later requests to the client's own node only, without a probe, and follow no redirect."""
+
+
+@runtime_checkable
 class Append(Protocol):
     """Capability: atomic appends to lists."""
 

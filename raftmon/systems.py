@@ -7,7 +7,7 @@ else a system can do is a capability: a small Protocol that the client or the ad
 from __future__ import annotations
 
 from raftmon.adapters import capabilities
-from raftmon.adapters.base import Adapter, Client, Definite, Indefinite, NodeCommand
+from raftmon.adapters.base import Adapter, Client, Definite, Indefinite, NoConnection, NodeCommand
 from raftmon.adapters.capabilities import *  # noqa: F403
 from raftmon.adapters.clients.command_line import CommandFailed, CommandLine
 from raftmon.adapters.clients.http_client import HttpClient
@@ -32,6 +32,7 @@ __all__ = [
     "Indefinite",
     "LineAdapter",
     "LineClient",
+    "NoConnection",
     "NodeCommand",
     "Options",
     "RaftTraits",

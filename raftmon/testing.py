@@ -15,6 +15,7 @@ from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.load import Load, under_load
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.driver.testing.steering.clients import NodeClient
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -40,6 +41,7 @@ __all__ = [
     "Indefinite",
     "Load",
     "Message",
+    "NodeClient",
     "NotSetUp",
     "Pending",
     "Proposal",

@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.outcomes import Row, raise_outcome
 
 
@@ -46,7 +46,7 @@ class HttpClient:
                 self._connection.connect()
         except OSError as error:
             self.close()
-            raise Definite(f"no connection to {self._address[0]}, nothing was sent: {error}") from error
+            raise NoConnection(f"no connection to {self._address[0]}, nothing was sent: {error}") from error
 
         try:
             self._connection.request(method, path, None if body is None else orjson.dumps(body), dict(self._headers))

@@ -10,15 +10,15 @@ from typing import Any
 
 import orjson
 
-from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.base import Definite, Indefinite, NoConnection
 
 
 def open_connection(address: tuple[str, int], timeout_s: float) -> socket.socket:
-    """Return a connection without Nagle's algorithm. Raises Definite, because nothing was sent."""
+    """Return a connection without Nagle's algorithm. Raises NoConnection, because nothing was sent."""
     try:
         connection = socket.create_connection(address, timeout_s)
     except OSError as error:
-        raise Definite(f"no connection to {address[0]}, nothing was sent: {error}") from error
+        raise NoConnection(f"no connection to {address[0]}, nothing was sent: {error}") from error
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return connection
 

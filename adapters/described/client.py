@@ -44,6 +44,7 @@ class DescribedClient:
         self._members = members
         self._timeout_s = timeout_s
         self._leader: Host | None = None
+        self._stays_at_node = False
         self._channels: dict[str, Any] = {}
         self._id = 1 + secrets.randbelow(_MAX_CLIENT_ID)
         self._sequence = itertools.count(1)
@@ -73,6 +74,11 @@ class DescribedClient:
     def write(self, key: str, value: Any) -> None:
         """Write the value, marked with its key."""
         self._require_success("put", self._request("put", key=key, value=mark_value(key, value)))
+
+    def stay_at_node(self) -> None:
+        """See ``OneNode``."""
+        self._members = {self._node: self._members[self._node]}
+        self._stays_at_node = True
 
     def close(self) -> None:
         """Close all channels."""
@@ -140,13 +146,14 @@ class DescribedClient:
         raise Definite(f"no leader: {refusal}")
 
     def _ask_leader(self, operation: str, words: Words) -> Response:
-        """Ask only a node that has acknowledged a write. Its refusal leaves the outcome unknown."""
+        """Ask only a node that has acknowledged a write, or the own one. Its refusal leaves the outcome unknown."""
         direct = replace(self._protocol, only_leader_answers=False)
 
         def connect_directly(node: Host) -> DescribedClient:
             return DescribedClient(direct, node, {node: self._members[node]}, self._timeout_s)
 
-        leader = self._leader or find_writable_node(list(self._members), connect_directly)
+        known = self._node if self._stays_at_node else self._leader
+        leader = known or find_writable_node(list(self._members), connect_directly)
         self._leader = None  # if this request fails, the next one searches again
         response = self._send(operation, leader, words, self._timeout_s)
         if self._is_refusal(response):

@@ -15,7 +15,7 @@ from urllib.parse import SplitResult, urljoin, urlsplit
 
 import psutil
 
-from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.base import Indefinite, NoConnection
 from raftmon.adapters.described.templates import CAS_WORDS, Words, fill, fill_text, fill_url, is_form, is_json
 from raftmon.setup.errors import InputError
 
@@ -69,7 +69,7 @@ def _connect(url: SplitResult, timeout_s: float) -> socket.socket:
     try:
         connection = socket.create_connection((url.hostname, url.port or http.client.HTTP_PORT), timeout_s)
     except OSError as error:
-        raise Definite(f"no connection to {url.netloc}, nothing was sent: {error}") from error
+        raise NoConnection(f"no connection to {url.netloc}, nothing was sent: {error}") from error
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return connection
 

@@ -53,6 +53,7 @@ _ROWS_PART = 0xEEEEEEEEEEEEEEEE
 _MAX_RESPONSE_BYTES = 64 << 20
 _BUSY = 5  # SQLITE_BUSY
 _BUSY_PAUSE_S = 0.002
+_SESSION_S = 1.0
 DATABASE = "raftmon"
 Address = tuple[str, int]
 
@@ -135,6 +136,14 @@ class DqliteClient:
         self._timeout_s = timeout_s
         self._leader_reads = leader_reads
         self._connection: DqliteConnection | None = None
+        self._stays_at_node = False
+
+    def stay_at_node(self) -> None:
+        """See ``OneNode``. The client connects at once, because a node that is paused later begins no session."""
+        self.close()
+        self._stays_at_node = True
+        with contextlib.suppress(Definite):
+            self._connection = DqliteConnection(self._address, time.monotonic() + min(self._timeout_s, _SESSION_S))
 
     def read(self, key: str) -> Any:
         deadline = time.monotonic() + self._timeout_s
@@ -236,7 +245,9 @@ class DqliteClient:
         return kind, response
 
     def _connect_to_leader(self, deadline: float) -> DqliteConnection:
-        if self._connection is None:
+        if self._connection is None and self._stays_at_node:
+            self._connection = DqliteConnection(self._address, deadline)
+        elif self._connection is None:
             host, _, port = (self.leader() or self._leader_of_voters(deadline)).rpartition(":")
             if not host or not port.isdigit():
                 raise Definite(f"{self._address[0]} knows no leader, nothing was asked")

@@ -33,6 +33,7 @@ class MaelstromClient:
         self._timeout_s = timeout_s
         self._only_leader_answers = only_leader_answers
         self._leader: Host | None = None
+        self._stays_at_node = False
         self._bridges = {host: LineClient((host.address, CLIENT_PORT), timeout_s) for host in (node, *nodes)}
 
     def read(self, key: str) -> Any:
@@ -45,6 +46,10 @@ class MaelstromClient:
         if expected is None:
             raise Definite("the cas of lin-kv cannot create a key, nothing was sent")
         self._request({"type": "cas", "key": number_key(key), "from": expected, "to": new})
+
+    def stay_at_node(self) -> None:
+        """See ``OneNode``."""
+        self._stays_at_node = True
 
     def close(self) -> None:
         for bridge in self._bridges.values():
@@ -67,6 +72,8 @@ class MaelstromClient:
 
     def _list_candidates(self) -> list[Host]:
         """Return the nodes to ask: only the leader, or else the own node, the last leader, and the others at random."""
+        if self._stays_at_node:
+            return [self._node]
         nodes = random.sample(list(self._bridges), len(self._bridges))
         if self._only_leader_answers:
             return [self._leader or find_writable_node(nodes, lambda node: MaelstromClient(node, (), self._timeout_s))]

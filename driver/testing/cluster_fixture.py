@@ -360,6 +360,11 @@ class RecordedClient:
         self._processes = processes
         self._process = next(processes)
 
+    @property
+    def inner(self) -> Client:
+        """The adapter's client. The history does not contain operations that are sent through it directly."""
+        return self._inner
+
     def read(self, key: str) -> Any:
         return self._record("read", key, None, lambda: self._inner.read(key))
 

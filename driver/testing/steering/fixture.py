@@ -7,14 +7,16 @@ import itertools
 import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
+from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Inspect, Leader
 from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
+from raftmon.driver.testing.steering.clients import NodeClient, is_connection_failure
 from raftmon.driver.testing.steering.conditions import ASKS, LEADS, accepted, delivered, exchange, pre_votes, votes
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.network import SteeredNetwork
@@ -22,7 +24,10 @@ from raftmon.driver.testing.steering.pending import Pending, Proposal
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import RaftmonError
 
+T = TypeVar("T")
+
 _REQUEST_S = 3.0
+_FOLLOWER_ATTEMPTS = 3
 _SILENT_TIMEOUTS = 1.5
 _MOST_KEYS = 10_000
 _STATE_COLUMN = 3  # of /proc/net/tcp
@@ -47,6 +52,7 @@ class TestRaft(SteeredNetwork):
         self._numbers = itertools.count(1)
         self._keys_are_decoded = False
         self.needs_greeting = False
+        self._clients: list[NodeClient] = []
         self._paused: set[str] = set()
         self._listeners_at_crash: dict[str, int] = {}
 
@@ -78,7 +84,7 @@ class TestRaft(SteeredNetwork):
 
         began_ns = self.now()
         key = self.new_key()
-        self.cluster.recorded(leader, _REQUEST_S).write(key, 0)
+        NodeClient(self.cluster, leader, _REQUEST_S).write(key, 0)
         self.catch_up()
 
         appends = self._log.select(f'source {leader} MsgApp key has "{key}"', began_ns)
@@ -226,9 +232,14 @@ class TestRaft(SteeredNetwork):
         """Begin a call, such as a client's operation or a change of members, and do not wait for it."""
         return Pending(call)
 
+    def client(self, node: str, timeout_s: float | None = None) -> NodeClient:
+        """Return a new client that asks only this node. If it asks another one nevertheless, no rule is ``kept``."""
+        self._clients.append(NodeClient(self.cluster, node, timeout_s))
+        return self._clients[-1]
+
     def begin_write(self, node: str, key: str | None = None, value: Any = 1) -> Proposal:
         """Begin a write through a node, by default of a new key. The result has no ``append`` and no ``index``."""
-        client = self.cluster.recorded(node, self.patience_s)
+        client = self.client(node, self.patience_s)
         written = key or self.new_key()
         proposal = Proposal(lambda: client.write(written, value))
         proposal.key = written
@@ -242,6 +253,7 @@ class TestRaft(SteeredNetwork):
         end = self._last_sent(leader)
         began_ns = self.now()
         proposal = self.begin_write(leader, key, value)
+        self._clients.pop()  # the append shows which node got the write
 
         appends = f"source {leader} MsgApp"
         if self._keys_are_decoded:
@@ -261,20 +273,77 @@ class TestRaft(SteeredNetwork):
 
     def write(self, node: str, key: str | None = None, value: Any = 1) -> str:
         """Write through a node until an attempt is acknowledged. Return the key, by default a new one."""
-        client = self.cluster.recorded(node, _REQUEST_S)
         written = key or self.new_key()
-
-        def write_once() -> bool:
-            client.write(written, value)
-            return True
-
-        self.until(write_once, f"a write through {node}")
+        self._repeat(node, lambda client: client.write(written, value), f"a write through {node}")
         return written
 
     def read(self, node: str, key: str) -> Any:
         """Read through a node until an attempt succeeds, and return the value."""
-        client = self.cluster.recorded(node, _REQUEST_S)
-        return self.until(lambda: [client.read(key)], f"a read through {node}")[0]
+        return self._repeat(node, lambda client: client.read(key), f"a read through {node}")
+
+    def _repeat(self, node: str, request: Callable[[NodeClient], T], what: str) -> T:
+        """Repeat a request until it succeeds. If a follower fails it, its client may then look for the leader."""
+        client = self.client(node, _REQUEST_S)
+        searching: NodeClient | None = None
+
+        def attempt() -> list[T]:
+            nonlocal searching
+            try:
+                return [request(client)]
+            except (Definite, Indefinite):
+                self.catch_up()
+                if self._find_leader(self.now()) == node:
+                    raise
+            if searching is None:
+                searching = NodeClient(self.cluster, node, _REQUEST_S, may_search=True)
+                self._clients.append(searching)
+            return [request(searching)]
+
+        return self.until(attempt, what)[0]
+
+    def _find_leader(self, time_ns: int) -> str | None:
+        """Return the leader of the latest term that had one at this time."""
+        messages = self.messages(LEADS, lambda message: message.time_ns <= time_ns, after=0)
+        return max(messages, key=lambda message: message.term).source if messages else None
+
+    def follower_serves(self, follower: str, request: Callable[[NodeClient], object]) -> bool:
+        """Whether a follower answers such a request, by itself or by forwarding it. All messages must arrive.
+
+        It does not if it fails the request several times while the leader serves it, or if its client goes elsewhere.
+        """
+        began_ns = self.now()
+        client = NodeClient(self.cluster, follower, _REQUEST_S)
+        for _ in range(_FOLLOWER_ATTEMPTS):
+            attempt = self.begin(lambda: request(client))
+            if attempt.succeeded(self.patience_s):
+                return not client.detours
+            self.need_connected(follower, attempt.error)
+            self._repeat(self.leader, request, f"a request through {self.leader}")
+
+        self.need(not self.sent(f"MsgVote term > {self.term}", after=began_ns), "an election intervened")
+        return False
+
+    def need_connected(self, node: str, error: BaseException | None) -> None:
+        """Raise NotSetUp if a request ended with this error for lack of a connection: ``node`` decided nothing."""
+        self.need(not is_connection_failure(error), f"a request may not have reached {node}: {error}")
+
+    def need_asked(self, client: NodeClient, error: BaseException | None) -> None:
+        """End the test unless a client's last request went to its own node. ``error`` is what it raised, or None."""
+        if client.served_by != client.node:
+            not_applicable(_describe_detour(client.node, client.served_by))
+        self.need_connected(client.node, error)
+
+    def kept(self, text: str, *evidence: Message | None) -> None:
+        """Report that the rule was kept, with the messages that show that the node faced the decision.
+
+        The test is not applicable if a request for a node that did not lead was served by another one.
+        """
+        for client in self._clients:
+            for node, served_by, time_ns in client.detours:
+                self.catch_up()
+                if self._find_leader(time_ns) != node:
+                    not_applicable(_describe_detour(node, served_by))
+        super().kept(text, *evidence)
 
     def has_applied(self, node: str, key: str) -> bool:
         """Whether a node's own store has the key. The test is not applicable without the capability Inspect."""
@@ -359,3 +428,7 @@ class TestRaft(SteeredNetwork):
                 with contextlib.suppress(OSError):
                     rows += Path(f"/proc/{pid}/net/{table}").read_text().splitlines()
         return sum(row.split()[_STATE_COLUMN] == _LISTEN for row in rows)
+
+
+def _describe_detour(node: str, served_by: str) -> str:
+    return f"the client of {node} sent its request to {served_by}, so {node} was not tested (capability OneNode)"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -11,11 +12,15 @@ from raftmon.setup.util.waiting import MISTAKES
 
 
 class Pending:
-    """A call on its own thread. Once it has ended, ``result`` is what it returned, or ``error`` what it raised."""
+    """A call on its own thread. Once it has ended, ``result`` is what it returned, or ``error`` what it raised.
+
+    ``duration_s`` is how long it took, or 0 while it goes on.
+    """
 
     def __init__(self, call: Callable[[], Any]) -> None:
         self.result: Any = None
         self.error: Exception | None = None
+        self.duration_s = 0.0
         self._ended = threading.Event()
         threading.Thread(target=self._run, args=(call,), daemon=True).start()
 
@@ -27,10 +32,12 @@ class Pending:
         return ended and self.error is None
 
     def _run(self, call: Callable[[], Any]) -> None:
+        began_s = time.monotonic()
         try:
             self.result = call()
         except Exception as error:
             self.error = error
+        self.duration_s = time.monotonic() - began_s
         self._ended.set()
 
 

@@ -108,6 +108,23 @@ def test_followers_that_refuse_unclearly_get_only_probes(answering):
 
 
 @pytest.mark.parametrize(
+    ("refusal", "keys", "error"),
+    [
+        ((503, "Not the leader"), {}, Definite),
+        ((307, "http://127.0.0.2:1/"), {}, Definite),
+        ((503, "Not the leader"), {"only_leader_answers": True}, Indefinite),
+    ],
+)
+def test_a_client_that_stays_at_its_node_sends_no_probe_and_follows_no_refusal(answering, refusal, keys, error):
+    client, requests = answering(refusal, (200, ""), **keys)
+    client.stay_at_node()
+    with pytest.raises(error):
+        client.write("k", 1)
+    assert [[path for path, _ in received] for received in requests] == [["/k"], []]
+    assert client.served_by == "n1"
+
+
+@pytest.mark.parametrize(
     ("response", "value"),
     [((200, f"<{mark_value('k', 5)}>"), 5), ((404, ""), None), ((200, mark_value("j", 5)), "the value 5 of j")],
 )

@@ -1,5 +1,6 @@
 """A Maelstrom node runs unchanged behind the bridge."""
 
+import contextlib
 import shlex
 import subprocess
 import sys
@@ -30,6 +31,15 @@ def test_operations_succeed_through_nodes_that_forward_or_refuse(cluster):
         with pytest.raises(Definite, match="22"):
             client.cas(key, 1, 3)
         assert client.read(key) == 2
+
+    served_by = set()
+    for node in cluster.nodes:
+        client = cluster.recorded(node)
+        client.inner.stay_at_node()
+        with contextlib.suppress(Definite):
+            client.read("k0")
+        served_by.add(client.inner.served_by)
+    assert served_by == set(cluster.nodes)
 
     cluster.isolate("n1")
     with pytest.raises(Definite):

@@ -124,6 +124,7 @@ class Rivals:
         self._raft = raft
         self._voter = voter
         self._holds: dict[str, str] = {}
+        self._pauses: dict[str, str] = {}
 
         raft.stand(*raft.nodes)
         if raft.has_pre_vote:
@@ -176,7 +177,8 @@ class Rivals:
     def _pause_before_term(self, candidates: tuple[str, ...]) -> None:
         raft = self._raft
         for candidate in candidates:
-            raft.intercept(f"source {candidate} MsgVote term = {self.term - 1}", f"pause {candidate}")
+            requests = f"source {candidate} MsgVote term = {self.term - 1}"
+            self._pauses[candidate] = raft.intercept(requests, f"pause {candidate}")
         for candidate in candidates:
             raft.expect(f"source {candidate} MsgVote term = {self.term - 1}")
 
@@ -200,6 +202,8 @@ class Rivals:
         """Restart a paused candidate, which would otherwise send its only request on a connection that is dead."""
         raft = self._raft
         if not self._holds and not raft.has_pre_vote:
+            # It may not have stored the term in which it was paused, and then stands in that term again.
+            raft.monitor.remove(self._pauses[candidate])
             raft.crash(candidate)
             raft.wait_started(candidate)
             raft.cluster.pause(candidate)

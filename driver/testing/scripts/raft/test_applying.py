@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.testing.load import has_operation
+from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.scripts.raft.situations import (
     leave_orphans,
     require_all_vote,
@@ -77,12 +77,16 @@ def test_applied_once(raft: TestRaft) -> None:
     """After a restart, a node does not apply an entry to a store that has it already (3.8)."""
     leader, follower, _ = raft.nodes
     key = raft.new_key()
-    client = raft.cluster.recorded(leader)
+    client = raft.client(leader)
     # The first compare-and-set fails, but would succeed if both were applied again. Revisions show a repetition, too.
     changes = ((1, 2), (None, 1)) if has_operation(raft.cluster, "cas") else ()
     for expected, new in changes:
-        with contextlib.suppress(Definite, Indefinite):
+        try:
             client.cas(key, expected, new)
+        except Definite as refusal:
+            raft.need_connected(leader, refusal)
+        except Indefinite as error:
+            raise NotSetUp(f"a compare-and-set has an unknown outcome: {error}") from error
     raft.write(leader)
     check_same_store(raft, follower, "before the restart")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.adapters.base import Definite
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
@@ -26,12 +25,12 @@ def _count_entries(appends: list[Message], key: str) -> int:
 def test_forwarded_write_appended_once(raft: TestRaft) -> None:
     """A follower that forwards a write does not make two commands of it (6.2, 6.3)."""
     leader, follower, _ = raft.nodes
+    if not raft.follower_serves(follower, lambda client: client.write(raft.new_key(), 1)):
+        not_applicable("a follower does not forward writes")
 
     def find_appends(node: str) -> tuple[int, list[Message]]:
         write = raft.begin_write(node)
-        if not write.succeeded(raft.patience_s) and isinstance(write.error, Definite) and node == follower:
-            not_applicable("a follower refuses writes")
-        raft.need(write.succeeded(), f"the write through {node} failed")
+        raft.need(write.succeeded(raft.patience_s), f"the write through {node} failed: {write.error}")
         raft.write(leader)  # a copy would be in the log before this write
         raft.catch_up()
         appends = raft.messages(f'source {leader} MsgApp key has "{write.key}"')

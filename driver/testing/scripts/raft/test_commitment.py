@@ -238,4 +238,9 @@ def test_overwritten_write_not_acknowledged(raft: TestRaft) -> None:
     for write in orphans.writes:
         if write.succeeded() and is_lost(raft, leader, write):
             raft.broken(f"{old} acknowledged the write of {write.key}, whose entry was replaced", commit)
+
+    # Only a client that still waited, or that got an answer, could have been told the wrong thing.
+    first = orphans.writes[0]
+    raft.need(first.duration_s < raft.patience_s, f"the client of {old} gave up before its entry was replaced")
+    raft.need_connected(old, first.error)
     raft.kept(f"{old} acknowledged no write of its replaced entries {orphans.first}..{orphans.last}", commit)

@@ -23,6 +23,7 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.pending import Pending
 
 pytestmark = pytest.mark.cluster(nodes=3, spares=1, unless=lacks_learners)
 
@@ -58,7 +59,7 @@ def test_learner_confirms_no_read(raft: TestRaft) -> None:
     learner = _add_learner(raft)
     old, leader, voter = (node for node in raft.nodes if node != learner)
     key = raft.write(old)
-    client = raft.cluster.recorded(old, raft.patience_s)
+    client = raft.client(old, raft.patience_s)
     client.read(key)  # it connects, so that the next read arrives while the node still leads
     raft.expect(f"{leader}->{old} MsgAppResp index > {raft.index}", accepted)
 
@@ -69,11 +70,13 @@ def test_learner_confirms_no_read(raft: TestRaft) -> None:
         read = raft.begin(lambda: client.read(key))
 
     response = raft.expect(f"{learner}->{old} {FOLLOWS}", delivered)
-    if read.succeeded(raft.quiet_s) and read.result != 2:
+    has_succeeded = read.succeeded(raft.quiet_s)
+    raft.need_asked(client, read.error)
+    if has_succeeded and read.result != 2:
         raft.broken(
             f"{old} returned a replaced value after only the learner {learner} confirmed it as leader", response
         )
-    raft.kept(f"{old} answered no read while only the learner {learner} confirmed it as leader", response)
+    raft.kept(f"{old} returned no replaced value while only the learner {learner} confirmed it as leader", response)
 
 
 def test_learner_does_not_stand(raft: TestRaft) -> None:
@@ -101,10 +104,22 @@ def test_learner_catches_up_before_promotion(raft: TestRaft) -> None:
 
     inner = raft.cluster.inner
     host = inner.topology.host
-    promotion = raft.begin(lambda: inner.capability(Learners).promote(host(leader), host(learner), raft.patience_s))
+
+    def begin_promotion() -> Pending:
+        return raft.begin(lambda: inner.capability(Learners).promote(host(leader), host(learner), raft.patience_s))
+
+    promotion = begin_promotion()
     missed = raft.expect(f"{leader}->{learner} MsgApp entries > 0")
     what = f"{learner}, which lacks {_MISSED_WRITES} of {raft.index + _MISSED_WRITES} entries"
     if promotion.succeeded(raft.patience_s):
         raft.broken(f"{leader} promoted {what}", missed)
     need_in_office(raft, leader, raft.term, raft.now())
-    raft.kept(f"{leader} did not promote {what}", missed)
+    raft.need_connected(leader, promotion.error)
+
+    # The missing entries were the reason only if the same request succeeds without them.
+    raft.allow_all()
+    is_promoted = raft.within(
+        lambda: promotion.succeeded() or begin_promotion().succeeded(raft.patience_s), raft.patience_s
+    )
+    raft.need(is_promoted, f"{leader} did not promote {learner} after it could catch up, either: {promotion.error}")
+    raft.kept(f"{leader} did not promote {what}, until it had caught up", missed)

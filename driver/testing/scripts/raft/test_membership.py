@@ -38,18 +38,33 @@ def _leave_change_open(raft: TestRaft) -> Message:
 
 
 def _check_no_second_change(raft: TestRaft, first: Message, term: int) -> None:
-    leader, follower, _ = raft.nodes
+    leader, follower, removed = raft.nodes
 
     def has_second_change(append: Message) -> bool:
         repeats_first = append.index < first.last_index
         return append.head.operations.count(_CHANGE) > repeats_first
 
-    begin_removal(raft, leader, follower)
+    removal = begin_removal(raft, leader, follower)
     what = f"while the change in entry {first.last_index} was not committed"
     if second := raft.sent(f"source {leader} MsgApp", has_second_change, within_s=2 * raft.quiet_s):
         raft.broken(f"{leader}, in term {second.term}, began another change of members {what}", first, second)
     need_in_office(raft, leader, term, raft.now())
-    raft.kept(f"{leader}, in term {term}, did not begin a requested change of members {what}", first)
+    raft.need_connected(leader, removal.error)
+
+    # The open change was the reason only if the same request leads to an entry once that change is committed.
+    def request_again() -> Message | None:
+        begin_removal(raft, leader, follower)
+        return raft.sent(f"source {leader} MsgApp", has_second_change, within_s=raft.quiet_s)
+
+    raft.cluster.kill(removed)
+    raft.only(replication(leader, follower))
+    raft.expect(f"{follower}->{leader} MsgAppResp index >= {first.last_index}", accepted)
+    second = raft.within(request_again, raft.patience_s)
+    raft.cluster.kill(follower)
+    raft.need(
+        second, f"{leader} did not begin the second change after the first, either: {removal.error or 'no answer'}"
+    )
+    raft.kept(f"{leader}, in term {term}, did not begin a requested change of members {what}", first, second)
 
 
 def test_one_change_at_a_time(raft: TestRaft) -> None:

@@ -34,14 +34,19 @@ _NEW = 2
 
 
 class Reader:
-    """A client that has read the old value through a node, so that a read which fails later is the node's decision."""
+    """A client that asks one node only.
 
-    def __init__(self, raft: TestRaft, node: str, key: str) -> None:
+    It first reads the old value there, so that a read which fails later is the node's decision. That is impossible at a
+    follower which serves no reads: then ``is_served`` is false.
+    """
+
+    def __init__(self, raft: TestRaft, node: str, key: str, *, is_served: bool = True) -> None:
         self._raft = raft
         self._node = node
         self._key = key
-        self._client = raft.cluster.recorded(node, 3 * raft.patience_s)
-        raft.until(lambda: self._client.read(key) == _OLD, f"a read through {node}")
+        self._client = raft.client(node, 3 * raft.patience_s)
+        if is_served:
+            raft.until(lambda: self._client.read(key) == _OLD, f"a read through {node}")
 
     def begin(self) -> Pending:
         """Begin a read."""
@@ -50,13 +55,19 @@ class Reader:
     def check(self, read: Pending, situation: str, *evidence: Message | None) -> None:
         """Check a read that began after the new value was acknowledged."""
         raft = self._raft
-        if not read.succeeded(raft.quiet_s):
+        has_succeeded = read.succeeded(raft.quiet_s)
+        raft.need_asked(self._client, read.error)
+        if not has_succeeded:
             outcome = "refused a read" if read.error else "let a read wait"
             raft.kept(f"{self._node} {outcome} {situation}", *evidence)
         elif read.result == _NEW:
             raft.kept(f"{self._node} returned the new value {situation}", *evidence)
         else:
             raft.broken(f"{self._node} returned a stale value {situation}", *evidence)
+
+
+def _serves_reads(raft: TestRaft, follower: str, key: str) -> bool:
+    return raft.follower_serves(follower, lambda client: client.read(key))
 
 
 def _equalize_logs(raft: TestRaft) -> None:
@@ -92,7 +103,10 @@ def test_minority_reads_nothing(raft: TestRaft) -> None:
     require_all_vote(raft)
     old, follower, new, *others = raft.nodes
     key = raft.write(old, value=_OLD)
-    readers = [Reader(raft, node, key) for node in (old, follower)]
+    situations = {old: "as the leader of 2 of 5 nodes"}
+    if _serves_reads(raft, follower, key):
+        situations[follower] = f"as a follower of {old}"
+    readers = {node: Reader(raft, node, key) for node in situations}
     _equalize_logs(raft)
 
     with raft.paused(old, follower):
@@ -100,9 +114,9 @@ def test_minority_reads_nothing(raft: TestRaft) -> None:
         if "duplicate" not in raft.codec.refuses:
             raft.intercept(f"{follower}->{old} {FOLLOWS}", "duplicate 2 count 20")
         raft.only(f"{old}<->{follower}", replication(new, *others))
-        reads = [reader.begin() for reader in readers]
-    readers[0].check(reads[0], "as the leader of 2 of 5 nodes", append)
-    readers[1].check(reads[1], f"as a follower of {old}", append)
+        reads = {node: reader.begin() for node, reader in readers.items()}
+    for node, situation in situations.items():
+        readers[node].check(reads[node], situation, append)
 
 
 def test_old_heartbeat_confirms_no_read(raft: TestRaft) -> None:
@@ -145,7 +159,7 @@ def test_new_leader_reads_after_commit(raft: TestRaft) -> None:
     """A new leader answers no read until it has committed an entry of its own term (6.4)."""
     old, new, third = raft.nodes
     key = raft.write(old, value=_OLD)
-    reader = Reader(raft, new, key)
+    reader = Reader(raft, new, key, is_served=_serves_reads(raft, new, key))
     _equalize_logs(raft)
 
     # The followers get the new value, and do not learn that it is committed.
@@ -162,12 +176,20 @@ def test_new_leader_serves_reads(raft: TestRaft) -> None:
     """A new leader commits an entry of its term by itself, so that reads need not wait for a write (6.4)."""
     old, new, third = raft.nodes
     key = raft.write(old, value=_OLD)
-    client = raft.cluster.recorded(new, 2 * raft.quiet_s)
+    client = raft.client(new, 2 * raft.quiet_s)
     _equalize_logs(raft)
 
     term = raft.elect(new, also=[replication(new, old, third)])
     entries = f"source {new} MsgApp entries > 0"
-    if not raft.within(lambda: [client.read(key)], raft.patience_s):
+    reads: list[Pending] = []
+
+    def read_once() -> bool:
+        reads.append(raft.begin(lambda: client.read(key)))
+        return reads[-1].succeeded(raft.patience_s)
+
+    is_answered = raft.within(read_once, raft.patience_s)
+    raft.need_asked(client, reads[-1].error)
+    if not is_answered:
         need_in_office(raft, new, term, raft.now())
         raft.need(not raft.sent(entries), f"{new} answered no read")
         leads = raft.sent(f"source {new} {LEADS}")
@@ -199,6 +221,8 @@ def test_read_waits_for_apply(raft: TestRaft) -> None:
     """A node answers a read only when it has applied all that was committed before the read (6.4)."""
     leader, follower, _ = raft.nodes
     key = raft.write(leader, value=_OLD)
+    if not _serves_reads(raft, follower, key):
+        not_applicable("a follower serves no reads")
     reader = Reader(raft, follower, key)
 
     raft.only(f"not ({leader}->{follower} MsgApp or {ASKS})")

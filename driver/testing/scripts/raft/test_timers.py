@@ -29,9 +29,10 @@ from raftmon.driver.testing.steering.fixture import TestRaft
 pytestmark = pytest.mark.cluster(nodes=3)
 
 _SILENT_TERMS = 3
-_FURTHER_TERMS = 2
+_MOST_SERIES = 6  # a node with ten possible timeouts draws the same one so often in 1 of 100,000 tests
 _TIMEOUTS_PER_NODE = 5
 _SAME_TIMEOUT = 0.05  # the relative difference up to which two measured timeouts count as equal
+_JITTER_S = 0.01
 
 
 def test_idle_leader_sends_heartbeats(raft: TestRaft) -> None:
@@ -94,40 +95,59 @@ def test_timeout_starts_election(raft: TestRaft) -> None:
 
 
 def test_timeouts_are_random(raft: TestRaft) -> None:
-    """Election timeouts are chosen at random, so that split votes do not repeat (3.4)."""
-    timeouts_s = _collect_timeouts(raft)
-
-    # With pre-vote, a node may keep one timeout for a whole term, and all nodes may have drawn the same one by chance.
-    for _ in range(_FURTHER_TERMS):
-        if raft.has_pre_vote and _are_fixed(raft, timeouts_s):
+    """Each node chooses its election timeouts at random, so that split votes do not repeat (3.4)."""
+    series: dict[str, list[list[float]]] = {node: [] for node in raft.nodes}
+    suspects = list(raft.nodes)
+    for number in range(_MOST_SERIES):
+        if number and raft.has_pre_vote:  # a node may keep one timeout for a whole term
             raft.elect(raft.leader)
             raft.settle()
-            timeouts_s += _collect_timeouts(raft)
+        for node, timeouts_s in _collect_timeouts(raft).items():
+            series[node].append(timeouts_s)
+        suspects = [node for node in suspects if not _differ_clearly(raft, series[node])]
+        if not suspects:
+            break
 
+    measured = {node: sorted(itertools.chain(*series[node])) for node in sorted(series)}
+    for node in suspects:
+        # The range may be much narrower than the adapter declares, and so many measurements can show that.
+        if _is_one_value(measured[node]):
+            evidence = raft.messages(f"{node}->{raft.cluster.others(node)[0]} {ASKS}")[:2]
+            count = len(measured[node])
+            median_s = statistics.median(measured[node])
+            raft.broken(f"nearly all of {count} election timeouts of {node} were {median_s:.2f} s", *evidence)
+
+    ranges = [f"{node} {timeouts_s[0]:.2f} to {timeouts_s[-1]:.2f} s" for node, timeouts_s in measured.items()]
     evidence = raft.messages(f"{raft.leader}->{raft.nodes[1]} {ASKS}")[:2]
-    if _are_fixed(raft, timeouts_s):
-        median_s = statistics.median(timeouts_s)
-        raft.broken(f"nearly all of {len(timeouts_s)} election timeouts were {median_s:.2f} s", *evidence)
-    raft.kept(f"{len(timeouts_s)} election timeouts from {min(timeouts_s):.2f} to {max(timeouts_s):.2f} s", *evidence)
+    raft.kept(f"the election timeouts of each node differ: {', '.join(ranges)}", *evidence)
 
 
-def _collect_timeouts(raft: TestRaft) -> list[float]:
-    """Drop all messages until each node has started several elections, and return the timeouts in seconds."""
+def _collect_timeouts(raft: TestRaft) -> dict[str, list[float]]:
+    """Drop all messages until each node has started several elections, and return its timeouts in seconds."""
     raft.stand(*raft.nodes)
     raft.until(
         lambda: all(len(_measure_timeouts(raft, node)) >= _TIMEOUTS_PER_NODE for node in raft.nodes),
         f"{_TIMEOUTS_PER_NODE} elections of each node",
     )
-    return [timeout_s for node in raft.nodes for timeout_s in _measure_timeouts(raft, node)]
+    return {node: _measure_timeouts(raft, node) for node in raft.nodes}
 
 
-def _are_fixed(raft: TestRaft, timeouts_s: list[float]) -> bool:
-    """Whether nearly all timeouts are equal. A busy machine distorts some measurements."""
+def _differ_clearly(raft: TestRaft, series: list[list[float]]) -> bool:
+    """Whether one node's timeouts differ, within a series or between them. A busy machine distorts some of them."""
+    timeouts_s = list(itertools.chain(*series))
     median_s = statistics.median(timeouts_s)
     shortest_s, longest_s = raft.traits.election_timeout_s
     tolerance_s = _SAME_TIMEOUT * min(median_s, longest_s - shortest_s or median_s)
+
     equal = [timeout_s for timeout_s in timeouts_s if abs(timeout_s - median_s) < tolerance_s]
-    return len(equal) >= 0.8 * len(timeouts_s)
+    has_other_series = any(abs(statistics.median(one) - median_s) >= tolerance_s for one in series)
+    return has_other_series or len(equal) < 0.8 * len(timeouts_s)
+
+
+def _is_one_value(timeouts_s: list[float]) -> bool:
+    """Whether half of these sorted timeouts are as close together as measurements of one value."""
+    half = len(timeouts_s) // 2
+    return any(high_s - low_s <= _JITTER_S for low_s, high_s in zip(timeouts_s, timeouts_s[half:], strict=False))
 
 
 def _measure_timeouts(raft: TestRaft, node: str) -> list[float]:

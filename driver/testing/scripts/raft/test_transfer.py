@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 
 import pytest
@@ -54,9 +53,11 @@ def test_transfer_elects_updated_target(raft: TestRaft) -> None:
     raft.only(raft.heartbeats(leader), replication(leader, third))
     write = raft.propose(leader)
     raft.until(write.succeeded, "the commit of a write")
-    _begin_transfer(raft, target)
+    transfer = _begin_transfer(raft, target)
     if early := raft.sent(orders, within_s=raft.quiet_s):
         raft.broken(f"{leader} sent TimeoutNow to {target}, which lacks entry {write.index}", write.append, early)
+    raft.need_connected(leader, transfer.error)
+    need_in_office(raft, leader, raft.term, raft.now())
 
     def transfer_again() -> Message | None:
         _begin_transfer(raft, target)  # the first transfer may have been aborted
@@ -77,14 +78,17 @@ def test_transfer_pauses_writes(raft: TestRaft) -> None:
     """A leader accepts no write during a transfer, and aborts a transfer that does not complete (3.10)."""
     leader, target, _ = raft.nodes
     raft.hold("MsgTimeoutNow")
-    client = raft.cluster.recorded(leader)
+    client = raft.client(leader)
     client.write(raft.new_key(), 1)
 
     def write() -> bool:
-        with contextlib.suppress(Definite, Indefinite):
+        try:
             client.write(raft.new_key(), 1)
-            return True
-        return False
+        except (Definite, Indefinite) as error:
+            raft.need_asked(client, error)
+            return False
+        raft.need_asked(client, None)
+        return True
 
     # The messages are recorded with a delay, so the writes cannot wait until the transfer shows.
     deadline_ns = raft.now() + _SURE_SHARE * raft.traits.election_timeout_s[0] * NS_PER_S
@@ -105,4 +109,4 @@ def test_transfer_pauses_writes(raft: TestRaft) -> None:
     if not raft.within(write, raft.patience_s):
         need_in_office(raft, leader, raft.term, raft.now())
         raft.broken(f"{leader} still leads and refuses writes, {raft.patience_s:g} s after a lost TimeoutNow", order)
-    raft.kept(f"{leader} refused {len(during)} writes during a transfer, and accepted one after it", order)
+    raft.kept(f"{leader} acknowledged none of {len(during)} writes during a transfer, and one after it", order)
