@@ -129,6 +129,7 @@ def test_a_search_that_runs_out_of_time_still_tells_the_longest_beginning():
 
 
 @pytest.mark.slow
+@pytest.mark.extended  # a race with the clock
 def test_limits_are_honoured_within_a_twentieth():
     operations = [op(n, "add", 3**n, 0, 1000) for n in range(40)] + [op(99, "read", 2, 2000, 2001)]
     judged = history(*operations)
