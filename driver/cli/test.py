@@ -15,6 +15,7 @@ import argparse
 from pathlib import Path
 
 from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.quantities import duration_s
 from raftmon.driver.testing.launch import (
     JOBS_PER_CPU,
     MOST_DEFAULT_JOBS,
@@ -42,6 +43,7 @@ def parser(options: CommandParser) -> None:
     options.add("--system-option K=V", "an option of the adapter; repeatable", many=True)
     options.add("--nodes N", "nodes of each cluster", int, default=3)
     options.add_start_timeout()
+    options.add("--test-timeout T", "how long a test may take; 0: no limit (default: 10m, more for slow systems)")
     options.add("--rule RULE", "a rule in every cluster: 'n1->n2 delay 20ms'; repeatable", many=True)
     options.add("--rules FILE.py", "your own rules in every cluster", many=True)
     options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
@@ -82,6 +84,7 @@ def _make_script_config(arguments: argparse.Namespace) -> ScriptConfig:
         codecs=arguments.codec,
         nodes=arguments.nodes,
         start_timeout_s=arguments.start_timeout,
+        test_timeout_s=None if arguments.test_timeout is None else duration_s(arguments.test_timeout, "--test-timeout"),
         rules=arguments.rule,
         rule_files=arguments.rules,
         rule_options=arguments.rule_option,
@@ -120,7 +123,7 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.repeat < 1:
         raise InputError(f"--repeat is {arguments.repeat}: give 1 or more")
     if arguments.script in ("adapter", "codec"):
-        for option in ("server-flag", "codec", "rule", "rule-option", "jobs", "exitfirst", "list"):
+        for option in ("server-flag", "codec", "rule", "rule-option", "test-timeout", "jobs", "exitfirst", "list"):
             if getattr(arguments, option.replace("-", "_")):
                 raise InputError(f"--{option} is an option of the scripts: leave it out of test {arguments.script}")
 

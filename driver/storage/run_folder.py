@@ -34,6 +34,8 @@ CONFIG = "config.json"
 RESULTS = "results.json"
 STORES = "stores.jsonl"
 MARK = ".raftmon-run"
+REPLACEABLE = ".until-next-test"
+"""Marks a run that ``raftmon test`` may remove (driver/testing/kept_runs.py)."""
 LIVE = "live.json"
 """Names the outer process of a running run's sandbox. Its one child is pid 1 inside (setup/process/sandbox.py)."""
 _OUTER_PID = "RAFTMON_OUTER_PID"
@@ -51,6 +53,13 @@ _OWN_FILE = re.compile(
 _NAME = re.compile(r"[^\s./-](?:[^/]{0,98}[^\s/])?")
 """One path component that is neither hidden nor an option, nor begins or ends with a blank."""
 _NAME_BYTES = 255
+
+
+def is_own_file(name: str) -> bool:
+    """Whether raftmon itself writes a file of this name into the top of a run's folder."""
+    name = name.removesuffix(".partial")
+    others = (MARK, REPLACEABLE, _RESERVE, "monitor-config.json", "monitor.log")
+    return name in others or _OWN_FILE.fullmatch(name) is not None
 
 
 def json_object(path: Path) -> dict[str, Any]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -11,18 +12,20 @@ from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import tidy
-from raftmon.driver.storage.run_folder import RESULTS
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.judging import describe_verdict, judge_test, observe_end
-from raftmon.driver.testing.kept_runs import mark_replaceable
+from raftmon.driver.testing.kept_runs import keep_for_good, mark_replaceable, seal
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.options import cluster_options
-from raftmon.driver.testing.outcomes import UNDECIDED, BadVerdict, Ending
-from raftmon.driver.testing.reports import ENDING, RUN_FOLDER, gravest
+from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, BadVerdict, Ending
+from raftmon.driver.testing.relay import announce_run
+from raftmon.driver.testing.reports import ENDING, RUN_FOLDER, Summary, gravest
 from raftmon.driver.testing.start import prepare_cluster
 from raftmon.setup.errors import RaftmonError
 
-_HARMLESS = (Ending.OK, Ending.NOT_APPLICABLE)
+INVOCATION = pytest.StashKey[str]()
+"""In the stash of the configuration: the invocation of ``raftmon test`` that runs the tests, if one does."""
 
 
 class ClusterSlot:
@@ -43,7 +46,10 @@ class ClusterSlot:
         if self._cluster is None:
             self._inner = prepare_cluster(self._options, self._owner.name)
             self._ending = Ending.OK
+            if invocation := test.config.stash.get(INVOCATION, ""):
+                mark_replaceable(self._inner.folder, invocation)
         test.stash[RUN_FOLDER] = self._inner.folder.path
+        announce_run(test.config, self._inner.folder.path)
         self._cluster = self._cluster or self._start()
         return self._cluster
 
@@ -52,6 +58,7 @@ class ClusterSlot:
         try:
             self._stack.enter_context(self._inner)
         except RaftmonError as error:
+            keep_for_good(folder)
             folder.save(RESULTS, {"valid": Valid.UNKNOWN.value, "error": str(error)})
             tidy(folder, valid=False, keep=True)
             folder.hand_over()
@@ -63,13 +70,15 @@ class ClusterSlot:
     def release(self, test: pytest.Item) -> None:
         """End a test's use of the cluster, and ``close`` it unless it can serve the module's next test."""
         self._ending = gravest([self._ending, test.stash.get(ENDING, Ending.OK)])
+        if self._ending not in (*HARMLESS, *UNDECIDED):
+            keep_for_good(self._inner.folder)
         if test is self._owner or self._is_spent():
             self.close()
 
     def _is_spent(self) -> bool:
         assert self._cluster is not None
         # Tests that may be repeated on a new cluster cannot depend on what earlier tests wrote.
-        if self._cluster.spent or (self._ending not in _HARMLESS and self._options["attempts"] > 1):
+        if self._cluster.spent or (self._ending not in HARMLESS and self._options["attempts"] > 1):
             return True
 
         # The verdict belongs to the test in which the violation happened, not to the module's last test.
@@ -85,7 +94,7 @@ class ClusterSlot:
 
         folder = self._inner.folder
         activity = cluster.activity
-        activity.failed = self._ending not in _HARMLESS
+        activity.failed = self._ending not in HARMLESS
         verdict_counts = self._is_judged and (activity.failed or not activity.saw_anomaly)
         if not (verdict_counts or activity.failed or self._keeps_all):
             self._stack.close()
@@ -110,19 +119,39 @@ class ClusterSlot:
 
     def _keep_or_remove(self, results: Results, ending: Ending) -> None:
         folder = self._inner.folder
-        if ending in _HARMLESS and not self._keeps_all:
+        if ending in HARMLESS and not self._keeps_all:
             folder.remove()
             return
 
-        if self._ending not in _HARMLESS:
+        if self._ending not in HARMLESS:
             valid = Valid.NO if results.valid is Valid.NO else Valid.UNKNOWN
             results = replace(results, valid=valid, reasons=[*results.reasons, f"the test {self._owner.name} failed"])
         folder.save(RESULTS, results.to_json())
-        if ending not in _HARMLESS:  # a report would take a tenth of each test's CPU time
+        if ending not in HARMLESS:  # a report would take a tenth of each test's CPU time
             with contextlib.suppress(RaftmonError):
                 write_report(folder.path)
 
-        is_replaceable = self._keeps_all and ending in (*_HARMLESS, *UNDECIDED)
-        tidy(folder, valid=is_replaceable, keep=False)
-        if is_replaceable:
-            mark_replaceable(folder)
+        found_nothing = self._keeps_all and ending in (*HARMLESS, *UNDECIDED)
+        if not found_nothing:
+            keep_for_good(folder)
+        tidy(folder, valid=found_nothing, keep=False)
+        seal(folder)
+
+
+def close_interrupted_run(run: Path) -> None:
+    """Free the space that the nodes of an interrupted test had preallocated."""
+    folder = RunFolder(run)
+    if folder.is_run:
+        tidy(folder, valid=False, keep=True)
+        folder.hand_over()
+
+
+def close_broken_run(run: Path, test: pytest.Item, summary: Summary) -> None:
+    """Keep the run of a test whose sandbox was killed or has died, with the error as its result."""
+    folder = RunFolder(run)
+    if not folder.is_run:  # the test had passed, and hung in a later teardown
+        return
+    keep_for_good(folder)
+    folder.withdraw()
+    folder.save(RESULTS, {"valid": Valid.UNKNOWN.value, "error": f"{test.name}: {summary.messages[-1]}"})
+    close_interrupted_run(run)

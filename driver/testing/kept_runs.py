@@ -1,23 +1,195 @@
-"""Bounds the runs that ``raftmon test`` keeps: a run in which nothing was found stays until the next invocation."""
+"""Bounds the runs that ``raftmon test`` keeps: a run in which nothing was found stays until a later invocation.
+
+An invocation marks each of its runs when it starts, and takes the mark away if the test does not pass. The mark names
+the run's folder, so it means nothing in a copy or in a moved run. It also names the invocation, which holds a lock in
+the store until it ends. A run that the user has added to or changed is never removed.
+"""
 
 from __future__ import annotations
 
 import contextlib
+import fcntl
+import os
+import re
+import secrets
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
-from raftmon.driver.storage.run_folder import RunFolder, list_runs
+from raftmon.driver.quantities import counted
+from raftmon.driver.run.finish import tidy
+from raftmon.driver.storage.run_folder import REPLACEABLE, RESULTS, RunFolder, is_own_file, json_object, list_runs
+from raftmon.setup.errors import InputError
+from raftmon.setup.process.sandbox import own_to_caller
 
-_MARK = ".until-next-test"
+_FORMAT = 1
+_NOTE = "the next raftmon test removes this run, unless you delete this file, add one, or move the run"
+_LOCK = re.compile(r"\.test-[0-9a-f]{16}\.lock")
+_REWRITTEN = (REPLACEABLE, "report.html", "messages.sqlite", "messages.sqlite-wal", "messages.sqlite-shm")
+"""Files that change when a command only reads the run."""
+_FOLDERS = ("nodes", "clients")
+_LAST_WRITES_NS = 1_000_000_000
+"""How much later than its recording the nodes of a killed test may have written."""
 
 
-def mark_replaceable(folder: RunFolder) -> None:
-    """Let the next ``raftmon test`` remove this run."""
-    (folder.path / _MARK).write_text("the next raftmon test removes this run, unless you delete this file\n")
+@dataclass(frozen=True, slots=True)
+class _Mark:
+    """``invocation`` is the name of a lock. ``files`` has each file's size and time, or is None until the test ends."""
+
+    path: str
+    inode: int
+    invocation: str
+    files: dict[str, list[int]] | None = None
 
 
-def remove_replaceable(store: Path) -> None:
-    """Remove the marked runs of a store."""
+@dataclass(slots=True)
+class Cleaning:
+    """The number and the size of the removed runs, and the marked runs that stay because the user has changed them."""
+
+    removed: int = 0
+    removed_bytes: int = 0
+    changed: list[Path] = field(default_factory=list)
+
+    def describe(self) -> Iterator[str]:
+        """Yield the lines for the user. There are none if nothing was done."""
+        if self.removed:
+            size = f"{self.removed_bytes / 1e6:,.1f} MB"
+            yield f"removed {counted(self.removed, 'run')} of an earlier raftmon test that found nothing ({size})"
+        yield from (f"kept {path}, because files were added or changed in it" for path in self.changed)
+
+
+@contextlib.contextmanager
+def open_invocation(store: Path) -> Iterator[str]:
+    """Yield the name of a new invocation. Nothing removes its runs until the block ends. Raises InputError."""
+    name = f".test-{secrets.token_hex(8)}.lock"
+    is_new = not store.exists()
+    unlocked = store / f"{name}.partial"
+    try:
+        store.mkdir(parents=True, exist_ok=True)
+        lock = unlocked.open("xb")
+    except OSError as error:
+        advice = "give --store a folder that you can write"
+        raise InputError(f"the store {store} cannot be written ({error.strerror}): {advice}") from error
+
+    with lock:
+        with contextlib.suppress(OSError):  # a filesystem without locks, where the file itself counts as one
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        unlocked.replace(store / name)
+        if is_new:
+            own_to_caller(store, alone=True)
+        try:
+            yield name
+        finally:
+            _close_interrupted_runs(store, name)
+            (store / name).unlink(missing_ok=True)
+            if is_new:
+                with contextlib.suppress(OSError):  # it has runs
+                    store.rmdir()
+
+
+def _close_interrupted_runs(store: Path, invocation: str) -> None:
     for folder in list_runs(store):
-        if (folder.path / _MARK).exists() and not folder.is_held:
-            with contextlib.suppress(OSError):  # another invocation is removing it, too
-                folder.remove()
+        with contextlib.suppress(OSError):
+            mark = _read_mark(folder)
+            if mark and mark.invocation == invocation and mark.files is None and _is_unchanged(folder, mark):
+                tidy(folder, valid=True, keep=False)
+                seal(folder)
+                folder.hand_over()
+
+
+def _is_running(lock: Path) -> bool:
+    try:
+        with lock.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except FileNotFoundError:
+        return False
+    except OSError:  # it is locked, or there is no way to tell
+        return True
+    return False
+
+
+def mark_replaceable(folder: RunFolder, invocation: str) -> None:
+    """Let a later ``raftmon test`` remove this new run, once ``invocation`` has ended."""
+    _write_mark(folder, _Mark(str(folder.path.resolve()), folder.path.stat().st_ino, invocation))
+
+
+def seal(folder: RunFolder) -> None:
+    """Record the files of a marked run whose test has ended, so that later changes can be recognised."""
+    if mark := _read_mark(folder):
+        _write_mark(folder, replace(mark, files=_list_files(folder)))
+
+
+def keep_for_good(folder: RunFolder) -> None:
+    """Take a run's mark away, if it has one."""
+    (folder.path / REPLACEABLE).unlink(missing_ok=True)
+
+
+def _write_mark(folder: RunFolder, mark: _Mark) -> None:
+    folder.save(REPLACEABLE, {"note": _NOTE, "format": _FORMAT, **asdict(mark)})
+
+
+def _read_mark(folder: RunFolder) -> _Mark | None:
+    """Return the mark if it was made for this very folder. Marks without a format do not say who made them."""
+    match json_object(folder.path / REPLACEABLE):
+        case {"path": str(path), "inode": int(inode), "invocation": str(name), "files": dict() | None as files} as mark:
+            is_understood = mark.get("format") == _FORMAT and _LOCK.fullmatch(name)
+            if is_understood and (path, inode) == (str(folder.path.resolve()), folder.path.stat().st_ino):
+                return _Mark(path, inode, name, files)
+    return None
+
+
+def _list_files(folder: RunFolder) -> dict[str, list[int]]:
+    files = {}
+    for path in folder.path.rglob("*"):
+        name = str(path.relative_to(folder.path))
+        if name not in _REWRITTEN and (path.is_symlink() or not path.is_dir()):
+            status = path.lstat()
+            files[name] = [status.st_size, status.st_mtime_ns]
+    return files
+
+
+def _is_unchanged(folder: RunFolder, mark: _Mark) -> bool:
+    """Whether the run has only what its test has written."""
+    if not all(name in _FOLDERS or is_own_file(name) for name in os.listdir(folder.path)):
+        return False
+    files = _list_files(folder)
+    if mark.files is not None:
+        return files == mark.files
+
+    # The test was killed. Nodes name their files as they like, so only the time tells them from the user's.
+    recording = [time_ns for name, (_, time_ns) in files.items() if "/" not in name or name.endswith("/stdout.log")]
+    ended_ns = max(recording, default=0) + _LAST_WRITES_NS
+    in_folders = [name for name in files if "/" in name]
+    return all((folder.path / name).lstat().st_mtime_ns <= ended_ns for name in in_folders)
+
+
+def remove_replaceable(store: Path) -> Cleaning:
+    """Remove the unchanged runs that were marked by invocations that have ended."""
+    cleaning = Cleaning()
+    for folder in list_runs(store):
+        with contextlib.suppress(OSError):  # another invocation is removing it, too
+            mark = _read_mark(folder)
+            if mark is None or folder.is_held or _is_running(store / mark.invocation):
+                continue
+            if not _is_unchanged(folder, mark):
+                keep_for_good(folder)
+                cleaning.changed.append(folder.path)
+                continue
+            size_bytes = folder.size_bytes
+            folder.remove()
+            cleaning.removed += 1
+            cleaning.removed_bytes += size_bytes
+
+    for lock in store.glob(".test-*.lock"):
+        if _LOCK.fullmatch(lock.name) and not _is_running(lock):
+            with contextlib.suppress(OSError):
+                lock.unlink()
+    return cleaning
+
+
+def compact_abandoned(store: Path) -> None:
+    """Free the space that the nodes of killed tests had preallocated. All their files read as before."""
+    for folder in list_runs(store):
+        is_test = folder.path.parent.name.startswith("test-")
+        if is_test and not (folder.path / RESULTS).exists() and not folder.is_held:
+            tidy(folder, valid=False, keep=True)

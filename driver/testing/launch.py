@@ -2,21 +2,29 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import signal
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import orjson
 
 from raftmon.adapters.options import system_option
+from raftmon.adapters.raft_traits import traits_of
 from raftmon.adapters.registry import system_meant, with_server
+from raftmon.driver.quantities import plain_number
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing import scripts
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, InputError
 from raftmon.setup.process.limits import START_S, free_memory
 from raftmon.setup.process.python_child import end_with_parent, module_command
+
+if TYPE_CHECKING:
+    from raftmon.driver.run.cluster.plan import ClusterPlan
 
 SCRIPTS = {
     "sanity": "test_sanity.py",
@@ -31,6 +39,7 @@ _BYTES_PER_JOB = 1 << 30
 _FOLDER = Path(scripts.__file__).parent
 _ISOLATION = ("-p", "no:cacheprovider", "--import-mode=importlib", f"--confcutdir={_FOLDER}", "-o", "addopts=")
 """Options of pytest. The scripts' folder may be read-only, or inside a project with its own configuration of pytest."""
+_INTERRUPTED_S = 5.0
 _NO_TESTS = 5  # pytest's exit status if no test was selected
 
 
@@ -46,6 +55,7 @@ class ScriptConfig:
     codecs: Sequence[str] = ()
     nodes: int = 3
     start_timeout_s: float = START_S
+    test_timeout_s: float | None = None  # None: by the start timeout and the system's election timeout; 0: no limit
     rules: Sequence[str] = ()
     rule_files: Sequence[str] = ()
     rule_options: Sequence[str] = ()
@@ -76,19 +86,26 @@ def run_scripts(config: ScriptConfig, say: Callable[[str], None]) -> int:
 
     ``say`` announces each of several rounds. Raises InputError if the configuration is invalid or selects no test.
     """
-    _check_config(config)
-    return _run_rounds(_build_command(config), config.rounds, say, config.junit)
+    # These import pytest and the checkers, which --help does not need.
+    from raftmon.driver.testing.deadlines import script_timeout_s
+    from raftmon.driver.testing.kept_runs import open_invocation
+
+    election_timeout_s = traits_of(_check_config(config).adapter).election_timeout_s[1]
+    if config.test_timeout_s is None:
+        config = replace(config, test_timeout_s=script_timeout_s(config.start_timeout_s, election_timeout_s))
+    with open_invocation(config.store) as invocation:
+        return _run_rounds(_build_command(config, invocation), config.rounds, say, config.junit)
 
 
 def list_tests(config: ScriptConfig) -> int:
     """Print the names of the selected tests, and return the exit status. Raises InputError if there are none."""
-    return _run_child([*_build_command(config), "--collect-only"])
+    return _run_child([*_build_command(config, ""), "--collect-only"])
 
 
-def _build_command(config: ScriptConfig) -> list[str]:
+def _build_command(config: ScriptConfig, invocation: str) -> list[str]:
     names = list(SCRIPTS) if config.script == "all" else [config.script]
     command = [*module_command("raftmon.driver.testing.script_session"), str(config.jobs or _choose_jobs())]
-    command += [str(_FOLDER / SCRIPTS[name]) for name in names]
+    command += [invocation, *(str(_FOLDER / SCRIPTS[name]) for name in names)]
     command += [*_ISOLATION, *_format_plugin_options(config)]
     if config.name_filter is not None:
         command += ["-k", config.name_filter]
@@ -109,8 +126,8 @@ def check_contract(config: ContractConfig, say: Callable[[str], None]) -> int:
     return _run_child([*module_command("raftmon.driver.testing.monitored_contract"), *arguments])
 
 
-def _check_config(config: ScriptConfig) -> None:
-    """Install the server, and raise InputError once for what would otherwise fail every test."""
+def _check_config(config: ScriptConfig) -> ClusterPlan:
+    """Install the server, and return a cluster's plan. Raises InputError for what would fail every test."""
     from raftmon.driver.testing.start import plan_cluster  # it imports pytest, which --help does not need
 
     for option, count in (("--jobs", config.jobs), ("--attempts", config.attempts)):
@@ -130,7 +147,7 @@ def _check_config(config: ScriptConfig) -> None:
         "rule_option": list(config.rule_options),
         "seed": config.seed,
     }
-    plan_cluster(options | dict(map(system_option, config.system_options)), config.script)
+    return plan_cluster(options | dict(map(system_option, config.system_options)), config.script)
 
 
 def _choose_jobs() -> int:
@@ -157,6 +174,7 @@ def _format_plugin_options(config: ScriptConfig) -> Iterator[str]:
         "seed": [config.seed],
         "store": [config.store],
         "start-timeout": [config.start_timeout_s],
+        "test-timeout": [] if config.test_timeout_s is None else [plain_number(config.test_timeout_s)],
         "attempts": [config.attempts],
     }
     for option, values in values_by_option.items():
@@ -181,9 +199,26 @@ def _run_rounds(command: list[str], rounds: int, say: Callable[[str], None], jun
     return EXIT_VALID
 
 
+def _await_interrupted(child: subprocess.Popen[bytes]) -> None:
+    """Let a child print its last lines. Ctrl-C has reached it too, but a signal to our pid has not."""
+    try:
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            child.wait(_INTERRUPTED_S)
+        child.send_signal(signal.SIGINT)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            child.wait(_INTERRUPTED_S)
+    finally:
+        child.kill()
+
+
 def _run_child(command: list[str]) -> int:
     """Run a command, and translate its exit status into one of raftmon."""
-    status = subprocess.run(command, check=False, preexec_fn=end_with_parent).returncode
+    with subprocess.Popen(command, preexec_fn=end_with_parent) as child:
+        try:
+            status = child.wait()
+        except KeyboardInterrupt:
+            _await_interrupted(child)
+            raise
     if status == _NO_TESTS:
         raise InputError("no test of the script has a name that fits -k: leave -k out, and add --list to see the names")
     if status in (EXIT_VALID, EXIT_INVALID, EXIT_UNKNOWN) or status >= EXIT_USAGE:

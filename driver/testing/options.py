@@ -42,6 +42,7 @@ def add_options(parser: pytest.Parser) -> None:
     add("rule-option K=V", "sets context.options[K] in your rules files", action="append", default=[])
     add("seed N", "random seed (default: 0)", default="0")
     add("start-timeout T", f"how long a cluster may take to start (default: {START_S:g})", default=f"{START_S:g}")
+    add("test-timeout T", "how long a sandboxed test may take before it is killed (default: no limit)")
     add("attempts N", "attempts at a test that is not set up or has no verdict (default: 1)", type=int, default=1)
     add("store DIR", "where runs are kept (default: store)", default="store")
     add("keep WHICH", "keep the runs of failed tests (default), or all", choices=("failed", "all"), default="failed")

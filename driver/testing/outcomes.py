@@ -20,6 +20,8 @@ class Ending(enum.StrEnum):
     BAD_INPUT = "bad input"
 
 
+HARMLESS = (Ending.OK, Ending.NOT_APPLICABLE)
+"""The endings of a test that does not make its session fail."""
 UNDECIDED = (Ending.NOT_SET_UP, Ending.UNKNOWN)
 """The endings of a test that neither passed nor found a violation. Only such a test is attempted again."""
 

@@ -23,6 +23,8 @@ import pytest
 
 import raftmon.setup.old_names  # noqa: F401 (test files may import by them)
 from raftmon.driver.testing import options
+from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
+from raftmon.driver.testing.relay import RELAY, Kind
 from raftmon.driver.testing.reports import annotate
 from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
 from raftmon.driver.testing.selection import NET_MARKER, is_raftmon_test, share_sandbox, shares_cluster
@@ -82,13 +84,37 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
     runner = item.session.stash.setdefault(_RUNNER, SandboxRunner())
     runner.begin(item, nextitem if nextitem is not None and share_sandbox(item, nextitem) else None)
-    reports = None
-    while reports is None:
-        reports = runner.finish()
-    publish(item, reports)
+    publish(item, runner.finish())
 
     # Outside the sandbox, the previous test may have left its module set up for this one.
     item.session._setupstate.teardown_exact(nextitem)
+    return True
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Report a deadline that is not a duration as an error of its test."""
+    if is_raftmon_test(item):
+        find_timeout_s(item)
+
+
+@pytest.hookimpl(optionalhook=True, tryfirst=True)
+def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> bool | None:
+    """Take over the limit of pytest-timeout for a sandboxed test. Its own timer would only see the waiting parent."""
+    if RELAY in item.config.stash:  # with ``func_only``, the timer begins in the fork
+        item.config.stash[RELAY].send(Kind.TIMER, settings.timeout)
+    elif is_raftmon_test(item) and not sandbox.inside():
+        item.stash[PYTEST_TIMEOUT_S] = settings.timeout
+    else:
+        return None
+    return True
+
+
+@pytest.hookimpl(optionalhook=True, tryfirst=True)
+def pytest_timeout_cancel_timer(item: pytest.Item) -> bool | None:
+    """End a limit that began in the fork."""
+    if RELAY not in item.config.stash:
+        return None
+    item.config.stash[RELAY].send(Kind.TIMER, None)
     return True
 
 

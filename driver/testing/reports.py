@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from raftmon.driver.testing.outcomes import BadVerdict, Ending, NotSetUp, RuleBroken, take_notes
+from raftmon.driver.quantities import counted
+from raftmon.driver.testing.outcomes import HARMLESS, BadVerdict, Ending, NotSetUp, RuleBroken, take_notes
 from raftmon.setup.errors import InputError, RaftmonError
 
 RUN_FOLDER = pytest.StashKey[Path]()
 """The folder of a test's run."""
 ENDING = pytest.StashKey[Ending]()
-"""How a test's setup or body ended."""
+"""How a test's setup, its subtests and its body ended."""
 
 
 @dataclass(slots=True)
@@ -63,6 +65,8 @@ def _relative(path: Path) -> str:
 def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> None:
     """Add the attribute ``raftmon`` to the report of one phase. It has plain values, because reports are serialized."""
     ending, message = (Ending.OK, "") if error is None else _classify(error)
+    if error is None and report.failed:  # another plugin has decided so, as those for soft assertions do
+        ending, message = Ending.FAILED, str(report.longrepr)
     run = _relative(item.stash[RUN_FOLDER]) if RUN_FOLDER in item.stash else ""
     notes = take_notes()
     report.raftmon = {
@@ -76,7 +80,9 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
     report.user_properties = list(item.user_properties)
 
     is_expected_failure = hasattr(report, "wasxfail")
-    item.stash[ENDING] = Ending.OK if is_expected_failure else ending
+    earlier = item.stash.get(ENDING, Ending.OK)  # that of a subtest, which does not end its test
+    endings = [Ending.OK if is_expected_failure else ending, *([] if earlier in HARMLESS else [earlier])]
+    item.stash[ENDING] = gravest(endings)
     if not report.failed:
         return
 
@@ -89,16 +95,53 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         report.sections.append(("raftmon", f"the run is kept in {run}"))
 
 
-def fold_verdict(reports: Sequence[Any]) -> None:
+def _is_subtest(report: Any) -> bool:
+    return hasattr(report, "context")  # pytest has the class of these reports from version 9 on
+
+
+def complete_reports(reports: list[Any], item: pytest.Item, message: str, run: Path | None, seconds: float) -> None:
+    """Add the missing reports of a test that was broken off after ``seconds``. ``message`` is its error."""
+    phases = [report for report in reports if not _is_subtest(report)]
+    if phases and phases[-1].when == "teardown":
+        reports.remove(phases.pop())
+    is_past_call = bool(phases) and (phases[-1].when == "call" or not phases[-1].passed)
+    phase: Any = "teardown" if is_past_call else "call" if phases else "setup"
+
+    path = "" if run is None else _relative(run)
+    annotation = {"ending": Ending.ERROR.value, "message": message, "notes": [], "run": path}
+    sections = [("raftmon", f"the run is kept in {path}")] if path else []
+    duration = max(0.0, seconds - sum(report.duration for report in phases))
+    make_report = partial(pytest.TestReport, item.nodeid, item.location, {})
+    reports.append(make_report("failed", message, phase, sections, duration, raftmon=annotation))
+    if phase != "teardown":
+        passed = {**annotation, "ending": Ending.OK.value, "message": ""}
+        reports.append(make_report("passed", None, "teardown", raftmon=passed))
+
+
+def fold_reports(reports: Sequence[Any]) -> None:
+    """Let the report of a test's body state its whole result, with its subtests and the verdict on its run."""
+    phases = [report for report in reports if not _is_subtest(report)]
+    test, teardown = phases[-2:]
+    failed = [report for report in reports if _is_subtest(report) and report.failed]
+    if failed and test.when == "call" and not test.failed:
+        test.outcome = "failed"
+        test.longrepr = f"contains {counted(len(failed), 'failed subtest')}"
+        test.raftmon["ending"] = gravest([Ending(report.raftmon["ending"]) for report in failed]).value
+        vars(test).pop("wasxfail", None)
+        if test.raftmon["run"]:
+            test.sections.append(("raftmon", f"the run is kept in {test.raftmon['run']}"))
+    _fold_verdict(test, teardown)
+
+
+def _fold_verdict(test: Any, teardown: Any) -> None:
     """Move a bad verdict from the teardown's report to that of the test, so that pytest counts one failed test.
 
     A run can be judged only after its cluster has stopped, which happens in the teardown.
     """
-    test, teardown = reports[-2:]
     if not getattr(teardown, "raftmon", {}).get("is_verdict"):
         return
 
-    if test.raftmon["ending"] in (Ending.OK, Ending.NOT_APPLICABLE):
+    if test.raftmon["ending"] in HARMLESS:
         test.outcome = teardown.outcome
         test.longrepr = teardown.longrepr
         test.sections = teardown.sections
@@ -138,6 +181,13 @@ def summarize(reports: Sequence[Any]) -> Summary:
         phase = getattr(report, "raftmon", None)
         if phase is None:
             return Summary(Ending.ERROR, [str(report.longrepr)])
+
+        if _is_subtest(report):
+            summary.notes += phase["notes"]
+            if report.failed:
+                summary.ending = gravest([summary.ending, Ending(phase["ending"])])
+                summary.messages.append(f"subtest {report._sub_test_description()}: {phase['message']}")
+            continue
 
         if phase.get("is_verdict") and phase["ending"] == Ending.FAILED and summary.ending is not Ending.FAILED:
             summary.fails_by_verdict = True

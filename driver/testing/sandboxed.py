@@ -1,27 +1,38 @@
-"""Runs tests in forked processes, each in its own sandbox, and receives their reports through a pipe."""
+"""Runs tests in forked processes, each in its own sandbox, receives what they report, and keeps their deadlines."""
 
 from __future__ import annotations
 
 import contextlib
 import gc
+import json
+import math
 import os
+import re
+import select
+import signal
 import sys
-from collections.abc import Sequence
+import time
+import warnings
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from importlib import import_module
+from pathlib import Path
 from typing import Any
 
-import orjson
 import pytest
-from _pytest.runner import runtestprotocol
+from _pytest.junitxml import xml_key
 
+from raftmon.driver.testing.deadlines import find_timeout_s
 from raftmon.driver.testing.options import cluster_options
-from raftmon.driver.testing.outcomes import UNDECIDED, BadVerdict
-from raftmon.driver.testing.reports import fold_verdict, summarize
+from raftmon.driver.testing.outcomes import UNDECIDED
+from raftmon.driver.testing.relay import DUMP_STACKS, END, Kind, run_test, serve
+from raftmon.driver.testing.reports import complete_reports, fold_reports, summarize
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.errors import InputError
 from raftmon.setup.process import sandbox_init
-from raftmon.setup.process.python_child import end_with_parent
+from raftmon.setup.process.python_child import end_with_parent, how_it_ended
+from raftmon.setup.util import syscalls
 
 NO_SERVER = pytest.StashKey[str]()
 """The reason why a test's server is not available."""
@@ -36,14 +47,20 @@ _PRELOADED = (
     "raftmon.driver.testing.steering.fixture",
 )
 """Modules for tests with a cluster. They are imported once, instead of in the process of each test."""
-_END = b"\n"
-"""Ends a sandbox's process. Closing the pipe would not, because processes that were forked later inherit it."""
+_STORES = pytest.StashKey[set[str]]()
+"""The stores that this session has used."""
+_GRACE_S = 5.0
+"""How long a sandbox may take to write its stacks, to leave an interrupted test, or to disappear when it is killed."""
+_QUIET_S = 0.2
+_LONGEST_WAIT_S = 3600.0
+_PYTEST_FRAME = re.compile(r'  File "[^"]*/(_pytest|pluggy)/')
 
 
 def run_here(item: pytest.Item, next_item: pytest.Item | None) -> list[Any]:
     """Run a test in this process, and return its reports."""
-    reports = runtestprotocol(item, log=False, nextitem=next_item)
-    fold_verdict(reports)
+    reports: list[Any] = []
+    run_test(item, next_item, reports.append)
+    fold_reports(reports)
     return reports
 
 
@@ -59,6 +76,7 @@ def _prepare(item: pytest.Item) -> int:
     if not uses_fixture(item, "cluster"):
         return 1
 
+    from raftmon.driver.testing.kept_runs import compact_abandoned
     from raftmon.driver.testing.start import fetch_server
 
     for module in _PRELOADED:
@@ -67,8 +85,24 @@ def _prepare(item: pytest.Item) -> int:
         options = cluster_options(item)
     except InputError:  # the fixture reports it
         return 1
+    stores = item.session.stash.setdefault(_STORES, set())
+    if (store := str(options["store"])) not in stores:
+        stores.add(store)
+        compact_abandoned(Path(store))
     item.stash[NO_SERVER] = fetch_server(str(options["system"]), options["server"])
     return int(options["attempts"])
+
+
+@dataclass(slots=True)
+class _Attempt:
+    """What is known of one attempt at a test. It is overdue ``timeout_s`` after ``timed_from_s`` (time.monotonic)."""
+
+    timeout_s: float | None
+    timed_from_s: float = field(default_factory=time.monotonic)
+    began_s: float = field(default_factory=time.monotonic)
+    reports: list[Any] = field(default_factory=list)
+    run: Path | None = None
+    is_done: bool = False
 
 
 class SandboxRunner:
@@ -82,6 +116,8 @@ class SandboxRunner:
         self._attempts = 1
         self._process: _SandboxProcess | None = None
         self._following: pytest.Item | None = None
+        self._timeout_s: float | None = None
+        self._attempt = _Attempt(None)
         self.item: pytest.Item
 
     def begin(self, item: pytest.Item, following: pytest.Item | None) -> None:
@@ -89,45 +125,147 @@ class SandboxRunner:
         self.item = item
         self._following = following
         self._attempts = _prepare(item)
+        self._timeout_s = None
+        with contextlib.suppress(InputError):  # the test's setup reports it
+            self._timeout_s = find_timeout_s(item)
         self.earlier_attempts = []
         self._begin_attempt()
 
     def _begin_attempt(self) -> None:
         self._process = self._process or _SandboxProcess(self.item.session)
-        self._process.send(self.item, self._following)
+        self._attempt = _Attempt(self._timeout_s)
+        self._process.send(self.item, self._following, self._timeout_s)
 
     def fileno(self) -> int:
-        """Return a descriptor that becomes readable when the attempt has ended."""
+        """Return a descriptor that becomes readable when there is work for ``advance``."""
         assert self._process is not None
-        return self._process.reports.fileno()
+        return self._process.messages
 
-    def finish(self) -> list[Any] | None:
-        """Wait for the attempt's end. Return the test's reports, or None if another attempt has begun."""
+    @property
+    def seconds_left(self) -> float:
+        """How long the caller may wait for ``fileno`` before it has to call ``advance``."""
+        attempt = self._attempt
+        due_s = math.inf if attempt.timeout_s is None else attempt.timed_from_s + attempt.timeout_s
+        return min(max(0.0, due_s - time.monotonic()), _LONGEST_WAIT_S)
+
+    def finish(self) -> list[Any]:
+        """Wait for the end of the test's last attempt, and return its reports."""
+        try:
+            while (reports := self.advance()) is None:
+                select.select([self], [], [], self.seconds_left)
+        except BaseException:
+            self.abandon(_GRACE_S)
+            raise
+        return reports
+
+    def interrupt(self) -> None:
+        """Interrupt the current test, as Ctrl-C does."""
+        if self._process is not None:
+            self._process.signal(signal.SIGINT)
+
+    def abandon(self, grace_s: float) -> None:
+        """End the current test without a result. If it was interrupted, it has ``grace_s`` to clean up."""
+        if self._process is not None:
+            self._process.end_within(grace_s)
+            self._process = None
+        if self._attempt.run is not None and not self._attempt.is_done:
+            from raftmon.driver.testing.cluster_slot import close_interrupted_run
+
+            close_interrupted_run(self._attempt.run)
+
+    def advance(self) -> list[Any] | None:
+        """Handle what the test has sent, and keep its deadline. Return its reports, or None if it goes on."""
         process = self._process
         assert process is not None
-        reports = process.receive()
-        summary = summarize(reports)
+        attempt = self._attempt
+        for kind, value in process.receive():
+            self._handle(kind, value)
+
+        if not attempt.is_done:
+            if not process.is_silent_for_good and self.seconds_left > 0:
+                return None
+            self._break_off(process)
+        fold_reports(attempt.reports)
+
+        summary = summarize(attempt.reports)
         is_repeated = summary.ending in UNDECIDED and len(self.earlier_attempts) + 1 < self._attempts
-        if not reports or is_repeated or self._following is None:
+        if not attempt.is_done or is_repeated or self._following is None:
             process.end()
             self._process = None
+        if not is_repeated:
+            return attempt.reports
 
-        if is_repeated:
-            self.earlier_attempts.append("\n".join(summary.messages).partition("\n")[0])
-            self._begin_attempt()
-            return None
-        if not reports:
-            message = f"the sandbox of this test ended with status {process.status} before it reported"
-            return [pytest.TestReport(self.item.nodeid, self.item.location, {}, "failed", message, "call")]
-        return reports
+        self.earlier_attempts.append("\n".join(summary.messages).partition("\n")[0])
+        self._begin_attempt()
+        return None
+
+    def _handle(self, kind: Kind, value: Any) -> None:
+        attempt = self._attempt
+        config = self.item.config
+        match kind:
+            case Kind.REPORT:
+                report = config.hook.pytest_report_from_serializable(config=config, data=value)
+                if isinstance(report.longrepr, list):  # a skip's (path, line, reason), for which pytest needs a tuple
+                    report.longrepr = tuple(report.longrepr)
+                attempt.reports.append(report)
+            case Kind.RUN:
+                attempt.run = Path(value)
+            case Kind.WARNING:
+                _record_warning(self.item, *value)
+            case Kind.TIMER if self._timeout_s is None:
+                attempt.timeout_s = value
+                attempt.timed_from_s = time.monotonic()
+            case Kind.SUITE_PROPERTY if tuple(value) not in config.stash[xml_key].global_properties:
+                config.stash[xml_key].add_global_property(*value)  # once, though each fork runs the session's fixtures
+            case Kind.XML_ATTRIBUTE:
+                config.stash[xml_key].node_reporter(self.item.nodeid).add_attribute(*value)
+            case Kind.EXIT:
+                pytest.exit(*value)
+            case Kind.DONE:
+                attempt.is_done = True
+                session = self.item.session
+                session.shouldstop = session.shouldstop or value[0]
+                session.shouldfail = session.shouldfail or value[1]
+
+    def _break_off(self, process: _SandboxProcess) -> None:
+        """End a sandbox that is overdue or has died, and complete the reports and the run of its test."""
+        attempt = self._attempt
+        if process.is_silent_for_good:
+            process.end_within(_GRACE_S)
+            message = f"the sandbox of this test {how_it_ended(process.status or 0)} before it reported"
+        else:
+            stacks = process.read_stacks()
+            process.end_within(0.0)
+            message = f"the test did not end within {attempt.timeout_s:g} s, so its processes were killed\n{stacks}"
+
+        seconds = time.monotonic() - attempt.began_s
+        complete_reports(attempt.reports, self.item, message, attempt.run, seconds)
+        if attempt.run is not None:
+            from raftmon.driver.testing.cluster_slot import close_broken_run
+
+            close_broken_run(attempt.run, self.item, summarize(attempt.reports))
+
+
+def _record_warning(item: pytest.Item, module: str, name: str, text: str, file: str, line: int) -> None:
+    category = getattr(sys.modules.get(module), name, None)
+    if not (isinstance(category, type) and issubclass(category, Warning)):  # only the fork has imported it
+        category = UserWarning
+        text = f"{name}: {text}"
+    message = warnings.WarningMessage(text, category, file, line)
+    arguments = {"warning_message": message, "nodeid": item.nodeid, "when": "runtest", "location": None}
+    item.ihook.pytest_warning_recorded.call_historic(kwargs=arguments)
 
 
 class _SandboxProcess:
-    """A forked process in a new sandbox, which runs the tests that it receives."""
+    """A forked process in a new sandbox, which runs the tests that it receives.
+
+    ``messages`` is the descriptor of its pipe. ``is_silent_for_good`` is whether that has been closed.
+    """
 
     def __init__(self, session: pytest.Session) -> None:
         child_orders, self._orders = os.pipe()
-        reports, child_reports = os.pipe()
+        self.messages, child_messages = os.pipe()
+        self._stacks = syscalls.memfd_create("stacks")
         sys.stdout.flush()
         sys.stderr.flush()
 
@@ -135,68 +273,91 @@ class _SandboxProcess:
         gc.freeze()
         self._pid = os.fork()
         if self._pid == 0:
-            end_with_parent()
+            end_with_parent(signal.SIGKILL)  # a test that hangs may not react to another signal
             os.close(self._orders)
-            os.close(reports)
-            os._exit(sandbox_init.run(partial(_serve, session, child_orders, child_reports)))
+            os.close(self.messages)
+            os._exit(sandbox_init.run(partial(serve, session, child_orders, child_messages, self._stacks)))
         gc.unfreeze()
 
         os.close(child_orders)
-        os.close(child_reports)
-        self.reports = os.fdopen(reports, "rb")
+        os.close(child_messages)
+        os.set_blocking(self.messages, False)
+        self.is_silent_for_good = False
         self.status: int | None = None
-        self._config = session.config
-        self._config.add_cleanup(self.end)  # pytest may stop before the last test of a module
+        self._unread = bytearray()
+        self._timeout_s: float | None = None
+        session.config.add_cleanup(self.end)  # pytest may stop before the last test of a module
 
-    def send(self, item: pytest.Item, following: pytest.Item | None) -> None:
-        """Have the process run a test."""
+    def send(self, item: pytest.Item, following: pytest.Item | None, timeout_s: float | None) -> None:
+        """Have the process run a test. ``timeout_s`` also limits what it tears down at its ``end``."""
+        self._timeout_s = timeout_s
         with contextlib.suppress(BrokenPipeError):
-            os.write(self._orders, orjson.dumps([item.nodeid, following and following.nodeid]) + b"\n")
+            os.write(self._orders, json.dumps([item.nodeid, following and following.nodeid]).encode() + b"\n")
 
-    def receive(self) -> list[Any]:
-        """Wait for the reports of the test. There are none if the process has died."""
-        deserialize = partial(self._config.hook.pytest_report_from_serializable, config=self._config)
-        reports = [deserialize(data=data) for data in orjson.loads(self.reports.readline() or b"[]")]
-        for report in reports:
-            if isinstance(report.longrepr, list):  # a skip's (path, line, reason), for which pytest needs a tuple
-                report.longrepr = tuple(report.longrepr)
-        return reports
+    def receive(self) -> Iterator[tuple[Kind, Any]]:
+        """Yield the messages that have arrived, without waiting."""
+        self._read()
+        *lines, self._unread = self._unread.split(b"\n")
+        for line in lines:
+            kind, value = json.loads(line)
+            yield Kind(kind), value
+
+    def _read(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            while data := os.read(self.messages, 1 << 16):
+                self._unread += data
+            self.is_silent_for_good = True
+
+    def signal(self, number: int) -> None:
+        """Send a signal to the test's process. SIGKILL ends the whole sandbox."""
+        if self.status is None:
+            os.kill(self._pid, number)
+
+    def read_stacks(self) -> str:
+        """Return the stacks of all threads of the test's process, without the frames of pytest and its callers."""
+        self.signal(DUMP_STACKS)
+        dump = b""
+        due_s = time.monotonic() + _GRACE_S
+        while time.monotonic() < due_s:
+            time.sleep(_QUIET_S)
+            earlier, dump = dump, os.pread(self._stacks, 1 << 20, 0)
+            if dump and dump == earlier:
+                break
+        if not dump:
+            return "there are no stacks: the test's process is stopped, or does not take signals"
+
+        threads = dump.decode(errors="replace").strip().split("\n\n")
+        # The dump has the main thread last. It runs the test, so it is shown first.
+        return "\n".join(_cut_below_test(thread) for thread in reversed(threads))
 
     def end(self) -> None:
-        """End the process, and wait for it."""
+        """Let the process tear down what remains, and wait for its end."""
+        self.end_within(math.inf if self._timeout_s is None else max(self._timeout_s, _GRACE_S))
+
+    def end_within(self, seconds: float) -> None:
+        """End the process, and wait for it. After ``seconds``, it is killed with everything in its sandbox."""
         if self.status is not None:
             return
         with contextlib.suppress(BrokenPipeError):
-            os.write(self._orders, _END)
-        os.close(self._orders)
-        self.reports.read()  # reports that were not received must not block the process
+            os.write(self._orders, END)
+        if not self._await_silence(seconds):
+            self.signal(signal.SIGKILL)
+            self._await_silence(_GRACE_S)
         self.status = os.waitstatus_to_exitcode(os.waitpid(self._pid, 0)[1])
-        self.reports.close()
+        for descriptor in (self._orders, self.messages, self._stacks):
+            os.close(descriptor)
+
+    def _await_silence(self, seconds: float) -> bool:
+        due_s = time.monotonic() + seconds
+        while not self.is_silent_for_good and (left_s := due_s - time.monotonic()) > 0:
+            select.select([self.messages], [], [], min(left_s, _LONGEST_WAIT_S))
+            self._read()  # messages that nobody waits for must not block the process
+        return self.is_silent_for_good
 
 
-def _capture_separately(config: pytest.Config) -> None:
-    """Capture output in new files, because all forked processes share the inherited ones."""
-    if (capture := config.pluginmanager.getplugin("capturemanager")) is not None:
-        capture.stop_global_capturing()
-        capture.start_global_capturing()
-        capture.suspend_global_capture()
-
-
-def _serve(session: pytest.Session, orders_descriptor: int, reports_descriptor: int) -> None:
-    """Run the requested tests inside the sandbox, and tear down what remains."""
-    items = {item.nodeid: item for item in session.items}
-    serialize = partial(session.config.hook.pytest_report_to_serializable, config=session.config)
-    _capture_separately(session.config)
-
-    with os.fdopen(orders_descriptor, "rb") as orders, os.fdopen(reports_descriptor, "wb") as results:
-        for line in orders:
-            if line == _END:
-                break
-            name, following = orjson.loads(line)
-            reports = run_here(items[name], items.get(following))
-            results.write(orjson.dumps([serialize(report=report) for report in reports], default=str) + b"\n")
-            results.flush()
-
-        # pytest has stopped early, so a shared cluster's verdict is only saved in its run.
-        with contextlib.suppress(BadVerdict):
-            session._setupstate.teardown_exact(None)
+def _cut_below_test(stack: str) -> str:
+    """Return a thread's stack, whose innermost frame comes first, down to the frame that pytest has called."""
+    heading, *frames = stack.splitlines()
+    first_own = next((index for index, frame in enumerate(frames) if not _PYTEST_FRAME.match(frame)), 0)
+    callers = (index for index, frame in enumerate(frames) if index > first_own and _PYTEST_FRAME.match(frame))
+    return "\n".join([heading, *frames[: next(callers, len(frames))]])

@@ -1,6 +1,6 @@
 """The process of ``raftmon test``: pytest with several sandboxes at a time, and raftmon's output and exit status.
 
-Usage: ``python -m raftmon.driver.testing.script_session JOBS PYTEST-ARGUMENT...``
+Usage: ``python -m raftmon.driver.testing.script_session JOBS INVOCATION PYTEST-ARGUMENT...``
 """
 
 from __future__ import annotations
@@ -22,9 +22,10 @@ from raftmon.adapters.registry import SYSTEMS, system, with_server
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.escaping import neutral
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.testing.kept_runs import remove_replaceable
+from raftmon.driver.testing.cluster_slot import INVOCATION
+from raftmon.driver.testing.kept_runs import keep_for_good, remove_replaceable
 from raftmon.driver.testing.options import cluster_options
-from raftmon.driver.testing.outcomes import Ending
+from raftmon.driver.testing.outcomes import HARMLESS, Ending
 from raftmon.driver.testing.reports import Summary, gravest, summarize
 from raftmon.driver.testing.sandboxed import SandboxRunner, publish
 from raftmon.driver.testing.script_output import (
@@ -49,6 +50,8 @@ _EXIT_STATUS = {
     Ending.BAD_INPUT: EXIT_USAGE,
     Ending.ERROR: EXIT_INTERNAL,
 }
+_CLEAN_UP_S = 3.0
+"""How long interrupted tests may take to end."""
 _HOPELESS_ERRORS = 3
 """If this many tests have ended, all with an error, the system does not start. The other tests are not run."""
 
@@ -81,10 +84,12 @@ def _say(line: str) -> None:
 class ScriptSession:
     """A pytest plugin that runs ``jobs`` tests at a time, and prints their lines in the order of the scripts."""
 
-    def __init__(self, jobs: int) -> None:
+    def __init__(self, jobs: int, invocation: str) -> None:
         self.pytest_output = io.StringIO()
         self.exit_status: int | None = None
         self._jobs = jobs
+        self._invocation = invocation
+        self._running: dict[SandboxRunner, deque[pytest.Item]] = {}
         self._summaries: dict[pytest.Item, Summary] = {}
         self._unprinted: deque[pytest.Item] = deque()
         self._heading = ""
@@ -116,12 +121,21 @@ class ScriptSession:
             return True
 
         began_s = time.monotonic()
-        remove_replaceable(Path(session.config.getoption("raftmon_store")))
+        session.config.stash[INVOCATION] = self._invocation
+        for line in remove_replaceable(Path(session.config.getoption("raftmon_store"))).describe():
+            _say(line)
         self._unprinted.extend(session.items)
         _import_libraries(session.items[0])
         try:
             self._run_all(session)
+        except Exception:  # Ctrl-C reaches the tests by itself
+            for runner in self._running:
+                runner.interrupt()
+            raise
         finally:
+            due_s = time.monotonic() + _CLEAN_UP_S
+            for runner in self._running:
+                runner.abandon(due_s - time.monotonic())
             for test in self._unprinted:
                 if test in self._summaries:
                     self._print_test(test)
@@ -134,7 +148,7 @@ class ScriptSession:
 
     def _run_all(self, session: pytest.Session) -> None:
         waiting = _group_by_sandbox(session.items)
-        running: dict[SandboxRunner, deque[pytest.Item]] = {}
+        running = self._running
 
         def begin_next(runner: SandboxRunner, group: deque[pytest.Item]) -> None:
             test = group.popleft()
@@ -147,8 +161,9 @@ class ScriptSession:
             if not running:
                 return
 
-            for runner in select.select(list(running), [], [])[0]:
-                if (reports := runner.finish()) is None:
+            select.select(list(running), [], [], min(runner.seconds_left for runner in running))
+            for runner in list(running):
+                if (reports := runner.advance()) is None:
                     continue
                 self._record(runner, reports)
                 group = running.pop(runner)
@@ -168,6 +183,8 @@ class ScriptSession:
 
         summary = self._summaries[test] = summarize(reports)
         summary.earlier_attempts = runner.earlier_attempts
+        if summary.run and summary.ending not in HARMLESS:  # the user is told to look at it
+            keep_for_good(RunFolder(Path(summary.run)))
         while self._unprinted and self._unprinted[0] in self._summaries:
             self._print_test(self._unprinted.popleft())
 
@@ -201,8 +218,8 @@ class ScriptSession:
 
 def main(arguments: Sequence[str]) -> int:
     """Run the tests, and return raftmon's exit status, or pytest's if no test was selected."""
-    session = ScriptSession(int(arguments[0]))
-    status = pytest.main(list(arguments[1:]), plugins=[session])
+    session = ScriptSession(int(arguments[0]), arguments[1])
+    status = pytest.main(list(arguments[2:]), plugins=[session])
     if session.exit_status is not None:
         return session.exit_status
     if status == pytest.ExitCode.NO_TESTS_COLLECTED:

@@ -40,6 +40,7 @@ _PLUGIN_OPTIONS = (
     "seed",
     "store",
     "start_timeout",
+    "test_timeout",
     "rule",
     "transparent",
     "server_flags",

@@ -11,7 +11,7 @@ import zlib
 from pathlib import Path
 
 from raftmon.driver.storage.atomic_write import written_whole
-from raftmon.driver.storage.run_folder import CONFIG, LIVE, RunFolder
+from raftmon.driver.storage.run_folder import CONFIG, LIVE, REPLACEABLE, RunFolder
 from raftmon.setup.errors import InputError
 
 _MOST_BYTES = 20 * 1024**3
@@ -39,7 +39,7 @@ def pack(folder: RunFolder, target: Path) -> tuple[int, int]:
             for path in sorted(folder.path.rglob("*")):
                 relative = path.relative_to(folder.path)
                 is_data = relative.parts[0] == "nodes" and relative.suffix != ".log"  # large, and no analysis reads it
-                if path.is_symlink() or not path.is_file() or path.name == LIVE or is_data:
+                if path.is_symlink() or not path.is_file() or path.name in (LIVE, REPLACEABLE) or is_data:
                     continue
                 archive.write(path, f"{folder.title}/{relative}")
                 files += 1
