@@ -58,7 +58,15 @@ _NAME_BYTES = 255
 def is_own_file(name: str) -> bool:
     """Whether raftmon itself writes a file of this name into the top of a run's folder."""
     name = name.removesuffix(".partial")
-    others = (MARK, REPLACEABLE, _RESERVE, "monitor-config.json", "monitor.log")
+    others = (
+        MARK,
+        REPLACEABLE,
+        _RESERVE,
+        "monitor-config.json",
+        "monitor.log",
+        "messages.wanted",
+        "messages.sqlite-journal",
+    )
     return name in others or _OWN_FILE.fullmatch(name) is not None
 
 

@@ -15,7 +15,7 @@ from raftmon.driver.run.finish import tidy
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.judging import describe_verdict, judge_test, observe_end
-from raftmon.driver.testing.kept_runs import keep_for_good, mark_replaceable, seal
+from raftmon.driver.testing.kept_runs import compact, keep_for_good, mark_replaceable, seal
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, BadVerdict, Ending
@@ -142,7 +142,7 @@ def close_interrupted_run(run: Path) -> None:
     """Free the space that the nodes of an interrupted test had preallocated."""
     folder = RunFolder(run)
     if folder.is_run:
-        tidy(folder, valid=False, keep=True)
+        compact(folder)
         folder.hand_over()
 
 

@@ -192,4 +192,15 @@ def compact_abandoned(store: Path) -> None:
     for folder in list_runs(store):
         is_test = folder.path.parent.name.startswith("test-")
         if is_test and not (folder.path / RESULTS).exists() and not folder.is_held:
-            tidy(folder, valid=False, keep=True)
+            compact(folder)
+
+
+def compact(folder: RunFolder) -> None:
+    """Replace the zeros in the nodes' files by holes. The files keep their times, which tell them from the user's."""
+    with contextlib.suppress(OSError):
+        times_ns = _list_files(folder)
+        tidy(folder, valid=False, keep=True)
+        for name, (_, time_ns) in times_ns.items():
+            status = (folder.path / name).lstat()
+            if name.startswith("nodes/") and status.st_mtime_ns != time_ns:
+                os.utime(folder.path / name, ns=(status.st_atime_ns, time_ns), follow_symlinks=False)

@@ -113,6 +113,7 @@ class Hanging(EtcdAdapter):
 
 
 @pytest.mark.servers
+@pytest.mark.extended
 def test_raftmon_test_ends_a_hanging_test_as_an_error_and_keeps_its_run(tmp_path):
     (tmp_path / "hanging.py").write_text(HANGING_ADAPTER)
     options = ("--system", "./hanging.py", "--test-timeout", "8s", "--jobs", "2")

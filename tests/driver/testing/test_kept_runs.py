@@ -120,12 +120,15 @@ def test_an_invocation_removes_the_data_of_its_interrupted_tests(tmp_path):
 
 def test_a_killed_test_that_nobody_may_remove_gives_its_space_back(tmp_path):
     log = make_run(tmp_path, is_finished=False) / "nodes" / "n1" / "wal"
+    os.utime(log, (1, 1))
     compact_abandoned(tmp_path)
+    assert log.stat().st_mtime == 1
     assert log.stat().st_blocks * 512 < len(LOG) / 10
     assert log.read_bytes() == LOG
 
 
 @pytest.mark.servers
+@pytest.mark.extended
 def test_the_next_invocation_removes_a_killed_test_and_not_what_pytest_kept(tmp_path):
     text = "def test_write(cluster):\n    cluster.recorded('n1').write('x', 1)\n"
     assert run_project(tmp_path, text, "--raftmon-keep=all", "--nodes=1").returncode == 0
