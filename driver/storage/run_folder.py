@@ -50,6 +50,7 @@ _OWN_FILE = re.compile(
     r"(config|plan|monitor|results|live|heads|scene)\.json|(events|history|stores)\.jsonl|packets\.pcapng|report\.html|"
     r"applications\.jsonl|messages\.sqlite(-wal|-shm)?|typed\.txt|monitor\.sock"
 )
+_WORKING_FILE = re.compile(r"monitor(-config\.json|\.log)|(monitor|heads)\.tmp|messages\.(wanted|sqlite-journal)")
 _NAME = re.compile(r"[^\s./-](?:[^/]{0,98}[^\s/])?")
 """One path component that is neither hidden nor an option, nor begins or ends with a blank."""
 _NAME_BYTES = 255
@@ -58,16 +59,7 @@ _NAME_BYTES = 255
 def is_own_file(name: str) -> bool:
     """Whether raftmon itself writes a file of this name into the top of a run's folder."""
     name = name.removesuffix(".partial")
-    others = (
-        MARK,
-        REPLACEABLE,
-        _RESERVE,
-        "monitor-config.json",
-        "monitor.log",
-        "messages.wanted",
-        "messages.sqlite-journal",
-    )
-    return name in others or _OWN_FILE.fullmatch(name) is not None
+    return name in (MARK, REPLACEABLE, _RESERVE) or bool(_OWN_FILE.fullmatch(name) or _WORKING_FILE.fullmatch(name))
 
 
 def json_object(path: Path) -> dict[str, Any]:

@@ -88,7 +88,7 @@ def test_not_reached():
 
 
 def test_warnings_properties_and_an_exit_reach_pytest(tmp_path):
-    ended = run_project(tmp_path, OTHER_REPORTS, "--junit-xml=results.xml")
+    ended = run_project(tmp_path, OTHER_REPORTS, "--junit-xml=results.xml", "-o", "junit_family=xunit1")
 
     assert ended.returncode == pytest.ExitCode.INTERRUPTED, ended.stdout + ended.stderr
     assert "Exit: the disk is gone" in ended.stdout
