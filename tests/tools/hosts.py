@@ -1,7 +1,8 @@
-"""Tries the committed raftmon on other hosts and Pythons (``make hosts``). Needs root, apt and debootstrap.
+"""Tries the committed raftmon on other hosts and Pythons (``make hosts``). Needs root and apt, and installs its tools.
 
 debian-12, debian-13   `make run` and the tutorial in a minimal Debian, from a new clone
 no-apt                 the same in a Debian 13 without apt and dpkg, as a user, in a path with a space
+debian-13-kernel       `make run` and `make doctor` as a user, on Debian's own kernel, under QEMU without a network
 the path of a Python   `make check` with that Python, in a new clone on this host
 """
 
@@ -25,7 +26,8 @@ from pathlib import Path
 from raftmon.setup.binaries.deb_files import download_packages
 from raftmon.setup.binaries.sources import ARCHITECTURES, PINS
 from raftmon.setup.binaries.unpack import MIRROR_VARIABLE, archive
-from raftmon.setup.install import PROXIES
+from raftmon.setup.install import PROXIES, Machine, SetupError, install_packages
+from tests.tools import virtual_machine
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
@@ -33,6 +35,8 @@ APT_INSTALL = "apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get insta
 NETWORK_SETTINGS = (*PROXIES, "PIP_INDEX_URL", "GOPROXY")
 TUTORIAL_PACKAGES = ("sid/etcd-server", "bookworm/nats-server", "trixie/nats-server")
 ENDLESS_COMMANDS = ("raftmon serve", "raftmon bisect")
+# The run comes first, so that it finds no module loaded. Emulation is too slow for the default rate.
+EMULATED_SCRIPT = "uname -r; id; cd /src/raftmon; make run ARGS='--duration 30 --rate 10 --clients 3'; make doctor"
 
 
 def run(*command: str | Path) -> None:
@@ -135,6 +139,21 @@ def try_without_apt(root: Path) -> None:
         run_inside(root, f"{start}; {build_tutorial_script()}", "guest")
 
 
+def try_debian_kernel(root: Path) -> None:
+    """Run on a kernel whose netfilter consists of modules, none of them loaded. A commit's disk image is kept."""
+    commit = subprocess.check_output(["git", "-C", CHECKOUT, "rev-parse", "--short", "HEAD"], text=True).strip()
+    image = root.with_name(f"{root.name}-{commit}.img")
+    if not image.exists():
+        for outdated in root.parent.glob(f"{root.name}-*.img"):
+            outdated.unlink()
+        create_root(root, "trixie")
+        run_inside(root, f"{APT_INSTALL} python3-venv iptables {virtual_machine.KERNEL_PACKAGE}; apt-get clean")
+        run_inside(root, "chown -R guest /src")
+        run_inside(root, "cd /src/raftmon; make install", "guest")  # the virtual machine cannot download anything
+        virtual_machine.create_image(root, image, EMULATED_SCRIPT, "guest")
+    virtual_machine.boot(root, image)
+
+
 def try_python(clone: Path, python: str) -> None:
     shutil.rmtree(clone, ignore_errors=True)
     run("git", "clone", "-q", CHECKOUT, clone)
@@ -146,7 +165,17 @@ HOSTS = {
     "debian-12": functools.partial(try_debian, suite="bookworm"),
     "debian-13": functools.partial(try_debian, suite="trixie"),
     "no-apt": try_without_apt,
+    "debian-13-kernel": try_debian_kernel,
 }
+
+
+def install_tools(trials: list[str]) -> None:
+    """Install the Debian packages that these trials need on this host. Raises SetupError."""
+    package_by_command = {"debootstrap": "debootstrap"} if HOSTS.keys() & trials else {}
+    if "debian-13-kernel" in trials:
+        package_by_command |= {virtual_machine.QEMU: "qemu-system-x86", "mke2fs": "e2fsprogs"}
+    if missing := [package for command, package in package_by_command.items() if not shutil.which(command)]:
+        install_packages(Machine(), missing)
 
 
 def main() -> int:
@@ -157,8 +186,14 @@ def main() -> int:
     for name in arguments.trials:
         if name not in HOSTS and not shutil.which(name):
             parser.error(f"{name} is neither a Python nor one of {', '.join(HOSTS)}")
-        if name in HOSTS and (os.geteuid() != 0 or not shutil.which("debootstrap")):
-            parser.error(f"{name} needs root and debootstrap (apt-get install debootstrap)")
+        if name in HOSTS and os.geteuid() != 0:
+            parser.error(f"{name} needs root to build its host: use `sudo make hosts`")
+        if name == "debian-13-kernel" and platform.machine() != "x86_64":
+            parser.error(f"{name} needs an x86-64 host: name the other trials")
+    try:
+        install_tools(arguments.trials)
+    except SetupError as error:
+        parser.exit(error.status, f"{error}\n")
 
     arguments.folder.mkdir(parents=True, exist_ok=True)
     outcomes = {}
