@@ -11,11 +11,11 @@ RUN apt-get update \
       ca-certificates gcc libc6-dev libnetfilter-queue-dev python3-dev python3-venv
 WORKDIR /raftmon
 # The dependencies come before the code: a change of code does not fetch them again.
-COPY setup.cfg ./
+COPY setup.cfg setup/constraints.txt ./
 RUN python3 -m venv .venv \
  && python3 -c "import configparser as c; f = c.ConfigParser(); f.read('setup.cfg'); print(f['options']['install_requires'])" \
     > requirements.txt \
- && .venv/bin/pip install --no-cache-dir -q -r requirements.txt
+ && .venv/bin/pip install --no-cache-dir -q -c constraints.txt -r requirements.txt
 # raftmon/ holds a symbolic link to each of the folders beside it, and what is installed is that package.
 COPY pyproject.toml README.md LICENSE ./
 COPY raftmon raftmon

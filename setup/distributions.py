@@ -33,6 +33,15 @@ def suggest_command(debian_packages: Iterable[str], has_command: Callable[[str],
     if manager is None:
         return None
 
-    unversioned = [re.sub(r"^python3\.\d+", "python3", package) for package in debian_packages]
-    names = dict.fromkeys(_PACKAGES.get(package, {}).get(manager, package) for package in unversioned)
+    names = dict.fromkeys(_translate(package, manager) for package in debian_packages)
     return f"sudo {_COMMANDS[manager]} {' '.join(names)}"
+
+
+def _translate(debian_package: str, manager: str) -> str:
+    """Return a package's name for ``manager``. The packages of a Python beside the default one keep its version."""
+    versioned = re.fullmatch(r"python3\.(\d+)(-\w+)", debian_package)
+    if versioned is None:
+        return _PACKAGES.get(debian_package, {}).get(manager, debian_package)
+    minor, suffix = versioned.groups()
+    name = _translate(f"python3{suffix}", manager)
+    return name.replace("python3", f"python3{minor}" if manager == "zypper" else f"python3.{minor}")

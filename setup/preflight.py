@@ -28,6 +28,8 @@ from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.network.nfqueue import NetfilterQueue, ResentPacket, content_can_be_replaced
 from raftmon.setup.network.nftables import PassingLinks, kernel_can
 from raftmon.setup.process import sandbox_init
+from raftmon.setup.process.refusals import CONTAINER_OPTIONS, diagnose, name_raftmon
+from raftmon.setup.process.refusals import Facts as Facts
 from raftmon.setup.process.sandbox_init import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWUSER
 from raftmon.setup.topology import Topology
 from raftmon.setup.util import syscalls
@@ -364,11 +366,6 @@ IN_SANDBOX: tuple[Probe, ...] = (
 
 
 State = Literal["ok", "warning", "failed", "skipped"]
-_CONTAINER_RIGHTS = {  # by whether the user in the container is root; docs/install.md explains each of them
-    True: "start the container with --cap-add SYS_ADMIN --cap-add NET_ADMIN --security-opt apparmor=unconfined",
-    False: "start the container with --security-opt seccomp=unconfined --security-opt apparmor=unconfined "
-    "--security-opt systempaths=unconfined, or as root with other rights (docs/install.md)",
-}
 _NAMESPACES = ("user namespace", "network namespace", "mount namespace", "pid namespace", "private mounts")
 _KERNEL = {
     "user namespace": "CONFIG_USER_NS",
@@ -382,36 +379,6 @@ _MODULES = {
     "NFQUEUE": ("nfnetlink_queue xt_NFQUEUE", "CONFIG_NETFILTER_NETLINK_QUEUE, CONFIG_NETFILTER_XT_TARGET_NFQUEUE"),
     "presented TCP": ("nfnetlink_queue xt_NFQUEUE", "CONFIG_NETFILTER_NETLINK_QUEUE"),
 }
-
-
-@dataclass(frozen=True, slots=True)
-class Facts:
-    """The settings of a machine that can forbid namespaces. None if the kernel has no such setting."""
-
-    root: bool = False
-    container: bool = False
-    max_user_namespaces: int | None = None
-    unprivileged_userns_clone: int | None = None
-    apparmor_restricts: int | None = None
-
-    @classmethod
-    def read(cls, top: Path = Path("/")) -> Facts:
-        """Return the settings of this machine. Tests use another folder as ``top``."""
-
-        def number(name: str) -> int | None:
-            try:
-                return int((top / "proc/sys" / name).read_text())
-            except (OSError, ValueError):
-                return None
-
-        marks = (top / ".dockerenv", top / "run/.containerenv")
-        return cls(
-            root=os.geteuid() == 0,
-            container=any(mark.exists() for mark in marks) or "container" in os.environ,
-            max_user_namespaces=number("user/max_user_namespaces"),
-            unprivileged_userns_clone=number("kernel/unprivileged_userns_clone"),
-            apparmor_restricts=number("kernel/apparmor_restrict_unprivileged_userns"),
-        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -429,17 +396,15 @@ def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
     if name == "system calls":
         return "use Linux 5.3 or newer, and allow these calls in the container's seccomp profile"
     if name in _NAMESPACES:
-        return _namespace_advice(name, answer, facts)
+        return diagnose(answer.errno, facts, _KERNEL.get(name, "namespaces")).format_line()
     if name in _MODULES:
-        modules, options = _MODULES[name]
-        rights = f"; in a container, also {_CONTAINER_RIGHTS[facts.root]}" if facts.container else ""
-        return f"load the kernel's modules with `sudo modprobe -a {modules}`, or use a kernel with {options}{rights}"
+        return _advise_on_modules(*_MODULES[name], facts)
     if name == "raw sockets":
         return (
             f"the monitor needs CAP_NET_RAW{': start the container with --cap-add NET_RAW' if facts.container else ''}"
         )
     if name == "server binary":
-        return "run `raftmon servers install etcd`, or give --server the path of one"
+        return f"run `{name_raftmon()} servers install etcd`, or give --server the path of one"
     if name == "kernel forwarding":
         return "nothing need be changed, but runs are faster as root, with --transparent, or on another kernel"
     if name == "disk":
@@ -449,26 +414,17 @@ def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
     return ""
 
 
-def _namespace_advice(name: str, answer: ProbeResult, facts: Facts) -> str:
-    """Return how to allow namespaces, for the most specific cause that the error and the settings show."""
-    if answer.errno == errno.EINVAL:
-        return f"this kernel was built without {_KERNEL.get(name, 'namespaces')}: use another"
-    if facts.max_user_namespaces == 0:
-        return "user namespaces are switched off: `sudo sysctl user.max_user_namespaces=15000`, or run with sudo"
-    if answer.errno == errno.ENOSPC:
-        return "a limit on namespaces is reached: raise the limits in /proc/sys/user/max_*_namespaces"
+def _advise_on_modules(modules: str, kernel_options: str, facts: Facts) -> str:
+    """Return how to get kernel modules. RHEL 10 and its rebuilds have those of iptables in a package of their own."""
+    sudo = "sudo " if facts.container or (facts.has_sudo and not facts.root) else ""
+    text = f"load the kernel's modules with `{sudo}modprobe -a {modules}`, or use a kernel with {kernel_options}"
     if facts.container:
-        return _CONTAINER_RIGHTS[facts.root]
-    if facts.unprivileged_userns_clone == 0:
-        return "only root may make them: `sudo sysctl kernel.unprivileged_userns_clone=1`, or run with sudo"
-    if facts.apparmor_restricts == 1:
+        return f"on the host, {text}; also start the container with {CONTAINER_OPTIONS[facts.root]}"
+    if facts.has_dnf:
         return (
-            "AppArmor restricts user namespaces: `sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0`, "
-            "or run with sudo"
+            f"install the kernel's extra modules with `{sudo}dnf install kernel-modules-extra-$(uname -r)`; else {text}"
         )
-    if facts.root:
-        return "this root lacks CAP_SYS_ADMIN or a seccomp filter forbids it: lift that, or run outside of it"
-    return "run with sudo, or have the administrator allow user namespaces"
+    return text
 
 
 def examine(

@@ -112,7 +112,7 @@ class Installer:
         pip = str(self._folder / "pip-to-begin-with")
         if self._run([self._python, "-I", "-c", _UNPACK_PIP_SCRIPT, pip])[0] != 0:
             return None
-        words = ["install", "-q", "--no-compile", "--disable-pip-version-check", "uv"]
+        words = ["install", "-q", "--no-compile", "--disable-pip-version-check", "-c", LOCK_FILE, "uv"]
         status, _ = self._run([self._venv_python, "-m", "pip", *words], environment={"PYTHONPATH": pip})
         return str(self._folder / "bin" / "uv") if status == 0 else None
 

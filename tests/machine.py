@@ -28,12 +28,20 @@ _CLONE_NEWNET = 0x40000000
 
 @functools.cache
 def has_namespaces():
-    """Whether a process of this user can get a network namespace, with a user namespace or without."""
-    program = (
-        "import ctypes, sys; unshare = ctypes.CDLL(None).unshare; "
-        f"sys.exit(unshare({_CLONE_NEWNET}) and unshare({_CLONE_NEWNET | _CLONE_NEWUSER}))"
-    )
-    return subprocess.run([sys.executable, "-S", "-c", program], check=False).returncode == 0
+    """Whether a process of this user can get a network namespace, with a user namespace or without.
+
+    Under Ubuntu's restriction a user namespace can be created, but has no capabilities, not even to map its user.
+    """
+    program = f"""
+import ctypes, os, pathlib, sys
+unshare, uid = ctypes.CDLL(None).unshare, os.geteuid()
+if unshare({_CLONE_NEWNET}):
+    if unshare({_CLONE_NEWNET | _CLONE_NEWUSER}):
+        sys.exit(1)
+    pathlib.Path("/proc/self/setgroups").write_text("deny")
+    pathlib.Path("/proc/self/uid_map").write_text(f"0 {{uid}} 1")
+"""
+    return subprocess.run([sys.executable, "-S", "-c", program], capture_output=True, check=False).returncode == 0
 
 
 def has_program(name):

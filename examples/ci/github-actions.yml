@@ -21,12 +21,12 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
 
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: ${{ env.RAFTMON_CACHE }}
-          key: raftmon-${{ env.SYSTEM }}
+          key: raftmon-${{ runner.arch }}-${{ env.SYSTEM }}-${{ env.SERVER }}
 
       # If you test a server of your own, build it here, and set SERVER to where it is.
 
@@ -42,7 +42,11 @@ jobs:
           # fuse3 is for faults of disks
           sudo apt-get install -q -y gcc iptables libc6-dev fuse3 libnetfilter-queue-dev python3-dev python3-venv
           python3 -m venv "$VENV"
-          "$VENV/bin/python" -m pip install -q "$RAFTMON" $PACKAGES
+          # raftmon brings the versions of its dependencies that it was tested with. Your PACKAGES may replace them.
+          "$VENV/bin/python" -m pip install -q --no-deps "$RAFTMON"
+          pins=$(echo "$VENV"/lib/python3*/site-packages/raftmon/setup/constraints.txt)
+          "$VENV/bin/python" -m pip install -q -c "$pins" raftmon
+          if [ -n "$PACKAGES" ]; then "$VENV/bin/python" -m pip install -q $PACKAGES; fi
 
       - name: Test the cluster
         if: env.TESTS != ''
@@ -57,7 +61,7 @@ jobs:
           "$VENV/bin/pytest" "$MINE" --system "$SYSTEM" ${SERVER:+--server "$SERVER"} \
             --store "$RUNS" --junit-xml results-mine.xml
 
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: raftmon

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.process.refusals import name_raftmon
 from raftmon.setup.topology import CLIENT_NET, NODE_NET, PRESENTED_NET, Topology
 from raftmon.setup.util.optional_imports import hide_module
 
@@ -178,7 +179,8 @@ class Firewall:
                 self.backend = backend
                 self._installed = True
                 return
-        raise RaftmonError(f"no iptables works here ({'; '.join(reasons)}); raftmon doctor says what to change")
+        doctor = f"{name_raftmon()} doctor"
+        raise RaftmonError(f"no iptables works here ({'; '.join(reasons)}); {doctor} says what to change")
 
     def remove(self) -> None:
         """Remove the chains, if they are installed."""

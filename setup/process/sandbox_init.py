@@ -138,7 +138,7 @@ def _exec(command: list[str]) -> NoReturn:
         os._exit(127)
 
 
-def _pid_one(outer_lives: int, forwarded: set[signal.Signals], mask: set[signal.Signals]) -> None:
+def _pid_one(outer_lives: int, forwarded: set[signal.Signals], mask: set[signal.Signals], *, is_root: bool) -> None:
     """Run as the sandbox's pid 1: set up its mounts, fork, pass signals on to the child, and exit with its status.
 
     This returns only in the child, which gets the signal ``mask``. The pipe ``outer_lives`` becomes readable when the
@@ -165,7 +165,7 @@ def _pid_one(outer_lives: int, forwarded: set[signal.Signals], mask: set[signal.
             return
         status = _pass_signals_to(child, forwarded)
     except OSError as error:
-        _complain(error)
+        _complain(error, is_root=is_root)
     os._exit(status)
 
 
@@ -197,14 +197,13 @@ def _name_home() -> None:
             os.environ["HOME"] = pwd.getpwuid(os.getuid()).pw_dir
 
 
-def _complain(error: OSError) -> None:
-    print(
-        f"raftmon: this machine did not let the sandbox be made ({error.strerror}); "
-        "raftmon doctor says what is missing and what to change. "
-        "`raftmon check FILE`, `raftmon decode CAPTURE` and `raftmon run --system memory` need no sandbox",
-        file=sys.stderr,
-        flush=True,
-    )
+def _complain(error: OSError, *, is_root: bool) -> None:
+    """Print why there is no sandbox, and the remedies. ``is_root`` refers to the user outside the namespaces."""
+    if not __package__:  # run as a script, from raftmon/setup/process
+        sys.path.append(os.path.abspath(os.path.join(__file__, *[os.pardir] * 4)))
+    from raftmon.setup.process import refusals
+
+    print(refusals.explain(error, refusals.Facts.read(is_root=is_root)), file=sys.stderr, flush=True)
 
 
 def fork_inside() -> int | None:
@@ -222,8 +221,9 @@ def fork_inside() -> int | None:
     signal.signal(signal.SIGTSTP, signal.SIG_IGN)  # stopping a test run makes no sense, because its timeouts continue
 
     namespaces = CLONE_NEWNET | CLONE_NEWNS | CLONE_NEWPID
+    is_root = os.geteuid() == 0
     try:
-        if os.geteuid() == 0:
+        if is_root:
             try:
                 make_namespaces(namespaces)
             except OSError as error:
@@ -236,12 +236,12 @@ def fork_inside() -> int | None:
         outer_lives, held_open = os.pipe()
         child = os.fork()
     except OSError as error:
-        _complain(error)
+        _complain(error, is_root=is_root)
         return EXIT_INTERNAL
 
     if child == 0:
         os.close(held_open)
-        _pid_one(outer_lives, forwarded, mask)
+        _pid_one(outer_lives, forwarded, mask, is_root=is_root)
         return None
     os.close(outer_lives)
     return _pass_signals_to(child, forwarded)

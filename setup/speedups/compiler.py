@@ -24,9 +24,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from raftmon.setup.binaries.unpack import library
+from raftmon.setup.distributions import suggest_command
 from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
 from raftmon.setup.plugins.names import by_name
-from raftmon.setup.process import sandbox
+from raftmon.setup.process import ownership, sandbox
 from raftmon.setup.process.commands import step
 from raftmon.setup.process.python_child import module_command
 from raftmon.setup.speedups import loader
@@ -58,8 +59,19 @@ def compile_behind() -> None:
                 stderr=subprocess.DEVNULL,
                 start_new_session=True,
                 cwd="/",
+                env=_make_background_environment(),
                 pass_fds=(lock.fileno(),),  # locked for as long as that process lives
             )
+
+
+def _make_background_environment() -> dict[str, str]:
+    """Return the environment for a process that starts in another folder, and may outlive a command under sudo."""
+    environment = dict(os.environ)
+    if environment.get("RAFTMON_CACHE"):
+        environment["RAFTMON_CACHE"] = str(cache_home())
+    if ownership.find_caller() is not None:
+        environment["PYTHONDONTWRITEBYTECODE"] = "1"
+    return environment
 
 
 def compile_missing(say: Callable[[str], None] = announce) -> None:
@@ -94,10 +106,16 @@ def _compiler() -> list[str]:
     configured = shlex.split(os.environ.get("CC") or str(sysconfig.get_config_var("CC") or "cc"))
     compiler = next((words for words in (configured, ["cc"], ["gcc"]) if shutil.which(words[0])), None)
     if compiler is None:
-        raise RaftmonError("there is no C compiler (apt install gcc libc6-dev)")
+        raise RaftmonError(f"there is no C compiler ({_suggest_packages('gcc', 'libc6-dev')})")
     if not Path(sysconfig.get_path("include"), "Python.h").is_file():
-        raise RaftmonError("Python's headers are missing (apt install python3-dev)")
+        headers = f"python{sysconfig.get_python_version()}-dev"
+        raise RaftmonError(f"Python's headers are missing ({_suggest_packages(headers)})")
     return compiler
+
+
+def _suggest_packages(*debian_packages: str) -> str:
+    command = suggest_command(debian_packages, lambda name: shutil.which(name) is not None)
+    return command or f"apt install {' '.join(debian_packages)}"
 
 
 def _cython() -> str:
@@ -105,7 +123,17 @@ def _cython() -> str:
     if importlib.util.find_spec("Cython") is not None:
         return ""
     tools = cache_home() / "toolchains"
-    return str(ensure_entry(tools, "cython", "Cython/__init__.py", lambda new: library(new, "Cython>=3.1")).parents[1])
+    version = _read_cython_pin()
+    module = ensure_entry(
+        tools, f"cython-{version}", "Cython/__init__.py", lambda new: library(new, f"Cython=={version}")
+    )
+    return str(module.parents[1])
+
+
+def _read_cython_pin() -> str:
+    """Return the version of Cython in setup/constraints.txt, which wheels have too."""
+    pins = (Path(__file__).parents[1] / "constraints.txt").read_text().split()
+    return next(pin.removeprefix("cython==") for pin in pins if pin.startswith("cython=="))
 
 
 def _compile(name: str, folder: Path, compiler: Sequence[str], cython_path: str) -> None:
@@ -209,8 +237,11 @@ def _behind(pid: int) -> None:
 
     try:
         # The first setup postpones the packages that need a compiler.
-        if loader.sources_left() and CHECKOUT is not None:
-            step([sys.executable, str(CHECKOUT / "setup" / "install.py"), "--rest"], "install the rest", Path("/"))
+        try:
+            if loader.sources_left() and CHECKOUT is not None:
+                step([sys.executable, str(CHECKOUT / "setup" / "install.py"), "--rest"], "install the rest", Path("/"))
+        finally:
+            ownership.become_caller()
         compile_missing(lambda _words: None)
     except RaftmonError as error:
         with contextlib.suppress(OSError):

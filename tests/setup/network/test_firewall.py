@@ -173,7 +173,7 @@ def test_where_no_backend_works_each_reason_is_given(monkeypatch):
     for backend in ("iptc", "restore"):
         monkeypatch.setitem(firewall._INSTALL, backend, broken)
         monkeypatch.setitem(firewall._REMOVE, backend, lambda family: None)
-    with pytest.raises(RaftmonError, match=r"iptc: there is no table mangle; restore: there is no .* raftmon doctor"):
+    with pytest.raises(RaftmonError, match=r"iptc: there is no table mangle; restore: there is no .*raftmon doctor"):
         Firewall(PRESENTED, QUEUE).install()
 
 

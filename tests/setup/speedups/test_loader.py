@@ -133,3 +133,13 @@ def test_only_one_process_waits_for_the_end_of_a_command(small, monkeypatch):
 def test_each_module_is_compiled_and_loads(name):
     """Otherwise the tests that compare both versions would compare Python with itself."""
     assert loader.twin(name) is not None, "run python -m raftmon.setup.speedups.compiler"
+
+
+def test_the_compiler_in_the_background_gets_a_relative_cache_as_an_absolute_path(tmp_path, monkeypatch):
+    started = []
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RAFTMON_CACHE", "relative")
+    monkeypatch.setattr(compiler.sandbox, "inside", lambda: False)
+    monkeypatch.setattr(compiler.subprocess, "Popen", lambda _command, **options: started.append(options))
+    compiler.compile_behind()
+    assert [options["env"]["RAFTMON_CACHE"] for options in started] == [str(tmp_path / "relative")]

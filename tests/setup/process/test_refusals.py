@@ -1,0 +1,112 @@
+"""What a user is told whose host refuses the sandbox."""
+
+import errno
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftmon.setup.preflight import ProbeResult, advice
+from raftmon.setup.process import refusals
+from raftmon.setup.process.refusals import Facts, diagnose, explain, name_raftmon
+
+ROOT = Path(__file__).parents[3]
+APPARMOR = "kernel.apparmor_restrict_unprivileged_userns=0"
+DENIED = PermissionError(errno.EACCES, "Permission denied")
+# Runs a command as an unprivileged user, in a user namespace that allows no further one.
+WITHOUT_USER_NAMESPACES = """
+import ctypes, os, pathlib, sys
+uid, gid = os.geteuid(), os.getegid()
+assert ctypes.CDLL(None).unshare(0x10000000) == 0
+for name, text in {"setgroups": "deny", "uid_map": f"1000 {uid} 1", "gid_map": f"1000 {gid} 1"}.items():
+    pathlib.Path("/proc/self", name).write_text(text)
+pathlib.Path("/proc/sys/user/max_user_namespaces").write_text("0")
+os.execvp(sys.argv[1], sys.argv[1:])
+"""
+
+
+def list_commands(message):
+    return [line.strip() for line in message.splitlines() if line.startswith("    ")]
+
+
+@pytest.mark.parametrize(
+    ("facts", "cause", "setting"),
+    [
+        (Facts(apparmor_restricts=1), "AppArmor", APPARMOR),
+        (Facts(max_user_namespaces=0), "switched off", "user.max_user_namespaces=15000"),
+        (Facts(unprivileged_userns_clone=0), "only root", "kernel.unprivileged_userns_clone=1"),
+    ],
+)
+def test_a_restriction_is_named_with_sudo_and_with_the_permanent_setting(monkeypatch, facts, cause, setting):
+    monkeypatch.setenv(refusals.MAKE_GOAL_VARIABLE, "run")
+    monkeypatch.setenv("ARGS", "--nodes 5")
+    message = explain(DENIED, facts)
+    assert cause in message
+    assert list_commands(message)[:3] == [
+        "sudo make run ARGS='--nodes 5'",
+        f"sudo sysctl {setting}",
+        f"echo {setting} | sudo tee -a /etc/sysctl.d/60-raftmon.conf",
+    ]
+
+
+def test_two_restrictions_are_both_lifted():
+    _, allow = diagnose(errno.EPERM, Facts(apparmor_restricts=1, unprivileged_userns_clone=0)).remedies
+    assert {f"sudo sysctl {APPARMOR}", "sudo sysctl kernel.unprivileged_userns_clone=1"} < set(allow.commands)
+
+
+def test_a_container_on_ubuntu_needs_the_setting_of_its_host_too():
+    line = advice("user namespace", ProbeResult(False, "no", errno.EACCES), Facts(container=True, apparmor_restricts=1))
+    assert APPARMOR in line
+    assert "seccomp=unconfined" in line
+    assert "sysctl" not in diagnose(errno.EPERM, Facts(container=True, apparmor_restricts=0)).format_line()
+
+
+def test_a_host_without_sudo_is_not_told_to_use_it():
+    assert "sudo" not in diagnose(errno.EPERM, Facts(apparmor_restricts=1, has_sudo=False)).format_line()
+
+
+def test_rhel_is_told_the_package_with_the_modules():
+    failure = ProbeResult(False, "no")
+    assert "dnf install kernel-modules-extra-$(uname -r)" in advice("iptables", failure, Facts(has_dnf=True))
+    assert "dnf" not in advice("iptables", failure, Facts())
+
+
+def test_raftmon_is_named_by_its_path_unless_the_shell_would_find_it(tmp_path, monkeypatch):
+    script = tmp_path / ".venv/bin/raftmon"
+    script.parent.mkdir(parents=True)
+    script.touch(0o755)
+    monkeypatch.setattr(sys, "executable", str(script.with_name("python")))
+    monkeypatch.setattr(sys, "orig_argv", [sys.executable, str(script), "test", "-k", "a or b"])
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("PATH", "/nonexistent")
+    assert name_raftmon() == ".venv/bin/raftmon"
+    monkeypatch.setenv("PATH", str(script.parent))
+    assert name_raftmon() == "raftmon"
+    assert list_commands(explain(DENIED, Facts()))[0] == "sudo .venv/bin/raftmon test -k 'a or b'"
+
+
+def make_on_refusing_host(checkout, *words):
+    """Run make in a checkout that lacks setup.cfg, so that an installation ends at once."""
+    shutil.copytree(ROOT / "setup", checkout / "setup")
+    shutil.copytree(ROOT / "raftmon", checkout / "raftmon", symlinks=True)
+    shutil.copy(ROOT / "Makefile", checkout)
+    command = [sys.executable, "-c", WITHOUT_USER_NAMESPACES, "make", *words]
+    environment = {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.defpath}"}
+    return subprocess.run(command, cwd=checkout, env=environment, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.sandbox
+@pytest.mark.parametrize(
+    ("words", "is_explained", "installs"),
+    [(["run"], True, False), (["test"], True, True), (["run", "ARGS=--system memory"], False, True)],
+)
+def test_make_explains_a_refusal_before_it_installs_and_continues_if_that_is_useful(
+    tmp_path, words, is_explained, installs
+):
+    done = make_on_refusing_host(tmp_path, *words)
+    assert done.stderr.startswith("raftmon: this machine refuses the sandbox") == is_explained
+    assert ("setup.cfg" in done.stderr) == installs
+    assert ("sysctl user.max_user_namespaces=15000" in done.stderr) == is_explained
