@@ -418,7 +418,7 @@ def _gateway_error(exchange: Exchange) -> tuple[int, str] | None:
     try:
         body = {} if exchange.status == HTTPStatus.OK else json.loads(exchange.response)
         return int(body["code"]), str(body.get("message", ""))
-    except (ValueError, KeyError, TypeError):
+    except (ValueError, KeyError, TypeError, RecursionError):
         return None
 
 

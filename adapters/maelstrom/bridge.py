@@ -62,7 +62,7 @@ class Bridge:
             message = json.loads(line)
             destination = str(message["dest"])
             body = dict(message["body"])
-        except (ValueError, KeyError, TypeError) as error:
+        except (ValueError, KeyError, TypeError, RecursionError) as error:
             raise ProtocolError(f"{line[:_SHOWN_BYTES]!r} is not a Maelstrom message: log to stderr") from error
 
         # ``home`` is the node whose bridge delivers the message. A client's number encodes it.

@@ -23,7 +23,7 @@ CLIENT = 0
 SERVER = 1
 _MAX_MESSAGE_BYTES = 1 << 29
 _SIZE_BYTES = 4
-_UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError, struct.error)
+_UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError, RecursionError, struct.error)
 _UNKNOWN_IMPACTS = (Impact.UNKNOWN, Impact.RENUMBERS)
 ANY_EFFECT = BroadEffect(Impact.UNKNOWN, ALL_KEYS, all_spaces=True)
 

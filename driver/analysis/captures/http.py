@@ -14,7 +14,7 @@ from raftmon.monitor.raft.codecs.http import Request, Response, body_taps, unpac
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
 _MOST_WAITING = 64
-_UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError)
+_UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError, RecursionError)
 
 
 class Exchange(NamedTuple):

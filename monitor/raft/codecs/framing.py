@@ -7,6 +7,7 @@ decoded.
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -17,6 +18,17 @@ from raftmon.monitor.raft.message import Channel, RaftMessage
 
 __all__ = ["MORE", "FramedTap", "Malformed", "pairs"]
 
+CONTENT_ERRORS = (
+    KeyError,
+    IndexError,
+    TypeError,
+    ValueError,
+    AttributeError,
+    OverflowError,
+    RecursionError,
+    struct.error,
+)
+"""What a codec raises for content of an unexpected form. It costs that message, and the connection is still decoded."""
 MORE = -1
 """Returned by ``end_of`` if a message is unfinished."""
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import functools
 import re
-import struct
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
@@ -13,7 +12,7 @@ import orjson
 
 from raftmon.monitor.packets.tcp_table import Budget, Flow
 from raftmon.monitor.raft.codecs.base import Output, PairTaps, TapCounters
-from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, pairs
+from raftmon.monitor.raft.codecs.framing import CONTENT_ERRORS, MORE, FramedTap, pairs
 from raftmon.monitor.raft.codecs.message_pack import MsgpackEnd as MsgpackEnd
 from raftmon.monitor.raft.codecs.message_pack import load as load
 from raftmon.monitor.raft.codecs.protobuf import Malformed
@@ -144,7 +143,7 @@ class CodecTap(FramedTap):
     def take(self, raw: bytes, first: int, mark: int) -> int:
         try:
             self.read(self.content(raw), raw, first, mark)
-        except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError, struct.error) as error:
+        except CONTENT_ERRORS as error:
             raise Malformed(f"not understood: {error}") from error
         return 0
 
@@ -262,7 +261,7 @@ def unit_of(tap: type[FramedTap]) -> Callable[[bytes | bytearray], int | None]:
         framer.resume = progress.resume
         try:
             end = framer.end_of(data, 0)
-        except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError, struct.error) as error:
+        except CONTENT_ERRORS as error:
             raise Malformed(f"no message begins here: {error}") from error
         progress.resume = framer.resume
         return None if end == MORE else end

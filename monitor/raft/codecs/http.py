@@ -15,6 +15,7 @@ from typing import Any, Protocol
 
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import Output, PairTaps, TapCounters
+from raftmon.monitor.raft.codecs.framing import CONTENT_ERRORS
 from raftmon.monitor.raft.codecs.framings import JsonEnd, made_message
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import Channel
@@ -395,7 +396,7 @@ class Calls:
         """Call ``read(*arguments)``. If it does not understand the message, count its bytes."""
         try:
             read(*arguments)
-        except (Malformed, KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError) as error:
+        except CONTENT_ERRORS as error:
             self.out.taps.not_understood(len(raw), error)
 
 

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import Output
-from raftmon.monitor.raft.codecs.framing import MORE
+from raftmon.monitor.raft.codecs.framing import CONTENT_ERRORS, MORE
 from raftmon.monitor.raft.codecs.framings import CodecTap, ResumableUnit, UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
@@ -448,7 +448,7 @@ class NetRpcTap(CodecTap):
         )
         try:
             self.read(call, raw_header + raw, header_packet, mark)
-        except (KeyError, IndexError, TypeError, ValueError, AttributeError, OverflowError) as error:
+        except CONTENT_ERRORS as error:
             raise Malformed(f"not understood: {error}") from error
         return 0
 

@@ -40,7 +40,10 @@ class EntryReader:
         without_expected, expected_count = _EXPECTED.subn(b"", data)
         values = list(dict.fromkeys(find_marked(without_expected)))  # distinct (key, value) pairs
         if not values:
-            return (_read_unmarked(data),)
+            try:
+                return (_read_unmarked(data),)
+            except RecursionError:  # entries are read after their message, where the stack may be deeper
+                return (LoggedOperation("opaque", value=data),)
 
         # The value that a compare-and-set expects was written by an earlier entry.
         entry_hash = hash(data)

@@ -52,6 +52,16 @@ def test_clients_of_consul(tmp_path):
     ]
 
 
+def test_a_deeply_nested_body_does_not_end_the_reading_of_its_connection(tmp_path):
+    packets = []
+    client = consul(packets)
+    client.call(1, "PUT /v1/txn", "[" * 5000 + "]" * 5000, "invalid", "400 Bad Request")
+    client.call(2, "GET /v1/kv/x?consistent", "", "[" * 5000 + "]" * 5000)
+    client.call(3, "PUT /v1/kv/x", "later", "true")
+    _, history, _ = judged(tmp_path, packets)
+    assert ("write", "later") in [(operation.f, operation.value) for operation in history]
+
+
 @pytest.mark.parametrize(("mode", "expected"), [("?consistent", "invalid"), ("", "valid"), ("?stale", "valid")])
 def test_only_consistent_reads_of_consul_are_never_late(tmp_path, mode, expected):
     packets = []

@@ -199,3 +199,23 @@ def test_an_adapter_selects_the_codec_with_its_settings():
 def test_it_keeps_the_contract(tmp_path):
     talk = post("/vote", VOTE, {"term": 3, "voteGranted": True}) + post("/append", append(), ACCEPTED)
     assert broken_promises(load_named_codec(), talk, tmp_path) == []
+
+
+@pytest.mark.parametrize("over_http", [True, False])
+@pytest.mark.parametrize("depth", [*range(850, 1030, 30), 5000])
+def test_a_deeply_nested_entry_costs_at_most_its_own_message(depth, over_http):
+    """At some of these depths the parser succeeds, and Python's limit on recursion stops a later step."""
+    talk = []
+    for index, command in enumerate(["1", '{"a":' * depth + "1" + "}" * depth, "3"]):
+        body = json.dumps(append(index, 3 if index else 0)).replace('"x"', command).encode() + b"\n"
+        head = b"POST /append HTTP/1.1\r\nContent-Length: %d\r\n\r\n" % len(body) if over_http else b""
+        talk += [("client", head + body), post("/", {}, ACCEPTED)[1] if over_http else answers(ACCEPTED)]
+
+    decoder, messages = decoded(load_named_codec(raft_by_names()), talk)
+    indexes = [message.index for message in messages if message.kind == "MsgApp"]
+    assert indexes == ([0, 2] if decoder.taps.unparsed else [0, 1, 2])
+
+
+def test_an_entry_too_deep_to_search_has_an_unknown_operation():
+    (operation,) = EntryReader().read(0, b'{"a":' * 100_000 + b"1" + b"}" * 100_000)
+    assert (operation.name, operation.effect) == ("opaque", "")
