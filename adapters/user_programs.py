@@ -11,6 +11,7 @@ from pathlib import Path
 
 from raftmon.adapters.base import NodeCommand
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.pasted_text import check_command
 
 _ASSIGNMENT = re.compile(r"[A-Za-z_]\w*=")
 _SHELL_OPERATORS = ("|", "||", "&", "&&", ";", "<", ">", ">>", "2>&1")
@@ -25,6 +26,9 @@ mkdir -p "$folder/data" && cd "$folder/data" && cp -R "$folder/files/." . && exe
 
 def split_command(text: str) -> list[str]:
     """Return the words of a command. Raises InputError if it is empty, or needs a shell."""
+    check_command(text)
+    if "\0" in text:
+        raise InputError("the command has a null character, which no program can be given: remove it")
     try:
         words = shlex.split(text)
     except ValueError as error:

@@ -2,22 +2,18 @@
 
 from __future__ import annotations
 
-import codecs
 import re
-import tomllib
-import unicodedata
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.toml_files import parse_toml, read_typed_text
 
 _DURATION = re.compile(r"(?P<number>\d+(?:\.\d+)?)(?P<unit>ms|s|m|h)?")
 _UNITS_S = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 _NUMBER = re.compile(r"(?P<number>\d+(?:\.\d+)?)\s*(?P<unit>[A-Za-zµ%]*)")
 _TIMES_MS = {"": 1.0, "ms": 1.0, "s": 1000.0, "us": 0.001, "µs": 0.001}
-_PASTED = re.compile(r"[\u00a0\u200b\ufeff\u2018-\u201e]")
-"""Spaces and quotes of web pages and word processors."""
 _RATES_KBIT = {"kbit": 1.0, "Mbit": 1000.0, "Gbit": 1_000_000.0}
 
 
@@ -74,23 +70,13 @@ def parts_of(text: str, sign: str = ",") -> Iterator[str]:
     yield part.strip()
 
 
-def read_typed_text(path: Path) -> str:
-    """Return a file as editors save it: UTF-8, or UTF-16 with a byte order mark. Raises OSError, UnicodeDecodeError."""
-    data = path.read_bytes()
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return re.sub(r"\r\n?", "\n", data.decode("utf-16" if is_utf16 else "utf-8-sig"))
-
-
 def toml_table(path: Path, option: str, what: str = "file") -> dict[str, Any]:
     """Return the content of a TOML file. Raises InputError that names the ``option`` which gave it."""
     try:
-        text = read_typed_text(path)
-        return tomllib.loads(text)
+        return parse_toml(read_typed_text(path))
     except OSError as error:
         raise InputError(f"{option} {path}: the {what} cannot be read ({error.strerror})") from error
     except UnicodeDecodeError as error:
         raise InputError(f"{option} {path}: this is not TOML: save it as UTF-8 ({error})") from error
-    except tomllib.TOMLDecodeError as error:
-        pasted = _PASTED.search(text)
-        advice = f"; replace each {unicodedata.name(pasted[0]).lower()} with plain ASCII" if pasted else ""
-        raise InputError(f"{option} {path}: this is not TOML: {error}{advice}") from error
+    except InputError as error:
+        raise InputError(f"{option} {path}: {error}") from error

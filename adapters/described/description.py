@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import re
-import tomllib
 from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any
@@ -15,7 +14,10 @@ from raftmon.adapters.hooks import SURVIVES
 from raftmon.adapters.raft_traits import READS, RaftTraits
 from raftmon.setup.errors import InputError, suggestion
 from raftmon.setup.plugins.raft_wire import raft_by_names
+from raftmon.setup.util.notices import notify_once
+from raftmon.setup.util.pasted_text import SPACE, describe_character
 from raftmon.setup.util.proto_files import compile_proto
+from raftmon.setup.util.toml_files import parse_toml
 
 KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
     "node": (str, '"./server --id {i} --peers {others}"'),
@@ -54,6 +56,8 @@ _DEFAULT_PATTERNS = {
 _NEVER = "(?!)"
 _REQUIRED = ("node", "put", "get")
 _NOT_WITH_MAELSTROM = (*_REQUIRED, *_DEFAULT_PATTERNS, "cas", "peer", "separator", "files", "headers")
+_USED_AS_WRITTEN = ("put", "get", "cas", "peer", "separator", *_DEFAULT_PATTERNS)
+"""Keys in which a pasted space gets a warning. In a command, it is refused when the command is split."""
 _TRANSPORTS = ("grpc", "net/rpc", "http", "lines")
 _PLACEHOLDERS = {
     "node": (templates.NODE_WORDS, ()),
@@ -71,7 +75,7 @@ _TRAIT_TYPES: dict[str, type] = {
 
 
 def _check_choice(value: object, choices: Collection[str]) -> None:
-    if value not in choices:
+    if not isinstance(value, str) or value not in choices:
         raise InputError(f"{value!r} is unknown; {suggestion(str(value), choices)}(available: {', '.join(choices)})")
 
 
@@ -83,17 +87,21 @@ class Description:
 
     def __init__(self, path: Path, text: str) -> None:
         self.path = path
-        self._lines = text.splitlines()
+        self._lines = text.split("\n")
         try:
-            self.values: dict[str, Any] = tomllib.loads(text)
-        except tomllib.TOMLDecodeError as error:
-            advice = "put a text that contains \" or \\ into 'single quotes'"
-            raise InputError(f"{path} is not valid TOML: {error}; {advice}") from error
+            self.values: dict[str, Any] = parse_toml(text)
+        except InputError as error:
+            raise InputError(f"{path}: {error}") from error
 
         for key, value in self.values.items():
             with self.locating(key):
                 self._check_type(key, value)
                 self._check_value(key, value)
+            if key in _USED_AS_WRITTEN and (space := SPACE.search(value)):
+                notify_once(
+                    f"{self._locate(key)}: this has the character {describe_character(space[0])}, which is used as it "
+                    "is: replace it with a plain space, unless you mean it"
+                )
 
         for key in _REQUIRED:
             if key not in self.values and "maelstrom" not in self.values:
@@ -110,10 +118,14 @@ class Description:
         try:
             yield
         except InputError as error:
-            # TOML defines a key as ``key = …``, ``key.sub = …`` or ``[key]``, with or without quotes.
-            definition = re.compile(rf"""\s*\[*["']?{re.escape(key)}["']?\s*[=.\]]""")
-            number = next((number for number, line in enumerate(self._lines, 1) if definition.match(line)), 1)
-            raise InputError(f"{self.path}, line {number}, {key}: {error}") from error
+            raise InputError(f"{self._locate(key)}: {error}") from error
+
+    def _locate(self, key: str) -> str:
+        """Return the file, the line that defines a key, and the key."""
+        # TOML defines a key as ``key = …``, ``key.sub = …`` or ``[key]``, with or without quotes.
+        definition = re.compile(rf"""\s*\[*["']?{re.escape(key)}["']?\s*[=.\]]""")
+        number = next((number for number, line in enumerate(self._lines, 1) if definition.match(line)), 1)
+        return f"{self.path}, line {number}, {key}"
 
     def apply_traits(self, defaults: RaftTraits) -> RaftTraits:
         """Return ``defaults`` with the traits that the file declares."""
@@ -181,8 +193,12 @@ class Description:
                 return re.compile(self.values.get(key, _DEFAULT_PATTERNS[key]) or _NEVER, re.DOTALL)
             except re.error as error:
                 raise InputError(f"this is not a regular expression ({error}): escape special characters") from error
+            except (RecursionError, OverflowError, ValueError) as error:
+                raise InputError(f"this regular expression cannot be compiled ({error}): simplify it") from error
 
     def _resolve(self, name: str) -> Path:
+        if "\0" in name:
+            raise InputError(f"{name!r} is not the name of a file: remove the null character")
         here = self.path.parent
         return here / templates.fill(templates.expand_variables(name), {"here": here})
 

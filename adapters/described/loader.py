@@ -15,6 +15,7 @@ from raftmon.adapters.described.templates import parse_command
 from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.adapters.maelstrom.adapter import MaelstromAdapter
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.toml_files import read_typed_text
 
 
 class DescribedMaelstromAdapter(MaelstromAdapter):
@@ -37,7 +38,7 @@ def load_system(name: str) -> SystemKind:
     """Return the system that a file describes. Raises InputError if the file is missing or wrong."""
     path = Path(os.path.abspath(name))
     try:
-        text = path.read_text(encoding="utf-8-sig")
+        text = read_typed_text(path)
     except FileNotFoundError as error:
         raise InputError(f"the system {name!r} cannot be loaded: there is no file {path}") from error
     except (OSError, UnicodeDecodeError) as error:

@@ -20,7 +20,7 @@ def compile_proto(*paths: str | Path) -> bytes:
     """
     files = [Path(os.path.abspath(path)) for path in paths]
     for file in files:
-        if not file.is_file():
+        if not os.path.isfile(file):
             raise InputError(f"there is no file {file}: give the path of a .proto file")
 
     folders = list(dict.fromkeys(folder for file in files for folder in file.parents[:_IMPORT_LEVELS]))

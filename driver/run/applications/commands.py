@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.pasted_text import check_command
 
 _FIRST_LINE_BYTES = 256
 _SCRIPT_SUFFIXES = {"python": ".py", "sh": ".sh", "bash": ".sh", "node": ".js", "ruby": ".rb", "perl": ".pl"}
@@ -20,7 +21,11 @@ def parse_command(command: str | Sequence[str | Path], where: str, search_path: 
     Raises InputError, which begins with ``where``, if the program cannot be executed. ``search_path`` replaces PATH.
     """
     try:
+        if isinstance(command, str):
+            check_command(command)
         argv = shlex.split(command) if isinstance(command, str) else [str(word) for word in command]
+    except InputError as error:
+        raise InputError(f"{where}: {error}") from error
     except ValueError as error:
         raise InputError(f"{where} {command!r}: {error}; give a command as for a shell") from error
     if not argv:

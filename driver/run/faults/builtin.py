@@ -24,6 +24,7 @@ from raftmon.setup.disks.disk import OPERATIONS, Behaviour
 from raftmon.setup.errors import InputError
 
 _SHORTEST_INTERVAL_S = 0.05
+_MAX_DIGITS = 30
 
 
 def seconds(name: str, option: str, text: str) -> float:
@@ -39,8 +40,10 @@ def _parse_interval(name: str, option: str, text: str) -> float:
 
 def whole(name: str, option: str, text: str) -> int:
     """Parse a non-negative integer. Raises InputError."""
-    if not text.isdigit():
+    if not text.isdecimal():
         raise InputError(f"--fault {name}: {option}={text} is not a whole number")
+    if len(text) > _MAX_DIGITS:
+        raise InputError(f"--fault {name}: {option} has {len(text):,} digits: give a smaller number")
     return int(text)
 
 

@@ -19,7 +19,7 @@ from typing import Any
 from raftmon.driver.quantities import latency_ms, loss_percent, plain_number, rate_kbit_s, toml_table
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, kinds_of
-from raftmon.setup.topology import Link, Topology
+from raftmon.setup.topology import MAX_NODES, Link, Topology
 
 MAX_LATENCY_MS = 60_000.0
 
@@ -329,7 +329,7 @@ def place_file(path: Path, *, transparent: bool, spares: int = 0) -> Placement:
 
 def _read_entries(table: Mapping[str, Any], name: str, path: Path) -> list[dict[str, Any]]:
     entries = table.get(name, [])
-    if not isinstance(entries, list):
+    if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
         raise InputError(f"--topology {path}: write [[{name}]], as there may be several")
     return entries
 
@@ -351,8 +351,8 @@ def _read_sites(entries: list[dict[str, Any]], path: Path) -> tuple[dict[str, li
         _check_keys(entry, _SITE_KEYS, location)
         node_count = entry.get("nodes", 0)
         client_count = entry.get("clients", 0)
-        if any(type(count) is not int or count < 0 for count in (node_count, client_count)):
-            raise InputError(f"--topology {location}: nodes and clients are whole numbers of 0 or more")
+        if any(type(count) is not int or not 0 <= count <= MAX_NODES for count in (node_count, client_count)):
+            raise InputError(f"--topology {location}: nodes and clients are whole numbers from 0 to {MAX_NODES}")
         name = str(entry.get("name", f"site{number}"))
         if name in sites:
             raise InputError(f"--topology {location}: there is another site {name!r}")

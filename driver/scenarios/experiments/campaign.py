@@ -6,7 +6,6 @@ import dataclasses
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from raftmon.driver.quantities import read_typed_text
 from raftmon.driver.scenarios.experiments.comparison import run_experiments
 from raftmon.driver.scenarios.experiments.published import (
     Contender,
@@ -16,6 +15,7 @@ from raftmon.driver.scenarios.experiments.published import (
 )
 from raftmon.driver.scenarios.experiments.tables import read_csv, write_csv
 from raftmon.setup.process.limits import START_S
+from raftmon.setup.util.toml_files import read_typed_text
 
 
 @dataclasses.dataclass(frozen=True, slots=True)

@@ -265,7 +265,7 @@ class PayloadMatches(Match):
     def __post_init__(self) -> None:
         try:
             re.compile(self.pattern)
-        except (re.error, RecursionError, OverflowError) as error:
+        except (re.error, RecursionError, OverflowError, ValueError) as error:
             raise InputError(f"invalid regular expression: {error}") from error
 
 

@@ -35,7 +35,7 @@ def describe(tmp_path):
         ("node", "'true && true'", "no shell runs it"),
         ("node", "'true $RAFTMON_UNSET'", "RAFTMON_UNSET is not set"),
         ("node", "['true']", "wrong form"),
-        ("node", "true true", "not valid TOML.*line 1"),
+        ("node", "true true", "not TOML.*line 1"),
         ("get", None, "lacks get"),
         ("put", "'PUT http://{host}:80/{key}'", "line 2, put: the template lacks {value}"),
         ("put", """'PUT http://{host}:80/ {"{key}": {value}}'""", "line 2, put: the body is not JSON"),
@@ -45,12 +45,20 @@ def describe(tmp_path):
         ("get", """'grpc://{host}:80/Get {"key": "{key}"}'""", "add proto"),
         ("get", """'sh -c "echo {key}"'""", "a shell would execute"),
         ("missing", "'('", "line 4, missing: this is not a regular expression"),
+        ("failed", "'a{99999999999}'", "line 4, failed: this regular expression cannot be compiled"),
+        pytest.param("failed", f"'a{{{'9' * 5000}}}'", "line 4, failed: this regular", id="long-count"),
+        pytest.param("failed", f"'{'(' * 2000}{')' * 2000}'", "line 4, failed: this regular", id="deep-groups"),
+        ("node", "'true\u00a0--id {i}'", "line 1, node: the command has the character no-break space"),
+        ("node", '"true \\u0000"', "line 1, node: the command has a null character"),
+        ("survives", "[['crash']]", "line 4, survives"),
         ("files", "{'../x' = ''}", "not inside"),
         ("survives", "['fire']", "line 4, survives"),
         ("election_timeout_ms", "[300, 150]", "wrong form"),
         ("traits", "{check_quorum = 3}", "type bool"),
         ("fields", "{mine = 'prevLogIdx'}", "line 4, fields.*prevLogIndex"),
         ("proto", "'absent.proto'", "line 4, proto: there is no file"),
+        pytest.param("proto", f"'{'x' * 5000}'", "line 4, proto: there is no file", id="long-name"),
+        ("descriptor", '"\\u0000"', "line 4, descriptor: .* is not the name of a file"),
         ("maelstrom", "'true'", "line 1, node: this key has no meaning"),
     ],
 )
@@ -85,3 +93,10 @@ def test_a_run_asks_only_for_what_the_file_claims(describe):
 
 def test_a_stored_run_with_such_a_file_needs_trust(describe):
     assert code_of(RunConfig(system=describe())) == [describe()]
+
+
+def test_a_pasted_space_in_a_request_gets_a_warning(describe, capsys):
+    system(describe())
+    assert not capsys.readouterr().err
+    system(describe(put="'PUT http://{host}:80/{key} {value}\u00a0'"))
+    assert "line 2, put: this has the character no-break space" in capsys.readouterr().err
