@@ -13,6 +13,7 @@ from raftmon.adapters.base import Definite
 from raftmon.adapters.etcd.client import hash_kv
 from raftmon.driver.cli import main
 from raftmon.driver.workloads.base import SOME, WithParameters
+from raftmon.setup import install
 from raftmon.setup.errors import InputError
 
 PROGRAMS = Path(__file__).with_name("programs")
@@ -32,6 +33,13 @@ def test_the_bounds_of_a_workloads_parameters_are_checked():
         workload(keys=101)
     with pytest.raises(InputError, match="give 1 or more"):
         WithParameters({"keys": 0}, keys=SOME)
+
+
+def test_the_installer_takes_a_flag_for_development(tmp_path, monkeypatch):
+    monkeypatch.setattr(install, "_stamp", lambda scope: tmp_path / scope.name)
+    (tmp_path / "TEST").write_text(install._wanted_hash())
+    assert install.is_fresh(dev=False)
+    assert not install.is_fresh(dev=True)
 
 
 def test_a_dry_run_prints_the_outcomes_of_the_manual(capsys):
