@@ -22,9 +22,10 @@ def find_caller() -> tuple[int, int] | None:
     """Return the uid and gid of the user who called sudo, or None unless this process is the host's root under sudo."""
     if os.geteuid() != 0 or "SUDO_UID" not in os.environ:
         return None
-    maps_all_users = Path("/proc/self/uid_map").read_text().split() == ["0", "0", "4294967295"]
-    if not maps_all_users:  # this is only the root of a user namespace
-        return None
+    with contextlib.suppress(FileNotFoundError):  # a sandbox's outer process sees a /proc that does not list it
+        maps_all_users = Path("/proc/self/uid_map").read_text().split() == ["0", "0", "4294967295"]
+        if not maps_all_users:  # this is only the root of a user namespace
+            return None
     return int(os.environ["SUDO_UID"]), int(os.environ.get("SUDO_GID", "-1"))
 
 

@@ -84,3 +84,15 @@ def test_work_in_the_background_continues_as_the_owner(checkout):
     program = "import os; from raftmon.setup.process import ownership; ownership.become_caller(); print(os.getresuid())"
     output = subprocess.check_output([sys.executable, "-B", "-c", program], cwd=checkout, text=True)
     assert output == f"{(OWNER,) * 3}\n"
+
+
+@pytest.mark.sandbox
+def test_a_run_that_is_killed_in_its_sandbox_leaves_nothing_of_roots(checkout):
+    program = (
+        "import os; from raftmon.setup.process import sandbox; sandbox.enter(); "
+        "os.makedirs('store/run'); os.kill(os.getpid(), 9)"
+    )
+    done = subprocess.run([sys.executable, "-c", program], cwd=checkout, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (137, "")
+    assert (checkout / "store/run").is_dir()
+    assert list_roots_files(checkout) == []
