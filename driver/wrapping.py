@@ -9,14 +9,23 @@ from __future__ import annotations
 import os
 import re
 import sys
+import threading
+from collections.abc import Sequence
 from typing import TextIO
 
 from rich.cells import cell_len
 
 from raftmon.driver.escaping import neutral
 
+ERASE_ROW = "\r\x1b[K"
+has_progress_row = threading.Event()
+"""Set while the cursor's row shows progress. Other output then erases that row, and its next update draws it again."""
+
 _DEFAULT_COLUMNS = 80  # of a terminal that does not know its size
 _HANGING_INDENT = 2
+_MAX_INDENT_SHARE = 0.6
+_GAP = "  "
+_FILLERS = frozenset(" =.")
 _COLUMN_GAP = re.compile(r"(?<=\S) {2,}(?=\S)")
 _WORD = re.compile(r"( *)([^ ]+)")
 _PHRASE = re.compile(
@@ -25,6 +34,7 @@ _PHRASE = re.compile(
         | [(\[]? `[^`]+` [^ ]*                               # code
         | \[ [^\]]+ \] [^ ]*                                 # a reference, such as [packet 135]
         | [^ ]* \d [ ] (?: [mµun]?s | [kMG]?B | min ) \b [^ ]*  # a number and its unit
+        | [^ ]+ [ ] = [ ] [^ ]+                              # a key and its value
         | [^ ]+
     )""",
     re.VERBOSE,
@@ -52,6 +62,41 @@ def terminal_columns(stream: TextIO | None = None) -> int | None:
 def print_wrapped(text: str, *, indent: int | None = None, file: TextIO | None = None, flush: bool = False) -> None:
     """Print a text with its control characters escaped. On a terminal, wrap its lines as ``wrap_line`` does."""
     print(wrap_text(neutral(text), terminal_columns(file), indent), file=file, flush=flush)
+
+
+def print_columns(rows: Sequence[Sequence[str]], alignments: str, *, margin: int = 0) -> None:
+    """Print rows of cells as a table. ``alignments`` has ``<`` or ``>`` per column. A text in the last one wraps."""
+    escaped_rows = [[neutral(cell) for cell in row] for row in rows]
+    widths = [max(map(cell_len, column)) for column in zip(*escaped_rows, strict=True)]
+    last_start = margin + sum(width + len(_GAP) for width in widths[:-1])
+    columns = terminal_columns()
+    has_room = alignments.endswith("<") and columns is not None and last_start <= columns * _MAX_INDENT_SHARE
+    for row in escaped_rows:
+        cells = []
+        for cell, width, alignment in zip(row, widths, alignments, strict=True):
+            padding = " " * (width - cell_len(cell))
+            cells.append(cell + padding if alignment == "<" else padding + cell)
+        line = " " * margin + _GAP.join(cells).rstrip()
+        print_wrapped(line, indent=last_start if has_room else margin + 2 * _HANGING_INDENT)
+
+
+def print_diagram(text: str, *, margin: int = 0) -> None:
+    """Print a diagram of bars, such as ``|=====|``. Bars and gaps shrink, in all rows alike, until it fits."""
+    rows = [" " * margin + row for row in neutral(text).splitlines()]
+    width = max(map(len, rows), default=0)
+    columns = terminal_columns() or width
+    slices = list(zip(*(row.ljust(width) for row in rows), strict=True))
+
+    # A vertical slice can go if it repeats the two before it. Those that repeat most go first.
+    repeats = [0] * width
+    for position in range(margin + 1, width):
+        if slices[position] == slices[position - 1] and set(slices[position]) <= _FILLERS:
+            repeats[position] = repeats[position - 1] + 1
+    spare = sorted((position for position in range(width) if repeats[position] > 1), key=lambda at: -repeats[at])
+    removed = set(spare[: max(0, width - columns)])
+    for row in rows:
+        shrunk = "".join(character for position, character in enumerate(row) if position not in removed)
+        print_wrapped(shrunk, indent=margin + 2 * _HANGING_INDENT)
 
 
 def wrap_text(text: str, columns: int | None, indent: int | None = None) -> str:
@@ -88,7 +133,8 @@ def wrap_line(line: str, columns: int | None, indent: int | None = None) -> list
         if cell_len(rows[-1] + spaces + phrase) <= columns:
             rows[-1] += spaces + phrase
             continue
-        row = " " * min(indent, columns - cell_len(phrase)) + phrase
+        room = columns - cell_len(phrase)
+        row = " " * (indent if indent <= room else min(_HANGING_INDENT, room)) + phrase
         if rows[-1]:
             rows.append(row)
         else:

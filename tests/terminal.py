@@ -78,6 +78,12 @@ class _Screen(pyte.Screen):
         super().reset_mode(*modes, **options)
 
 
+def _enter_foreground() -> None:
+    """Make standard input the controlling terminal, and undo the ignoring of Ctrl-C that ``pytest &`` passes on."""
+    fcntl.ioctl(0, termios.TIOCSCTTY, 0)
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+
+
 class Terminal:
     """A command that runs in the foreground of its own terminal. Leaving the ``with`` block kills what is left of it.
 
@@ -103,8 +109,16 @@ class Terminal:
 
         inherited = {name: value for name, value in os.environ.items() if name not in _SETTINGS_OF_THE_CALLER}
         environment = {**inherited, "TERM": "xterm-256color", "LC_ALL": "C.UTF-8", **(env or {})}
-        words = ["setsid", "--ctty", *map(str, command)]
-        self.process = subprocess.Popen(words, stdin=slave, stdout=slave, stderr=slave, env=environment, cwd=cwd)
+        self.process = subprocess.Popen(
+            list(map(str, command)),
+            stdin=slave,
+            stdout=slave,
+            stderr=slave,
+            env=environment,
+            cwd=cwd,
+            start_new_session=True,
+            preexec_fn=_enter_foreground,
+        )
         os.close(slave)
 
     def __enter__(self) -> Terminal:

@@ -14,10 +14,12 @@ import traceback
 from collections.abc import Sequence
 
 from raftmon.driver.cli.arguments import CommandParser
-from raftmon.driver.cli.commands import COMMANDS, GROUPS, LASTING, command_module
+from raftmon.driver.cli.commands import COMMANDS, GROUPS, JOBS, LASTING, command_module
 from raftmon.driver.cli.environment import discard_streams, ending_in_time, ready_streams, why_failed
 from raftmon.driver.cli.output import keep_lines_whole, neutral_output
+from raftmon.driver.cli.pager import paged
 from raftmon.driver.run.interruption import EXIT_INTERRUPTED
+from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, NO_ROOM, InputError, RaftmonError
 from raftmon.setup.plugins.registry import unknown
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
@@ -30,14 +32,16 @@ __all__ = ["CommandParser", "main"]
 def _overview() -> str:
     """Return the text of ``raftmon --help``."""
     width = max(map(len, COMMANDS))
-    lines = ["usage: raftmon COMMAND [options]"]
+    job_width = max(map(len, JOBS))
+    lines = ["usage: raftmon COMMAND [options]", ""]
+    lines += [f"{job:<{job_width}}  {example}" for job, example in JOBS.items()]
     for group in GROUPS:
         lines += ["", f"{group.purpose}: {group.example}"]
         lines += [f"  {name:<{width}}  {summary}" for name, summary in group.commands.items()]
     lines += [
         "",
-        "raftmon COMMAND --help explains one, with an example. raftmon --version says which raftmon this is.",
-        "Exit status: 0 valid, 1 invalid, 2 unknown, 64 wrong arguments, 70 raftmon's own failure.",
+        "raftmon COMMAND --help explains a command. raftmon --version prints the version.",
+        "Exit status: 0 valid, 1 invalid, 2 unknown, 64 bad arguments, 70 internal error.",
     ]
     return "\n".join(lines)
 
@@ -69,7 +73,8 @@ def _run(argv: Sequence[str] | None) -> int:
 
     words = list(sys.argv[1:] if argv is None else argv)
     if not words or words[0] in ("-h", "--help", "help"):
-        print(_overview(), flush=True)
+        with paged():
+            print(_overview(), flush=True)
         return 0 if words else EXIT_USAGE
     if words[0] in ("--version", "-V", "version"):
         print(_version(), flush=True)
@@ -143,7 +148,8 @@ def _report_unexpected_error(name: str, error: Exception) -> int:
         print(f"raftmon {name}: {with_place(error)}", file=sys.stderr)
         return EXIT_USAGE
 
+    keep_lines_whole(sys.stderr)
     traceback.print_exc()
     advice = "this is a bug in raftmon itself; please report it with the text above"
-    print(f"raftmon {name}: {advice}", file=sys.stderr)
+    print_wrapped(f"raftmon {name}: {advice}", file=sys.stderr)
     return EXIT_INTERNAL

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import argparse
+import re
 import sys
-import textwrap
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
+from raftmon.driver.cli.pager import paged
 from raftmon.driver.quantities import duration_s
+from raftmon.driver.wrapping import terminal_columns, wrap_line
 from raftmon.setup.errors import EXIT_USAGE, InputError, suggestion
 from raftmon.setup.process.limits import START_S, check_start_timeout
 
@@ -48,12 +50,38 @@ def _start_timeout(text: str) -> float:
     return seconds
 
 
+_LINE_END = re.compile(r"(?<!\\)\n")
+_SHELL_WORD = re.compile(r"""#.*|(?:'[^']*'|"[^"]*"|\S)+""")
+
+
+def _wrap_example(line: str) -> list[str]:
+    """Fit an example to the terminal in a form that a shell still accepts: with backslashes, and its comment above."""
+    columns = terminal_columns()
+    if columns is None or max(map(len, line.splitlines())) <= columns:
+        return line.splitlines()
+    words = _SHELL_WORD.findall(line.replace("\\\n", ""))
+    rows = wrap_line(f"  {words.pop()}", columns, 2) if words[-1].startswith("#") else []
+    rows[1:] = [f"  # {row.strip()}" for row in rows[1:]]
+    row = " "
+    for word in words:
+        if row.strip() and len(f"{row} {word} \\") > columns:
+            rows.append(f"{row} \\")
+            row = "   "
+        row += f" {word}"
+    return [*rows, row]
+
+
 class _HelpFormatter(argparse.RawDescriptionHelpFormatter):
-    """Wraps each paragraph of a description. Examples are indented, and stay as they are."""
+    """Wraps paragraphs and help texts between words, never at a hyphen. Examples are the indented lines."""
 
     def _fill_text(self, text: str, width: int, indent: str) -> str:
-        lines = (line if line.startswith(" ") else textwrap.fill(line, width) for line in text.splitlines())
-        return "\n".join(indent + line for line in lines)
+        rows = []
+        for line in _LINE_END.split(text):
+            rows += _wrap_example(line) if line.startswith(" ") else wrap_line(line, width, 0)
+        return "\n".join(indent + row for row in rows)
+
+    def _split_lines(self, text: str, width: int) -> list[str]:
+        return wrap_line(" ".join(text.split()), width, 0)
 
 
 class CommandParser(argparse.ArgumentParser):
@@ -85,6 +113,11 @@ class CommandParser(argparse.ArgumentParser):
                     long_name = action.option_strings[-1]
                     arguments.given_options.append(long_name)
         return arguments, rest
+
+    def print_help(self, file: Any = None) -> None:
+        """Print the help, through the pager if it is long."""
+        with paged():
+            super().print_help(file)
 
     def group(self, title: str) -> None:
         """List what is added from now on under this title."""

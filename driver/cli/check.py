@@ -35,13 +35,15 @@ from raftmon.driver.checkers.registry import checker
 from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.check_options import find_ignored_on_capture, find_ignored_on_history, report_ignored
-from raftmon.driver.cli.list_entries import checker_lines
+from raftmon.driver.cli.list_entries import checker_lines, print_entries
+from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
 from raftmon.driver.storage.atomic_write import refuse_foreign, refuse_source
 from raftmon.driver.storage.run_folder import RunFolder, find_run
+from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
 
@@ -122,7 +124,7 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.timeout <= 0 or (arguments.memory is not None and arguments.memory <= 0):
         raise InputError("--timeout and --memory must be more than 0")
     if arguments.list:
-        print("\n".join(checker_lines()))
+        print_entries(checker_lines())
         return 0
 
     arguments.checker = _select_checkers(arguments)
@@ -218,6 +220,7 @@ def _check_file(path: Path, arguments: argparse.Namespace, name: str | None = No
     return _report(history, results, time.perf_counter() - start, arguments, name)
 
 
+@paged()
 def _report(history: History, results: list[Result], seconds: float, arguments: argparse.Namespace, name: str) -> int:
     """Print the results, write the page of ``--html``, and return the exit status."""
     if arguments.html is not None:
@@ -343,7 +346,7 @@ def _print(name: str, history: History, results: Sequence[Result], seconds: floa
     for result in results:
         print(f"{result.checker:<{width}}  {result.sentence}  [{result.seconds:.2f} s]")
         if result.counterexample is not None and result.counterexample.timeline:
-            print("\n".join(f"    {line}" for line in result.counterexample.timeline.splitlines()))
+            print_diagram(result.counterexample.timeline, margin=4)
 
     verdict = combine(results)
     print(f"verdict: {verdict.value} ({seconds:.2f} s)")

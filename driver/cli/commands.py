@@ -35,29 +35,37 @@ class CommandGroup(NamedTuple):
     commands: Mapping[str, str]
 
 
+JOBS = {
+    "test a cluster": "raftmon test sanity (multi-client, restart, partition)",
+    "read its Raft messages": "raftmon run, and then raftmon messages",
+    "write packet rules": "raftmon run --rule 'n1->n2 delay 50ms'",
+}
+"""What most users come for, each with the command to start from."""
+
 GROUPS = (
     CommandGroup(
         "run a cluster",
         "raftmon run --nodes 5 --fault halves@5s..10s",
         {
-            "run": "run a cluster with a client workload and faults, and check the recorded history",
-            "test": "run the test scripts against a system: sanity, multi-client, restart, partition, raft",
-            "monitor": "attach to an existing cluster: monitor, filter and record its traffic",
+            "run": "run a cluster with clients and faults, and check the history",
+            "test": "run test scripts, such as sanity, restart or partition",
+            "monitor": "monitor, filter and record the traffic of an existing cluster",
             "exec": "run a command on a node of a live run",
             "ctl": "change the rules of a live run, or watch its monitor",
             "top": "watch a live run: nodes, terms, links, rules, messages",
             "list": "list the systems, faults, checkers, workloads and topologies",
             "servers": "list or install the server binaries of the systems under test",
-            "doctor": "check that this machine can run raftmon (tries every kernel feature it needs)",
+            "doctor": "check that this machine can run raftmon",
         },
     ),
     CommandGroup(
         "understand a run",
         "raftmon explain",
         {
-            "explain": "explain an invalid run: its cause, and the evidence of clients, messages and stores",
-            "timeline": "print a timeline of terms, leaders, elections, faults and client outages",
+            "explain": "explain an invalid run: its root cause and the evidence",
+            "timeline": "list a run's elections, leaders, faults and client outages",
             "messages": "list the Raft messages of a run or capture, or show statistics",
+            "export": "export a run for Wireshark, trace viewers or spreadsheets",
             "serve": "show the store in a browser",
             "runs": "list recorded runs with verdicts and sizes",
             "clean": "remove recorded runs",
@@ -67,10 +75,10 @@ GROUPS = (
         "find bugs",
         "raftmon search --system etcd --minutes 10",
         {
-            "search": "search for bugs: programs over the whole API, orders of messages, faults in time",
-            "explore": "search for bugs: mutate schedules of faults that reached new states",
-            "sweep": "run every combination of systems, workloads, faults and seeds, in one table",
-            "step": "debug a cluster whose time stands still: its messages are delivered one by one",
+            "search": "search API programs, message orders and fault timings for bugs",
+            "explore": "mutate the fault schedules that reached new states",
+            "sweep": "run every combination of systems, workloads, faults and seeds",
+            "step": "debug a paused cluster by delivering its messages one by one",
         },
     ),
     CommandGroup(
@@ -80,7 +88,7 @@ GROUPS = (
             "reproduce": "reproduce known bugs, with a control version",
             "scenario": "begin a scenario of your own: a file that runs as it is",
             "shrink": "shrink an invalid run to a scenario of a few lines",
-            "replay": "run a recorded plan again, with each fault after the same message, and list what differed",
+            "replay": "run a recorded plan again, and list what differed",
         },
     ),
     CommandGroup(
@@ -88,21 +96,20 @@ GROUPS = (
         "raftmon upgrade-check --from etcd@3.5.16 --to etcd@3.6.4",
         {
             "bisect": "find the release that introduced or fixed what a scenario shows",
-            "upgrade-check": "check whether a cluster can go from one version to another, and back",
-            "change-check": "check whether a changed server is worse than its base, for a pull request",
-            "atlas": "measure releases by known bugs, and systems by faults: one page to publish",
-            "compare": "run the same experiment on several systems and compare the results (HAOC 2021)",
-            "reckon": "run a reckon experiment, with reckon's arguments and result file",
+            "upgrade-check": "test an upgrade from one version to another, and the rollback",
+            "change-check": "check whether a changed server is worse than its base",
+            "atlas": "compare releases by known bugs, and systems by faults",
+            "compare": "run the same experiment on several systems (HAOC 2021)",
+            "reckon": "run a reckon experiment, with its arguments and result file",
         },
     ),
     CommandGroup(
         "read what others recorded",
         "raftmon check history.edn",
         {
-            "check": "check a run, a history (Jepsen's EDN, JSON, CSV and others), or a capture of clients' traffic",
+            "check": "check a run, a history (EDN, JSON, CSV, …) or a client capture",
             "convert": "convert a history to another format",
-            "decode": "decode the Raft messages in a pcap or pcapng capture into messages.sqlite",
-            "export": "export packets for Wireshark, with Raft messages as packet comments",
+            "decode": "decode the Raft messages of a capture into messages.sqlite",
         },
     ),
 )

@@ -25,6 +25,7 @@ import orjson
 from raftmon.driver.analysis.results.rule_outcomes import find_rule_shortfalls
 from raftmon.driver.checkers.availability.rule_windows import format_rule_count
 from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.list_entries import print_entries
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.run_folder import find_run, live_socket
 from raftmon.monitor.control.client import MonitorClient
@@ -84,7 +85,7 @@ def main(arguments: argparse.Namespace) -> int:
     operation = arguments.operation
     argument, extra = _parse_operands(arguments)
     if operation == "words":
-        print(f"{vocabulary_help()}\n{triggers_help()}")
+        print_entries(f"{vocabulary_help()}\n{triggers_help()}".splitlines())
         return 0
 
     path = arguments.socket or live_socket(find_run(arguments.run, arguments.store))

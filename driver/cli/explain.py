@@ -22,13 +22,17 @@ from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, print_json
+from raftmon.driver.cli.pager import paged
+from raftmon.driver.escaping import neutral
 from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome
 from raftmon.driver.scenarios.runner import read_call_results
 from raftmon.driver.storage.index import attempt_words
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
+from raftmon.driver.wrapping import wrap_text
 from raftmon.setup.errors import InputError
 
 _NOTHING = "nothing to explain: no checker says invalid"
+_PANEL_BORDERS = 4
 _WIDE = 110
 """Columns from which on the witnesses stand side by side."""
 
@@ -41,6 +45,7 @@ def parser(options: CommandParser) -> None:
     options.add_store()
 
 
+@paged()
 def main(arguments: argparse.Namespace) -> int:
     """Print an explanation for each anomaly. Of an attempt of ``raftmon reproduce``, print its result first."""
     folder = find_run(arguments.run, arguments.store)
@@ -93,6 +98,11 @@ def _print_control_note(folder: RunFolder) -> None:
             return
 
 
+def _wrap_for_panel(text: str, width: int, style: str = "") -> Text:
+    """Return a text with hanging indents that fits inside a panel of this width."""
+    return Text(wrap_text(neutral(text), width - _PANEL_BORDERS), style=style)
+
+
 def _make_panel(explanation: Explanation, width: int) -> Panel:
     """Return a panel with an anomaly, its cause, and the evidence, in three columns if ``width`` allows it."""
     witnesses = {
@@ -110,10 +120,10 @@ def _make_panel(explanation: Explanation, width: int) -> Panel:
         table.add_column(overflow="fold")
         for name, lines in witnesses.items():
             table.add_row(Text(name, style="dim"))
-            table.add_row(Text("\n".join(f"  {line}" for line in lines)))
+            table.add_row(_wrap_for_panel("\n".join(f"  {line}" for line in lines), width))
 
-    cause = [Text(f"blame: {explanation.blame}", style="bold")]
+    cause = [_wrap_for_panel(f"blame: {explanation.blame}", width, "bold")]
     if explanation.known:
-        cause.append(Text(explanation.known))
-    body = Group(Text(f"invalid: {explanation.finding}"), *cause, Text(), table)
+        cause.append(_wrap_for_panel(explanation.known, width))
+    body = Group(_wrap_for_panel(f"invalid: {explanation.finding}", width), *cause, Text(), table)
     return Panel(body, title=Text(explanation.checker), title_align="left")

@@ -8,18 +8,19 @@ raftmon list actions
 from __future__ import annotations
 
 import argparse
-import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from raftmon.adapters.registry import system_kinds
 from raftmon.driver.checkers.registry import checker_kinds
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.list_entries import NAME_WIDTH, checker_lines, format_entry
+from raftmon.driver.cli.list_entries import checker_lines, format_entry, print_entries
+from raftmon.driver.cli.pager import paged
 from raftmon.driver.run.faults.base import SELECTORS, FaultKind
 from raftmon.driver.run.faults.builtin import node_kinds
 from raftmon.driver.run.faults.registry import fault_kinds
 from raftmon.driver.run.topologies.registry import topology_kinds
 from raftmon.driver.workloads.registry import workload_kinds
+from raftmon.driver.wrapping import terminal_columns, wrap_line
 from raftmon.monitor.message_rules.triggers import TRIGGERS
 from raftmon.monitor.raft.codecs.table import all_codecs, load_named_codec
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
@@ -105,7 +106,7 @@ def _list_rule_words(on_packets: Sequence[Word[object]], on_messages: Sequence[W
     def lines() -> Iterator[str]:
         for note, rows in (("", on_packets), ("Raft messages: ", on_messages)):
             for row in rows:
-                yield f"{row.form:<{_FORM_WIDTH}} {note}{row.help}"
+                yield f"{row.form:<{_FORM_WIDTH - 1}}  {note}{row.help}"
 
     def names() -> Iterable[str]:
         return dict.fromkeys(word for row in (*on_packets, *on_messages) for word in row.words)
@@ -121,13 +122,13 @@ LISTS: dict[str, _Listing] = {
     "topologies": (topology_kinds, _list_topologies),
     "codecs": (
         lambda: [codec.name for codec in (*all_codecs(), load_named_codec())],
-        lambda: (f"{codec.name:<{NAME_WIDTH}} {codec.summary}" for codec in (*all_codecs(), load_named_codec())),
+        lambda: (next(format_entry(codec.name, codec.summary)) for codec in (*all_codecs(), load_named_codec())),
     ),
     "actions": _list_rule_words(PACKET_ACTIONS, MESSAGE_ACTIONS),
     "conditions": _list_rule_words(PACKET_CONDITIONS, MESSAGE_CONDITIONS),
     "triggers": (
         lambda: [row.form for row in TRIGGERS],
-        lambda: (f"when {row.form:<{_FORM_WIDTH - 5}} {row.help}" for row in TRIGGERS),
+        lambda: (f"when {row.form:<{_FORM_WIDTH - 6}}  {row.help}" for row in TRIGGERS),
     ),
 }
 """What can be listed."""
@@ -141,14 +142,19 @@ def parser(options: CommandParser) -> None:
 def main(arguments: argparse.Namespace) -> int:
     """Print one list with descriptions, or the names of all lists."""
     if arguments.what is None:
-        for what, (names, _) in LISTS.items():
-            print(f"{what}:")
-            wrapped = textwrap.wrap(", ".join(names()), _PAGE_WIDTH, break_long_words=False, break_on_hyphens=False)
-            print("\n".join(f"  {line}" for line in wrapped))
-        print("\n`raftmon list faults` says what each does and takes; so does every other list.")
+        _print_names()
         return 0
     if arguments.what not in LISTS:
         raise unknown("list", arguments.what, LISTS, where="raftmon list")
     _, list_lines = LISTS[arguments.what]
-    print("\n".join(list_lines()))
+    print_entries(list_lines())
     return 0
+
+
+@paged()
+def _print_names() -> None:
+    columns = min(terminal_columns() or _PAGE_WIDTH, _PAGE_WIDTH)
+    for what, (names, _) in LISTS.items():
+        print(f"{what}:")
+        print("\n".join(wrap_line(f"  {', '.join(names())}", columns, indent=2)))
+    print("\n`raftmon list faults` says what each does and takes; so does every other list.")

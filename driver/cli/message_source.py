@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from raftmon.driver.analysis.messages.omissions import describe_omissions
 from raftmon.driver.analysis.messages.source import (
     MessageSource,
     codecs_of_run,
@@ -19,6 +20,7 @@ from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.standard_input import spooled_input
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.monitor.packets.capture_reader import is_capture
+from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.recorder.message_sink import decode_capture
@@ -32,6 +34,12 @@ def print_zero(command: str, source: MessageSource) -> None:
     """Print to stderr from which time seconds are counted."""
     why = "this is no run, so " if source.folder is None else ""
     print(f"raftmon {command}: {why}seconds count from {source.zero}", file=sys.stderr)
+
+
+def print_omissions(command: str, source: MessageSource) -> None:
+    """Warn on stderr if the recording has traffic that is missing from its messages."""
+    if omissions := describe_omissions(read_meta(source.connection).get("counters", {})):
+        print(f"raftmon {command}: warning: messages may be missing: {'; '.join(omissions)}", file=sys.stderr)
 
 
 def add_capture_options(parser: CommandParser) -> None:

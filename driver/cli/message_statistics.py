@@ -1,134 +1,270 @@
-"""Prints the results of ``raftmon messages --stats`` as text."""
+"""Prints the results of ``raftmon messages --stats`` as text: a summary for one screen, and with ``-v`` the rest."""
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, TypeVar
 
+from raftmon.driver.analysis.messages.omissions import describe_omissions
+from raftmon.driver.quantities import counted
+from raftmon.driver.wrapping import print_columns, print_wrapped
+from raftmon.monitor.raft.checks import list_never_at_stake
+from raftmon.monitor.raft.conformance.rules import UNSEEN
+from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
+from raftmon.monitor.raft.violations import LIMITS
+
+T = TypeVar("T")
+
+_SHOWN_ROWS = 6  # of a table in the summary
+_SHOWN_VIOLATIONS = 3
 _SHOWN_STATES = 8
+_LABEL_WIDTH = 11
+_RANKS = ("p50", "p99", "max")
 _KAFKA_INVARIANTS = ("named_leader", "in_sync_leader", "in_sync_complete", "no_cut_below_commit")
 
 
-def print_statistics(stats: dict[str, Any]) -> None:
-    """Print the statistics of a message database, one section after another."""
-    _print_totals(stats)
-    _print_links(stats)
-    _print_lag(stats["lag"])
-    _print_elections(stats["elections"])
-    _print_node_states(stats["nodes"])
-    _print_invariants(stats)
-
-
-def _print_totals(stats: dict[str, Any]) -> None:
-    """Print the number of messages, and the bytes that could not be decoded."""
-    counters = stats["counters"]
+def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
+    """Print round trips, lag, losses and a line each about elections and Raft's rules. ``verbose`` adds all details."""
     rate = f", {stats['per_second']:,.0f}/s" if stats["per_second"] else ""
-    print(f"{stats['messages']:,} messages, {stats['bytes']:,} B in {stats['seconds']:.3f} s{rate}")
-    if stats["puts"]:  # not every codec reads what entries write
-        print(f"{stats['puts']:,} different puts in the log")
-    print(
-        f"unparsed {stats['unparsed_bytes']:,} B, skipped before a join {counters.get('skipped_bytes', 0):,} B, "
-        f"holes {counters.get('hole_bytes', 0):,} B"
-    )
-    if counters.get("tls_bytes"):
-        print(f"{counters['tls_bytes']:,} B are TLS, whose messages raftmon cannot read")
+    print(f"{counted(stats['messages'], 'message')}, {stats['bytes']:,} B in {stats['seconds']:.3f} s{rate}")
     if not stats["finished"]:
         print("the record is still being written, or its run broke off")
 
+    limit = None if verbose else _SHOWN_ROWS
+    _print_round_trips(stats, limit)
+    _print_lag(stats["lag"], limit)
+    print()
+    _print_labelled("losses", _describe_losses(stats["losses"]))
+    if omissions := describe_omissions(stats["counters"]):
+        _print_labelled("missing", "; ".join(omissions))
+    _print_labelled("elections", _summarize_elections(stats["elections"]))
+    _print_labelled("Raft", _summarize_rules(stats))
+    kinds = sorted(stats["kinds"].items(), key=lambda item: -item[1])
+    _print_labelled("kinds", ", ".join(f"{kind} {count:,}" for kind, count in kinds) or "none")
+    _print_violations(stats["violations"][: None if verbose else _SHOWN_VIOLATIONS])
+
+    if verbose:
+        _print_links(stats)
+        _print_elections(stats["elections"])
+        _print_node_states(stats["nodes"])
+        _print_rules(stats)
+    else:
+        print("\n-v adds each link's traffic, each election, the nodes' states and each rule.")
+
+
+def _print_labelled(label: str, text: str) -> None:
+    print_wrapped(f"{label:<{_LABEL_WIDTH}}{text}", indent=_LABEL_WIDTH)
+
+
+def _keep_worst(items: Sequence[T], limit: int | None, severity: Callable[[T], float]) -> list[T]:
+    """Return the ``limit`` items with the highest severity, in their original order."""
+    worst = sorted(items, key=severity, reverse=True)[:limit]
+    return [item for item in items if item in worst]
+
+
+def _format_times(summary: Mapping[str, Any] | None) -> list[str]:
+    return [f"{summary[rank]:,.2f}" if summary else "–" for rank in _RANKS]
+
+
+def _print_round_trips(stats: dict[str, Any], limit: int | None) -> None:
+    """Print the round trips of appends and heartbeats for the ``limit`` slowest links."""
+    tables = (stats["append_round_trip_ms"], stats["heartbeat_round_trip_ms"])
+    links = sorted({link for table in tables for link in table})
+    if not links:
+        print("\nround trips are not known: no append or heartbeat has a recorded response")
+        return
+
+    shown = _keep_worst(links, limit, lambda link: max(table[link]["p99"] for table in tables if link in table))
+    selection = f", the slowest {len(shown)} of {len(links)} links" if len(shown) < len(links) else ""
+    print(f"\nround trips (ms){selection}")
+    heading = ["link", "append p50", "p99", "max", "heartbeat p50", "p99", "max"]
+    rows = [[link, *(cell for table in tables for cell in _format_times(table.get(link)))] for link in shown]
+    print_columns([heading, *rows], "<>>>>>>", margin=2)
+
+
+def _print_lag(followers: list[dict[str, Any]], limit: int | None) -> None:
+    """Print the lag of the ``limit`` followers that were behind for the longest time."""
+    if not followers:
+        print("\nfollower lag is not known: the recording has no commit and response with an index")
+        return
+
+    shown = _keep_worst(followers, limit, lambda follower: follower["longest_ms"])
+    selection = f", the worst {len(shown)} of {len(followers)}" if len(shown) < len(followers) else ""
+    print(f"\nfollower lag (committed entries not yet acknowledged){selection}")
+    rows = [
+        [
+            f"{follower['node']} {follower['group']}".strip(),
+            *(f"{follower['entries'][rank]:,}" for rank in _RANKS),
+            f"{follower['max_at_s']:.3f} s",
+            "removed" if follower["at_end"] is None else f"{follower['at_end']:,}",
+            f"{follower['longest_ms']:,.1f} ms",
+        ]
+        for follower in shown
+    ]
+    print_columns([["node", *_RANKS, "max at", "at the end", "longest behind"], *rows], "<>>>>>>", margin=2)
+
+
+def _describe_losses(losses: Mapping[str, Any] | None) -> str:
+    if losses is None:
+        return "not known: only a run records which packets were dropped"
+    if not (losses["lost"] or losses["late"] or losses["unknown"]):
+        return "none"
+    clauses = [f"{losses['lost']:,} lost"]
+    if losses["late"]:
+        clauses.append(f"{losses['late']:,} delivered later by TCP (up to {losses['longest_late_ms']:,.0f} ms)")
+    if losses["unknown"]:
+        clauses.append(f"{losses['unknown']:,} stopped with an unknown outcome")
+    return ", ".join(clauses)
+
+
+def _summarize_elections(elections: list[dict[str, Any]]) -> str:
+    won = [election for election in elections if election["took_ms"] is not None]
+    if not won:
+        return f"{len(elections):,}, without a winner" if elections else "none"
+    last = won[-1]
+    failed = f" ({len(elections) - len(won):,} without a winner)" if len(won) < len(elections) else ""
+    latest = f"{last['winner']} won term {last['term']} at {last['at_s']:.3f} s, in {last['took_ms']:,.1f} ms"
+    return f"{len(elections):,}{failed}; {'most recently, ' if len(won) > 1 else ''}{latest}"
+
+
+def _select_rules(stats: dict[str, Any]) -> dict[str, dict[str, Any]]:
+    """Return the results of the invariants and rules that apply to the recorded system."""
+    rules = {}
+    for name, rule in {**stats["invariants"], **stats["conformance"].get("rules", {})}.items():
+        # ``at_stake`` counts the occasions to violate a rule. Older recordings lack it.
+        applies = rule["at_stake"] is not None if "at_stake" in rule else True
+        if name in _KAFKA_INVARIANTS and "kafka" not in stats["systems"]:
+            applies = False
+        if applies or rule["checked"] or rule["broken"]:
+            rules[name] = rule
+    return rules
+
+
+def _list_unchecked(stats: dict[str, Any]) -> set[str]:
+    """Return the rules that were skipped for all or part of the recording."""
+    conformance = stats["conformance"]
+    skipped_for_gaps = (conformance.get("not_asked") or {}).get("rules", ())
+    return {*skipped_for_gaps, *list_doubted(stats), *conformance.get("excused", {})} & _select_rules(stats).keys()
+
+
+def _count_occasions(rule: Mapping[str, Any]) -> int:
+    return int(rule["checked"] if rule.get("at_stake") is None else rule["at_stake"])
+
+
+def _list_unexercised(stats: dict[str, Any]) -> list[str]:
+    unexercised = list_never_at_stake(stats)
+    unchecked = _list_unchecked(stats)
+    return [
+        name
+        for name, rule in _select_rules(stats).items()
+        if name in unexercised or not (_count_occasions(rule) or rule["broken"] or name in unchecked)
+    ]
+
+
+def _summarize_rules(stats: dict[str, Any]) -> str:
+    rules = _select_rules(stats)
+    if not rules or not stats["messages"]:
+        return counted(len(stats["violations"]), "violation") if stats["violations"] else "nothing was checked"
+    violations = len(stats["violations"])
+    clauses = [counted(violations, "violation").upper() if violations else "no violation"]
+    if unexercised := _list_unexercised(stats):
+        clauses.append(f"{len(unexercised)} of {len(rules)} rules were not exercised")
+    if unchecked := _list_unchecked(stats):
+        clauses.append(f"{len(unchecked)} of {len(rules)} rules could not be fully checked")
+    return "; ".join(clauses)
+
+
+def _print_violations(violations: list[dict[str, Any]]) -> None:
+    for violation in violations:
+        print(f"\n  {violation['invariant']}: {violation['sentence']}")
+        for witness in violation["witnesses"]:
+            print(f"    packet {witness['first_packet']}..{witness['last_packet']}: {witness['sentence']}")
+
 
 def _print_links(stats: dict[str, Any]) -> None:
-    """Print the traffic of each link by kind of message, and the percentiles of its timings."""
-    print("\nby link and kind")
-    for link in stats["links"]:
-        per_second = "" if link["per_second"] is None else f"{link['per_second']:>10,.1f}/s"
-        print(
-            f"  {link['from'] or '?':>8} -> {link['to'] or '?':<8} {link['kind']:<18} {link['messages']:>9,} "
-            f"{link['bytes']:>12,} B {per_second}"
-        )
+    """Print the traffic of each link by kind of message, and the time between its heartbeats."""
+    print("\ntraffic by link and kind")
+    rows = [
+        [
+            f"{link['from'] or '?'}->{link['to'] or '?'}",
+            link["kind"],
+            f"{link['messages']:,}",
+            f"{link['bytes']:,}",
+            "–" if link["per_second"] is None else f"{link['per_second']:,.1f}",
+        ]
+        for link in stats["links"]
+    ]
+    print_columns([["link", "kind", "messages", "bytes", "per second"], *rows], "<<>>>", margin=2)
+    if stats["puts"]:  # not every codec reads what entries write
+        print(f"  {stats['puts']:,} different puts in the log")
 
-    for title, key in (
-        ("heartbeat interval", "heartbeat_interval_ms"),
-        ("append round trip", "append_round_trip_ms"),
-        ("heartbeat round trip", "heartbeat_round_trip_ms"),
-    ):
-        print(f"\n{title} (ms)")
-        for link, numbers in stats[key].items():
-            if numbers:
-                spread = "  ".join(f"{name} {numbers[name]:>9.3f}" for name in ("p50", "p99", "max"))
-                print(f"  {link:<18} {spread}  ({numbers['count']:,})")
+    if intervals := stats["heartbeat_interval_ms"]:
+        print("\nheartbeat interval (ms)")
+        rows = [[link, *_format_times(times), f"{times['count']:,}"] for link, times in intervals.items()]
+        print_columns([["link", *_RANKS, "count"], *rows], "<>>>>", margin=2)
 
 
 def _print_elections(elections: list[dict[str, Any]]) -> None:
     """Print a line per election, with its candidate, cause, votes and winner."""
-    print("\nelections")
+    rows = []
     for election in elections:
-        took = (
-            "no winner" if election["took_ms"] is None else f"{election['winner']} leads after {election['took_ms']} ms"
-        )
-        silent = f" for {election['silent_ms']:.0f} ms" if election["silent_ms"] is not None else ""
+        took_ms = election["took_ms"]
+        result = "no winner" if took_ms is None else f"{election['winner']} leads after {took_ms:,.1f} ms"
+        silent = f" for {election['silent_ms']:,.0f} ms" if election["silent_ms"] is not None else ""
         group = f" of {election['group']}" if election["group"] else ""
-        print(
-            f"  {election['at_s']:>10.3f} s  term {election['term']}{group}: {election['candidate']} stands "
-            f"({election['cause']}{silent}), votes of {', '.join(election['votes']) or 'no node'}; {took}"
-        )
+        votes = f"votes from {', '.join(election['votes'])}" if election["votes"] else "no recorded votes"
+        candidacy = f"{election['candidate']} is a candidate ({election['cause']}{silent})"
+        rows.append([f"{election['at_s']:.3f} s", f"term {election['term']}{group}: {candidacy}, {votes}; {result}"])
+    if rows:
+        print("\nelections")
+        print_columns(rows, "><", margin=2)
 
 
 def _print_node_states(states_by_node: dict[str, list[dict[str, Any]]]) -> None:
     """Print an evenly spaced sample of each node's states, which always includes the last one."""
-    print("\nnodes (term, role, commit, match over time)")
-    for node, states in states_by_node.items():
-        print(f"  {node}")
-        step = max(1, len(states) // _SHOWN_STATES)
-        shown = states[::step]
+    rows = []
+    for node, states in sorted(states_by_node.items()):
+        shown = states[:: max(1, len(states) // _SHOWN_STATES)]
         if shown[-1] is not states[-1]:
             shown.append(states[-1])
         for state in shown:
-            place = f"commit {state['commit']:<9} match {state['match']}"
-            print(f"    {state['at_s']:>10.3f} s  term {state['term']:<4} {state['role']:<10} {place}")
+            numbers = (str(state[name]) for name in ("term", "commit", "match"))
+            rows.append([node if state is shown[0] else "", f"{state['at_s']:.3f}", state["role"], *numbers])
+    if rows:
+        print("\nnode states over time (a sample)")
+        print_columns([["node", "seconds", "role", "term", "commit", "match"], *rows], "<><>>>", margin=2)
 
 
-def _print_lag(followers: list[dict[str, Any]]) -> None:
-    print("\nfollower lag (committed entries that a node has not acknowledged)")
-    if not followers:
-        print("  not known: the recording has no commit and response with an index")
-    for follower in followers:
-        name = f"{follower['node']} {follower['group']}".strip()
-        spread = "  ".join(f"{rank} {follower['entries'][rank]:>5,}" for rank in ("p50", "p99", "max"))
-        behind = f"up to {follower['longest_ms']:,.1f} ms behind"
-        end = "removed" if follower["at_end"] is None else f"{follower['at_end']:,} at the end"
-        print(f"  {name:<8} {spread} at {follower['max_at_s']:.3f} s; {behind}; {end}")
+def _print_rules(stats: dict[str, Any]) -> None:
+    """Print each rule's result and what its check cannot see, and then why rules were skipped."""
+    unexercised = _list_unexercised(stats)
+    unchecked = _list_unchecked(stats)
+    rows = []
+    for name, rule in _select_rules(stats).items():
+        if rule["broken"]:
+            result = f"VIOLATED {counted(rule['broken'], 'time')}"
+        elif name in unexercised:
+            result = "not exercised"
+        elif name in unchecked:
+            result = "not fully checked"
+        else:
+            result = f"held {counted(_count_occasions(rule), 'time')}"
+        rows.append([name, result, LIMITS.get(name) or UNSEEN.get(name) or rule["not_visible"]])
+    if not rows:
+        return
 
-
-def _describe_state(rule: dict[str, Any]) -> str:
-    """Describe whether a rule of Raft held.
-
-    ``at_stake`` counts the occasions on which it could have been broken. Older recordings lack this field.
-    """
-    if rule["broken"]:
-        return f"BROKEN {rule['broken']} times"
-    if rule.get("at_stake") == 0:
-        return "never at stake"
-    if "at_stake" in rule and rule["at_stake"] is None and not rule["checked"]:
-        return "not applicable"
-    return "holds"
-
-
-def _print_invariants(stats: dict[str, Any]) -> None:
-    """Print whether each rule of Raft held, the limits of these checks, and each violation with its packets."""
+    print("\nRaft's invariants and rules (docs/raft.md)")
+    print_columns([["rule", "result", "limits of the check"], *rows], "<<<", margin=2)
+    print()
+    if unexercised:
+        print(f"not exercised, because no node had an occasion to violate them: {', '.join(unexercised)}")
     conformance = stats["conformance"]
-    for title, rows in (("invariants", stats["invariants"]), ("conformance of nodes", conformance.get("rules", {}))):
-        print(f"\n{title}")
-        for name, result in rows.items():
-            if name in _KAFKA_INVARIANTS and "kafka" not in stats["systems"]:
-                continue
-            state = _describe_state(result)
-            print(f"  {name:<22} {state}, checked {result['checked']:,} times; not visible: {result['not_visible']}")
-
     if conformance.get("complete") is False:
         why = (conformance.get("not_asked") or {}).get("why", "bytes of the record are missing")
-        print(f"  {why}: rules that rest on what was not seen were not asked from then on")
-    for system, words in conformance.get("deviations", {}).items():
-        print(f"  {system} differs by design: {words}")
-    for violation in stats["violations"]:
-        print(f"\n  {violation['invariant']}: {violation['sentence']}")
-        for witness in violation["witnesses"]:
-            print(f"    packet {witness['first_packet']}..{witness['last_packet']}: {witness['sentence']}")
+        print(f"{why}: from then on, rules that need every message were skipped")
+    for clause in describe_doubts(stats):
+        print(clause)
+    for name, reason in conformance.get("excused", {}).items():
+        print(f"{name} was skipped after {reason}")
+    for system, difference in conformance.get("deviations", {}).items():
+        print(f"{system} differs by design: {difference}")

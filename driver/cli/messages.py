@@ -11,6 +11,7 @@ raftmon messages capture.pcap.gz --stats --format json
 from __future__ import annotations
 
 import argparse
+import contextlib
 import csv
 import sys
 from collections.abc import Iterable
@@ -26,9 +27,12 @@ from raftmon.driver.analysis.messages.selection import MessageQuery, compute_sta
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
-from raftmon.driver.cli.message_source import add_message_source, message_source, print_zero
+from raftmon.driver.cli.message_source import add_message_source, message_source, print_omissions, print_zero
 from raftmon.driver.cli.message_statistics import print_statistics
+from raftmon.driver.cli.message_table import print_table
 from raftmon.driver.cli.message_trace import print_outcome
+from raftmon.driver.cli.output import keep_lines_whole
+from raftmon.driver.cli.pager import paged
 from raftmon.monitor.raft.database.where import FIELDS
 from raftmon.setup.errors import InputError
 
@@ -36,15 +40,7 @@ _DIAGRAM_MESSAGES = 200  # more are not readable, and come near the size of text
 
 
 def _print_table(messages: Iterable[dict[str, Any]], arguments: argparse.Namespace) -> None:
-    print(f"{'seconds':>12} {'packet':>8}  {'kind':<17} {'from':>6} -> {'to':<6} {'term':>5} {'index':>8}", end=" ")
-    print(f"{'commit':>8} entries, what they do")
-    for message in messages:
-        link = f"{message['from'] or '?':>6} -> {message['to'] or '?':<6}"
-        print(
-            f"{message['at_s']:>12.6f} {message['packets'][1]:>8}  {message['kind']:<17} {link} "
-            f"{message['term']:>5} {message['index']:>8} {message['commit']:>8} "
-            f"{message['entries'] or '':<3} {format_detail(message, complete=arguments.verbose)}".rstrip()
-        )
+    print_table(messages, verbose=arguments.verbose, is_live=arguments.follow)
 
 
 def _print_json(messages: Iterable[dict[str, Any]], arguments: argparse.Namespace) -> None:
@@ -140,17 +136,20 @@ def parser(options: CommandParser) -> None:
     )
     options.add("--rules FILE.py", "dry run of your rules in Python; repeatable", many=True)
     options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
-    options.add("-v --verbose", "print all operations of a message, not only the first three")
+    options.add("-v --verbose", "print all columns and all operations of a message; with --stats, all details")
     options.add("--limit N", "at most so many", int)
     options.add("--follow", "keep printing new messages of a live run")
-    options.add("--stats", "counts, rates, round trips, each follower's lag, elections and node states")
+    options.add("--stats", "round trips, each follower's lag, losses, elections and Raft's rules")
     options.add("--format", "mermaid is a sequence diagram", choices=tuple(_PRINTERS), default="table")
 
 
 def main(arguments: argparse.Namespace) -> int:
     """Print the messages, their statistics, or the trace of a write."""
     _check_options(arguments)
-    with message_source(arguments) as source:
+    if arguments.format != "table":
+        keep_lines_whole()
+    pager = contextlib.nullcontext() if arguments.follow else paged(stop_on_quit=True)
+    with pager, message_source(arguments) as source:
         if arguments.stats:
             _print_statistics(source, arguments)
         elif arguments.trace is not None:
@@ -198,10 +197,11 @@ def _print_statistics(source: MessageSource, arguments: argparse.Namespace) -> N
     if arguments.format == "json":
         print_json(results)
     else:
-        print_statistics(results)
+        print_statistics(results, verbose=arguments.verbose)
 
 
 def _print_trace(source: MessageSource, arguments: argparse.Namespace) -> None:
+    print_omissions("messages", source)  # they may be why the write is not found
     traced = trace_write(source, arguments.trace, _make_query(arguments), _print_note)
     print_zero("messages", source)
     _PRINTERS[arguments.format](traced.messages, arguments)
@@ -212,7 +212,11 @@ def _print_trace(source: MessageSource, arguments: argparse.Namespace) -> None:
 def _print_messages(source: MessageSource, arguments: argparse.Namespace) -> None:
     listing = list_messages(source, _make_query(arguments), _print_note, before_wait=sys.stdout.flush)
     print_zero("messages", source)
+    if not arguments.follow:
+        print_omissions("messages", source)
     _PRINTERS[arguments.format](listing.messages, arguments)
+    if arguments.follow:  # a recording has its counters when it ends
+        print_omissions("messages", source)
     for line in listing.rule_summary:
         _print_note(line)
 

@@ -17,7 +17,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, TextIO
 
 from raftmon.driver.escaping import neutral
-from raftmon.driver.wrapping import terminal_columns, wrap_text
+from raftmon.driver.wrapping import ERASE_ROW, has_progress_row, terminal_columns, wrap_text
 
 __all__ = ["NeutralStream", "keep_lines_whole", "neutral", "neutral_output"]
 
@@ -71,7 +71,8 @@ class NeutralStream:
         if text:
             stream = self.rich_proxied_file
             shown = neutral(text).encode(stream.encoding, _ESCAPES).decode(stream.encoding)  # escapes take room
-            stream.write(wrap_text(shown, terminal_columns(stream)))
+            erase = ERASE_ROW if has_progress_row.is_set() else ""
+            stream.write(erase + wrap_text(shown, terminal_columns(stream)))
 
     @contextmanager
     def redirected(self, stream: TextIO) -> Iterator[None]:
@@ -93,12 +94,12 @@ class NeutralStream:
         return getattr(self.rich_proxied_file, name)
 
 
-def keep_lines_whole() -> None:
-    """Stop wrapping standard output, because it is JSON, CSV or other text for a program."""
-    stdout: object = sys.stdout
-    if isinstance(stdout, NeutralStream):
-        stdout.flush()
-        stdout.wraps = False
+def keep_lines_whole(stream: object = None) -> None:
+    """Stop wrapping a stream (default: standard output), because JSON, CSV or a traceback follows."""
+    stream = stream or sys.stdout
+    if isinstance(stream, NeutralStream) and stream.wraps:
+        stream.flush()
+        stream.wraps = False
 
 
 @contextmanager

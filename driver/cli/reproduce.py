@@ -22,7 +22,7 @@ import psutil
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say
 from raftmon.driver.cli.disk_full import until_full
-from raftmon.driver.escaping import neutral
+from raftmon.driver.cli.pager import paged
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, load_scenario, scenarios
 from raftmon.driver.scenarios.reproduction import (
     ReproductionConfig,
@@ -116,7 +116,8 @@ def _print_scenarios(system: str | None) -> None:
     """List the scenarios of one system or of all: as paragraphs on a terminal, else with one line each."""
     chosen = [loaded for loaded in scenarios().values() if system in (None, loaded.scenario.system)]
     if sys.stdout.isatty():
-        print("\n".join(map(neutral, describe_scenarios(chosen))))
+        with paged():
+            print("\n".join(describe_scenarios(chosen)))
     else:
         NeutralConsole(highlight=False, width=_PIPED_WIDTH).print(tabulate_scenarios(chosen))
 

@@ -7,11 +7,19 @@ raftmon runs --where 'verdict = "invalid" and system = "nats"' --format json
 from __future__ import annotations
 
 import argparse
+import sys
+from pathlib import Path
+from typing import Any
 
+from raftmon.driver.analysis.messages.recorded_names import describe_absent_value
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
+from raftmon.driver.cli.pager import paged
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.index import FIELDS, select_runs
+from raftmon.driver.wrapping import print_columns, terminal_columns
+
+_NAME_FIELDS = ("name", "verdict", "system", "server", "workload", "fault")
 
 
 @command(__doc__)
@@ -21,16 +29,37 @@ def parser(options: CommandParser) -> None:
     options.add("--format", "", choices=("table", "json"), default="table")
 
 
+@paged()
 def main(arguments: argparse.Namespace) -> int:
     """Print the selected runs."""
-    runs = select_runs(arguments.store, arguments.where)
+    names: list[tuple[str, str]] = []
+    runs = select_runs(arguments.store, arguments.where, lambda field, name: names.append((field, name)))
+    _note_absent_names(names, arguments.store)
     if arguments.format == "json":
         print_json(runs)
         return 0
-    for run in runs:
-        print(
-            f"{run['verdict']:<10} {run['size_mb']:>8.1f} MB  {run['server'] or run['system'] or '?':<16} {run['path']}"
-        )
+    _print_runs(runs, arguments.store)
     size_mb = sum(run["size_mb"] for run in runs)
     print(f"{counted(len(runs), 'run')} in {arguments.store}, {size_mb:,.1f} MB")
     return 0
+
+
+def _note_absent_names(names: list[tuple[str, str]], store: Path) -> None:
+    """For each field, report the first name in the filter that no run has: it may be a typo."""
+    all_runs = select_runs(store) if names else []
+    for field in _NAME_FIELDS:
+        recorded = sorted({run[field] for run in all_runs if run[field]})
+        absences = (describe_absent_value(field, name, recorded, "run") for used, name in names if used == field)
+        if recorded and (sentence := next(filter(None, absences), None)):
+            print(f"raftmon runs: {sentence}", file=sys.stderr)
+
+
+def _print_runs(runs: list[dict[str, Any]], store: Path) -> None:
+    """Print a row per run. If the terminal is too narrow for that, leave out the store, which all paths begin with."""
+    rows = [[run["verdict"], f"{run['size_mb']:.1f} MB", run["server"] or run["system"] or "?"] for run in runs]
+    paths = [run["path"] for run in runs]
+    width = sum(max(map(len, column)) + 2 for column in zip(*rows, strict=True))
+    columns = terminal_columns()
+    if columns is not None and any(width + len(path) > columns for path in paths):
+        paths = [path.removeprefix(f"{store}/") for path in paths]
+    print_columns([[*row, path] for row, path in zip(rows, paths, strict=True)], "<><<")

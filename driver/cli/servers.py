@@ -14,6 +14,7 @@ import json
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
+from raftmon.driver.cli.pager import paged
 from raftmon.setup.binaries import servers
 from raftmon.setup.binaries.releases import RELEASES
 from raftmon.setup.errors import InputError
@@ -70,6 +71,7 @@ def _format_releases(system: str, versions: list[str]) -> str:
     return "\n".join(lines)
 
 
+@paged()
 def _print_servers(as_json: bool) -> None:
     """Print the known servers and where they are installed, and then the systems of which any release can be had."""
     listed = servers.available()

@@ -15,7 +15,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
+from raftmon.driver.escaping import neutral
 from raftmon.driver.run.progress import progress_line
+from raftmon.driver.wrapping import ERASE_ROW, has_progress_row, terminal_columns, wrap_line
 from raftmon.setup.errors import InputError
 
 STANDARD_INPUT = "-"
@@ -110,7 +112,7 @@ def progress(
     ``share`` returns the fraction that is done. A timer's signal updates the line instead of a thread, because checkers
     fork.
     """
-    is_terminal = sys.stderr.isatty() and os.isatty(2)
+    is_terminal = sys.stderr.isatty() and os.isatty(2) and os.environ.get("TERM") != "dumb"
     if not is_terminal or threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -122,7 +124,10 @@ def progress(
         nonlocal shown
         shown = True
         line = progress_line(what, time.monotonic() - begin, share() if share is not None else None, limit_s)
-        os.write(2, f"\r{line[:78]}\x1b[K".encode())  # overwrites the line, and erases its rest
+        columns = (terminal_columns(sys.stderr) or 0) - 1
+        row = wrap_line(" ".join(neutral(line).split()), columns)[0][:columns]
+        has_progress_row.set()
+        os.write(2, f"\r{row}\x1b[K".encode())  # overwrites the line, and erases its rest
 
     previous_handler = signal.signal(signal.SIGALRM, show)
     signal.setitimer(signal.ITIMER_REAL, _FIRST_S, _EVERY_S)
@@ -132,4 +137,5 @@ def progress(
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, previous_handler)
         if shown:
-            os.write(2, b"\r\x1b[K")
+            has_progress_row.clear()
+            os.write(2, ERASE_ROW.encode())

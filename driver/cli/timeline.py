@@ -16,7 +16,9 @@ from raftmon.driver.analysis.timeline import (
     build_timeline,
 )
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.message_source import add_message_source, message_source, print_zero
+from raftmon.driver.cli.message_source import add_message_source, message_source, print_omissions, print_zero
+from raftmon.driver.cli.pager import paged
+from raftmon.driver.wrapping import print_wrapped
 
 
 @command(__doc__)
@@ -33,16 +35,21 @@ def parser(options: CommandParser) -> None:
     )
 
 
+@paged()
 def main(arguments: argparse.Namespace) -> int:
     """Print the timeline of a run or a capture."""
     with message_source(arguments) as source:
         lines = build_timeline(source, arguments.outage_ms, verbose=arguments.verbose, warn=_warn)
         start_ns = source.zero_ns or (lines[0][0] if lines else 0)
+        print_omissions("timeline", source)
 
     if lines:
         print_zero("timeline", source)
-    for time_ns, origin, text in lines:
-        print(f"{(time_ns - start_ns) / 1e9:>+12.3f} s  {origin:<7} {text}")
+    stamps = [f"{(time_ns - start_ns) / 1e9:+.3f} s" for time_ns, _, _ in lines]
+    width = max(map(len, stamps), default=0)
+    for stamp, (_, origin, text) in zip(stamps, lines, strict=True):
+        columns = f"{stamp:>{width}}  {origin:<7} "
+        print_wrapped(columns + text, indent=len(columns))
     if not lines:
         print("nothing to show: no message was decoded")
     return 0

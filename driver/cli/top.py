@@ -12,7 +12,7 @@ import contextlib
 import sqlite3
 import sys
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from rich.console import Group, RenderableType
@@ -32,6 +32,7 @@ from raftmon.setup.errors import InputError, RaftmonError
 
 _MOST_LINKS = 12
 _MOST_MESSAGES = 10
+_FRAME_ROWS = 6  # two borders and four headings
 _STYLES = {"leader": "bold green", "candidate": "yellow", "pre-candidate": "yellow"}
 _SIGNS = {"leader": "★", "candidate": "?", "pre-candidate": "?"}
 _SILENT_S = 1.0
@@ -44,11 +45,13 @@ def screen(
     interval_s: float = 0.0,
     record: sqlite3.Connection | None = None,
     now_ns: int = 0,
+    height: int | None = None,
 ) -> RenderableType:
     """Return a panel with nodes, links, rules and rare messages.
 
     ``stats`` are the monitor's counters, and ``before`` those ``interval_s`` earlier (None at the first call).
-    ``record`` is the message database, or None. ``now_ns`` is CLOCK_MONOTONIC.
+    ``record`` is the message database, or None. ``now_ns`` is CLOCK_MONOTONIC. To fit ``height`` rows, the panel
+    shows fewer links and messages.
     """
     previous = before or stats
     links = stats.get("links") or {}
@@ -58,20 +61,29 @@ def screen(
 
     previous_links = previous.get("links") or {}
     rates = {name: per_s(count, previous_links.get(name, count)) for name, count in links.items() if count}
-    busiest = sorted(rates, key=lambda name: rates[name], reverse=True)[:_MOST_LINKS]
+    busiest = sorted(rates, key=lambda name: rates[name], reverse=True)
     rules = {name: rule for name, rule in (stats.get("rules") or {}).items() if not rule.get("removed")}
 
-    parts: list[RenderableType] = [
-        _render_nodes(record, now_ns),
-        _make_table(
-            ("link", "packets", "a second"), ((name, f"{links[name]:,}", f"{rates[name]:,.0f}") for name in busiest)
-        ),
-    ]
+    nodes = _render_nodes(record, now_ns)
+    parts: list[RenderableType] = [*_render_violations(record), nodes]
+    messages = _list_rare_messages(record, now_ns)
+
+    # Links and messages share the rows that the other parts leave.
+    free_rows = _MOST_LINKS + _MOST_MESSAGES
+    if height is not None:
+        node_rows = nodes.row_count if isinstance(nodes, Table) else 0
+        violation_rows = 2 * (len(parts) - 1)
+        free_rows = max(2, height - _FRAME_ROWS - node_rows - len(rules) - violation_rows)
+    busiest = busiest[: min(_MOST_LINKS, max(free_rows // 2, free_rows - len(messages)))]
+    messages = messages[: free_rows - len(busiest)]
+
+    traffic = ((name, f"{links[name]:,}", f"{rates[name]:,.0f}") for name in busiest)
+    parts.append(_make_table(("link", "packets", "a second"), traffic))
     if rules:
         counts = ((name, f"{rule.get('packets', 0):,}", f"{rule.get('hits', 0):,}") for name, rule in rules.items())
         parts.append(_make_table(("rule", "matched", "acted"), counts))
-    if record is not None:
-        parts += _render_messages(record, now_ns)
+    if messages:
+        parts.append(_make_table(("kind", "link", "term", "ago"), messages))
 
     packets = int(stats.get("packets", 0))
     rate = per_s(packets, int(previous.get("packets", packets)))
@@ -118,16 +130,22 @@ def _render_nodes(record: sqlite3.Connection | None, now_ns: int) -> RenderableT
     return _make_table([*name_columns, "role", "term", "commit", "match", "silent"], rows)
 
 
-def _render_messages(record: sqlite3.Connection, now_ns: int) -> Iterator[RenderableType]:
-    """Yield the latest messages of rare kinds, and the first violated rules of Raft."""
+def _list_rare_messages(record: sqlite3.Connection | None, now_ns: int) -> list[tuple[str, ...]]:
+    """Return the cells of the latest messages of rare kinds."""
+    if record is None:
+        return []
     marks = ", ".join("?" * len(STEADY_KINDS))
     query = f"SELECT kind, source, target, term, time_ns FROM messages WHERE kind NOT IN ({marks}) ORDER BY id DESC"
-    rows = [
+    return [
         (kind, f"{source or '?'}->{target or '?'}", str(term), f"{(now_ns - time_ns) / 1e9:.1f} s")
         for kind, source, target, term, time_ns in record.execute(f"{query} LIMIT {_MOST_MESSAGES}", STEADY_KINDS)
     ]
-    if rows:
-        yield _make_table(("kind", "link", "term", "ago"), rows)
+
+
+def _render_violations(record: sqlite3.Connection | None) -> Iterator[RenderableType]:
+    """Yield the first violated rules of Raft."""
+    if record is None:
+        return
     for (sentence,) in record.execute("SELECT sentence FROM violations ORDER BY id LIMIT 3"):
         yield Text(f"invariant violated: {sentence}", style="bold red")
 
@@ -146,15 +164,21 @@ def main(arguments: argparse.Namespace) -> int:
     folder = find_run(arguments.run, arguments.store)
     console = NeutralConsole(highlight=False, width=None if sys.stdout.isatty() else 100)
     with MonitorClient(live_socket(folder), "top") as client:
-        frames = _render_frames(client, folder, arguments.interval)
+        fills_screen = sys.stdout.isatty() and not console.is_dumb_terminal and not arguments.once
+        frames = _render_frames(client, folder, arguments.interval, lambda: console.height if fills_screen else None)
         if arguments.once:
             console.print(next(frames))
+            return 0
+        if console.is_dumb_terminal:  # it cannot redraw, so each frame goes below the last
+            with contextlib.suppress(KeyboardInterrupt):
+                for frame in frames:
+                    console.print(frame)
             return 0
         # Redirected, rich's own control characters would pass NeutralStream, and appear as text.
         live = Live(
             console=console,
             auto_refresh=False,
-            screen=sys.stdout.isatty(),
+            screen=fills_screen,
             redirect_stdout=False,
             redirect_stderr=False,
         )
@@ -164,7 +188,9 @@ def main(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _render_frames(client: MonitorClient, folder: RunFolder, interval_s: float) -> Iterator[RenderableType]:
+def _render_frames(
+    client: MonitorClient, folder: RunFolder, interval_s: float, get_height: Callable[[], int | None]
+) -> Iterator[RenderableType]:
     """Yield the screen every ``interval_s`` seconds until the run ends."""
     before: dict[str, Any] | None = None
     record: sqlite3.Connection | None = None
@@ -182,7 +208,8 @@ def _render_frames(client: MonitorClient, folder: RunFolder, interval_s: float) 
                     record = open_store(path)
 
             now_s = time.monotonic()
-            yield screen(folder.title, stats, before, now_s - last_s if before else 0.0, record, time.monotonic_ns())
+            elapsed_s = now_s - last_s if before else 0.0
+            yield screen(folder.title, stats, before, elapsed_s, record, time.monotonic_ns(), get_height())
             before = stats
             last_s = now_s
             time.sleep(interval_s)

@@ -10,7 +10,9 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn
 from rich.text import Text
 
+from raftmon.driver.escaping import neutral
 from raftmon.driver.run.progress import PHASES, progress_line
+from raftmon.driver.wrapping import has_progress_row, wrap_text
 
 FIRST_S = 5.0
 EVERY_S = 10.0
@@ -32,7 +34,11 @@ class RunScreen:
         # Before the clients' first operation is planned nobody knows how long it is until then.
         seconds = None if self._began_ns is None else (time.monotonic_ns() - self._began_ns) / 1e9
         stamp = " " * 10 if seconds is None else f"{seconds:7.1f}s  "
-        self._console.print(Text(stamp, style="dim") + Text(text, style=style), highlight=False)
+        columns = self._console.width if self._console.is_terminal else None
+        line = Text(wrap_text(stamp + neutral(text), columns, len(stamp)))
+        line.stylize("dim", 0, len(stamp))
+        line.stylize(style, len(stamp))
+        self._console.print(line, highlight=False, soft_wrap=columns is not None)
 
     def phase(self, text: str) -> None:
         """Close the bar, and print the phase. If it takes long, print its time limit repeatedly."""
@@ -58,9 +64,9 @@ class RunScreen:
         self._began_ns = begin_ns
 
     def work(self, done_s: float, whole_s: float, stats: dict[str, Any]) -> None:
-        """Advance the bar. In a log file, print a line for every tenth of the work."""
+        """Advance the bar. In a log file or on a dumb terminal, print a line for every tenth of the work."""
         counts = f"{stats.get('ok', 0):,} ok, {stats.get('fail', 0):,} fail, {stats.get('info', 0):,} unknown"
-        if not self._console.is_terminal:
+        if not self._console.is_terminal or self._console.is_dumb_terminal:
             if done_s >= self._next_line_s:
                 self._print_line(f"{done_s:5.1f} of {whole_s:g} s  {counts}")
                 self._next_line_s += whole_s / 10
@@ -79,6 +85,7 @@ class RunScreen:
             )
             self._task = self._bar.add_task("work", total=whole_s, counts="")
             self._bar.start()
+            has_progress_row.set()
         self._bar.update(self._task, completed=done_s, counts=counts)
 
     def close(self) -> None:
@@ -86,4 +93,5 @@ class RunScreen:
         self._phase_over.set()
         if self._bar is not None:
             self._bar.stop()
+            has_progress_row.clear()
             self._bar = None

@@ -9,7 +9,7 @@ from typing import Any
 
 from raftmon.driver.storage.run_folder import CONFIG, LIVE, RESULTS, RunFolder, list_runs
 from raftmon.driver.storage.stored_results import ScenarioRow, StoredResults
-from raftmon.monitor.raft.database.where import parse_where
+from raftmon.monitor.raft.database.where import NameCheck, parse_where
 from raftmon.setup.binaries.servers import spec_of
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.format_versions import check_format
@@ -40,12 +40,14 @@ _NEWER = "newer"
 _NOT_SET_UP = "could not be set up"  # the outcome, which is long for a column
 
 
-def select_runs(store: Path, where: str | None = None) -> list[dict[str, Any]]:
+def select_runs(store: Path, where: str | None = None, check_name: NameCheck | None = None) -> list[dict[str, Any]]:
     """Return the runs of a store that satisfy ``where``, the oldest first. Raises InputError if it is invalid.
 
-    Finished runs are cached in ``STORE/.runs.sqlite``, and read again if their results change.
+    Finished runs are cached in ``STORE/.runs.sqlite``, and read again if their results change. ``check_name`` is
+    that of ``parse_where``.
     """
-    condition = parse_where(where, {name: (f"r.{name}", kind) for name, kind in _TYPES.items()}) if where else None
+    fields = {name: (f"r.{name}", kind) for name, kind in _TYPES.items()}
+    condition = parse_where(where, fields, check_name=check_name) if where else None
     connection = _open_index(store)
     try:
         try:

@@ -25,13 +25,13 @@ INVARIANTS: dict[str, str] = {
 
 LIMITS: dict[str, str] = {
     "election_safety": "a leader that sent nothing is not seen",
-    "one_vote": "a candidate's vote for itself is not sent; nats-server's count where they carry the request's term",
+    "one_vote": "a candidate's vote for itself is not sent; votes that do not carry the request's term",
     "leader_append_only": "only entries that were sent",
     "log_matching": "only entries that were sent; entries that a snapshot replaced are not compared",
     "leader_completeness": "only places of the log that a later leader sent or named as the previous entry",
     "state_machine_safety": "what a node applies is not sent: the leaders' commit index stands for it",
     "terms_monotonic": "messages on different connections may overtake each other, so only those of one are compared",
-    "commit_monotonic": "as above; heartbeats carry the smaller of commit and match, and are not compared",
+    "commit_monotonic": "only appends of one connection are compared; heartbeats carry the smaller of commit and match",
     "no_stale_append": "an answer names its receiver, not the append it answers",
     "named_leader": "only Kafka's partitions, whose leader is named in entries that were sent",
     "in_sync_leader": "as above; a leader that was chosen at the price of losing records is not asked",

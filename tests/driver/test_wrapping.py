@@ -20,7 +20,7 @@ from raftmon.driver.wrapping import print_wrapped, wrap_line, wrap_text
         ("n2 leads the term 3 [packet 3994]", ["n2 leads the term 3", "  [packet 3994]"]),
         ("see the cause: raftmon explain store/latest", ["see the cause:", "  raftmon explain store/latest"]),
         ("the fault was a big partial-partition", ["the fault was a big", "  partial-partition"]),
-        ("report    /a/path/of/26/characters/x", ["report", "    /a/path/of/26/characters/x"]),
+        ("report    /a/path/of/26/characters/x", ["report", "  /a/path/of/26/characters/x"]),
         (
             "see /a/path/that/is/wider/than/the/terminal now",
             ["see", "/a/path/that/is/wider/than/the/terminal", "  now"],

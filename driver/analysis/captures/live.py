@@ -27,6 +27,7 @@ from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.findings import milliseconds
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.checkers.versioned_registers import late_reads
+from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.setup.errors import InputError, RaftmonError
@@ -249,8 +250,8 @@ class ClientWatch:
                 self._first_sentences.setdefault(verdict, f"{result.sentence} ({_clock()})")
                 _say(f"          {result.sentence}")
                 if result.counterexample is not None:
-                    for line in result.counterexample.timeline.splitlines():
-                        _say(f"              {line}")
+                    print_diagram(result.counterexample.timeline, margin=14)
+                    sys.stdout.flush()
         self._observed.forget(self._check_began_ns)  # or the next checks would find it again
 
     def _report_silence(self) -> None:

@@ -15,10 +15,12 @@ from raftmon.driver.analysis.messages.arrivals import Arrivals, Fate
 from raftmon.driver.analysis.messages.lag import measure_lag
 from raftmon.driver.analysis.messages.lookup import find_write, read_operation
 from raftmon.driver.analysis.messages.reader import MessageReader
+from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.rule_preview import PreviewConfig, RulePreview
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.monitor.raft.database.query import Filter, read_meta, select_messages, statistics
+from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import kinds_asked
 from raftmon.setup.errors import InputError
 
@@ -71,7 +73,7 @@ def list_messages(
 
     ``note`` receives remarks for the user. ``before_wait`` is called whenever ``follow`` has to wait for messages.
     """
-    wanted = _validate_query(query, source)
+    wanted = _validate_query(query, source, note)
     reader = _make_reader(query, source)
     preview = None if query.preview is None else RulePreview(query.preview, source, note)
 
@@ -92,7 +94,7 @@ def trace_write(source: MessageSource, name: str, query: MessageQuery, note: Cal
 
     ``name`` is KEY, KEY=VALUE, index:N of the log, or op:N of the history.
     """
-    wanted = _validate_query(query, source)
+    wanted = _validate_query(query, source, note)
     reader = _make_reader(query, source)
     write = find_write(source, name, wanted, note)
 
@@ -105,31 +107,36 @@ def compute_statistics(source: MessageSource) -> dict[str, Any]:
     """Return the statistics of the complete recording, as ``--stats --format json`` prints them."""
     return statistics(source.connection, source.began_ns) | {
         "lag": measure_lag(source.connection, source.zero_ns),
+        "losses": _count_losses(source),
+        "doubts": read_meta(source.connection).get("doubts", []),
         "systems": [name for (name,) in source.connection.execute("SELECT DISTINCT system FROM channels ORDER BY 1")],
         "zero_ns": source.zero_ns,
         "zero": source.zero,
     }
 
 
-def _validate_query(query: MessageQuery, source: MessageSource) -> Filter:
+def _count_losses(source: MessageSource) -> dict[str, Any] | None:
+    """Return how many messages were lost or late. None for a capture, which does not show what was dropped."""
+    if read_meta(source.connection).get("capture"):
+        return None
+    rows = select_messages(source.connection, Filter())
+    stopped = list(filter(None, map(Arrivals(source.connection, source.capture).find, rows)))
+    fates = Counter(arrival.fate for arrival in stopped)
+    longest_ns = max((arrival.late_ns for arrival in stopped), default=0)
+    return {fate.value: fates[fate] for fate in Fate} | {"longest_late_ms": round(longest_ns / 1e6, 3)}
+
+
+def _validate_query(query: MessageQuery, source: MessageSource, note: Callable[[str], None]) -> Filter:
     """Return the database filter of a query. Raises InputError if the query does not suit the recording."""
-    _check_node_names(source.connection, query.sender, query.receiver)
-    wanted = _make_filter(query, source)
-    wanted.condition(source.zero_ns)  # raises if the expression is invalid
+    names = RecordedNames(source, note)
+    for field, node in (("from", query.sender), ("to", query.receiver)):
+        if node is not None:
+            names.check(field, node)
+    if query.where is not None:
+        parse_where(query.where, check_name=names.check)
     if query.lost and read_meta(source.connection).get("capture"):
         raise InputError("--lost needs the monitor's own recording: name a run's folder, without --port")
-    return wanted
-
-
-def _check_node_names(connection: sqlite3.Connection, *names: str | None) -> None:
-    """Raise InputError for a node that a finished recording does not have."""
-    if not any(names) or not read_meta(connection).get("finished"):
-        return
-    query = "SELECT source AS name FROM channels UNION SELECT target FROM channels ORDER BY 1"
-    known = [row["name"] for row in connection.execute(query) if row["name"] is not None]
-    for name in names:
-        if name is not None and known and name not in known:
-            raise InputError(f"unknown node {name!r} in this record (available: {', '.join(known)})")
+    return _make_filter(query, source)
 
 
 def _make_filter(query: MessageQuery, source: MessageSource) -> Filter:

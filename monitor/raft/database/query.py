@@ -215,6 +215,11 @@ def summary_of(values: list[float]) -> dict[str, Any] | None:
     }
 
 
+def _name_link(source: str | None, target: str | None) -> str:
+    """Return a link's name, with a question mark for a node that the traffic does not identify."""
+    return f"{source or '?'}->{target or '?'}"
+
+
 def _summarise_by_link(times_ms: Iterable[tuple[str, float]]) -> dict[str, Any]:
     """Return the summary of the times of each link."""
     times_by_link: dict[str, list[float]] = defaultdict(list)
@@ -230,7 +235,7 @@ def _heartbeat_intervals(connection: sqlite3.Connection) -> dict[str, Any]:
         "FROM messages WHERE kind = 'MsgHeartbeat' AND context IS NULL"
     )
     return _summarise_by_link(
-        (f"{source}->{target}", gap_ns / 1e6) for source, target, gap_ns in rows if gap_ns is not None
+        (_name_link(source, target), gap_ns / 1e6) for source, target, gap_ns in rows if gap_ns is not None
     )
 
 
@@ -260,7 +265,7 @@ def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
             still_open = []
             for sent_index, sent_ns in unanswered:
                 if sent_index <= index:
-                    times.append((f"{target}->{source}", (time_ns - sent_ns) / 1e6))
+                    times.append((_name_link(target, source), (time_ns - sent_ns) / 1e6))
                 else:
                     still_open.append((sent_index, sent_ns))
             waiting[target, source, group] = (append_channel, still_open)
@@ -280,7 +285,7 @@ def _heartbeat_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
         else:
             start_ns = sent_ns.pop((target, source, context, group), None)
             if start_ns is not None:
-                times.append((f"{target}->{source}", (time_ns - start_ns) / 1e6))
+                times.append((_name_link(target, source), (time_ns - start_ns) / 1e6))
     return _summarise_by_link(times)
 
 

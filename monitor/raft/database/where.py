@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
 
+from raftmon.monitor.raft.database.reading import TABLES
 from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS, FilterField, expand_values
 from raftmon.monitor.raft.filters.parser import ROLES, FieldComparison, FilterParser, Hosts, decode_values
+from raftmon.monitor.raft.filters.tokens import Token
 from raftmon.setup.errors import InputError
 
 FIELDS: tuple[str, ...] = tuple(MESSAGE_FIELDS)
@@ -18,6 +22,10 @@ _LEADER = (
     "ORDER BY rowid DESC LIMIT 1)"
 )
 """The newest leader at the time of a message, NULL before the first."""
+_LONGEST_CHAIN = 50  # of AND or OR: to SQLite each is a level of a tree, which may have 1,000
+
+NameCheck = Callable[[str, str], None]
+"""Receives a field and a name that it is compared with. Raises InputError if the name is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,22 +36,47 @@ class Condition:
     parameters: dict[str, Any]
 
 
-def parse_where(text: str, columns: Mapping[str, tuple[str, str]] | None = None) -> Condition:
+def parse_where(
+    text: str, columns: Mapping[str, tuple[str, str]] | None = None, *, check_name: NameCheck | None = None
+) -> Condition:
     """Translate a filter to SQL. Raises InputError that points at the column if it is invalid.
 
-    ``columns`` are the fields of another table: name -> (SQL, ``text``, ``number`` or ``flag``).
+    ``columns`` are the fields of another table ``r``: name -> (SQL, ``text``, ``number`` or ``flag``). Its texts match
+    in any letter case. ``check_name`` is called for each node and each other whole name in the filter.
     """
     fields = MESSAGE_FIELDS
     if columns is not None:
-        fields = {name: FilterField(field_type, sql) for name, (sql, field_type) in columns.items()}
+        fields = {name: FilterField(kind, sql, ignores_case=kind == "text") for name, (sql, kind) in columns.items()}
     try:
-        return _SqlTranslator(text, fields).translate()
+        condition = _SqlTranslator(text, fields, check_name).translate()
     except InputError as error:
         raise InputError(f"--where, {error}") from error
+    _check_sqlite_limits(condition, columns)
+    return condition
+
+
+def _check_sqlite_limits(condition: Condition, columns: Iterable[str] | None) -> None:
+    """Raise InputError if SQLite cannot compile the condition. Its limits depend on its version and build."""
+    with closing(sqlite3.connect(":memory:")) as empty:
+        empty.executescript(TABLES if columns is None else f"CREATE TABLE r ({', '.join(columns)})")
+        tables = "messages m JOIN channels c" if columns is None else "r"
+        # The parentheses leave room for what the real query adds.
+        query = f"SELECT 1 FROM {tables} WHERE 1 AND (1 AND ({condition.sql}))"
+        try:
+            empty.execute(query, {"start_ns": 0, **condition.parameters})
+        except sqlite3.OperationalError as error:
+            advice = "nest it less deeply, and write alternatives as in (…) or between … and …"
+            raise InputError(f"--where is too complex for SQLite ({error}): {advice}") from error
 
 
 def _join_with(word: str) -> Callable[..., str]:
-    return lambda *parts: parts[0] if len(parts) == 1 else f"({f' {word} '.join(parts)})"
+    def join(*parts: str) -> str:
+        if len(parts) > _LONGEST_CHAIN:
+            starts = range(0, len(parts), _LONGEST_CHAIN)
+            return join(*(join(*parts[start : start + _LONGEST_CHAIN]) for start in starts))
+        return parts[0] if len(parts) == 1 else f"({f' {word} '.join(parts)})"
+
+    return join
 
 
 class _SqlTranslator(FilterParser[str]):
@@ -53,15 +86,27 @@ class _SqlTranslator(FilterParser[str]):
     _deepest = 100
     _too_deep = "this nests deeper than 100"
 
-    def __init__(self, text: str, fields: Mapping[str, FilterField]) -> None:
+    def __init__(self, text: str, fields: Mapping[str, FilterField], check_name: NameCheck | None) -> None:
         super().__init__(text, fields=fields)
         self._parameters: dict[str, Any] = {}
+        self._name_check = check_name
 
     def translate(self) -> Condition:
         sql = self.condition()
         if self.here.kind != "end":
             self.fail(f"expected and, or, a condition on {', '.join(self.fields)}, or the end, not {self.here}")
         return Condition(sql, self._parameters)
+
+    def _check_host(self, token: Token) -> None:
+        if token.text not in ROLES:
+            self._check_name("from", token.text, token)
+
+    def _check_name(self, field: str, name: str, token: Token) -> None:
+        if self._name_check is not None:
+            try:
+                self._name_check(field, name)
+            except InputError as error:
+                self.fail(str(error), token)
 
     def _build_link(self, sources: Hosts, targets: Hosts, *, both_ways: bool = False) -> str:
         forward = self._both(self._match_hosts("m.source", sources), self._match_hosts("m.target", targets))
@@ -100,13 +145,20 @@ class _SqlTranslator(FilterParser[str]):
 
         values: Sequence[object] = comparison.values
         if field.type == "text":
-            values = decode_values(comparison.values)
+            values = texts = decode_values(comparison.values)
+            if field.ignores_case and operator == "=":
+                for text in texts:
+                    self._check_name(comparison.field, text, comparison.token)
         elif field.type == "bytes":
             column = f"CAST({column} AS BLOB)"
             meanings = expand_values(field, comparison.values)
             if comparison.field == "key":  # a key that is not printable is stored in hexadecimal
                 meanings += [f"0x{key.hex()}".encode() for key in meanings]
             values = meanings
+
+        if field.ignores_case or comparison.field in ("from", "to"):
+            column = f"LOWER({column})"
+            values = [value.lower().decode(errors="replace") for value in comparison.values if isinstance(value, bytes)]
 
         if operator == "~":
             return self._either(*(f"INSTR({column}, {self._bind([value])}) > 0" for value in values))

@@ -33,6 +33,7 @@ class FilterField:
       a message does not have the field
     - ``of_entries``: whether a message has one value per operation. A comparison holds if it holds for any of them
     - ``units``: the factor of each unit that may follow a number
+    - ``ignores_case``: whether it holds names and not data, so that ``op = PUT`` means ``op = put``
     """
 
     type: str
@@ -40,6 +41,7 @@ class FilterField:
     read: Callable[[MessageHead], Any] | None = None
     of_entries: bool = False
     units: Mapping[str, int | Decimal] = field(default_factory=dict)
+    ignores_case: bool = False
 
 
 def _encode(texts: Iterable[str]) -> list[bytes]:
@@ -71,21 +73,21 @@ MESSAGE_FIELDS: Mapping[str, FilterField] = {
     "last_index": FilterField("number", "m.last_index", attrgetter("last_index")),
     "reject": FilterField("flag", "m.reject", lambda head: bool(head.reject)),
     "hint": FilterField("number", "m.reject_hint", lambda head: head.reject_hint or 0),
-    "group": FilterField("text", "m.grp", lambda head: _encode([head.group])),
-    "channel": FilterField("text", "c.name", lambda head: _encode([head.channel or head.carrier])),
-    "system": FilterField("text", "c.system", lambda head: _encode([head.system])),
+    "group": FilterField("text", "m.grp", lambda head: _encode([head.group]), ignores_case=True),
+    "channel": FilterField("text", "c.name", lambda head: _encode([head.channel or head.carrier]), ignores_case=True),
+    "system": FilterField("text", "c.system", lambda head: _encode([head.system]), ignores_case=True),
     "packet": FilterField("number", "m.last_packet"),
     "size": FilterField("number", "m.size", attrgetter("size"), units=BYTES | TC_BYTES),
-    "verdict": FilterField("text", "COALESCE(m.verdict, '')"),
+    "verdict": FilterField("text", "COALESCE(m.verdict, '')", ignores_case=True),
     "action": FilterField("text", "COALESCE(m.action, '')"),
     "delivered": FilterField("flag", "m.delivered"),
     "context": FilterField("bytes", "COALESCE(m.context, '')", lambda head: [head.context or b""]),
     "snapshot": FilterField("number", "COALESCE(m.snapshot_index, 0)", lambda head: head.snapshot_index or 0),
     "time": FilterField("number", "(m.time_ns - :start_ns) / 1e9", units=_SECONDS),
-    "op": FilterField("text", "e.operation", lambda head: _encode(head.operations), of_entries=True),
+    "op": FilterField("text", "e.operation", lambda head: _encode(head.operations), of_entries=True, ignores_case=True),
     "key": FilterField("bytes", "e.key", attrgetter("keys"), of_entries=True),
     "value": FilterField("bytes", "e.value", _read_values, of_entries=True),
-    "request": FilterField("text", "e.request_id", _read_requests, of_entries=True),
+    "request": FilterField("text", "e.request_id", _read_requests, of_entries=True, ignores_case=True),
     "detail": FilterField("text", "e.detail", _read_details, of_entries=True),
 }
 

@@ -65,7 +65,8 @@ def _compile_text(condition: TextField, _connections: object) -> HeadTest:
     read = field.read
     assert read is not None
 
-    pattern = re.compile(b"|".join(map(re.escape, expand_values(field, condition.values))))
+    alternatives = b"|".join(map(re.escape, expand_values(field, condition.values)))
+    pattern = re.compile(alternatives, re.IGNORECASE if field.ignores_case else re.NOFLAG)
     matches = pattern.search if "~" in condition.operator else pattern.fullmatch
     if condition.operator.startswith("!"):
         return lambda head: not all(map(matches, read(head)))

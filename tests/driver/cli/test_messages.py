@@ -160,9 +160,9 @@ def test_following_a_finished_record_ends(run: Path) -> None:
 def test_statistics_as_an_object_and_for_reading(run: Path, capsys: pytest.CaptureFixture[str]) -> None:
     found = json.loads(_call_json(run, "--stats"))
     assert {"kinds", "unparsed_bytes", "puts"} <= found.keys()
-    assert main(["messages", str(run), "--stats"]) == 0
+    assert main(["messages", str(run), "--stats", "-v"]) == 0
     text = capsys.readouterr().out
-    for word in ("heartbeat interval", "append round trip", "elections", "invariants", "not visible"):
+    for word in ("heartbeat interval", "round trips", "elections", "invariants", "limits of the check"):
         assert word in text
 
 

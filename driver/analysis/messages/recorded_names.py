@@ -1,0 +1,75 @@
+"""Compares the names in a query with those in the recording, so that a typo does not look like an empty result."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cached_property
+
+from raftmon.driver.analysis.messages.source import MessageSource, names_of_run
+from raftmon.monitor.raft.database.query import read_meta
+from raftmon.setup.errors import InputError
+
+_QUERIES = {
+    "op": "SELECT DISTINCT operation FROM entries",
+    "channel": "SELECT DISTINCT name FROM channels",
+    "system": "SELECT DISTINCT system FROM channels",
+    "group": "SELECT DISTINCT grp FROM messages",
+    "verdict": "SELECT DISTINCT verdict FROM messages",
+}
+_LISTED_VALUES = 20
+
+
+def describe_absent_value(field: str, value: str, recorded: list[str], noun: str) -> str | None:
+    """Return a sentence if a value is not among the ``recorded`` ones in any letter case. ``noun`` has that field."""
+    if not value or value.lower() in map(str.lower, recorded):
+        return None
+    listed = ", ".join(recorded[:_LISTED_VALUES]) + (", …" if len(recorded) > _LISTED_VALUES else "")
+    return f"no {noun} has {field} = {value!r} (recorded: {listed or 'none'})"
+
+
+class RecordedNames:
+    """The nodes, operations and other names of a recording. Each list is read when it is first needed."""
+
+    def __init__(self, source: MessageSource, note: Callable[[str], None]) -> None:
+        self._source = source
+        self._note = note
+        self._is_finished = bool(read_meta(source.connection).get("finished"))
+        self._values: dict[str, list[str]] = {}
+        self._noted_fields: set[str] = set()
+
+    def check(self, field: str, value: str) -> None:
+        """Raise InputError for an unknown node. Of another field, note the first value that does not occur.
+
+        That is no error, because a run may simply have had no such operation.
+        """
+        if field in ("from", "to"):
+            self._check_node(value)
+        elif field in _QUERIES and self._is_finished and field not in self._noted_fields:
+            if field not in self._values:
+                self._values[field] = self._select(_QUERIES[field])
+            if sentence := describe_absent_value(field, value, self._values[field], "message"):
+                self._noted_fields.add(field)
+                self._note(sentence)
+
+    def _check_node(self, name: str) -> None:
+        if name in self._connected_nodes or name in self._configured_hosts:
+            return
+        # Messages can name nodes that their connections do not identify.
+        nodes = self._select("SELECT source FROM messages UNION SELECT target FROM messages")
+        if name in nodes or not (self._is_finished or self._configured_hosts):  # more nodes may appear
+            return
+        known = sorted({*nodes, *self._connected_nodes}) or self._configured_hosts
+        if known:
+            raise InputError(f"unknown node {name!r} in this record (available: {', '.join(known)})")
+
+    @cached_property
+    def _connected_nodes(self) -> list[str]:
+        return self._select("SELECT source FROM channels UNION SELECT target FROM channels")
+
+    @cached_property
+    def _configured_hosts(self) -> list[str]:
+        folder = self._source.folder
+        return [] if folder is None else sorted(set(names_of_run(folder).values()))
+
+    def _select(self, query: str) -> list[str]:
+        return sorted(str(value) for (value,) in self._source.connection.execute(query) if value)

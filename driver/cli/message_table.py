@@ -1,0 +1,105 @@
+"""Prints messages as a table whose columns are as narrow as their values allow."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from itertools import chain, islice
+from typing import Any, NamedTuple
+
+from raftmon.driver.analysis.messages.formatting import format_detail
+from raftmon.driver.wrapping import print_wrapped, terminal_columns
+
+_Message = dict[str, Any]
+_MEASURED_ROWS = 200
+_DETAIL_WIDTH = 26  # enough for the context of a heartbeat, the most frequent long detail
+_MIN_DETAIL_WIDTH = 22  # with less room, long details continue below the other columns
+
+
+class _Column(NamedTuple):
+    """A column's heading, a function that returns its cell, and its width while no message is known."""
+
+    heading: str
+    format_cell: Callable[[_Message], str]
+    expected_width: int
+    is_text: bool = False
+
+
+def _format_link(message: _Message, arrow: str) -> str:
+    return f"{message['from'] or '?'}{arrow}{message['to'] or '?'}"
+
+
+_SECONDS = _Column("seconds", lambda message: f"{message['at_s']:.6f}", 9)
+_KIND = _Column("kind", lambda message: message["kind"], 16, is_text=True)
+_POSITION = (
+    _Column("term", lambda message: str(message["term"]), 4),
+    _Column("index", lambda message: str(message["index"]), 5),
+    _Column("commit", lambda message: str(message["commit"]), 6),
+)
+_ALL_COLUMNS = (
+    _SECONDS,
+    _Column("packet", lambda message: str(message["packets"][1]), 6),
+    _KIND,
+    _Column("link", lambda message: _format_link(message, " -> "), 8, is_text=True),
+    *_POSITION,
+    _Column("entries", lambda message: str(message["entries"] or ""), 7),
+)
+_NARROW_COLUMNS = (
+    _SECONDS,
+    _KIND,
+    _Column("link", lambda message: _format_link(message, "->"), 6, is_text=True),
+    *_POSITION,
+)
+
+
+class _Layout:
+    """The widths of columns, which grow when a later cell needs more room."""
+
+    def __init__(self, columns: Sequence[_Column], gap: str, sample: Sequence[_Message]) -> None:
+        self._columns = columns
+        self._gap = gap
+        self._widths = []
+        for column in columns:
+            widest = max((len(column.format_cell(message)) for message in sample), default=column.expected_width)
+            self._widths.append(max(widest, len(column.heading)))
+
+    def format_heading(self) -> str:
+        return self._join([column.heading for column in self._columns])
+
+    def format_row(self, message: _Message) -> str:
+        return self._join([column.format_cell(message) for column in self._columns])
+
+    def _join(self, cells: Sequence[str]) -> str:
+        """Return the aligned cells, and the gap before the details."""
+        self._widths = list(map(max, self._widths, map(len, cells)))
+        aligned = (
+            cell.ljust(width) if column.is_text else cell.rjust(width)
+            for column, cell, width in zip(self._columns, cells, self._widths, strict=True)
+        )
+        return self._gap.join(aligned) + "  "
+
+
+def print_table(messages: Iterable[_Message], *, verbose: bool, is_live: bool) -> None:
+    """Print a heading and a row per message. If ``is_live``, no message is held back to measure the columns.
+
+    A narrow terminal has no columns for the packet and the number of entries, unless ``verbose``.
+    """
+    remaining = iter(messages)
+    sample = [] if is_live else list(islice(remaining, _MEASURED_ROWS))
+    columns = terminal_columns()
+
+    layout = _Layout(_ALL_COLUMNS, "  ", sample)
+    is_narrow = False
+    if columns is not None and len(layout.format_heading()) + _DETAIL_WIDTH > columns:
+        is_narrow = not verbose
+        layout = _Layout(_NARROW_COLUMNS if is_narrow else _ALL_COLUMNS, " ", sample)
+
+    def print_row(cells: str, detail: str) -> None:
+        has_room = columns is None or len(cells) + _MIN_DETAIL_WIDTH <= columns
+        print_wrapped((cells + detail).rstrip(), indent=len(cells) if has_room else _SECONDS.expected_width + 1)
+
+    print_row(layout.format_heading(), "details")
+    for message in chain(sample, remaining):
+        detail = format_detail(message, complete=verbose)
+        if is_narrow and message["entries"] > 1:
+            detail = f"{message['entries']} entries: {detail}".removesuffix(": ")
+        print_row(layout.format_row(message), detail)
