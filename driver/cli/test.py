@@ -12,6 +12,7 @@ raftmon test codec ./my_codec.py capture.pcap
 from __future__ import annotations
 
 import argparse
+import sys
 from pathlib import Path
 
 from raftmon.driver.cli.arguments import CommandParser, command
@@ -137,4 +138,6 @@ def main(arguments: argparse.Namespace) -> int:
         raise InputError(f"raftmon test {arguments.script} takes no {arguments.path!r}; use --system {arguments.path}")
     if arguments.list:
         return list_tests(_make_script_config(arguments))
+    if sys.stdout.isatty():  # finding the server and collecting the tests takes seconds
+        _say(f"preparing {'all scripts' if arguments.script == 'all' else arguments.script} for {arguments.system}")
     return run_scripts(_make_script_config(arguments), _say)

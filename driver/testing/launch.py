@@ -39,7 +39,7 @@ _BYTES_PER_JOB = 1 << 30
 _FOLDER = Path(scripts.__file__).parent
 _ISOLATION = ("-p", "no:cacheprovider", "--import-mode=importlib", f"--confcutdir={_FOLDER}", "-o", "addopts=")
 """Options of pytest. The scripts' folder may be read-only, or inside a project with its own configuration of pytest."""
-_INTERRUPTED_S = 5.0
+_INTERRUPTED_S = 6.0
 _NO_TESTS = 5  # pytest's exit status if no test was selected
 
 
@@ -202,8 +202,6 @@ def _run_rounds(command: list[str], rounds: int, say: Callable[[str], None], jun
 def _await_interrupted(child: subprocess.Popen[bytes]) -> None:
     """Let a child print its last lines. Ctrl-C has reached it too, but a signal to our pid has not."""
     try:
-        with contextlib.suppress(subprocess.TimeoutExpired):
-            child.wait(_INTERRUPTED_S)
         child.send_signal(signal.SIGINT)
         with contextlib.suppress(subprocess.TimeoutExpired):
             child.wait(_INTERRUPTED_S)

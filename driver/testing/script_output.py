@@ -7,18 +7,38 @@ import itertools
 import re
 import shlex
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
+from typing import ClassVar
 
 import pytest
 
+from raftmon.driver.quantities import counted
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.testing.outcomes import Ending
+from raftmon.driver.testing.outcomes import HARMLESS, Ending
 from raftmon.driver.testing.reports import Summary
 
 _RAFT = "raft"
 _RAFT_WORDS = {Ending.OK: "kept", Ending.FAILED: "broken"}
 _INDENT = " " * 6
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A line of the output. That of a test has its title ``before`` its ``result``, and its observations ``after``."""
+
+    GAP: ClassVar[str] = "   "
+
+    before: str
+    result: str = ""
+    after: str = ""
+    ending: Ending | None = None
+
+    @property
+    def text(self) -> str:
+        """The whole line."""
+        return f"{self.before}{self.result}{self.GAP}{self.after}".rstrip()
 
 
 def script_of(test: pytest.Item) -> str:
@@ -49,7 +69,7 @@ def format_names(tests: Sequence[pytest.Item]) -> Iterator[str]:
         yield from (f"  {keyword_of(test)}" for test in its_tests)
 
 
-def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterator[str]:
+def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterator[Row]:
     """Yield the line of a test, and the indented lines below it."""
     is_rule = script_of(test) == _RAFT
     word = _RAFT_WORDS.get(summary.ending, summary.ending.value) if is_rule else summary.ending.value
@@ -63,7 +83,7 @@ def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterat
         observations = ["the run has a violation, and it is not this test's decision"]
     if messages and (summary.ending is Ending.NOT_APPLICABLE or not observations):
         observations = [messages.pop(0)]
-    yield f"  {title_of(test):<{title_width}}   {word}   {', '.join(observations)}".rstrip()
+    yield Row(f"  {title_of(test):<{title_width}}{Row.GAP}", word, ", ".join(observations), summary.ending)
 
     details += messages
     details += [f"attempt {number} was repeated: {why}" for number, why in enumerate(summary.earlier_attempts, 1)]
@@ -77,7 +97,7 @@ def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterat
         details.append(f"rule: {' '.join(statement.split())}")
     if summary.run and summary.ending not in (Ending.OK, Ending.NOT_APPLICABLE):
         details.append(_suggest_command(summary))
-    yield from (_INDENT + line for line in details)
+    yield from (Row(_INDENT + line) for line in details)
 
 
 def _suggest_command(summary: Summary) -> str:
@@ -86,6 +106,33 @@ def _suggest_command(summary: Summary) -> str:
     has_explanation = RunFolder(Path(summary.run)).results().get("explanations")
     command = "explain" if has_explanation else "timeline"
     return f"next: raftmon {command} {shlex.quote(summary.run)}"
+
+
+def format_plan(tests: Sequence[pytest.Item], system: str, jobs: int) -> str:
+    """Return a line such as ``running 31 tests on etcd, 6 at a time: restart (12), partition (19)``."""
+    counts = Counter(map(script_of, tests))
+    scripts = ", ".join(script if len(counts) == 1 else f"{script} ({count})" for script, count in counts.items())
+    pace = f", {jobs} at a time" if jobs > 1 else ""
+    return f"running {counted(len(tests), 'test')} on {system}{pace}: {scripts}"
+
+
+def format_progress(endings: Sequence[Ending], total: int, running: Sequence[str], seconds: float) -> str:
+    """Return a line such as ``0:42  7 of 40 done, 1 failed, 2 running: isolate leader, kill all``."""
+    counts = Counter(endings)
+    problems = [f"{counts[ending]} {ending}" for ending in Ending if counts[ending] and ending not in HARMLESS]
+    parts = [f"{len(endings)} of {total} done", *problems, f"{len(running)} running: {', '.join(running)}"]
+    minutes, rest = divmod(int(seconds), 60)
+    return f"{minutes}:{rest:02}  {', '.join(parts)}"
+
+
+def format_repetitions(summaries: Mapping[pytest.Item, Summary]) -> str:
+    """Return a line that names the tests with more than one attempt. Empty if there are none."""
+    repeated = [
+        f"{title_of(test)} ({len(summary.earlier_attempts) + 1} attempts)"
+        for test, summary in summaries.items()
+        if summary.earlier_attempts
+    ]
+    return f"repeated {counted(len(repeated), 'test')}: {', '.join(repeated)}" if repeated else ""
 
 
 def format_totals(endings: Sequence[Ending], not_run: int, seconds: float) -> str:

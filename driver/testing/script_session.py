@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import io
 import select
+import signal
 import sys
 import time
 from collections import deque
@@ -20,7 +21,6 @@ from _pytest._io import TerminalWriter
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import SYSTEMS, system, with_server
 from raftmon.driver.analysis.report.report import write_report
-from raftmon.driver.escaping import neutral
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.cluster_slot import INVOCATION
 from raftmon.driver.testing.kept_runs import keep_for_good, remove_replaceable
@@ -29,13 +29,18 @@ from raftmon.driver.testing.outcomes import HARMLESS, Ending
 from raftmon.driver.testing.reports import Summary, gravest, summarize
 from raftmon.driver.testing.sandboxed import SandboxRunner, publish
 from raftmon.driver.testing.script_output import (
+    Row,
     format_names,
+    format_plan,
+    format_progress,
+    format_repetitions,
     format_test,
     format_totals,
     keyword_of,
     script_of,
     title_of,
 )
+from raftmon.driver.testing.script_screen import ScriptScreen
 from raftmon.driver.testing.selection import share_sandbox
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, RaftmonError
 from raftmon.setup.network.firewall import import_iptc
@@ -50,6 +55,9 @@ _EXIT_STATUS = {
     Ending.BAD_INPUT: EXIT_USAGE,
     Ending.ERROR: EXIT_INTERNAL,
 }
+_EXIT_BROKEN_PIPE = 128 + signal.SIGPIPE
+"""Not 0, because the remaining tests have not run."""
+_REFRESH_S = 0.5
 _CLEAN_UP_S = 3.0
 """How long interrupted tests may take to end."""
 _HOPELESS_ERRORS = 3
@@ -77,8 +85,10 @@ def _import_libraries(test: pytest.Item) -> None:
             hooks(system(name, with_server(name, options["server"], {}))).client_class()
 
 
-def _say(line: str) -> None:
-    print(neutral(line), flush=True)
+def _interrupt_once(_number: int, _frame: object) -> None:
+    """Handle SIGINT. Ctrl-C arrives twice, from the terminal and from the parent, and must not stop the cleaning up."""
+    signal.signal(signal.SIGINT, lambda _number, _frame: None)
+    raise KeyboardInterrupt
 
 
 class ScriptSession:
@@ -93,6 +103,8 @@ class ScriptSession:
         self._summaries: dict[pytest.Item, Summary] = {}
         self._unprinted: deque[pytest.Item] = deque()
         self._heading = ""
+        self._screen = ScriptScreen()
+        self._began_s = time.monotonic()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self, session: pytest.Session) -> None:
@@ -114,37 +126,69 @@ class ScriptSession:
         """Run all tests. If there are none, or if they could not be collected, pytest's own loop reports that."""
         if session.testsfailed or not session.items:
             return None
-        if session.config.getoption("collectonly"):
-            for line in format_names(session.items):
-                _say(line)
-            self.exit_status = EXIT_VALID
-            return True
-
-        began_s = time.monotonic()
-        session.config.stash[INVOCATION] = self._invocation
-        for line in remove_replaceable(Path(session.config.getoption("raftmon_store"))).describe():
-            _say(line)
-        self._unprinted.extend(session.items)
-        _import_libraries(session.items[0])
         try:
-            self._run_all(session)
-        except Exception:  # Ctrl-C reaches the tests by itself
-            for runner in self._running:
-                runner.interrupt()
-            raise
-        finally:
-            due_s = time.monotonic() + _CLEAN_UP_S
-            for runner in self._running:
-                runner.abandon(due_s - time.monotonic())
-            for test in self._unprinted:
-                if test in self._summaries:
-                    self._print_test(test)
-
-        endings = [summary.ending for summary in self._summaries.values()]
-        _say("\n" + format_totals(endings, len(session.items) - len(endings), time.monotonic() - began_s))
-        self._choose_latest_run(session.items)
-        self.exit_status = _EXIT_STATUS[gravest(endings)]
+            if session.config.getoption("collectonly"):
+                self._screen.print_rows(map(Row, format_names(session.items)))
+                self.exit_status = EXIT_VALID
+            else:
+                self._run_and_report(session)
+        except BrokenPipeError:  # raftmon test | head
+            self._screen.discard()
+            if self.exit_status is None:
+                self.exit_status = EXIT_VALID if session.config.getoption("collectonly") else _EXIT_BROKEN_PIPE
         return True
+
+    def _run_and_report(self, session: pytest.Session) -> None:
+        config = session.config
+        config.stash[INVOCATION] = self._invocation
+        system_name = config.getoption("raftmon_server") or config.getoption("raftmon_system")
+        jobs = min(self._jobs, len(_group_by_sandbox(session.items)))
+        self._screen.print_line(format_plan(session.items, system_name, jobs))
+        self._screen.print_rows(map(Row, remove_replaceable(Path(config.getoption("raftmon_store"))).describe()))
+
+        self._unprinted.extend(session.items)
+        try:
+            _import_libraries(session.items[0])
+            self._run_all(session)
+        except KeyboardInterrupt:
+            self.exit_status = EXIT_INTERRUPTED
+        finally:
+            self._abandon_running_tests()
+
+        self._screen.show_progress("")
+        endings = self._endings()
+        if self.exit_status is None:
+            self.exit_status = _EXIT_STATUS[gravest(endings)]
+        latest = self._choose_latest_run(session.items)
+
+        for test in self._unprinted:
+            if test in self._summaries:
+                self._print_test(test)
+        self._screen.print_line("")
+        if repetitions := format_repetitions(self._summaries):
+            self._screen.print_line(repetitions)
+        seconds = time.monotonic() - self._began_s
+        self._screen.print_line(format_totals(endings, len(session.items) - len(endings), seconds))
+        if latest:
+            self._screen.print_line(f"latest run, for raftmon messages and timeline: {latest}")
+
+    def _endings(self) -> list[Ending]:
+        return [summary.ending for summary in self._summaries.values()]
+
+    def _abandon_running_tests(self) -> None:
+        for runner in self._running:
+            runner.interrupt()
+        due_s = time.monotonic() + _CLEAN_UP_S
+        for runner in self._running:
+            runner.abandon(due_s - time.monotonic())
+
+    def _show_progress(self, session: pytest.Session) -> None:
+        titles = []
+        for runner in self._running:
+            attempt = len(runner.earlier_attempts) + 1
+            titles.append(title_of(runner.item) + (f" (attempt {attempt})" if attempt > 1 else ""))
+        seconds = time.monotonic() - self._began_s
+        self._screen.show_progress(format_progress(self._endings(), len(session.items), titles, seconds))
 
     def _run_all(self, session: pytest.Session) -> None:
         waiting = _group_by_sandbox(session.items)
@@ -161,17 +205,18 @@ class ScriptSession:
             if not running:
                 return
 
-            select.select(list(running), [], [], min(runner.seconds_left for runner in running))
+            self._show_progress(session)
+            select.select(list(running), [], [], min(_REFRESH_S, *(runner.seconds_left for runner in running)))
             for runner in list(running):
                 if (reports := runner.advance()) is None:
                     continue
-                self._record(runner, reports)
                 group = running.pop(runner)
+                self._record(runner, reports)
                 if group and not self._should_stop(session):
                     begin_next(runner, group)
 
     def _should_stop(self, session: pytest.Session) -> bool:
-        endings = [summary.ending for summary in self._summaries.values()]
+        endings = self._endings()
         if session.config.getoption("maxfail") and Ending.FAILED in endings:
             return True
         return len(endings) >= _HOPELESS_ERRORS and set(endings) <= {Ending.ERROR, Ending.BAD_INPUT}
@@ -192,18 +237,17 @@ class ScriptSession:
         script = script_of(test)
         if script != self._heading:
             self._heading = script
-            _say(script)
+            self._screen.print_line(script)
 
         width = max(len(title_of(other)) for other in test.session.items if script_of(other) == script)
-        for line in format_test(test, self._summaries[test], width):
-            _say(line)
+        self._screen.print_rows(format_test(test, self._summaries[test], width))
 
-    def _choose_latest_run(self, tests: Sequence[pytest.Item]) -> None:
-        """Let commands read the run of the first test that did not pass, or else that of the last test."""
+    def _choose_latest_run(self, tests: Sequence[pytest.Item]) -> str:
+        """Let commands read the run of the first test that did not pass, or else that of the last test. Return it."""
         summaries = [self._summaries[test] for test in tests if test in self._summaries]
         summaries = [summary for summary in summaries if summary.run and summary.ending is not Ending.NOT_APPLICABLE]
         if not summaries:
-            return
+            return ""
 
         worst = gravest([summary.ending for summary in summaries])
         runs = [summary.run for summary in summaries if summary.ending is worst]
@@ -213,11 +257,13 @@ class ScriptSession:
             write_report(folder.path)
         folder.make_latest()
         folder.hand_over()
-        _say(f"latest run, for raftmon messages and timeline: {run}")
+        return run
 
 
 def main(arguments: Sequence[str]) -> int:
     """Run the tests, and return raftmon's exit status, or pytest's if no test was selected."""
+    if signal.getsignal(signal.SIGINT) is not signal.SIG_IGN:
+        signal.signal(signal.SIGINT, _interrupt_once)
     session = ScriptSession(int(arguments[0]), arguments[1])
     status = pytest.main(list(arguments[2:]), plugins=[session])
     if session.exit_status is not None:

@@ -104,6 +104,7 @@ def test_what_a_system_lacks_is_not_applicable_and_what_stays_open_has_status_2(
     assert re.search(r"kill all +not applicable +the system does not promise to survive crash-of-most", output)
     assert re.search(r"write and read +unknown +an operation got no response: timed out", output)
     assert "attempt 1 was repeated" in output
+    assert re.search(r"^repeated 1 test: write and read \(2 attempts\)\n1 unknown", output, re.MULTILINE)
     assert "1 unknown, 3 not applicable" in output
 
 
