@@ -35,8 +35,10 @@ APT_INSTALL = "apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get insta
 NETWORK_SETTINGS = (*PROXIES, "PIP_INDEX_URL", "GOPROXY")
 TUTORIAL_PACKAGES = ("sid/etcd-server", "bookworm/nats-server", "trixie/nats-server")
 ENDLESS_COMMANDS = ("raftmon serve", "raftmon bisect")
-# The run comes first, so that it finds no module loaded. Emulation is too slow for the default rate.
-EMULATED_SCRIPT = "uname -r; id; cd /src/raftmon; make run ARGS='--duration 30 --rate 10 --clients 3'; make doctor"
+# The run comes first, so that it finds no module loaded. Emulation is too slow for the default rate and timeouts.
+EMULATED_SCRIPT = """uname -r; id; cd /src/raftmon; export RAFTMON_INTERPRETED=1
+make run ARGS='--duration 40 --rate 5 --clients 3 --op-timeout 5s --start-timeout 5m'
+make doctor"""
 
 
 def run(*command: str | Path) -> None:
@@ -149,7 +151,9 @@ def try_debian_kernel(root: Path) -> None:
         create_root(root, "trixie")
         run_inside(root, f"{APT_INSTALL} python3-venv iptables {virtual_machine.KERNEL_PACKAGE}; apt-get clean")
         run_inside(root, "chown -R guest /src")
-        run_inside(root, "cd /src/raftmon; make install", "guest")  # the virtual machine cannot download anything
+        # The virtual machine can download nothing, and would take minutes to compile the bytecode that a run writes.
+        warm_up = "RAFTMON_INTERPRETED=1 .venv/bin/raftmon run --duration 1 --rate 10 --fault none || true"
+        run_inside(root, f"cd /src/raftmon; make install; {warm_up}; rm -rf store", "guest")
         virtual_machine.create_image(root, image, EMULATED_SCRIPT, "guest")
     virtual_machine.boot(root, image)
 

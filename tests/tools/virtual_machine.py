@@ -41,7 +41,20 @@ def boot(root: Path, image: Path) -> None:
     Raises CalledProcessError unless its script ends with status 0.
     """
     command = [
-        *("timeout", "--foreground", str(_DEADLINE_S), QEMU, "-accel", "tcg", "-cpu", "max", "-smp", "2", "-m", "3G"),
+        *(
+            "timeout",
+            "--foreground",
+            str(_DEADLINE_S),
+            QEMU,
+            "-accel",
+            "tcg",
+            "-cpu",
+            "Nehalem",
+            "-smp",
+            "2",
+            "-m",
+            "3G",
+        ),
         *("-nic", "none", "-display", "none", "-monitor", "none", "-serial", "stdio", "-no-reboot"),
         *("-drive", f"file={str(image).replace(',', ',,')},format=raw,if=virtio,snapshot=on"),
         *("-kernel", root / "vmlinuz", "-initrd", root / "initrd.img"),
