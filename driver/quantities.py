@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -55,6 +55,11 @@ def plain_number(value: float, digits: int = 6) -> str:
 def counted(count: int, noun: str) -> str:
     """Return ``1 run`` or ``1,200 runs``."""
     return f"{count:,} {noun}{'s' * (count != 1)}"
+
+
+def enumerated(names: Sequence[str]) -> str:
+    """Return ``n1``, ``n1 and n2`` or ``n1, n2 and n3``."""
+    return f"{', '.join(names[:-1])} and {names[-1]}" if len(names) > 1 else "".join(names)
 
 
 def parts_of(text: str, sign: str = ",") -> Iterator[str]:

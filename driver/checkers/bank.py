@@ -73,9 +73,9 @@ class Bank:
                 findings.add("negative-balance", f"overdrawn: {_format_balances(overdrawn)}", [operation])
 
         if reads:
-            good = f"each of {len(reads)} reads shows the whole of {total}"
+            good = f"each of {len(reads):,} reads shows the whole of {total}"
         else:
-            good = f"{payments} payments, and no account paid out what it did not hold"
+            good = f"{payments:,} payments, and no account paid out what it did not hold"
         result = findings.result(
             self.name,
             good=good,

@@ -213,7 +213,7 @@ class Branches:
         changes = sum(transaction.changes for transaction in transactions)
         return findings.result(
             self.name,
-            good=f"{len(transactions)} transactions agree with one order, that of their revisions",
+            good=f"{len(transactions):,} transactions agree with one order, that of their revisions",
             details={"transactions": len(transactions), "changes": changes, "unknown": len(indefinite)},
             unknown=None if transactions else "no transaction was answered",
         )
@@ -231,8 +231,8 @@ def _replay_all(transactions: list[_Transaction], indefinite: list[Operation], f
             possible = [operation for operation in indefinite if operation.call_ns < transaction.operation.end_ns]
             if newest and missing > len(possible):
                 sentence = (
-                    f"{missing} revisions are missing before {transaction.revision}, "
-                    f"and {len(possible)} transactions of unknown outcome can have made them"
+                    f"{missing:,} revisions are missing before {transaction.revision}, "
+                    f"and {len(possible):,} transactions of unknown outcome can have made them"
                 )
                 findings.add("unexplained-revision", sentence, [transaction.operation, *possible[:3]])
 

@@ -352,7 +352,7 @@ class AtLevel(SearchingChecker):
         if type(model) is CasRegister:
             quick = RegisterChecker(timeout_s=timeout_s, explain_s=0.0)
         if quick.check(history).valid is Valid.YES:  # linearizability implies every level, and is fast to check
-            sentence = f"valid: {len(operations)} operations are linearizable as {model.name}, so also {self.level}"
+            sentence = f"valid: {len(operations):,} operations are linearizable as {model.name}, so also {self.level}"
             return Result(Valid.YES, self.name, sentence, details)
 
         verdict = _check_level(operations, model, self.level, limits)
@@ -363,7 +363,7 @@ class AtLevel(SearchingChecker):
             sentence = f"unknown whether {self.level}: {verdict.reason}"
             advice = [Advice.RAISE_LIMITS] if verdict.reached_limits else []
             return Result(Valid.UNKNOWN, self.name, sentence, details, advice=advice)
-        sentence = f"valid: {len(operations)} operations of {sessions} sessions are {self.level} as {model.name}"
+        sentence = f"valid: {len(operations):,} operations of {sessions} sessions are {self.level} as {model.name}"
         return Result(Valid.YES, self.name, sentence, details)
 
     def _explain(

@@ -67,7 +67,7 @@ class CounterBounds:
         kind_of_reads = "final reads" if self._final else "reads"
         return findings.result(
             self.name,
-            good=f"valid: {reads} {kind_of_reads} lie within the bounds that {adds} adds leave"
+            good=f"valid: {reads:,} {kind_of_reads} lie within the bounds that {adds:,} adds leave"
             + (" (earlier reads may be stale: --checker linearizable-counter asks more)" if self._final else ""),
             details={"adds": adds, "reads": reads},
             unknown=None if reads else f"unknown: there are no {kind_of_reads} of a counter",

@@ -22,8 +22,8 @@ class Extent(NamedTuple):
 
     def clause(self, what: str = "operations", passed: str = "") -> str:
         """Return ``12 operations judged, 1 indefinite, 0 passed over`` (``passed``: the kind of those skipped)."""
-        over = f"{self.passed_over} {passed} passed over" if passed else f"{self.passed_over} passed over"
-        return f"{self.judged} {what} judged, {self.indefinite} indefinite, {over}"
+        over = f"{self.passed_over:,} {passed} passed over" if passed else f"{self.passed_over:,} passed over"
+        return f"{self.judged:,} {what} judged, {self.indefinite:,} indefinite, {over}"
 
     def less(self, rows: int) -> Extent:
         """Return the extent with ``rows`` of the examined operations counted as skipped."""

@@ -62,7 +62,7 @@ class Deliveries:
 
         return findings.result(
             self.name,
-            good=f"{totals['enqueued']} acknowledged values, none lost, none invented; {totals['delivered']} "
+            good=f"{totals['enqueued']:,} acknowledged values, none lost, none invented; {totals['delivered']:,} "
             f"deliveries, {findings.counts.get('redelivered', 0)} of them redelivered, as promised",
             details=totals,
             harmless=("recovered", "redelivered"),
@@ -75,7 +75,7 @@ def _check_deliveries(key: Any, enqueues: list[Operation], deliveries: list[Oper
     first = min(deliveries, key=lambda operation: operation.end_ns)
     possible = [operation for operation in enqueues if not operation.failed]
     involved = [*enqueues, *deliveries]
-    repeated = f"{first.value!r} was delivered {len(deliveries)} times"
+    repeated = f"{first.value!r} was delivered {len(deliveries):,} times"
     if not possible:
         reason = "whose enqueue certainly failed" if enqueues else "which no client enqueued"
         findings.add("unexpected", f"{first.value!r} was delivered, {reason}", involved, key=key)
@@ -111,7 +111,7 @@ def _check_missing(
     ]
     complete_drains = [operation for operation in drains if not is_partial_drain(operation)]
     if not complete_drains:
-        return f"{len(missing)} acknowledged values of {key} were not delivered, and no whole drain came after them"
+        return f"{len(missing):,} acknowledged values of {key} were not delivered, and no whole drain came after them"
 
     if any(_has_flag(operation, "at_most_once") for operation in takes):
         # Nothing is redelivered, so a dequeue whose response was lost may have taken one value, and a drain all.
@@ -146,7 +146,7 @@ class DeliveryOrder:
                 )
                 findings.add("order", sentence, [put, earlier_put, take, later_take], key=key)
 
-        good = f"{compared} values were delivered in the order in which they were enqueued"
+        good = f"{compared:,} values were delivered in the order in which they were enqueued"
         return findings.result(self.name, good=good, details={"compared": compared})
 
 

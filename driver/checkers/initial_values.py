@@ -91,7 +91,7 @@ def check_with_initial_values(checker: Checker, history: History, beginnings: Be
         if name in worst.details:
             worst.details[name] = sum(result.details.get(name, 0) for result in results)
     if worst.valid is Valid.YES:
-        worst.sentence = f"valid: {len(history)} operations are right, given what each register held at first"
+        worst.sentence = f"valid: {len(history):,} operations are right, given what each register held at first"
     return worst
 
 

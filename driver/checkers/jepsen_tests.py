@@ -65,7 +65,7 @@ class DirtyReads:
         mixed = findings.counts.get("mixed-rows", 0)
         return findings.result(
             self.name,
-            good=f"{totals['reads']} reads, and none saw what was not committed"
+            good=f"{totals['reads']:,} reads, and none saw what was not committed"
             + (f"; {mixed} saw rows of two transactions" if mixed else ""),
             details=totals,
             harmless=("mixed-rows",),
@@ -116,7 +116,7 @@ def _check_final_reads(
             )
     if somewhere != everywhere:
         findings.add(
-            "nodes-disagree", f"{len(somewhere - everywhere)} rows are on some nodes at last, not on all", final_reads
+            "nodes-disagree", f"{len(somewhere - everywhere):,} rows are on some nodes at last, not on all", final_reads
         )
 
 
@@ -155,7 +155,7 @@ class LongFork:
         unknown = None if reads else "unknown: nothing was read"
         return findings.result(
             self.name,
-            good=f"valid: {len(reads)} reads of {len(written)} keys saw all writes in one order",
+            good=f"valid: {len(reads):,} reads of {len(written):,} keys saw all writes in one order",
             details={"reads": len(reads), "keys": len(written)},
             unknown=f"unknown: {rewritten_key} was written twice" if rewritten_key else unknown,
         )
@@ -248,14 +248,14 @@ class AdyaG2:
         for key, inserts in keys.values():
             if len(inserts) > 1:
                 sentence = (
-                    f"{len(inserts)} transactions inserted a row of key {value_text(key)}, and each had seen none"
+                    f"{len(inserts):,} transactions inserted a row of key {value_text(key)}, and each had seen none"
                 )
                 findings.add("G2", sentence, inserts, key=key)
 
         inserted = sum(bool(inserts) for _, inserts in keys.values())
         return findings.result(
             self.name,
-            good=f"of {inserted} keys that got a row none got two: no G2",
+            good=f"of {inserted:,} keys that got a row none got two: no G2",
             details={"keys": len(keys), "inserted": inserted},
             unknown=None if inserted else "unknown: no insert succeeded",
         )
@@ -309,7 +309,8 @@ class CausalReverse:
 
         return findings.result(
             self.name,
-            good=f"{reads} reads of {writes} writes, and each saw all that had been acknowledged before what it saw",
+            good=f"{reads:,} reads of {writes:,} writes, "
+            "and each saw all that had been acknowledged before what it saw",
             details={"writes": writes, "reads": reads},
             unknown=None if reads and writes else "unknown: nothing was written, or nothing read",
         )
@@ -360,7 +361,7 @@ class Sequential:
 
         return findings.result(
             self.name,
-            good=f"{len(reads)} reads, and none saw a later subkey without the earlier ones",
+            good=f"{len(reads):,} reads, and none saw a later subkey without the earlier ones",
             details={"reads": len(reads), "partial": partial},
             unknown=None if reads else "unknown: nothing was read",
         )
@@ -397,7 +398,7 @@ class OneLeader:
 
         return findings.result(
             self.name,
-            good=f"{answers} answers of {len(first)} terms, and each term had one leader",
+            good=f"{answers:,} answers of {len(first):,} terms, and each term had one leader",
             details={"terms": len(first), "answers": answers},
             unknown=None if answers else "unknown: no operation named the leader",
         )
@@ -422,7 +423,7 @@ class UniqueIds:
                 findings.add("duplicate", f"{operation.value!r} was generated twice", [before, operation])
         return findings.result(
             self.name,
-            good=f"{len(generated)} identifiers, no two alike",
+            good=f"{len(generated):,} identifiers, no two alike",
             details={"generated": len(generated)},
             unknown=None if generated else "no identifier was generated",
         )
@@ -476,7 +477,7 @@ class Monotonic:
 
         return findings.result(
             self.name,
-            good=f"{reads} reads, and what they saw only grew",
+            good=f"{reads:,} reads, and what they saw only grew",
             details={"reads": reads},
             unknown=None if reads else "unknown: nothing was read",
         )
@@ -564,7 +565,7 @@ def _check_joint_order(observations: Sequence[MonotonicRead], findings: Findings
         groups.setdefault(label, []).append(operation)
     for component in groups.values():
         if len(component) > 1:
-            sentence = f"{len(component)} reads of several registers are in no one order in which each register grows"
+            sentence = f"{len(component):,} reads of several registers are in no one order in which each register grows"
             findings.add("no-order", sentence, component[:20], key=component[0].key)
 
 

@@ -259,11 +259,11 @@ class Kafka:
         polled = sum(len(log.polled) for log in logs.values())
         unknown = None
         if missing:
-            unknown = f"{missing} acknowledged records were never polled, though later ones were: lost or left out"
+            unknown = f"{missing:,} acknowledged records were never polled, though later ones were: lost or left out"
         elif not records and not polled:
             unknown = "no record was acknowledged or polled"
         elif not polled:
-            unknown = f"{records} records were acknowledged and none was polled, so the log is unknown"
+            unknown = f"{records:,} records were acknowledged and none was polled, so the log is unknown"
         elif unread_tails:
             unknown = (
                 f"{'; '.join(unread_tails[:3])}{'; …' if len(unread_tails) > 3 else ''}: lost, "
@@ -273,7 +273,7 @@ class Kafka:
 
         return findings.result(
             self.name,
-            good=f"valid: {records} records acknowledged on {len(logs)} logs, {polled} records polled, none lost"
+            good=f"valid: {records:,} records acknowledged on {len(logs):,} logs, {polled:,} records polled, none lost"
             f"{'' if self._allows_duplicates else ', twice'} or out of order",
             details={
                 "records": records,
@@ -384,11 +384,11 @@ def _check_end(key: Any, log: _Log, polls: Iterable[LogPoll], findings: Findings
     if proof:
         end = f"ended at offset {max(log.polled)}" if log.polled else "was empty"
         sentence = (
-            f"{len(tail)} records of {name}, the first at offset {tail[0]}, were acknowledged; after that it {end}"
+            f"{len(tail):,} records of {name}, the first at offset {tail[0]}, were acknowledged; after that it {end}"
         )
         findings.add("lost-write", sentence, _distinct(send, *proof[:3]), key=key)
     else:
-        yield f"{len(tail)} acknowledged records of {name} from offset {tail[0]} on were never polled"
+        yield f"{len(tail):,} acknowledged records of {name} from offset {tail[0]} on were never polled"
 
 
 def _check_transactions(

@@ -130,7 +130,7 @@ class Lease:
         reads = sum(_check_key(operations, leases, lateness, findings) for operations in history.by_key().values())
         return findings.result(
             self.name,
-            good=f"{reads} reads of keys under {len(leases)} leases: each there while alive, and gone in time",
+            good=f"{reads:,} reads of keys under {len(leases):,} leases: each there while alive, and gone in time",
             details={"leases": len(leases), "reads": reads},
             unknown=None if reads else "no key under a lease was read",
         )

@@ -143,7 +143,7 @@ class Lock:
 
         return findings.result(
             self.name,
-            good=f"{acquires} acquires, and never two holders at once",
+            good=f"{acquires:,} acquires, and never two holders at once",
             details={"acquires": acquires, "longest_overlap_ms": longest_ns / 1e6},
             unknown=None if acquires else "no lock was ever acquired",
         )
@@ -345,7 +345,7 @@ class Semaphore:
 
         return findings.result(
             self.name,
-            good=f"{acquires} acquires, and never more than {peak} of {self._permits} permits held at once",
+            good=f"{acquires:,} acquires, and never more than {peak} of {self._permits} permits held at once",
             details={"permits": self._permits, "acquires": acquires, "most": peak},
             unknown=None if acquires else "no permit was ever acquired",
         )
@@ -395,7 +395,7 @@ class Semaphore:
                 held.append(operation)
                 peak = max(peak, len(held))
                 if len(held) > self._permits:
-                    sentence = f"{len(held)} permits were held at once, and there are {self._permits}"
+                    sentence = f"{len(held):,} permits were held at once, and there are {self._permits}"
                     findings.add("too-many-holders", sentence, held[-20:], key=operation.key, at_ns=at_ns)
             elif held:
                 own_permits = (position for position, other in enumerate(held) if other.process == operation.process)

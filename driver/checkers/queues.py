@@ -114,7 +114,7 @@ class TotalQueue:
         duplicates = findings.counts.get("duplicate", 0)
         return findings.result(
             self.name,
-            good=f"{enqueued} acknowledged values, and all came out"
+            good=f"{enqueued:,} acknowledged values, and all came out"
             + (f", {duplicates} more than once (--checker drained-queue forbids that)" if duplicates else ""),
             details={"enqueued": enqueued, "dequeued": dequeued, "unaccounted": missing[:100]},
             harmless=("duplicate", "recovered"),
@@ -155,7 +155,7 @@ def empty_dequeues(operations: Iterable[Operation]) -> list[Operation]:
 
 
 def _inside_or_lost(doubt: str, values: list[Any]) -> str:
-    return f"{doubt}, so {len(values)} values may be inside or lost: {_format_sample(values)}"
+    return f"{doubt}, so {len(values):,} values may be inside or lost: {_format_sample(values)}"
 
 
 def _format_sample(values: list[Any]) -> str:
@@ -169,7 +169,7 @@ def why_not_drained(operations: Iterable[Operation]) -> str | None:
     takes = [operation for operation in history if operation.f != "enqueue"]
     indefinite = sum(operation.indefinite for operation in takes)
     if indefinite:
-        return f"unknown: {indefinite} dequeues never ended"
+        return f"unknown: {indefinite:,} dequeues never ended"
 
     for operation in takes:
         if operation.f == "drain":
@@ -222,7 +222,7 @@ class Queue(SearchWrapper):
         open_drains = sum(operation.f == "drain" and operation.indefinite for operation in history.operations)
         if open_drains:
             result.retract(
-                f"{open_drains} drains never ended, and what they took is unknown. Without them it would be: "
+                f"{open_drains:,} drains never ended, and what they took is unknown. Without them it would be: "
                 f"{result.sentence}"
             )
         return result
@@ -273,7 +273,7 @@ class Queue(SearchWrapper):
                 fate = "is still inside" if older.take is None else "was dequeued after it"
                 sentence = f"{newer.put.value!r} was enqueued after {older.put.value!r}, and dequeued while that {fate}"
                 findings.add("overtaken", sentence, [*older.operations, *newer.operations], key=newer.put.key)
-        good = f"valid: {len(history)} operations are linearizable as fifo-queue"
+        good = f"valid: {len(history):,} operations are linearizable as fifo-queue"
         details = result.details
         if findings.counts:  # the empty findings of the bag must not replace these
             details = {name: value for name, value in details.items() if name not in ("anomalies", "examples")}
@@ -296,7 +296,7 @@ class DrainedQueue(Queue):
             return result
         doubt = why_not_drained(history.operations)
         result.valid = Valid.NO if doubt is None else Valid.UNKNOWN
-        lost = f"lost {len(missing)} acknowledged values that no dequeue or drain brought: {_format_sample(missing)}"
+        lost = f"lost {len(missing):,} acknowledged values that no dequeue or drain brought: {_format_sample(missing)}"
         result.sentence = lost if doubt is None else _inside_or_lost(doubt, missing)
         return result
 
@@ -371,8 +371,8 @@ def check_as_bag(name: str, history: History) -> Result:
 
     return findings.result(
         name,
-        good=f"{dequeued} of {enqueued} acknowledged values were dequeued, each once and none before it was enqueued; "
-        f"{len(unaccounted)} were not seen again",
+        good=f"{dequeued:,} of {enqueued:,} acknowledged values were dequeued, each once and none before it was "
+        f"enqueued; {len(unaccounted):,} were not seen again",
         details={"enqueued": enqueued, "dequeued": dequeued, "unaccounted": unaccounted[:100]},
         unknown=doubtful,
     )
@@ -389,7 +389,7 @@ def _match_dequeues(dequeues: list[Operation], enqueues: list[Operation], findin
     elif early:
         findings.add("too-early", f"{value} was dequeued before it was enqueued", early)
     elif len(dequeues) > len(enqueues):
-        often = f"more often than it was enqueued ({len(dequeues)} of {len(enqueues)})"
+        often = f"more often than it was enqueued ({len(dequeues):,} of {len(enqueues):,})"
         findings.add("duplicate", f"{value} was dequeued, {often}", [*enqueues, *dequeues])
     else:
         return True

@@ -177,7 +177,7 @@ class RegisterChecker(SearchingChecker):
             if result.valid is not Valid.YES:
                 return result
 
-        sentence = f"valid: {len(history)} operations on {keys} key{'s' * (keys != 1)} are linearizable"
+        sentence = f"valid: {len(history):,} operations on {keys:,} key{'s' * (keys != 1)} are linearizable"
         return Result(Valid.YES, self.name, sentence, details)
 
 

@@ -82,7 +82,7 @@ class EtcdLog:
         revisions = len({change.revision for change in log.ordered})
         return findings.result(
             self.name,
-            good=f"{reads} reads and lists agree with {revisions} revisions, and these with real time",
+            good=f"{reads:,} reads and lists agree with {revisions:,} revisions, and these with real time",
             details={"revisions": revisions, "missing": len(log.missing), "reads": reads},
             unknown=None if has_revisions else "no answer tells its revision",
         )
@@ -272,7 +272,7 @@ class RevisionReads:
         elif mismatches and not self._complete:
             unknown = f"the wire was not seen completely, and {findings.examples[mismatches[0]][0].sentence}"
 
-        checked = ", ".join(f"{count} of {f}" for f, count in counts.items())
+        checked = ", ".join(f"{count:,} of {f}" for f, count in counts.items())
         source = "the revisions of the writes" if self._committed is None else "the log on the wire"
         return findings.result(
             self.name,

@@ -56,7 +56,7 @@ class SetFull:
         }
         result = findings.result(
             self.name,
-            good=f"all {totals['stable']} elements that were read once known stayed in the set{note}",
+            good=f"all {totals['stable']:,} elements that were read once known stayed in the set{note}",
             details={**totals, **{f"{name}_ms": _quantiles(spans_ns) for name, spans_ns in late_ns.items()}},
             harmless=harmless,
             unknown=next((reason_if_zero[name] for name, count in totals.items() if not count), None),

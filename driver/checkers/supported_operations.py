@@ -40,7 +40,7 @@ READ_ONLY = frozenset(("range-read",))
 
 
 def _format_counts(counts: Counter[str]) -> str:
-    return ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
+    return ", ".join(f"{count:,} {name}" for name, count in sorted(counts.items()))
 
 
 def _count_operations(history: History, functions: Iterable[str]) -> Counter[str]:
@@ -319,7 +319,7 @@ class PerKey:
         extents = [
             Extent(**extent) for result in results.values() if (extent := result.details.get(UNDERSTOOD)) is not None
         ]
-        sentence = f"{alike} of {len(results)} keys {worst.valid.value}; key {value_text(key)}: {worst.text}"
+        sentence = f"{alike} of {len(results):,} keys {worst.valid.value}; key {value_text(key)}: {worst.text}"
         details = {**worst.details, "keys": {value_text(key): result.valid.value for key, result in results.items()}}
         result = Result(worst.valid, self.name, sentence, details, worst.counterexample, advice=worst.advice)
         result.remedy = worst.remedy

@@ -305,7 +305,7 @@ class UniqueValues(SearchWrapper):
             return result
 
         sentence = (
-            f"valid: {len(history)} operations on {len(keys)} keys are linearizable as {model} (values are unique: "
+            f"valid: {len(history):,} operations on {len(keys):,} keys are linearizable as {model} (values are unique: "
             "decided by their order)"
         )
         return Result(Valid.YES, self.name, sentence, details)

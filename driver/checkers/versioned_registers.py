@@ -41,12 +41,12 @@ class CountedRegisters:
 
         unversioned = sum(1 for operation in history if operation.ok and _version(operation) is None)
         details = {"late": len(late), "late_ms": round(max(late, default=0) / 1e6, 3)}
-        good = f"valid: on {len(keys)} keys no write was lost and no condition ignored"
+        good = f"valid: on {len(keys):,} keys no write was lost and no condition ignored"
         if late:
-            good += f"; {len(late)} reads were late, by up to {milliseconds(max(late))}"
+            good += f"; {len(late):,} reads were late, by up to {milliseconds(max(late))}"
         unknown = None
         if unversioned:
-            unknown = f"unknown: {unversioned} operations do not tell which version of their key they saw"
+            unknown = f"unknown: {unversioned:,} operations do not tell which version of their key they saw"
         return findings.result(self.name, good=good, details=details, unknown=unknown)
 
 

@@ -241,7 +241,7 @@ class Watch:
 
         return findings.result(
             self.name,
-            good=f"{events} events of {len(watches)} watches came ordered, once each, and none was missing",
+            good=f"{events:,} events of {len(watches):,} watches came ordered, once each, and none was missing",
             details={"sessions": len(watches), "events": events, "changes": len(log.ordered)},
             unknown=None if events else "no watch delivered an event",
         )
@@ -356,8 +356,9 @@ class Kubernetes:
         totals = {"sessions": len(watches), "events": sum(sizes), "bookmarks": sizes.count(0), "lists": len(lists)}
         return findings.result(
             self.name,
-            good=f"{totals['sessions']} watches told {totals['events']} events and {totals['bookmarks']} bookmarks, "
-            f"each once and in order; {totals['lists']} lists agree with {len(log.ordered)} changes",
+            good=f"{totals['sessions']:,} watches told {totals['events']:,} events "
+            f"and {totals['bookmarks']:,} bookmarks, "
+            f"each once and in order; {totals['lists']:,} lists agree with {len(log.ordered):,} changes",
             details={"changes": len(log.ordered), **totals},
             harmless=("header-back",),
             unknown=None if totals["events"] or lists else "no watch told an event and no list was answered",

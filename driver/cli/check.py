@@ -26,8 +26,10 @@ import orjson
 
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
 from raftmon.driver.analysis.results.attached import is_attached_recording, judge_recording
-from raftmon.driver.analysis.results.history_check import CheckConfig, check_history
+from raftmon.driver.analysis.results.conclusions import list_conclusions
+from raftmon.driver.analysis.results.history_check import CheckConfig, check_history, check_run_problems, conclude_again
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
+from raftmon.driver.analysis.results.verdict_lines import format_conclusions
 from raftmon.driver.checkers.advice import what_to_do
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.linearizability.models import MODELS
@@ -42,7 +44,8 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.field_overrides import BESIDE
 from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories_below, is_history_folder, read_history
 from raftmon.driver.storage.atomic_write import refuse_foreign, refuse_source
-from raftmon.driver.storage.run_folder import RunFolder, find_run
+from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
@@ -98,6 +101,7 @@ def parser(options: CommandParser) -> None:
     )
     options.add("--tls-keys FILE", "of a capture: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
     options.add("--html FILE", "draw the history and the verdict as one offline page", Path)
+    options.add("-v --verbose", "of a run: print each checker's whole sentence and its time, not the summary")
     options.share("json")
     options.add_trust("of a run: ")
     options.add_store()
@@ -142,11 +146,23 @@ def main(arguments: argparse.Namespace) -> int:
             return _check_file(unpack(path, Path(folder)).path, arguments, str(path))
     if is_attached_recording(path) and not any(path.glob("history.*")):
         return _check_recording(path, arguments)
+    if path.is_dir() and not any(path.glob("history.*")) and (problems := check_run_problems(RunFolder(path))):
+        return _report_unstarted_run(path, problems, arguments)
     if path.is_dir() and not is_history_folder(path):
         if arguments.html is not None:
             raise InputError(f"--html draws one history, and {path} is a folder of them: name a file")
         return _check_folder(path, arguments)
     return _check_file(path, arguments)
+
+
+def _report_unstarted_run(path: Path, problems: list[Result], arguments: argparse.Namespace) -> int:
+    """Print why a run ended before its clients began, and return the exit status of an unknown verdict."""
+    if arguments.json:
+        return _report(History([]), problems, 0.0, arguments, str(path))
+    print(f"{path}: no operations")
+    print("\n".join(format_conclusions(conclude_again(RunFolder(path), problems))))
+    print(f"verdict: {Valid.UNKNOWN.value}")
+    return Valid.UNKNOWN.exit_status
 
 
 def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
@@ -160,7 +176,10 @@ def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
     else:
         print(f"{path}: a recording of raftmon monitor")
         warnings = [f"warning: {warning}" for warning in results.warnings]
-        print("\n".join([*results.interventions, *results.sentences, *warnings]))
+        conclusions = format_conclusions(list_conclusions(upgrade_results(results.to_json())))
+        print(
+            "\n".join([*results.interventions, *(results.sentences if arguments.verbose else conclusions), *warnings])
+        )
         print(f"verdict: {results.valid.value}")
     return results.valid.exit_status
 
@@ -233,7 +252,8 @@ def _report(history: History, results: list[Result], seconds: float, arguments: 
         write_page(history, results, arguments.html)
 
     if not arguments.json:
-        _print(name, history, results, seconds)
+        names_checkers = bool(arguments.verbose or arguments.checker or arguments.level or arguments.per_key)
+        _print(name, history, results, seconds, names_checkers=names_checkers)
         return combine(results).exit_status
 
     output: dict[str, Any] = {
@@ -323,7 +343,7 @@ def _format_json(value: Any) -> str:
 def _print_history_summary(name: str, history: History) -> None:
     """Print the size of a history, how it was read, and the reader's problems and notes."""
     processes = len(set(history.columns.process.tolist()))
-    print(f"{name}: {len(history)} operations of {processes} processes, read as {history.meta.format}")
+    print(f"{name}: {len(history):,} operations of {processes:,} processes, read as {history.meta.format}")
     if history.meta.folder is not None:
         for sentence in describe_interventions(RunFolder(history.meta.folder).read("monitor.json")):
             print(sentence)
@@ -338,15 +358,28 @@ def _print_history_summary(name: str, history: History) -> None:
                 print(f"  and {len(remarks) - _SHOWN_PROBLEMS} more (--json gives them all)")
 
 
-def _print(name: str, history: History, results: Sequence[Result], seconds: float) -> None:
-    """Print the history's summary, each checker's result, the verdict, and advice if the verdict is unknown."""
+def _print_timeline(result: Result) -> None:
+    if result.counterexample is not None and result.counterexample.timeline:
+        print_diagram(result.counterexample.timeline, margin=4)
+
+
+def _print(name: str, history: History, results: Sequence[Result], seconds: float, *, names_checkers: bool) -> None:
+    """Print the history's summary, the results, the verdict, and advice if the verdict is unknown.
+
+    The results of a run are the lines of its summary box, unless ``names_checkers``.
+    """
     _print_history_summary(name, history)
 
-    width = max(len(result.checker) for result in results)
-    for result in results:
-        print(f"{result.checker:<{width}}  {result.sentence}  [{result.seconds:.2f} s]")
-        if result.counterexample is not None and result.counterexample.timeline:
-            print_diagram(result.counterexample.timeline, margin=4)
+    folder = history.meta.folder
+    if folder is not None and (folder / CONFIG).exists() and not names_checkers:
+        print("\n".join(format_conclusions(conclude_again(RunFolder(folder), results))))
+        for result in results:
+            _print_timeline(result)
+    else:
+        width = max(len(result.checker) for result in results)
+        for result in results:
+            print(f"{result.checker:<{width}}  {result.sentence}  [{result.seconds:.2f} s]")
+            _print_timeline(result)
 
     verdict = combine(results)
     print(f"verdict: {verdict.value} ({seconds:.2f} s)")

@@ -17,7 +17,7 @@ from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.message_source import add_capture_options
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
 from raftmon.monitor.packets.link_layer import CaptureNotes
-from raftmon.monitor.raft.checks import describe_coverage
+from raftmon.monitor.raft.checks import describe_coverage, list_never_at_stake
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.setup.errors import InputError
 
@@ -47,6 +47,8 @@ def _print_rule_results(result: dict[str, Any]) -> None:
 
     for clause in describe_coverage(result):
         print(clause)
+    if unexercised := list_never_at_stake(result):
+        print(f"not exercised: {', '.join(unexercised)}")
     unchecked = conformance["not_asked"]
     if unchecked:
         print(f"note: {unchecked['why']}: {', '.join(unchecked['rules'])} not asked")

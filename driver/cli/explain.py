@@ -1,5 +1,6 @@
 """Explain the anomalies of a run: what clients were told, what the wire shows and what the nodes store, side by
-side, and the cause in one sentence. Exit status: 1 if there is an anomaly, 0 if there is none.
+side, and the cause in one sentence. If the verdict is unknown, say why.
+Exit status: 1 if there is an anomaly, 0 if there is none.
 
 raftmon explain
 raftmon explain store/nats-register/20261125T101010.000000Z --json
@@ -19,7 +20,10 @@ from rich.text import Text
 from raftmon.driver.analysis.diagnosis.explain import Explanation
 from raftmon.driver.analysis.report.report import outage_sentences
 from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.analysis.results.verdict import explain_run
+from raftmon.driver.analysis.results.verdict_lines import format_conclusions
+from raftmon.driver.checkers.base import Valid
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, print_json
 from raftmon.driver.cli.pager import paged
@@ -58,7 +62,7 @@ def main(arguments: argparse.Namespace) -> int:
     try:
         explanations = explain_run(folder, trusted=arguments.trust)
     except InputError:
-        if not scenario:  # only a scenario may lack a history
+        if not scenario and not results.get("error"):  # all other runs have a history
             raise
 
     has_shown_bug = scenario is not None and scenario.get("outcome") == "shown"
@@ -70,13 +74,18 @@ def main(arguments: argparse.Namespace) -> int:
     if scenario:
         _print_control_note(folder)
         print("\n".join([*attempt_words(scenario), *(scenario.get("sources") or ())]))
+    is_unknown = not scenario and results.get("valid") == Valid.UNKNOWN
+    if is_unknown:
+        undecided = [line for line in list_conclusions(results) if line.verdict is Valid.UNKNOWN]
+        print("\n".join(["verdict: unknown", *format_conclusions(undecided)]))
 
     console = NeutralConsole(highlight=False, width=None if sys.stdout.isatty() else 160)
     for explanation in explanations:
         console.print(_make_panel(explanation, console.width))
     if not explanations and not scenario:
         outages = outage_sentences(build_story(folder.path, results)) if results else []
-        print("no checker says invalid, and clients had outages:" if outages else _NOTHING)
+        if outages or not is_unknown:
+            print("no checker says invalid, and clients had outages:" if outages else _NOTHING)
         for outage in outages:
             print(outage)
     return status

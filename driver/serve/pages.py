@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.report.templates import render
+from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.escaping import is_web_address
 from raftmon.driver.serve.query import Campaign, QueryResult, Trial
 from raftmon.driver.storage.index import attempt_words, verdict_of
@@ -137,8 +138,8 @@ def run_page(
     """Return the page of a run. ``files`` are (path, size), and ``answer`` is the result of ``sql``, or an error."""
     scenario = results.get("scenario")
     sources = []
-    sentences = results.get("sentences") or [results.get("error") or ""]
-    sentences = [*(results.get("interventions") or ()), *sentences, *(results.get("warnings") or ())]
+    conclusions = list_conclusions(results)
+    sentences = [*results.get("interventions", ()), *results.get("warnings", ())]
     if scenario is not None:  # an attempt of raftmon reproduce
         sentences = attempt_words(scenario)
         sources = [source for source in scenario.get("sources") or () if is_web_address(source)]
@@ -146,6 +147,7 @@ def run_page(
         "serve/web/run.html",
         title=name,
         verdict="live" if live else verdict_of(results),
+        conclusions=conclusions,
         sentences=sentences,
         sources=sources,
         command=command,

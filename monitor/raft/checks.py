@@ -35,23 +35,25 @@ def list_never_at_stake(summary: Mapping[str, Any]) -> list[str]:
     ``summary`` is that of ``MessageChecks``, or a recording's metadata. Empty if the recording has no such counts.
     """
     conformance = summary.get("conformance") or {}
-    results = {**(summary.get("invariants") or {}), **conformance.get("rules", {})}
 
     # A rule is not checked if the recording has gaps, or if the codec is unsure of a field that the rule needs.
     skipped_for_gaps = (conformance.get("not_asked") or {}).get("rules", ())
     unchecked = {*skipped_for_gaps, *list_doubted(summary)}
-    return [name for name, result in results.items() if result.get("at_stake") == 0 and name not in unchecked]
+    return [name for name, count in count_occasions(summary).items() if count == 0 and name not in unchecked]
+
+
+def count_occasions(summary: Mapping[str, Any]) -> dict[str, int]:
+    """Return how often a node could have broken each invariant and rule that applies to the recorded system."""
+    results = {**(summary.get("invariants") or {}), **(summary.get("conformance") or {}).get("rules", {})}
+    return {name: result["at_stake"] for name, result in results.items() if result.get("at_stake") is not None}
 
 
 def describe_coverage(summary: Mapping[str, Any]) -> list[str]:
-    """Return clauses about the rules of which a recording proves nothing. See ``list_never_at_stake``."""
+    """Return clauses about the rules that could not be checked on a recording."""
     # A rule is excused if raftmon itself forged or changed a message on which it relies.
     excused = (summary.get("conformance") or {}).get("excused", {})
     clauses = [f"{rule} was not judged after {reason}" for rule, reason in excused.items()]
-    clauses += describe_doubts(summary)
-    if never_at_stake := list_never_at_stake(summary):
-        clauses.append(f"never at stake: {', '.join(never_at_stake)}")
-    return clauses
+    return [*clauses, *describe_doubts(summary)]
 
 
 class MessageChecks:

@@ -33,6 +33,7 @@ from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.wire.checker import Wire, written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
+from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.run_folder import json_lines, json_object
 from raftmon.driver.storage.stored_results import ExplanationRow
 from raftmon.monitor.raft.database.store import open_store
@@ -100,8 +101,7 @@ def _describe_user_rules(evidence: Evidence) -> str:
 
 
 def _join_node_names(restarts: Iterable[NodeRestart]) -> str:
-    *others, last = sorted({restart.node for restart in restarts})
-    return f"{', '.join(others)} and {last}" if others else last
+    return enumerated(sorted({restart.node for restart in restarts}))
 
 
 def _relevant_restarts(evidence: Evidence) -> list[NodeRestart]:

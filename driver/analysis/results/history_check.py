@@ -7,12 +7,19 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from raftmon.driver.analysis.applications.verdict import check_applications
+from raftmon.driver.analysis.results.conclusions import (
+    AVAILABILITY,
+    RUN,
+    Conclusion,
+    list_conclusions,
+    list_run_problems,
+)
 from raftmon.driver.analysis.results.recovery import kept_last_reads, kept_of_nodes, read_kept_results
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.verdict import stores_result
 from raftmon.driver.analysis.results.wire import wire_results
 from raftmon.driver.checkers.assumptions import Assumptions
-from raftmon.driver.checkers.base import Checker, Result
+from raftmon.driver.checkers.base import Checker, Result, Valid, combine
 from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
 from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
 from raftmon.driver.checkers.supported_operations import PerKey, explaining
@@ -67,6 +74,21 @@ def check_history(
     return HistoryCheck(checkers, results, _check_run_files(history, workload, config))
 
 
+def check_run_problems(folder: RunFolder) -> list[Result]:
+    """Return an *unknown* result if the run failed, was interrupted, or had another problem that only it could see."""
+    problems = list_run_problems(folder.results())
+    return [Result(Valid.UNKNOWN, RUN, f"unknown: {'; '.join(problems)}")] if problems else []
+
+
+def conclude_again(folder: RunFolder, results: Sequence[Result]) -> list[Conclusion]:
+    """Return the lines of the verdict of a run that was checked again. What it measured is taken from its results."""
+    stored = folder.results()
+    checkers = {name: row for name, row in stored.get("checkers", {}).items() if name == AVAILABILITY}
+    checkers |= {result.checker: result.as_json() for result in results}
+    # The run's problems are among the results (``check_run_problems``).
+    return list_conclusions(stored | {"valid": combine(results), "checkers": checkers, "reasons": [], "error": None})
+
+
 def _check_run_files(history: History, workload: str, config: CheckConfig) -> list[Result]:
     """Return the results on what a run recorded besides its history. Empty if the history is not a run's."""
     if history.meta.folder is None:
@@ -74,6 +96,7 @@ def _check_run_files(history: History, workload: str, config: CheckConfig) -> li
 
     folder = RunFolder(history.meta.folder)
     results = [*kept_last_reads(folder, history), *kept_of_nodes(folder), *read_kept_results(folder, [EXPERIMENT])]
+    results += check_run_problems(folder)
     results += check_applications(folder.path)
     if not config.checkers:
         results += wire_results(folder, history, workload)

@@ -96,7 +96,8 @@ class Results:
 
     - ``sentences`` state the verdict, and ``reasons`` why it is *unknown*, or other problems.
     - ``notes`` are those of the sentences that no checker wrote: limits of what was checked.
-    - ``checkers`` has ``Result.as_json`` by name. For ``operations`` and ``outages`` see ``statistics``.
+    - ``checkers`` has ``Result.as_json`` by name.
+    - For ``operations``, ``latency_ms`` and ``outages`` see ``statistics``.
     - ``monitor`` is the content of ``monitor.json``, or None. ``config`` is ``RunConfig.to_json``.
     - ``explanations`` has ``Explanation.to_json`` of each anomaly (raftmon.driver.analysis.diagnosis.explain).
     - ``rule_windows`` has rules that were active for a part of the run, as rows like those of faults.
@@ -126,6 +127,7 @@ class Results:
     warnings: list[str] = field(default_factory=list)
     verdicts: dict[str, str] = field(default_factory=dict)
     notes: list[NoteRow] = field(default_factory=list)
+    latency_ms: dict[str, float] = field(default_factory=dict)
 
     def details(self, checker: str) -> dict[str, Any]:
         """Return the details of a checker's result. Empty if the checker did not run."""

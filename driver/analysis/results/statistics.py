@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns
@@ -69,17 +70,21 @@ def operation_table(history: History) -> dict[str, dict[str, Any]]:
             for number, outcome in enumerate(OUTCOMES)
         }
 
-        succeeded = rows & (columns.outcome == OUTCOME_OK) & (columns.return_ns != NEVER)
-        latency_ms = (columns.return_ns[succeeded] - columns.call_ns[succeeded]) / 1e6
-        quantiles = {}
-        if latency_ms.size:
-            p50, p99 = np.percentile(latency_ms, [50, 99])
-            quantiles = {"p50": float(p50), "p99": float(p99), "max": float(latency_ms.max())}
-
         if lost_races := int(np.count_nonzero(rows & has_lost_race)):
             counts["lost_races"] = lost_races
-        table[name] = {**counts, "latency_ms": quantiles}
+        table[name] = {**counts, "latency_ms": measure_latency(history, rows)}
     return table
+
+
+def measure_latency(history: History, rows: NDArray[np.bool_] | bool = True) -> dict[str, float]:
+    """Return quantiles of the time from call to response in ms, of the ok operations among ``rows``. Empty if none."""
+    columns = history.columns
+    succeeded = rows & (columns.outcome == OUTCOME_OK) & (columns.return_ns != NEVER)
+    latency_ms = (columns.return_ns[succeeded] - columns.call_ns[succeeded]) / 1e6
+    if not latency_ms.size:
+        return {}
+    p50, p99 = np.percentile(latency_ms, [50, 99])
+    return {"p50": float(p50), "p99": float(p99), "max": float(latency_ms.max())}
 
 
 def client_outages(

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-import re
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from rich.console import Group, RenderableType
+from rich.console import Group
 from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
+from raftmon.driver.analysis.results.conclusions import AVAILABILITY, list_conclusions
 from raftmon.driver.analysis.results.results import Results
-from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.statistics import work_ended_ns
+from raftmon.driver.analysis.results.verdict_lines import COLOURS, Row, conclusion_rows, make_table
 from raftmon.driver.checkers.advice import what_to_do
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, format_rule_count, in_force_ns
 from raftmon.driver.checkers.base import UNDERSTOOD, Result, Valid
+from raftmon.driver.quantities import counted
+from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.monitor.message_rules.stage import what_rules_missed
 from raftmon.setup.binaries.servers import spec_of
 
@@ -26,7 +28,8 @@ _MAX_LINES = 5
 _COUNTS = ("ok", "fail", "info")
 _QUANTILES = ("p50", "p99", "max")
 _LONG_MS = 1000.0
-COLOURS = {"valid": "bold green", "invalid": "bold red", "unknown": "bold yellow"}
+_BACKLOG_MS = 100.0
+"""If the latency from the scheduled start exceeds that from the call by this much, both are shown."""
 
 
 def milliseconds(value: float | None) -> str:
@@ -192,94 +195,34 @@ def _truncate(lines: Sequence[Text], where: str) -> list[Text]:
     return [*lines[:_MAX_LINES], *([Text(f"and {rest:,} more, in {where}")] if rest > 0 else [])]
 
 
-_COUNTED = re.compile(r"(?<=agrees with the clients): [^;]* reads$")
-"""The number of compared reads. It is left out, because the row ``clients`` has these counts."""
 _NEXT_COMMAND = {"invalid": "raftmon explain {}", "unknown": "raftmon run --replay {}", "valid": "raftmon timeline {}"}
 
 
 def box(results: Results, folder: str, *, verbose: bool = False) -> Panel:
     """Return a panel with the verdict, the results (all if ``verbose``), the report's path and the next command."""
-    body = Table.grid(padding=(0, 2))
-    body.add_column(style="dim", no_wrap=True)
-    body.add_column(overflow="fold")  # keeps paths complete, so that they can be copied
-    attached = results.config.get("attached")
-    rows = _attached_rows(results, folder) if attached else _rows(results, folder, verbose=verbose)
-    for name, lines in rows:
-        if content := list(lines):
-            body.add_row(name, Group(*content))
-
-    verdict = results.valid.value
-    title = Text(verdict.upper(), style=COLOURS[verdict])
-    colour = COLOURS[verdict]
+    rows = (
+        _attached_rows(results, folder) if results.config.get("attached") else _rows(results, folder, verbose=verbose)
+    )
+    conclusions = list_conclusions(upgrade_results(results.to_json()))
     interventions = [Text(f"In this run, {sentence}.", style="bold") for sentence in results.interventions]
+    colour = COLOURS[results.valid]
     return Panel(
-        Group(*interventions, *_verdict_lines(results), Text(), body),
-        title=title,
+        Group(*interventions, make_table(conclusion_rows(conclusions), rows)),
+        title=Text(results.valid.upper(), style=colour),
         title_align="left",
         border_style=colour,
     )
 
 
-def _order_sentences(results: Results, verdict_of: Mapping[str, str]) -> list[str]:
-    """Return the checkers' sentences, the decisive ones first. ``verdict_of`` has the verdict of each sentence."""
-    doubted = results.valid is Valid.UNKNOWN
-    order = ("unknown", "invalid", "valid") if doubted else ("invalid", "unknown", "valid")
-
-    availability: Mapping[str, Any] = results.checkers.get("availability", {})
-    details = availability.get("details", {})
-    sentences = list(results.sentences)
-    if details.get("label") == "unknown" and not details.get("how"):  # another checker gives that reason
-        sentences = [sentence for sentence in sentences if sentence != availability["sentence"]]
-
-    invariants: Mapping[str, Any] = results.checkers.get("invariants", {})
-    if invariants.get("valid") == "invalid":  # what clients saw is usually a consequence
-        sentences.sort(key=lambda sentence: sentence == invariants["sentence"], reverse=True)
-    return sorted(sentences, key=lambda sentence: order.index(verdict_of.get(sentence, "valid")))
-
-
-def _verdict_lines(results: Results) -> Iterator[Text]:
-    """Yield the checkers' messages, each followed by its explanation. They do not repeat the run's verdict."""
-    verdict_of = {row["sentence"]: row["valid"] for row in results.checkers.values()}
-    explanations = {explanation["anomaly"]: explanation for explanation in results.explanations}
-    findings = {row["sentence"]: Result.from_json(row).finding for row in results.checkers.values()}
-    doubted = results.valid is Valid.UNKNOWN  # a broken assumption makes every finding doubtful
-
-    for sentence in _order_sentences(results, verdict_of):
-        verdict = verdict_of.get(sentence, "valid")
-        plain = _COUNTED.sub("", findings.get(sentence, sentence))
-        if doubted and verdict == "invalid":
-            yield Text(f"doubtful: {plain}", style="dim")
-            continue
-
-        if verdict == "valid":
-            yield Text(plain)
-        else:
-            yield Text(plain if verdict == results.valid.value else f"{verdict}: {plain}", style=COLOURS[verdict])
-        if sentence in explanations:
-            yield from _explanation_lines(explanations[sentence])
-
-
-def _explanation_lines(explanation: Mapping[str, Any]) -> Iterator[Text]:
-    """Yield an anomaly's cause and the similar known bugs. A mere broken rule is shown by its messages."""
-    if explanation["rule_only"]:
-        for line in explanation["messages"]:
-            yield Text(f"  {line}")
-    else:
-        yield Text(f"  blame: {explanation['blame']}")
-    if explanation.get("known"):
-        yield Text(f"  {explanation['known']}", style="bold")
-
-
-def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str, Iterable[RenderableType]]]:
+def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[Row]:
     """Yield (label, lines) for each row of the summary. The caller leaves out rows without lines."""
     config = results.config
-    causes = results.details(EXPERIMENT).get("causes", ())  # shown above the rows
     yield "verdicts", (Text(f"{part}: {word}", style=COLOURS[word]) for part, word in results.verdicts.items())
-    yield "because", (Text(reason, style="yellow") for reason in results.reasons if reason not in causes)
     yield "warning", _truncate([Text(warning, style="yellow") for warning in results.warnings], "results.json")
     if verbose:
         yield "clients", [_operation_table(results)]
         yield "judged", _describe_extent(results)
+        yield "CAP", [Text(results.checkers[AVAILABILITY]["text"])] if AVAILABILITY in results.checkers else []
     else:
         yield "clients", _describe_clients(results)
 
@@ -297,6 +240,8 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[tuple[str
         yield "inferred", [Text(inferred)]
     deviations = raft_details.get("deviations", ()) if verbose else ()
     yield "protocol", (Text(f"{deviation} (allowed, not a violation)") for deviation in deviations)
+    unexercised = ", ".join(raft_details.get("never_at_stake", ())) if verbose else ""
+    yield "unexercised", [Text(unexercised)] if unexercised else []
     if results.disturbed:  # the verdict is still right, but the measured times are not
         why = f"disturbed: {'; '.join(results.disturbed)}. The verdict stands"
         yield "times", [Text(f"{why}; how long clients waited says little about the system", style="yellow")]
@@ -342,7 +287,7 @@ def _operation_table(results: Results) -> Table:
         table.add_column(name, justify="right")
     for f, row in results.operations.items():
         latencies = (row.get("latency_ms", {}).get(name) for name in _QUANTILES)
-        table.add_row(f, *(str(row[name]) for name in _COUNTS), *map(milliseconds, latencies))
+        table.add_row(f, *(f"{row[name]:,}" for name in _COUNTS), *map(milliseconds, latencies))
     return table
 
 
@@ -358,7 +303,7 @@ def _describe_extent(results: Results) -> Iterator[Text]:
         )
 
 
-def _attached_rows(results: Results, folder: str) -> Iterator[tuple[str, Iterable[RenderableType]]]:
+def _attached_rows(results: Results, folder: str) -> Iterator[Row]:
     """Yield (name, lines) for ``raftmon monitor``. ``folder`` is empty if there is no report."""
     yield "warning", (Text(warning, style="yellow") for warning in [*results.warnings, *results.disturbed])
     yield "rules", rule_lines(results)
@@ -369,20 +314,21 @@ def _attached_rows(results: Results, folder: str) -> Iterator[tuple[str, Iterabl
 
 
 def _describe_clients(results: Results) -> Iterator[Text]:
-    """Yield one line with the outcomes and the latency of all operations, if there were any."""
+    """Yield a line with the outcomes of all operations, and one with their latency, if there were any."""
     rows = results.operations.values()
-    clients = results.facts.clients
     if not rows:
         return
 
     ok, fail, info = (sum(row[outcome] for row in rows) for outcome in _COUNTS)
     lost = sum(row.get("lost_races", 0) for row in rows)
-    refused = f", {fail - lost:,} were refused" if fail > lost else ""
-    races = f" ({lost:,} compare-and-sets lost a race{refused})" if lost else ""
+    others = f", {counted(fail - lost, 'other failure')}" if fail > lost else ""
+    races = f" ({counted(lost, 'lost compare-and-set race')}{others})" if lost else ""
+    yield Text(f"{ok:,} ok, {fail:,} fail{races}, {info:,} unknown")
 
-    text = f"{ok:,} ok, {fail:,} fail{races}, {info:,} unknown"
-    latencies_ms = {"p50": clients.get("all_p50_ms"), "p99": clients.get("all_p99_ms")}
-    latencies = [f"{milliseconds(ms)} ({name})" for name, ms in latencies_ms.items() if ms]
-    if latencies:
-        text += f"; latency {', '.join(latencies)}"
-    yield Text(text)
+    if latency_ms := results.latency_ms:
+        text = f"latency {milliseconds(latency_ms['p50'])} (p50), {milliseconds(latency_ms['p99'])} (p99)"
+        # At a fixed rate, clients that had to wait also begin their next operations late.
+        scheduled_p99_ms = results.facts.clients.get("all_p99_ms") or 0
+        if results.config.get("rate") and scheduled_p99_ms > latency_ms["p99"] + _BACKLOG_MS:
+            text += f" from the call; {milliseconds(scheduled_p99_ms)} (p99) from the start that --rate had scheduled"
+        yield Text(text)

@@ -36,7 +36,13 @@ from raftmon.driver.analysis.results.rule_outcomes import (
     list_node_acts,
     select_user_rules,
 )
-from raftmon.driver.analysis.results.statistics import client_outages, operation_table, split, with_terms
+from raftmon.driver.analysis.results.statistics import (
+    client_outages,
+    measure_latency,
+    operation_table,
+    split,
+    with_terms,
+)
 from raftmon.driver.analysis.results.wire import Invariants, unread_wire, wire_results
 from raftmon.driver.checkers.assumptions import Assumptions, disturbances_of
 from raftmon.driver.checkers.availability.checker import Availability, FaultWindow
@@ -346,6 +352,7 @@ def judge_cluster(folder: RunFolder, facts: RunFacts) -> Results:
         reasons=reasons,
         checkers={result.checker: result.as_json() for result in [*results, availability]},
         operations=operation_table(history),
+        latency_ms=measure_latency(history),
         outages=split(outages, faults, facts.began_ns),
         monitor=monitor,
         config=config,

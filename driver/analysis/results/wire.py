@@ -19,7 +19,6 @@ from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.analysis.results.final_log import find_final_terms
 from raftmon.driver.analysis.results.long_values import LongValues
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
-from raftmon.driver.checkers.advice import SAID, Advice
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.checkers.revision_reads import RevisionReads
@@ -34,7 +33,7 @@ from raftmon.driver.workloads.registry import parameters_of
 from raftmon.driver.workloads.registry import workload as make_workload
 from raftmon.driver.workloads.values import UniformWorkload
 from raftmon.monitor.fidelity import Spoils, find_disturbances
-from raftmon.monitor.raft.checks import describe_coverage, list_never_at_stake, said_of_rules_not_asked
+from raftmon.monitor.raft.checks import count_occasions, describe_coverage, list_never_at_stake, said_of_rules_not_asked
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
 from raftmon.monitor.raft.database.query import list_violations_by_time, read_meta
@@ -313,13 +312,17 @@ class Invariants:
             {name: row[name] for name in ("invariant", "sentence")} | {"witnesses": orjson.loads(row["witnesses"])}
             for row in rows[:_SHOWN]
         ]
+        unexercised = list_never_at_stake(meta)
+        caveats = [*filter(None, [not_asked]), *describe_coverage(meta)]
         details = {
             "messages": messages,
             "violations": examples,
             "broken": len(rows),
             "deviations": _deviations(self._connection),
             "not_asked": not_asked,
-            "never_at_stake": list_never_at_stake(meta),
+            "never_at_stake": unexercised,
+            "applicable_rules": len(count_occasions(meta)),
+            "caveats": caveats,
         }
         if "inferred" in meta:
             details |= {"inferred": describe_inferred(meta), "unchecked": sorted(list_doubted(meta))}
@@ -327,7 +330,7 @@ class Invariants:
 
         unchecked = f"; {not_asked}" if not_asked else ""
         valid = Valid.UNKNOWN
-        advice = []
+        remedy = ""
         if rows:
             valid = Valid.NO
             name = rows[0]["invariant"]
@@ -338,21 +341,19 @@ class Invariants:
         elif not messages:
             sentence = "no Raft message was seen on the wire"
         elif corrections:
-            advice = [Advice.IN_SENTENCE]
-            sentence = f"{'; '.join(describe_doubts(meta))}. {SAID}{'; '.join(corrections)} (docs/raft-by-names.md)"
+            sentence = "; ".join(describe_doubts(meta))
+            remedy = f"{'; '.join(corrections)} (docs/raft-by-names.md)"
         elif self._raised:  # an exception of the codec ends the checks
-            advice = [Advice.IN_SENTENCE]
             why = "" if self._raised in unchecked else f"; the codec raised {self._raised}"
-            sentence = (
-                f"no Raft invariant violated in the {messages:,} messages that were understood{unchecked}{why}. "
-                f"{SAID}fix the codec, with raftmon decode and raftmon test codec"
-            )
+            sentence = f"no Raft invariant violated in the {messages:,} messages that were understood{unchecked}{why}"
+            remedy = "fix the codec, with raftmon decode and raftmon test codec"
         else:
             valid = Valid.YES
-            sentence = "; ".join(
-                [f"no Raft invariant violated in {messages:,} messages{unchecked}", *describe_coverage(meta)]
-            )
-        result = Result(valid, self.name, f"{valid.value}: {sentence}", details, advice=advice)
+            sentence = "; ".join([f"no Raft invariant violated in {messages:,} messages", *caveats])
+            sentence += f"; not exercised: {', '.join(unexercised)}" if unexercised else ""
+        result = Result(valid, self.name, f"{valid.value}: {sentence}", details)
+        if remedy:
+            result = result.with_advice(remedy)
         return with_extent(result, Extent(messages, 0, self._unread_bytes), "messages", "bytes")
 
 

@@ -255,7 +255,7 @@ def cap_verdict(
     because that is how an inconsistent response is given. ``rules`` names the user's rules that acted.
     """
     consistent = combine(consistency)
-    partly_unserved = _find_unserved(served, windows, by_best_kind=False)
+    partly_unserved = find_unserved(served, windows, by_best_kind=False)
     evidence = _describe_unserved(partly_unserved, windows)
     if not served or consistent is Valid.UNKNOWN:
         return CapVerdict(Label.UNKNOWN, _describe_unknown(bool(served), consistency, bool(evidence)), evidence)
@@ -277,7 +277,7 @@ def _inconsistent_verdict(
 
     ``partly_unserved`` describes the nodes that left many requests unanswered, or is empty.
     """
-    unserved = _find_unserved(served, windows, by_best_kind=True)
+    unserved = find_unserved(served, windows, by_best_kind=True)
     if unserved:
         nodes = ", ".join(dict.fromkeys(period.node for period in unserved))
         sentence = f"Neither consistent nor available: requests to {nodes} went unanswered during a partition."
@@ -300,7 +300,7 @@ def _unhurt_verdict(
 
     if outage_ms:
         rest = "every node that was cut off answered again" if cuts else "no node was cut off from the others"
-        sentence = f"Consistent; at worst no client was served for {_duration(outage_ms)}, and {rest}."
+        sentence = f"Consistent; at worst no client was served for {format_duration(outage_ms)}, and {rest}."
     elif cuts:
         sentence = "Consistent and available: every node that was cut off went on answering."
     else:
@@ -322,12 +322,7 @@ def _verdict_without_faults(
     served: Sequence[NodeAvailability], anomaly: str, outage_ms: float | None, rules: Sequence[str]
 ) -> CapVerdict:
     """Return the verdict over a run without faults, of known consistency. ``anomaly`` is empty if it was consistent."""
-    # a single request without an answer may have been under way when the run ended
-    unserved = [
-        period.node
-        for period in served
-        if period.operations - period.answered > 1 and (period.share or 0) < SERVED_SHARE
-    ]
+    unserved = [period.node for period in find_unserved_without_faults(served)]
     evidence = f"{', '.join(unserved)} answered too few requests." if unserved else ""
     under_rules = f" under rule {', '.join(rules)}" if rules else ""
 
@@ -341,14 +336,21 @@ def _verdict_without_faults(
         )
     if outage_ms:
         circumstance = under_rules or ", though no fault was injected"
-        sentence = f"Consistent; no client was served for {_duration(outage_ms)}{circumstance}."
+        sentence = f"Consistent; no client was served for {format_duration(outage_ms)}{circumstance}."
         return CapVerdict(Label.NEITHER, sentence)
     if rules:
         return CapVerdict(Label.UNHURT, f"Consistent and available{under_rules}.")
     return CapVerdict(Label.BOTH, "Consistent and available, but no fault was injected.")
 
 
-def _find_unserved(
+def find_unserved_without_faults(served: Sequence[NodeAvailability]) -> list[NodeAvailability]:
+    """Return the nodes that answered too few requests. A single one may have been under way when the run ended."""
+    return [
+        period for period in served if period.operations - period.answered > 1 and (period.share or 0) < SERVED_SHARE
+    ]
+
+
+def find_unserved(
     served: Sequence[NodeAvailability], windows: Sequence[FaultWindow], by_best_kind: bool
 ) -> list[NodeAvailability]:
     """Return the periods in which a running node served too little while links were cut.
@@ -392,23 +394,24 @@ def _describe_unserved(unserved: Sequence[NodeAvailability], windows: Sequence[F
     }
     parts = []
     for period in unserved:
-        gap = _duration(period.longest_gap_ms or 0)
+        gap = format_duration(period.longest_gap_ms or 0)
         if period.window in lengths_ms:
-            gap += f" of {_duration(lengths_ms[period.window])}"
+            gap += f" of {format_duration(lengths_ms[period.window])}"
         parts.append(f"during {period.window}, {period.node} {_describe_share(period)}; longest gap {gap}")
     return f"{'; '.join(parts)}." if parts else ""
 
 
 def _describe_share(period: NodeAvailability) -> str:
     if not period.operations:
-        return f"refused all of its {period.undecided} requests"
+        return f"refused all of its {period.undecided:,} requests"
     percent = 100 * (period.share or 0)
     rounded = math.ceil(percent) if percent < 50 else math.floor(percent)  # 0% and 100% mean none and all
     shown = "" if period.operations < _MIN_FOR_PERCENTAGE else f" ({rounded}%)"  # a share of a few says nothing
-    return f"answered {period.answered} of {period.operations} requests{shown}"
+    return f"answered {period.answered:,} of {period.operations:,} requests{shown}"
 
 
-def _duration(ms: float) -> str:
+def format_duration(ms: float) -> str:
+    """Return ``640 ms`` or ``3.4 s``."""
     return f"{ms:.0f} ms" if ms < 1000 else f"{ms / 1000:.1f} s"
 
 

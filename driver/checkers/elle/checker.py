@@ -331,7 +331,7 @@ def _decide_by_search(result: Result, history: History, level: str, search_s: fl
         inferred = (
             "" if _has_duplicate_writes(details["anomalies"]) else f"; {_describe_allowed(level, details['anomalies'])}"
         )
-        proof = f"an order of all {details['transactions']} transactions was found that is {level}"
+        proof = f"an order of all {details['transactions']:,} transactions was found that is {level}"
         result.sentence = f"valid: {proof}{inferred}"
     elif result.valid is Valid.NO:
         details["ruled_out"] = sorted({*details["ruled_out"], level})

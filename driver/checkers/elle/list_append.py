@@ -196,7 +196,7 @@ def _report_lost_updates(name: Any, key: _KeyHistory, transactions: Transactions
 
     for value, group in groups.values():
         if len(group) > 1:
-            sentence = f"{len(group)} transactions read {show(name)} as {show(value)}, and each appended to it"
+            sentence = f"{len(group):,} transactions read {show(name)} as {show(value)}, and each appended to it"
             anomalies.add("lost-update", sentence, tuple(group[:5]), key=name)
 
 

@@ -168,7 +168,7 @@ def _report_uncommitted_reads(
         writer = key.writer.get(value)
         updaters = [number for number in readers if number in writers]
         if len(updaters) > 1:
-            sentence = f"{len(updaters)} transactions {read}, and each wrote it"
+            sentence = f"{len(updaters):,} transactions {read}, and each wrote it"
             anomalies.add("lost-update", sentence, tuple(updaters[:5]), key=name)
 
         other_readers = [number for number in readers if number != writer]

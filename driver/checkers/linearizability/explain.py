@@ -370,7 +370,7 @@ def explain(
             (operation.return_ns for operation in operations if operation.return_ns is not None), default=None
         )
         sample = "; ".join(map(scale.words, operations[:3]))
-        sentence = f"{on_key(key)}no order explains all of {len(operations)} operations, among them {sample}"
+        sentence = f"{on_key(key)}no order explains all of {len(operations):,} operations, among them {sample}"
         return Counterexample(tuple(operations), sentence, key, last_ns, timeline(operations[:_MAX_DRAWN], scale))
 
     witnesses, minimal = shrink(operations, model, timeout_s)

@@ -135,12 +135,12 @@ class Linearizable(SearchingChecker):
             longest = undecided[0]
             details["longest_prefix"] = [operation.index for operation in longest.order]
             sentence = (
-                f"unknown: {longest.reason}; {len(undecided)} of {len(results)} keys are undecided, "
+                f"unknown: {longest.reason}; {len(undecided):,} of {len(results):,} keys are undecided, "
                 "and of the first of "
-                f"them {len(longest.order)} operations could be put in order"
+                f"them {len(longest.order):,} operations could be put in order"
             )
             return Result(Valid.UNKNOWN, self.name, sentence, details, advice=[Advice.RAISE_LIMITS])
-        sentence = f"valid: {len(history)} operations on {len(results)} keys are linearizable as {model.name}"
+        sentence = f"valid: {len(history):,} operations on {len(results):,} keys are linearizable as {model.name}"
         return Result(Valid.YES, self.name, sentence, details)
 
 

@@ -364,14 +364,14 @@ def _describe_agreement(entries: int, writes: list[Operation], reads: int, unsai
     """Return the message for a log that agrees with the clients. A refused cas needs no entry."""
     counts = Counter(operation.outcome for operation in writes)
     attempts = (
-        f"{counts[Outcome.OK]} acknowledged writes, {counts[Outcome.FAIL]} refused, "
-        f"{counts[Outcome.INFO]} without an answer"
+        f"{counts[Outcome.OK]:,} acknowledged writes, {counts[Outcome.FAIL]:,} refused, "
+        f"{counts[Outcome.INFO]:,} without an answer"
     )
-    agrees = f"the log on the wire ({entries} committed writes) agrees with the clients: {attempts}"
+    agrees = f"the log on the wire ({entries:,} committed writes) agrees with the clients: {attempts}"
     if unsaid:
         names = ", ".join(unsaid)
         return f"{agrees}; nothing else was compared, as the codec does not say what {names} entries do (docs/raft.md)"
-    return f"{agrees}, {reads} reads"
+    return f"{agrees}, {reads:,} reads"
 
 
 def _build_logs(committed: Iterable[Committed], findings: Findings) -> list[Log]:

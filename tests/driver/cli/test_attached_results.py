@@ -65,7 +65,8 @@ def test_jumbo_frames_are_decoded_and_the_report_is_served(tmp_path, monkeypatch
     browser = TestClient(application(tmp_path / "store", "the-token"), base_url="http://127.0.0.1")
     assert "attached-etcd" in browser.get("/?token=the-token").text
     assert browser.get(f"/run/{run.title}").status_code == 200
-    assert "no Raft invariant violated" in browser.get(f"/run/{run.title}/report").text
+    assert "<dt>Raft</dt>" in browser.get(f"/run/{run.title}/report").text
+    assert "no violation in " in (tmp_path / "output.txt").read_text()
 
     run.remove()
     assert (tmp_path / "out/report.html").exists()

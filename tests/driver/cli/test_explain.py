@@ -59,7 +59,8 @@ def test_an_attempt_at_a_scenario_is_told_with_its_issue(tmp_path, capsys):
     assert main(["explain", str(folder.path)]) == 1
     assert capsys.readouterr().out == "x loses votes\nshown: two leaders\nhttps://x.org/1\n"
     report = render_report(folder.path)
-    assert "SHOWN.</b> x loses votes</p><p>shown: two leaders</p><p>https://x.org/1</p>" in report
+    order = ["SHOWN</b>", ">x loses votes</p>", "<p>shown: two leaders</p><p>https://x.org/1</p>"]
+    assert [report.index(words) for words in order] == sorted(report.index(words) for words in order)
     assert "UNKNOWN" not in report
     (folder.path / "events.jsonl").write_text(
         '{"time_ns": 9000000000, "event": "monitor-started"}\n{"time_ns": 9500000000, "event": "a"}\n'

@@ -123,7 +123,9 @@ def test_an_empty_folder_has_a_report_and_no_folder_has_none(tmp_path):
         render_report(tmp_path / "missing")
 
 
-def test_a_verdict_that_is_unknown_is_explained_by_its_reasons_alone(tmp_path):
+def test_a_verdict_that_is_unknown_begins_with_its_reasons(tmp_path):
     results = {"valid": "unknown", "sentences": ["valid: 3 operations are fine"], "reasons": ["the test failed"]}
     (tmp_path / "results.json").write_bytes(orjson.dumps(results))
-    assert "UNKNOWN.</b> the test failed</p>" in render_report(tmp_path)
+    headline = render_report(tmp_path).partition('<section class="verdict unknown"')[2].partition("</section>")[0]
+    assert headline.index("UNKNOWN") < headline.index('<dd class="unknown">the test failed</dd>')
+    assert headline.index("the test failed") < headline.index("3 operations are fine")

@@ -64,7 +64,8 @@ def render(results: Results) -> str:
 def test_a_rule_that_acted_leaves_the_run_valid_and_is_named(tmp_path):
     results = judge(tmp_path, rules={"mine": ACTED})
     assert (results.valid, results.warnings, results.interventions) == (Valid.YES, [], [])
-    assert "Consistent and available under rule mine." in render(results)
+    assert results.checkers["availability"]["text"] == "Consistent and available under rule mine."
+    assert "mine: matched" in render(results)
 
 
 @pytest.mark.parametrize(

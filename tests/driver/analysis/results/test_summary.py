@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 
 import pytest
 from rich.console import Console
@@ -33,6 +34,7 @@ VALID = {
     "leader_before": {"leader": "n1", "term": 2},
     "leader_after": {"leader": "n2", "term": 4},
     "monitor": {"packets": 9000, "finished": True, "own_time_us": {"p50": 5}},
+    "latency_ms": {"p50": 2.0, "p99": 9.0, "max": 40.0},
     "clients": {"all_p50_ms": 2.0, "all_p99_ms": 9.0},
 }
 
@@ -47,11 +49,31 @@ def test_a_valid_run_fits_on_one_screen_and_ends_with_the_report_and_one_command
     text = shown(VALID, width=80)
     assert len(text.splitlines()) <= 24
     assert "993 operations on 5 keys are linearizable " in text
-    assert "1,800 ok, 180 fail, 6 unknown; latency 2.0 ms (p50), 9.0 ms (p99)" in text
+    assert "1,800 ok, 180 fail, 6 unknown" in text
+    assert "latency 2.0 ms (p50), 9.0 ms (p99)" in text
     assert "report   store/etcd-register/1/report.html" in text
     assert "next     raftmon timeline store/etcd-register/1" in text
     for word in ("monitor", "confirmed", "judged", "valid:"):
         assert word not in text
+
+
+def test_a_path_that_is_too_long_for_the_box_breaks_after_a_slash():
+    text = shown(VALID, width=80, folder="/home/someone/projects/raftmon/store/etcd-register/20261229T004954.156469Z")
+    assert re.search(
+        r"report +/home/someone/projects/raftmon/store/etcd-register/ +│\n│ +20261229T004954.156469Z/report.html", text
+    )
+    assert {len(line) for line in text.splitlines()} == {80}
+
+
+def test_the_latency_from_the_scheduled_start_says_so_and_is_shown_only_with_a_backlog():
+    behind = {**VALID, "clients": {"all_p99_ms": 1800.0}, "config": {"rate": 20}}
+    assert "9.0 ms (p99) from the call; 1.8 s (p99) from the start that --rate had scheduled" in shown(behind, 200)
+    assert "scheduled" not in shown({**VALID, "config": {"rate": 20}})
+
+
+def test_failures_that_lost_no_race_are_not_called_compare_and_sets():
+    operations = {"cas": {**ROW, "fail": 30, "lost_races": 24}, "write": {**ROW, "fail": 25}}
+    assert "55 fail (24 lost compare-and-set races, 31 other failures)" in shown({**VALID, "operations": operations})
 
 
 def test_a_fault_is_told_from_when_it_was_in_force():
@@ -81,9 +103,9 @@ def test_what_is_wrong_comes_first_with_its_cause_and_the_known_bug():
             "explanations": [{"anomaly": wrong, "blame": "a server broke a rule", "known": "looks like etcd-21399"}],
         }
     )
-    order = ["INVALID", "Raft rule read_index", "blame: a server", "looks like etcd-21399", "unknown: the limit", "993"]
+    order = ["INVALID", "Raft rule read_index", "why: a server", "looks like etcd-21399", "unknown: the limit", "993"]
     assert [text.index(words) for words in order] == sorted(text.index(words) for words in order)
-    assert "next     raftmon explain store/etcd-register/1" in text
+    assert re.search(r"next +raftmon explain store/etcd-register/1", text)
 
 
 def test_the_seed_is_there_where_a_run_may_have_to_be_played_again():

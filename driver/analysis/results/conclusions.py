@@ -1,0 +1,158 @@
+"""Makes the labelled lines of a verdict: history, Raft, replicas, availability, and whatever else decided it.
+
+The summary box, ``raftmon check``, ``raftmon explain``, the report and ``raftmon serve`` all show these lines.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from raftmon.driver.analysis.diagnosis.evidence import MAJORITY, RECOVERY
+from raftmon.driver.analysis.results.recovery import LAST_READS_NAME
+from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
+from raftmon.driver.analysis.results.wire import Invariants
+from raftmon.driver.checkers.availability.plain_summary import describe_service
+from raftmon.driver.checkers.base import APPLICATION_NAME, ASSUMPTIONS_NAME, HOLDERS_NAME, UNDERSTOOD, Result, Valid
+from raftmon.driver.checkers.stores_agree import StoresAgree
+from raftmon.driver.checkers.wire.checker import Wire
+from raftmon.driver.quantities import counted, enumerated
+from raftmon.driver.storage.stored_results import ExplanationRow, StoredResults
+
+RUN = "run"
+"""The label of problems of the run itself, such as an interruption, and the name of their result."""
+AVAILABILITY = "availability"
+_HISTORY = "history"
+_LABELS = {
+    RUN: RUN,
+    ASSUMPTIONS_NAME: "assumptions",
+    "fidelity": "recording",
+    EXPERIMENT: "experiment",
+    APPLICATION_NAME: "application",
+    HOLDERS_NAME: "application",
+    _HISTORY: _HISTORY,
+    LAST_READS_NAME: "final reads",
+    Invariants.name: "Raft",
+    MAJORITY: "Raft",
+    StoresAgree.name: "replicas",
+    Wire.name: "replicas",
+    RECOVERY: "recovery",
+    AVAILABILITY: AVAILABILITY,
+}
+"""The label of each checker, in the order of the lines. All other checkers are about the history."""
+_VERDICT_ORDER = {
+    Valid.YES: (Valid.NO, Valid.UNKNOWN, Valid.YES),
+    Valid.NO: (Valid.NO, Valid.UNKNOWN, Valid.YES),
+    Valid.UNKNOWN: (Valid.UNKNOWN, Valid.NO, Valid.YES),
+}
+"""For each verdict of a run, the order in which the verdicts of its checkers are shown."""
+
+
+class Conclusion(NamedTuple):
+    """One line of a verdict. ``verdict`` is None for a note or a measurement, which decides nothing.
+
+    ``text`` names the verdict only if that is a problem, and differs from the run's. ``is_doubtful``: the checker found
+    an anomaly, but a broken assumption may have caused it.
+    """
+
+    label: str
+    verdict: Valid | None
+    text: str
+    checker: str = ""
+    explanation: ExplanationRow | None = None
+    is_doubtful: bool = False
+
+
+def list_conclusions(results: StoredResults) -> list[Conclusion]:
+    """Return the lines of a run's verdict, the decisive ones first."""
+    run_verdict = next((verdict for verdict in Valid if verdict == results.get("valid")), Valid.UNKNOWN)
+    conclusions = [Conclusion(RUN, Valid.UNKNOWN, problem, RUN) for problem in list_run_problems(results)]
+    conclusions += _read_checkers(results, run_verdict)
+    conclusions += [Conclusion(note["topic"], None, note["text"]) for note in results.get("notes", ())]
+    if service := _describe_availability(results):
+        conclusions.append(Conclusion(AVAILABILITY, None, service))
+
+    labels = list(_LABELS.values())
+
+    def importance(conclusion: Conclusion) -> tuple[int, bool, int]:
+        # A broken rule of Raft comes first, because what the clients saw is usually its consequence.
+        breaks_raft = conclusion.verdict is Valid.NO and conclusion.checker == Invariants.name
+        position = labels.index(conclusion.label) if conclusion.label in labels else len(labels)
+        return _VERDICT_ORDER[run_verdict].index(conclusion.verdict or Valid.YES), not breaks_raft, position
+
+    return sorted(conclusions, key=importance)
+
+
+def list_run_problems(results: StoredResults) -> list[str]:
+    """Return what kept a run from being valid besides its checkers: its failure, an interruption, a damaged history."""
+    experiment = results.get("checkers", {}).get(EXPERIMENT)
+    reported = experiment["details"].get("causes", ()) if experiment else ()
+    problems = [reason for reason in results.get("reasons", ()) if reason not in reported]
+    if error := results.get("error"):
+        ending = "was interrupted before it could be checked" if results.get("interrupted") else "failed"
+        problems.insert(0, f"the run {ending}: {error}")
+    return problems
+
+
+def _read_checkers(results: StoredResults, run_verdict: Valid) -> Iterator[Conclusion]:
+    """Yield a conclusion for each checker. Assumptions that hold are not worth a line."""
+    explanations = {explanation["checker"]: explanation for explanation in results.get("explanations", ())}
+    rows = {name: row for name, row in results.get("checkers", {}).items() if row["valid"] in list(Valid)}
+    has_several_on_history = len(rows.keys() - _LABELS.keys()) > 1
+    is_attached = results.get("config", {}).get("attached")  # the tests cannot steer such a cluster
+
+    # The log is compared with the clients after the nodes with each other.
+    for name in sorted(rows, key=lambda name: name == Wire.name):
+        result = Result.from_json(rows[name])
+        if name == AVAILABILITY or (name == ASSUMPTIONS_NAME and result.valid is Valid.YES):
+            continue
+
+        text = _describe_success(result) if result.valid is Valid.YES else result.finding
+        if result.valid is Valid.YES and result.details.get("never_at_stake") and not is_attached:
+            text += " (see `raftmon test raft`)"
+        if has_several_on_history and name not in _LABELS:
+            text = f"{name}: {text}"
+        is_doubtful = run_verdict is Valid.UNKNOWN and result.valid is Valid.NO
+        if result.valid not in (Valid.YES, run_verdict):
+            text = f"{'doubtful' if is_doubtful else result.valid.value}: {text}"
+        explanation = explanations.get(name) if result.valid is run_verdict is Valid.NO else None
+        yield Conclusion(_LABELS.get(name, _HISTORY), result.valid, text, name, explanation, is_doubtful)
+
+
+def _describe_success(result: Result) -> str:
+    """Return the short form of a valid result."""
+    details = result.details
+    if result.checker == Invariants.name and "messages" in details:
+        return "; ".join(_describe_raft(result))
+    if result.checker == StoresAgree.name and len(details.get("stores", ())) > 1:
+        return f"{enumerated(list(details['stores']))} hold the same data"
+    if result.checker == Wire.name and "entries" in details and not details.get("unsaid"):
+        text = f"the log's {counted(details['entries'], 'committed write')} and the history agree"
+        if truncated := details.get("truncated"):
+            text += f"; of {counted(truncated, 'long value')}, only the beginning was compared"
+        return text
+    return result.finding
+
+
+def _describe_raft(result: Result) -> Iterator[str]:
+    """Yield clauses on a recording without violations: its size, and what it does not prove."""
+    details = result.details
+    yield f"no violation in {counted(details['messages'], 'message')}"
+    if skipped := details.get(UNDERSTOOD, {}).get("passed_over"):
+        yield f"{counted(skipped, 'byte')} could not be decoded"
+    yield from details.get("caveats", ())
+    if unexercised := len(details.get("never_at_stake", ())):
+        total = details.get("applicable_rules")  # unknown in older runs
+        rules = f"{unexercised} of {total} rules" if total else counted(unexercised, "rule")
+        yield f"this run did not exercise {rules}"
+
+
+def _describe_availability(results: StoredResults) -> str:
+    row = results.get("checkers", {}).get(AVAILABILITY)
+    if row is None:
+        return ""
+    outages = None if results.get("ended_ns") is None else results.get("outages", [])
+    with contextlib.suppress(KeyError, TypeError, AttributeError):  # measurements that raftmon did not write
+        return describe_service(row["details"], outages)
+    return row["text"]

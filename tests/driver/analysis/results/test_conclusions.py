@@ -1,0 +1,121 @@
+"""The labelled lines of a verdict are made of fields, and say no more than was checked."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.driver.analysis.results.conclusions import list_conclusions
+from raftmon.driver.analysis.results.verdict_lines import format_conclusions
+from raftmon.driver.checkers.availability.checker import Availability, FaultWindow
+from raftmon.driver.checkers.availability.plain_summary import describe_service
+from raftmon.driver.checkers.base import Result, Valid
+from raftmon.driver.checkers.coverage import Extent, with_extent
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.older_runs import upgrade_results
+
+S = 10**9
+CUT = FaultWindow("halves", 2 * S, 5 * S, ("n3",), ("n1->n3", "n2->n3"))
+LINEARIZABLE = Result(Valid.YES, "register", "valid: 16,128 operations on 5 keys are linearizable")
+RAFT = {"messages": 92279, "never_at_stake": ["one_vote", "vote_log"], "applicable_rules": 32}
+HEALTHY = [
+    Result(Valid.YES, "assumptions", "valid: all hold"),
+    with_extent(LINEARIZABLE, Extent(16128, 3, 0)),
+    Result(Valid.YES, "invariants", "any wording", RAFT),
+    Result(Valid.YES, "wire", "any wording", {"entries": 5555}),
+    Result(Valid.YES, "stores-agree", "any wording", {"stores": {"n1": 1, "n2": 1, "n3": 1}}),
+]
+
+
+def measure(fails, windows=(CUT,)):
+    """Three nodes get a write every 100 ms for 8 s. ``fails(node, seconds)`` is whether it gets no response."""
+    operations = []
+    for tick in range(80):
+        for process, node in enumerate(("n1", "n2", "n3")):
+            outcome = Outcome.FAIL if fails(node, tick / 10) else Outcome.OK
+            call_ns = tick * S // 10
+            operations.append(Operation(process, "write", "k", tick, call_ns, call_ns + 1000, outcome, node=node))
+    return Availability(windows, [LINEARIZABLE]).check(History(operations))
+
+
+def lines(valid, results, **fields):
+    checkers = {result.checker: result.as_json() for result in results}
+    return format_conclusions(list_conclusions(upgrade_results({"valid": valid, "checkers": checkers, **fields})))
+
+
+def test_a_valid_run_has_four_labels():
+    availability = measure(lambda node, at_s: node == "n3" and 2 <= at_s < 5)
+    assert lines("valid", [availability, *HEALTHY], ended_ns=8 * S) == [
+        "history       16,128 operations on 5 keys are linearizable",
+        "Raft          no violation in 92,279 messages; this run did not exercise 2 of 32 rules "
+        "(see `raftmon test raft`)",
+        "replicas      n1, n2 and n3 hold the same data",
+        "              the log's 5,555 committed writes and the history agree",
+        "availability  n3 served no client during halves (3.0 s)",
+    ]
+
+
+def test_a_valid_line_keeps_what_was_not_checked():
+    raft = Result(Valid.YES, "invariants", "", {"messages": 9, "caveats": ["3 of 23 rules were not asked"]})
+    log = Result(Valid.YES, "wire", "", {"entries": 4, "truncated": 2})
+    unsaid = Result(Valid.YES, "wire", "nothing else was compared", {"entries": 4, "unsaid": ["txn"]})
+    assert lines("valid", [with_extent(raft, Extent(9, 0, 1200)), log]) == [
+        "Raft      no violation in 9 messages; 1,200 bytes could not be decoded; 3 of 23 rules were not asked",
+        "replicas  the log's 4 committed writes and the history agree; "
+        "of 2 long values, only the beginning was compared",
+    ]
+    assert lines("valid", [unsaid]) == ["replicas  nothing else was compared"]
+
+
+def test_a_broken_rule_comes_first_and_each_explanation_follows_its_checker():
+    results = [Result(Valid.NO, "register", "the same"), Result(Valid.NO, "invariants", "the same"), HEALTHY[-1]]
+    explanations = [{"checker": name, "blame": f"cause of {name}"} for name in ("register", "invariants")]
+    assert lines("invalid", results, explanations=explanations) == [
+        "Raft      the same",
+        "          why: cause of invariants",
+        "history   the same",
+        "          why: cause of register",
+        "replicas  n1, n2 and n3 hold the same data",
+    ]
+
+
+def test_an_unknown_run_begins_with_why_and_doubts_its_anomalies():
+    results = [Result(Valid.NO, "register", "a stale read"), Result(Valid.UNKNOWN, "assumptions", "two clusters")]
+    explanations = [{"checker": "register", "blame": "the server"}]
+    assert lines("unknown", results, reasons=["interrupted"], explanations=explanations) == [
+        "run          interrupted",
+        "assumptions  two clusters",
+        "history      doubtful: a stale read",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("fails", "windows", "outages_ms", "sentence"),
+    [
+        (lambda node, at_s: False, [CUT], [], "clients were served throughout"),
+        (lambda node, at_s: False, [CUT], None, "no node was found unavailable"),
+        (lambda node, at_s: True, [CUT], [], "no request was answered"),
+        (
+            lambda node, at_s: node != "n1" and 2 <= at_s < 5,
+            [CUT],
+            [],
+            "n2 and n3 served no client during halves (3.0 s)",
+        ),
+        (
+            lambda node, at_s: node == "n3" and 2 <= at_s < 4,
+            [CUT],
+            [],
+            "n3 answered only 10 of 30 requests during halves (3.0 s)",
+        ),
+        (lambda node, at_s: node == "n2" and at_s < 4, [], [], "n2 answered only 40 of 80 requests"),
+        (
+            lambda node, at_s: False,
+            [],
+            [600, 1300],
+            "the whole cluster served no client for 1.3 s (the longest of 2 outages)",
+        ),
+    ],
+)
+def test_availability_is_a_plain_sentence(fails, windows, outages_ms, sentence):
+    outages = None if outages_ms is None else [{"start_s": 1.0, "ms": ms} for ms in outages_ms]
+    assert describe_service(measure(fails, windows).details, outages) == sentence
