@@ -16,7 +16,9 @@ import sys
 from pathlib import Path
 
 from raftmon.driver.cli.arguments import CommandParser, command
+from raftmon.driver.cli.disk_full import StoreRoom
 from raftmon.driver.quantities import duration_s
+from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing.launch import (
     JOBS_PER_CPU,
     MOST_DEFAULT_JOBS,
@@ -29,7 +31,7 @@ from raftmon.driver.testing.launch import (
 )
 from raftmon.monitor.raft.codec_contract import entry_effects, said_of_entries, said_of_rules, test_codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN, codec_from
-from raftmon.setup.errors import EXIT_INVALID, InputError
+from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError, RaftmonError
 
 
 @command(__doc__)
@@ -119,6 +121,18 @@ def _check_codec(arguments: argparse.Namespace) -> int:
     return 0 if all(promise.kept for promise in promises) else EXIT_INVALID
 
 
+def _run_scripts(config: ScriptConfig) -> int:
+    """Run the scripts, and return the exit status. A server that has no room for its data is not at fault."""
+    check_store(config.store)
+    with StoreRoom(config.store) as room:
+        status = run_scripts(config, _say)
+        if status in (EXIT_INVALID, EXIT_UNKNOWN):
+            room.check()
+        if not room.full:
+            return status
+    raise RaftmonError(room.sentence)
+
+
 def main(arguments: argparse.Namespace) -> int:
     """Run a script or check a contract, and return the exit status."""
     if arguments.repeat < 1:
@@ -140,4 +154,4 @@ def main(arguments: argparse.Namespace) -> int:
         return list_tests(_make_script_config(arguments))
     if sys.stdout.isatty():  # finding the server and collecting the tests takes seconds
         _say(f"preparing {'all scripts' if arguments.script == 'all' else arguments.script} for {arguments.system}")
-    return run_scripts(_make_script_config(arguments), _say)
+    return _run_scripts(_make_script_config(arguments))

@@ -99,3 +99,25 @@ def test_a_file_without_room_is_named_and_the_rest_goes_on(capfd: pytest.Capture
     with written_if_room(Path("found.py"), say):
         raise OSError(errno.ENOSPC, "No space left on device")
     assert "found.py is not written: No space left on device" in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("free_mb", "of_the_tests", "status"),
+    [
+        (0, EXIT_INVALID, EXIT_INTERNAL),
+        (40, EXIT_INVALID, EXIT_INTERNAL),
+        (40, EXIT_UNKNOWN, EXIT_INTERNAL),
+        (40, EXIT_VALID, EXIT_VALID),
+        (4000, EXIT_INVALID, EXIT_INVALID),
+    ],
+)
+def test_tests_that_fail_without_room_do_not_blame_the_system(
+    free_mb, of_the_tests, status, tmp_path, monkeypatch, capsys
+):
+    def run_scripts(*_):
+        monkeypatch.setattr(StoreRoom, "_free_bytes", lambda _: free_mb << 20)
+        return of_the_tests
+
+    monkeypatch.setattr("raftmon.driver.cli.test.run_scripts", run_scripts)
+    assert main(["test", "sanity", "--store", str(tmp_path)]) == status
+    assert ("another disk" in " ".join(capsys.readouterr().err.split())) == (status == EXIT_INTERNAL)
