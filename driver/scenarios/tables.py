@@ -46,6 +46,7 @@ _COLUMNS = (
     "newest tried",
 )
 _COLUMNS_TO_STATUS = _COLUMNS.index("status") + 1
+_KERNEL = re.compile(r"^Linux \S+, ")
 _MEASURED = re.compile(r"^Measured on (?P<machines>.*?)\.?$", re.MULTILINE)
 _AND = "; and on "
 _NOT_MEASURED = "not measured"
@@ -125,7 +126,7 @@ def format_report_cell(scenario: Scenario) -> str:
 def page(reproductions: Reproductions, machine: str, old_page: str = "") -> str:
     """Return docs/atlas-bugs.md with these results. Rows of other scenarios are taken from ``old_page``.
 
-    The page names the machines of those rows, too.
+    The page names the hardware of those rows, too.
     """
     rows = _parse_rows(old_page)
     for loaded, result in reproductions:
@@ -138,7 +139,7 @@ def page(reproductions: Reproductions, machine: str, old_page: str = "") -> str:
     old_machines_line = _MEASURED.search(old_page)
     if has_old_rows and old_machines_line:
         machines = old_machines_line["machines"].split(_AND)
-    machines.append(markdown_text(machine))
+    machines.append(markdown_text(_KERNEL.sub("", machine)))
     return _format_page(f"Measured on {_AND.join(dict.fromkeys(machines))}.", rows)
 
 

@@ -114,7 +114,7 @@ def test_the_page_has_the_counts_the_time_and_the_machine():
     assert time_taken(found) == "4 attempts, 4 s in all"
     text = page(found, "Linux 6, 2 processors")
     assert "| etcd@1 | 1 of 3 (1 not set up) | etcd@2 | 0 of 1 |" in text
-    assert "Measured on Linux 6, 2 processors." in text
+    assert "Measured on 2 processors." in text
 
 
 def test_a_page_keeps_the_rows_of_scenarios_that_were_not_played():
