@@ -179,6 +179,7 @@ class Monitor:
             options=parse_rule_options(config.rule_options, config.scripts),
             note=self._note,
             strict=config.strict,
+            kill=self.nodes.kill,
         )
 
     def _make_message_stage(self, clients: Iterable[str]) -> MessageRules:
@@ -279,6 +280,7 @@ class Monitor:
             "rules_refused": dict(self.rules_refused),
             "tls": self.sees_tls,
             "rules_forgotten": self.engine.tallies.forgotten,
+            "rules_spent": self.engine.tallies.list_spent(time.monotonic_ns()),
             "rules_hung": list(self.engine.hung),
             "paused": self.handler.paused,
             "held": self.delivery.held,

@@ -14,6 +14,7 @@ from raftmon.driver.analysis.applications.timeline import list_application_lines
 from raftmon.driver.analysis.messages.milestones import find_milestones
 from raftmon.driver.analysis.messages.source import MessageSource, timed_lines
 from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.rule_outcomes import describe_rules
 from raftmon.driver.analysis.results.statistics import client_outages
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.histories.history import NEVER
@@ -22,6 +23,7 @@ from raftmon.driver.storage.run_folder import CONFIG, NODE_ENDS, RunFolder
 from raftmon.monitor.fidelity import standstills
 from raftmon.monitor.raft.tracker import PRE_CANDIDATE, SUPERSEDED
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.eventlog import RULES_LIFTED, RULES_RESTORED
 
 _Line = tuple[int, str, str]
 _LINES_PER_TOPIC = 20
@@ -160,6 +162,10 @@ def _list_events(events: Iterable[dict[str, Any]], *, verbose: bool) -> Iterator
             receipt = f", {event['receipt']}: {event['shown_by']}" if "receipt" in event and "shown_by" in event else ""
             detail = f", {text}" if text else ""
             yield event["time_ns"], "fault", f"{name}: {label}{detail}{receipt}"
+        elif name == RULES_LIFTED:
+            yield event["time_ns"], "rule", f"lifted {describe_rules(event['rules'])} {event['purpose']}"
+        elif name == RULES_RESTORED:
+            yield event["time_ns"], "rule", "the lifted rules are in force again"
         elif name.startswith("node "):
             yield event["time_ns"], "node", f"{event.get('node')} {name.removeprefix('node ')}"
         elif name in ("workload began", "workload ended", "run ended"):

@@ -23,7 +23,7 @@ from raftmon.driver.analysis.results.results import LeaderAt, Results, RunFacts
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.health import await_quorum, await_restarted, quorum_answers
+from raftmon.driver.run.cluster.health import await_quorum, await_reconnected, await_restarted, quorum_answers
 from raftmon.driver.run.cluster.leadership import log_statuses
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
 from raftmon.driver.run.config import RunConfig
@@ -254,8 +254,8 @@ class Run:
             stats = fleet.end_within(HURRY_S) if facts.interrupted else fleet.join()
             facts.clients = dataclasses.asdict(stats)
             facts.ended_ns = time.monotonic_ns()
-            cluster.revive()
             self._log.info("workload ended", end_ns=facts.ended_ns)
+            facts.lifted_rules = cluster.lift_user_rules("for the recovery and the final reads")
 
     def _watch(self, cluster: Cluster, fleet: ClientFleet, begin_ns: int) -> None:
         """Report progress and deaths twice a second until the work is over. Raises RaftmonError if raftmon failed."""
@@ -299,6 +299,8 @@ class Run:
             self._facts.health_after = await_quorum(cluster, patience_s, op_timeout_s, self._progress.event)
             if self._facts.health_after and not hurry:
                 await_restarted(cluster, patience_s, op_timeout_s, self._progress.event)
+                if self._facts.lifted_rules:
+                    await_reconnected(cluster, op_timeout_s, self._progress.event)
 
         self._facts.final_reads = read_back(
             cluster,

@@ -27,7 +27,7 @@ from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import Wire, same_text, written_value
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.run.cluster.health import await_quorum
+from raftmon.driver.run.cluster.health import await_quorum, has_lasting_rules
 from raftmon.driver.run.final_reads import ask_stores
 from raftmon.driver.run.finish import note_session
 from raftmon.driver.storage.run_folder import CONFIG, STORES, RunFolder
@@ -60,6 +60,8 @@ def observe_end(cluster: TestCluster, inner: ObservedCluster, *, patient: bool) 
     if inner.is_undisturbed():
         if patient:
             facts.health_after = await_quorum(inner, inner.options.start_timeout_s, _RESPONSE_S, lambda _text: None)
+        if facts.health_after and has_lasting_rules(inner):  # they may keep a node from catching up
+            facts.lifted_rules = inner.lift_user_rules("for the comparison of the stores")
         wait_s = _ALL_NODES_S if facts.health_after else 0.0
         if until(lambda: len(cluster.answering(_RESPONSE_S)) == len(cluster.nodes), wait_s):
             (inner.folder.path / STORES).unlink(missing_ok=True)  # the test may have compared them earlier

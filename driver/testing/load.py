@@ -11,10 +11,12 @@ from typing import Any, TypeVar
 
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, is_user_rule
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.leadership import LeaderSeen, log_statuses
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.run.cluster.settling import await_settled
+from raftmon.driver.run.cluster.user_rules import OVERDUE_S, RuleWatch
 from raftmon.driver.run.faults.base import Effect, PlannedCluster, Unavailable
 from raftmon.driver.run.faults.links import PARTITIONS
 from raftmon.driver.run.faults.registry import fault_kind
@@ -26,7 +28,8 @@ from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
 from raftmon.driver.testing.writers import Writers
 from raftmon.setup.process.limits import start_limit_s
-from raftmon.setup.util.waiting import until
+from raftmon.setup.util.notices import announce
+from raftmon.setup.util.waiting import NotInTime, until
 
 T = TypeVar("T")
 
@@ -41,8 +44,21 @@ _SHORTEST_HOLD_S = 2.0
 _SIGNAL_NS = 500_000_000
 """On a busy machine, a node may work for this time after it was sent SIGSTOP."""
 _POLL_S = 0.2
-_OVERDUE_S = 10.0
-"""A cluster that has broken a rule of Raft may never recover, so a wait for it ends after this time."""
+
+
+class Hindered(NotSetUp, RuleBroken):
+    """The system did not do what it should while the user's own rule hindered it, so the test is not set up."""
+
+
+def attribute_failure(
+    cluster: TestCluster, watch: RuleWatch, failure: str, error: type[Exception] = RuleBroken
+) -> Exception:
+    """Return ``error`` with this text, unless rules of the user have hindered the cluster during the ``watch``."""
+    hindrance = cluster.inner.describe_hindrance(watch)
+    if not hindrance:
+        return error(failure)
+    kind = Hindered if error is RuleBroken else error
+    return kind(f"{failure}, but {hindrance}: end the rule earlier, or narrow it")
 
 
 def has_operation(cluster: TestCluster, name: str) -> bool:
@@ -64,15 +80,18 @@ def register_options(cluster: TestCluster) -> dict[str, Any]:
 def require_settled(cluster: TestCluster) -> None:
     """If reads are local, wait until all nodes have applied the acknowledged writes. Raises RuleBroken if not."""
     patience_s = start_limit_s(cluster.inner.options.start_timeout_s)
+    watch = RuleWatch(cluster.inner.monitor)
     if lagging := await_settled(cluster.inner, patience_s):
-        raise RuleBroken(f"{', '.join(lagging)} did not apply a new write within {patience_s:.0f} s")
+        failure = f"{', '.join(lagging)} did not apply a new write within {patience_s:.0f} s"
+        raise attribute_failure(cluster, watch, failure)
 
 
 @contextlib.contextmanager
 def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
     """Let clients work through every node during a block.
 
-    After the block, all nodes must serve again, and every acknowledged write must be there. Raises RuleBroken if not.
+    After the block, all nodes must serve again, and every acknowledged write must be there. Raises RuleBroken if not,
+    and NotSetUp if a rule of yours hinders that.
     """
     inner = cluster.inner
     client_count = _CLIENTS_PER_NODE * len(cluster.nodes)
@@ -91,7 +110,13 @@ def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
 
         # The clients have stopped, so that a slow follower can catch up.
         require_settled(cluster)
-        if lost := writers.find_lost(load.patience_s):
+        watch = RuleWatch(inner.monitor)
+        try:
+            lost = writers.find_lost(load.patience_s)
+        except NotInTime as error:
+            raise attribute_failure(cluster, watch, str(error), NotInTime) from error
+        load.restore_rules()
+        if lost:
             total = len(writers.acknowledged_since(0))
             first = lost[0]
             raise RuleBroken(
@@ -112,6 +137,10 @@ class Load:
         self._planned = PlannedCluster(inner.topology, inner.adapter, spoken_codec(inner.adapter, inner.options.codecs))
         self._needs_majority = hooks(inner.adapter).needs_majority
         self._hold_s = max(_SHORTEST_HOLD_S, _HELD_TIMEOUTS * traits_of(inner.adapter).election_timeout_s[1])
+        # Rules that the test adds are its own business. Those that the cluster was started with may be lifted.
+        rule_names = [line.partition(":")[0] for line in inner.options.rules]
+        self._may_lift = bool(inner.options.scripts) or any(map(is_user_rule, rule_names))
+        self._has_lifted = False
 
     @property
     def has_leader(self) -> bool:
@@ -119,22 +148,60 @@ class Load:
         return not self._planned.leaderless
 
     def wait(self, condition: Callable[[], T | None], missing: str, error: type[Exception] = NotSetUp) -> T:
-        """Return the first true result of ``condition``, or raise ``error`` with ``missing`` after ``patience_s``."""
+        """Return the first true result of ``condition``, or raise ``error`` with ``missing`` after ``patience_s``.
+
+        The system is not blamed (RuleBroken) while your rules hinder it. If the cluster was started with rules, they
+        are lifted after 10 s, until the next fault. Otherwise the error is NotSetUp, and names them.
+        """
         inner = self._cluster.inner
-        overdue_s = time.monotonic() + _OVERDUE_S
+        watch = RuleWatch(inner.monitor)
+        began_s = time.monotonic()
+        overdue_s = min(OVERDUE_S, self.patience_s / 2)
+        is_named = False
 
-        def check() -> T | None:
-            inner.check_alive()
-            if isinstance(inner, ObservedCluster) and (crashes := inner.crashes()):
-                raise error(f"{missing}, because {crashes[0]['node']} crashed")
-            if isinstance(inner, ObservedCluster) and time.monotonic() > overdue_s and inner.first_violation():
-                # The verdict on the run decides whether the violation counts.
-                raise NotSetUp(f"{missing} within {_OVERDUE_S:.0f} s, and a rule of Raft is broken")
-            return condition()
+        while True:
+            self._require_intact(missing, error, is_overdue=time.monotonic() > began_s + OVERDUE_S)
+            if result := condition():
+                return result
+            waited_s = time.monotonic() - began_s
+            if waited_s > overdue_s and not is_named and (hindrance := inner.describe_hindrance(watch)):
+                is_named = True
+                if error is RuleBroken and self._may_lift:
+                    self._lift_rules(f"because {missing} within {waited_s:.0f} s")
+                    watch = RuleWatch(inner.monitor)
+                    began_s = time.monotonic()
+                    continue
+                announce(f"{missing} yet, and {hindrance}; waiting for at most {self.patience_s:.0f} s")
+            if waited_s >= self.patience_s:
+                raise attribute_failure(self._cluster, watch, f"{missing} within {self.patience_s:.0f} s", error)
+            time.sleep(_POLL_S)
 
-        if result := until(check, self.patience_s, _POLL_S):
-            return result
-        raise error(f"{missing} within {self.patience_s:.0f} s")
+    def _require_intact(self, missing: str, error: type[Exception], *, is_overdue: bool) -> None:
+        """End a wait that may be in vain: a node has crashed, or the wait is long and a rule of Raft is broken."""
+        inner = self._cluster.inner
+        inner.check_alive()
+        if not isinstance(inner, ObservedCluster):
+            return
+        if crashes := inner.crashes():
+            failure = f"{missing}, because {crashes[0]['node']} crashed"
+            if inner.monitor is not None and (changes := describe_changed_data(inner.monitor.stats())):
+                raise (Hindered if error is RuleBroken else error)(f"{failure} after {'; '.join(changes)}")
+            raise error(failure)
+        if is_overdue and inner.first_violation():
+            # The verdict on the run decides whether the violation counts.
+            raise NotSetUp(f"{missing} within {OVERDUE_S:.0f} s, and a rule of Raft is broken")
+
+    def _lift_rules(self, reason: str) -> None:
+        self._has_lifted = True
+        names = self._cluster.inner.lift_user_rules(reason)
+        lifted = f"rule {', '.join(names)} lifted" if names else "nodes that rules had stopped were revived"
+        note(f"{lifted}, {reason}")
+
+    def restore_rules(self) -> None:
+        """Put the rules back that a ``wait`` has lifted, if there are any."""
+        if self._has_lifted:
+            self._has_lifted = False
+            self._cluster.inner.restore_user_rules()
 
     def await_writes(
         self, nodes: Collection[str] | None = None, count: int = _ENOUGH_WRITES, error: type[Exception] = NotSetUp
@@ -174,6 +241,7 @@ class Load:
         if reason := kind_of(name).check(name, options, self._planned, None):
             not_applicable(reason)
 
+        self.restore_rules()
         try:
             with self._cluster.fault(text, self._random.getrandbits(32)) as effect:
                 yield effect

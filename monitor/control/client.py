@@ -120,6 +120,17 @@ class MonitorClient:
         """Remove all rules except those of user scripts, and return their number."""
         return int(self._ask("heal"))
 
+    def lift(self, keep: Iterable[str] = ()) -> list[dict[str, str]]:
+        """Remove all rules but ``keep`` until ``restore``, also scripts and those of triggers that are still to fire.
+
+        Return the ``name`` and the text (``rule``, empty for Python) of each that could still have acted.
+        """
+        return list(self._ask("lift", keep=list(keep)))
+
+    def restore(self) -> None:
+        """Put the lifted rules back. Their ``count``, ``after`` and ``for`` begin anew."""
+        self._ask("restore")
+
     def stats(self) -> dict[str, Any]:
         """Return the monitor's current counters (docs/monitor.md)."""
         return dict(self._ask("stats"))

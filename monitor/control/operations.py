@@ -55,6 +55,8 @@ class Control:
         self._scripts = scripts
         self._log = log
         self._change_lock = threading.Lock()
+        self._before_lift: RuleSet | None = None  # while rules are lifted
+        self._lifted: set[str] = set()
         self._trigger_actions: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
         threading.Thread(target=self._run_trigger_actions, name="triggers", daemon=True).start()
         self._operations: dict[str, Callable[[Request], Any]] = {
@@ -63,6 +65,8 @@ class Control:
             "add": self._add,
             "remove": self._remove,
             "heal": self._heal,
+            "lift": self._lift,
+            "restore": self._restore,
             "stats": lambda _request: self.stats(),
             "watch": lambda _request: self.stats(),
             "flush": self._flush,
@@ -96,6 +100,8 @@ class Control:
     def follow_scripts(self, ending: threading.Event) -> None:
         """Reload user scripts whenever their files change, until the monitor is ``ending``."""
         while not ending.wait(_SCRIPT_POLL_S):
+            if self._before_lift is not None:
+                continue
             try:
                 self._activate_role_rules()
                 if self._scripts.poll(time.monotonic_ns()):
@@ -190,6 +196,8 @@ class Control:
 
         def on_fire(armed: ArmedTrigger) -> None:
             """Kill or pause the node at once, or have another thread add the rule."""
+            if self._before_lift is not None:
+                return
             self._monitor.rules_waiting.pop(armed.name, None)
             if signal_rule is not None:  # on the loop's thread: no rule has to take effect first
                 name = signal_rule.name or armed.name
@@ -210,6 +218,8 @@ class Control:
 
     def _add_triggered_rule(self, armed: ArmedTrigger, item: str | Request, request: Request) -> None:
         """Add the rule ``item`` of a trigger that has fired. ``request`` armed it. A failure is logged, not raised."""
+        if self._before_lift is not None:
+            return
         trigger_text = request["trigger"]
         try:
             rule = self._with_current_roles(rule_from_item(item, self._ruleset.names))
@@ -335,6 +345,9 @@ class Control:
         if not isinstance(name, str):
             raise InputError('"remove" needs "name", the name of a rule')
 
+        if name in self._lifted:
+            self._lifted.remove(name)
+            return name
         if all(rule.name != name for rule in self._ruleset):
             watch = self._monitor.messages.watch  # no rule has that name: it may be a trigger
             if self._on_loop(lambda: watch.disarm(name)):
@@ -349,6 +362,51 @@ class Control:
         count = len(self._ruleset)
         after = self._change_rules(_script_rules, "rules-healed", request)
         return count - len(after)
+
+    def _lift(self, request: Request) -> Any:
+        """Remove all rules except those in ``keep`` until ``restore``, also those of scripts. Triggers add none.
+
+        Returns the ``name`` of each, and its text as ``rule`` unless it is Python. What they held or delayed is sent.
+        """
+        keep = request.get("keep", [])
+        if not isinstance(keep, list):
+            raise InputError('"lift" takes "keep", a list of the names of rules that stay in force')
+        lifted: list[Rule] = []
+
+        def make(before: RuleSet) -> RuleSet:
+            if self._before_lift is None:
+                self._before_lift = before
+            holding = {message["rule"] for message in self._on_loop(self._monitor.messages.held)}
+            spent = self._on_loop(lambda: self._monitor.engine.tallies.list_spent(time.monotonic_ns()))
+            for rule in before:
+                if rule.name not in keep and (rule.name in holding or rule.name not in spent):
+                    lifted.append(rule)
+                    self._lifted.add(rule.name)
+            return RuleSet(tuple(rule for rule in before if rule not in lifted), before.names, before.numbered)
+
+        self._change_rules(make, "rules-lifted", request)
+        if lifted:
+            self._on_loop(self._monitor.delivery.flush)
+        return [
+            {"name": rule.name, "rule": write_rule(dataclasses.replace(rule, name="")) if rule.action.parsable else ""}
+            for rule in lifted
+        ]
+
+    def _restore(self, request: Request) -> Any:
+        """Put the lifted rules back at their places, and return the names of the active rules."""
+
+        def make(active: RuleSet) -> RuleSet:
+            names = {rule.name for rule in active}
+            old = [
+                rule for rule in self._before_lift or () if rule in active.rules or rule.name in self._lifted - names
+            ]
+            self._before_lift = None
+            self._lifted.clear()
+            return RuleSet((), active.names, active.numbered).with_rules(
+                [*old, *(rule for rule in active if rule not in old)]
+            )
+
+        return [rule.name for rule in self._change_rules(make, "rules-restored", request)]
 
     def _flush(self, request: Request) -> Any:
         count = self._on_loop(self._monitor.delivery.flush)

@@ -124,6 +124,13 @@ class NodeSignals:
             timer.start()
         return True
 
+    def kill(self, node: str, rule: str) -> None:
+        """Kill a node for a user's code, on any thread. Raises InputError if its process is not known."""
+        if node not in self._pidfds:
+            known = ", ".join(self._pidfds) or "none"
+            raise InputError(f"rule {rule} cannot kill {node!r}: raftmon started no such node (available: {known})")
+        self.act(Kill(node), node, rule, time.monotonic_ns())
+
     def _freeze(self, rule: str, packet_ns: int) -> bool:
         """Stop all nodes, and tell the program that will resume them. Return False if none is connected."""
         if self.keeper is None or not self.keeper.open:

@@ -435,6 +435,16 @@ class Tallies:
         """Return the counters of an active rule. A changed rule of the same name has a different object."""
         return self._tallies[name]
 
+    def list_spent(self, now_ns: int) -> list[str]:
+        """Return the names of the active rules that can act no more: their time is over, or their count is reached."""
+        spent = []
+        for name, tally in self._tallies.items():
+            rule = tally.rule
+            _, stop_ns = self._clock.window(rule, tally.since_ns)
+            if tally.in_force and (stop_ns <= now_ns or (rule.count is not None and tally.hits >= rule.count)):
+                spent.append(name)
+        return spent
+
     def list_message_rules(self) -> list[str]:
         """Return the names of the current and former rules that act on single messages."""
         return [name for name, tally in self._tallies.items() if tally.rule.stage == "message"]

@@ -200,12 +200,17 @@ _POLL_NS = 250_000_000
 _RULE_HOOKS = ("packet", "message")
 
 
+def _kill_nobody(_node: str, _rule: str = "") -> None:
+    """Do nothing, as in a dry run, in which no node reacts."""
+
+
 @dataclass(frozen=True, slots=True)
 class Context:
     """The argument of ``configure(context)``.
 
     ``names`` are the hosts and ``links`` the links of the run. ``options`` are set by ``--rule-option``. ``note(text)``
     writes a line into the run's event log. ``random`` is seeded with the run's seed and the script's name.
+    ``kill(node)`` sends SIGKILL to a node, as the action ``kill`` does, and may be called from a ``Task``.
     """
 
     names: tuple[str, ...]
@@ -213,6 +218,7 @@ class Context:
     options: Mapping[str, str]
     random: random.Random
     note: Callable[[str], None]
+    kill: Callable[[str], None] = _kill_nobody
 
 
 @dataclass(slots=True)
@@ -231,7 +237,7 @@ class Scripts:
     """All rules files of a run. ``note(text)`` shows a message to the user (a broken new version, a failing hook).
 
     The constructor reads the files and calls ``configure``. It raises InputError, with a trimmed traceback, if a file
-    cannot be used. With ``strict``, a hook that raises later raises UserCodeError.
+    cannot be used. With ``strict``, a hook that raises later raises UserCodeError. ``kill(node, rule)`` kills a node.
     """
 
     def __init__(
@@ -244,7 +250,9 @@ class Scripts:
         options: Mapping[str, str] | None = None,
         note: Callable[[str], None] = lambda text: None,
         strict: bool = False,
+        kill: Callable[[str, str], None] = _kill_nobody,
     ) -> None:
+        self._kill = kill
         self._names = tuple(names)
         self._links = tuple(links)
         self._seed = seed
@@ -397,8 +405,9 @@ class Scripts:
         """Call ``configure`` of a user's module or object, if it has one, with the context if it takes an argument."""
         function = getattr(part, "configure", None)
         if callable(function):
+            rng = random.Random(f"{self._seed}/{name}")
             context = Context(
-                self._names, self._links, self._options, random.Random(f"{self._seed}/{name}"), self._note
+                self._names, self._links, self._options, rng, self._note, lambda node: self._kill(node, name)
             )
             if inspect.signature(function).parameters:
                 function(context)

@@ -17,6 +17,10 @@ import orjson
 
 from raftmon.setup.errors import NO_ROOM
 
+RULES_LIFTED = "rules lifted"
+RULES_RESTORED = "rules restored"
+"""The events of the driver between which the user's rules are not in force."""
+
 OTHER_DATA = "node begins on other data"
 """The event before a node starts with other data than it synced, so that it may break its promises. Field: ``node``."""
 

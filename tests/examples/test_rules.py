@@ -104,6 +104,17 @@ def test_only_the_first_attempt_to_replicate_k1_is_dropped() -> None:
     assert [result.dropped for result in results] == [True, False, False]
 
 
+def test_the_sender_of_k1_is_killed_by_a_task_and_loses_its_packets() -> None:
+    name = "kill_at_a_message"
+    killed = []
+    scripts = Scripts([FOLDER / f"{name}.py"], names=("n1", "n2", "n3"), kill=lambda *act: killed.append(act))
+    outcomes = replay(scripts, [HELLO, 'n1->n2 MsgApp put "k2"', 'n1->n2 MsgApp put "k1"', BACK, "n2->n3 tcp 1->2 ack"])
+    assert dropped(outcomes) == "..xx."
+    assert not killed
+    outcomes[3].verdict.task.run()
+    assert killed == [("n1", name)]
+
+
 def test_every_example_has_its_test() -> None:
     here = Path(__file__).read_text()
     assert [path.stem for path in FOLDER.glob("*.py") if f'"{path.stem}"' not in here] == []

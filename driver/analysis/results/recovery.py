@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import signal
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -17,7 +18,7 @@ import numpy as np
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, SURVIVES, UNCLEAR
 from raftmon.driver.analysis.diagnosis.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
-from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_node_acts
+from raftmon.driver.analysis.results.rule_outcomes import describe_changed_data, list_lasting_rules, list_node_acts
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import OUTCOMES, History
@@ -73,7 +74,9 @@ def recovery_result(
         if is_excused:
             continue
         reason = f"{crash['program']} ended by itself at {(crash['at_ns'] - zero_ns) / 1e9:.1f} s and did not come back"
-        if doubt:
+        if config.get("scripts") and crash.get("exit_code") == -signal.SIGKILL:
+            doubts.append(f"{crash['program']} got a SIGKILL that your Python rules may have sent (use context.kill)")
+        elif doubt:
             doubts.append(f"{reason}; whether it has to survive that is not known: {doubt}")
         else:
             failures.append(reason)
@@ -166,7 +169,7 @@ def _describe_silent_majority(
         return None
 
     # The system is not to blame if the run itself may have kept the nodes from serving.
-    if tampered or _may_have_rules_at_end(config, monitor, facts.ended_ns):
+    if tampered or _may_have_rules_at_end(config, monitor, facts):
         return None
     if any(fault.get("error") for fault in facts.faults) or any(fault.severity == UNCLEAR for fault in destructive):
         return None
@@ -185,11 +188,13 @@ def _describe_silent_majority(
     return f"{', '.join(healthy)} ran {when}, a majority, and no quorum served clients within {waited_s:g} s"
 
 
-def _may_have_rules_at_end(config: Mapping[str, Any], monitor: Mapping[str, Any] | None, ended_ns: int | None) -> bool:
-    """Whether the run has rules in Python, rules without a time such as ``@0s..8s``, or rules that never ended."""
+def _may_have_rules_at_end(config: Mapping[str, Any], monitor: Mapping[str, Any] | None, facts: RunFacts) -> bool:
+    """Whether rules of the user may have been in force while the recovery was judged."""
+    if facts.lifted_rules is not None:
+        return bool(list_lasting_rules(monitor or {}))  # added after the others were lifted
     if config.get("scripts") or any("@" not in rule for rule in config.get("rules") or ()):
         return True
-    return any(window["stop_ns"] is None for window in rule_windows(monitor, None, ended_ns))
+    return any(window["stop_ns"] is None for window in rule_windows(monitor, None, facts.ended_ns))
 
 
 LAST_READS_NAME = "last-reads"
@@ -211,7 +216,11 @@ def last_reads_result(
     """
     final = facts.final_reads
     injected = [fault for fault in faults if fault.get("did")]
-    lasting = [window["did"] for window in rule_windows(monitor, None, facts.ended_ns) if window["stop_ns"] is None]
+    rules = {window["name"]: window["did"] for window in rule_windows(monitor) if window["stop_ns"] is None}
+    for name in list_lasting_rules(monitor or {}):
+        if (monitor or {})["rules"][name].get("scripted"):  # it has no window
+            rules[name] = f"rule {name}"
+    lasting = list(rules.values())
     advice = _LAST_READS_ADVICE
     if lasting:
         advice = f"let what was in force to the end stop before, as @0s..8s does ({'; '.join(lasting)}); else {advice}"

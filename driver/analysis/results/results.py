@@ -41,7 +41,8 @@ class RunFacts:
     last one. None means that the run did not get that far. ``health_*`` is whether a quorum responded. ``clients`` are
     the last counts of the fleet, ``deaths`` messages on nodes that exited by themselves, and ``faults`` are
     ``FaultRecord.to_json``. ``stayed_down`` is ``Cluster.stayed_down``, and ``running`` are the nodes that ran after
-    the last reads.
+    the last reads. ``lifted_rules`` are the user's rules that were taken out of force at ``ended_ns``, before the
+    recovery was judged. It is None if all rules were left in force.
     """
 
     began_ns: int | None = None
@@ -57,6 +58,7 @@ class RunFacts:
     final_reads: FinalReads = field(default_factory=FinalReads)
     interrupted: bool = False
     faults: list[dict[str, Any]] = field(default_factory=list)
+    lifted_rules: list[str] | None = None
 
     def to_json(self) -> dict[str, Any]:
         """Return the facts as fields of ``results.json``. Those of a named tuple are left out if they are unknown."""

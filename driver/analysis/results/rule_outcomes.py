@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS
@@ -37,13 +37,29 @@ class Shortfall(NamedTuple):
     advice: str
 
 
+def is_user_rule(name: str) -> bool:
+    """Whether the user wrote the rule of this name. Faults, topologies and ``--leader`` have rules too."""
+    return not name.startswith(RULES_OF_FAULTS) and not _SETUP_RULE.fullmatch(name)
+
+
 def select_user_rules(counters: Counters) -> dict[str, Mapping[str, Any]]:
     """Return the counts of each rule that the user wrote, without those of faults, topologies and ``--leader``."""
-    return {
-        name: counts
-        for name, counts in (counters.get("rules") or {}).items()
-        if not name.startswith(RULES_OF_FAULTS) and not _SETUP_RULE.fullmatch(name)
-    }
+    return {name: counts for name, counts in (counters.get("rules") or {}).items() if is_user_rule(name)}
+
+
+def list_lasting_rules(counters: Counters) -> list[str]:
+    """Return the names of the user's rules that have acted, and are neither removed nor spent."""
+    spent = counters.get("rules_spent") or ()
+    return [
+        name
+        for name, counts in select_user_rules(counters).items()
+        if counts.get("hits") and not counts.get("removed") and name not in spent
+    ]
+
+
+def describe_rules(rules: Iterable[Mapping[str, Any]]) -> str:
+    """Return ``rule r1 (n3->n1 drop), rule mine``. A rule in Python has a ``name``, and no text as ``rule``."""
+    return ", ".join(f"rule {rule['name']}" + (f" ({rule['rule']})" if rule.get("rule") else "") for rule in rules)
 
 
 def find_rule_shortfalls(counters: Counters) -> Iterator[Shortfall]:

@@ -164,6 +164,7 @@ def rule_lines(results: Results, *, listed: Collection[str] = ()) -> list[Text]:
     """
     counters = results.monitor or {}
     began_ns = results.facts.began_ns or 0
+    lifted = results.facts.lifted_rules or []
     lines = list[Text]()
     for name, counts in (counters.get("rules") or {}).items():
         if name.startswith(RULES_OF_FAULTS) or (name in listed and not counts.get("errors")):
@@ -171,7 +172,7 @@ def rule_lines(results: Results, *, listed: Collection[str] = ()) -> list[Text]:
         verb = "was called for" if counts.get("scripted") else "matched"
         matches = format_rule_count(counters, name, counts.get("packets", 0))
         counts_text = f"{verb} {matches}, acted on {counts.get('hits', 0):,} of them" if counts.get("packets") else ""
-        title = f"{name} (removed)" if counts.get("removed") else name
+        title = f"{name} (removed)" if counts.get("removed") and name not in lifted else name
         lines.append(Text(f"{title}: {counts_text or 'matched nothing'}"))
         if counts.get("errors"):
             problem = f"{name}: your code raised {counts['errors']:,} times, and the packets passed; see monitor.log"
@@ -183,6 +184,10 @@ def rule_lines(results: Results, *, listed: Collection[str] = ()) -> list[Text]:
         if act["done_ns"] > act["packet_ns"]:
             text += f", {milliseconds((act['done_ns'] - act['packet_ns']) / 1e6)} after its packet came"
         lines.append(Text(text))
+
+    if lifted:
+        ended_s = ((results.facts.ended_ns or 0) - began_ns) / 1e9
+        lines.append(Text(f"{ended_s:5.1f}s  lifted {', '.join(lifted)} for the recovery and the final reads"))
 
     if len(lines) > _MAX_LINES:
         lines.sort(key=lambda line: bool(line.style), reverse=True)  # problems have a colour

@@ -20,10 +20,12 @@ from typing import TYPE_CHECKING, Any, Self
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import MoveLeader, capability
 from raftmon.adapters.hooks import hooks
+from raftmon.driver.analysis.results.rule_outcomes import describe_rules, is_user_rule
 from raftmon.driver.run.applications.instance import Application, InstanceSpec
 from raftmon.driver.run.cluster.lifecycle import StartedCluster
 from raftmon.driver.run.cluster.options import RULES, ClusterOptions, first_rules
 from raftmon.driver.run.cluster.plan import ClusterPlan
+from raftmon.driver.run.cluster.user_rules import RuleWatch
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.message_rules.stage import Reach, reach_of
@@ -31,8 +33,8 @@ from raftmon.setup.disks.disk import NodeDisk
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.process.node import NodeProcess, stands_still
 from raftmon.setup.topology import Link
-from raftmon.setup.util.eventlog import OTHER_DATA
-from raftmon.setup.util.waiting import eventually
+from raftmon.setup.util.eventlog import OTHER_DATA, RULES_LIFTED, RULES_RESTORED
+from raftmon.setup.util.waiting import NotInTime, eventually, until
 
 if TYPE_CHECKING:
     from raftmon.setup.network.namespaces import Network  # pyroute2 is slow to import
@@ -86,7 +88,22 @@ class Cluster(StartedCluster):
     def _up(self) -> None:
         super()._up()
         if self.options.leader is not None:
-            self._make_leader(self.options.leader)
+            self._make_first_leader(self.options.leader)
+
+    def _make_first_leader(self, node: str) -> None:
+        """Make a node the leader. If the user's rules hinder that, they are lifted meanwhile."""
+        watch = RuleWatch(self.monitor)
+        is_hindered = (
+            self.capability(MoveLeader) is not None
+            and not until(lambda: self._try_hand_over(node), HAND_OVER_S)
+            and self.leader() != node
+            and self.describe_hindrance(watch)
+        )
+        if is_hindered:
+            self.lift_user_rules(f"until {node} is the leader")
+        self._make_leader(node)
+        if is_hindered:
+            self.restore_user_rules()
 
     def hand_over(self, node: str, timeout_s: float) -> None:
         """Make a node the leader: the leader hands over, or else a rule prevents the election of other nodes.
@@ -112,7 +129,17 @@ class Cluster(StartedCluster):
             raise
 
     def _make_leader(self, node: str, timeout_s: float = LEADS_S) -> None:
-        """Wait until a node is the leader. Raises RaftmonError if that fails.
+        """Wait until a node is the leader. Raises NotInTime if that fails, with the user's rules that acted."""
+        watch = RuleWatch(self.monitor)
+        try:
+            self._await_as_leader(node, timeout_s)
+        except NotInTime as error:
+            if hindrance := self.describe_hindrance(watch):
+                raise NotInTime(f"{error}; {hindrance}") from error
+            raise
+
+    def _await_as_leader(self, node: str, timeout_s: float) -> None:
+        """Have the leader hand over to a node, or have the node elected.
 
         If leaders cannot hand over, the rules ``RULES`` must be in force, which let only this node win an election.
         Another leader is then paused until this node has won, and the rules are removed.
@@ -169,6 +196,38 @@ class Cluster(StartedCluster):
                     already_removed.append(rule_name)
         details = {"before": already_removed} if already_removed else {}
         self.log.info("rules removed", name=name, **details)
+
+    def describe_hindrance(self, watch: RuleWatch) -> str:
+        """Name the user's rules that acted during a ``watch``, hold messages, or keep a node down. Empty if none."""
+        alive = self.alive()
+        # A node is not down because of a rule if it was started since the rule killed it.
+        acts = [] if self.monitor is None else self.monitor.acts()
+        signalled = {act["node"] for act in acts if act["done_ns"] > self._started_ns.get(act["node"], 0)}
+        return watch.describe_hindrance(
+            node for node in self._nodes if node in signalled and (node not in alive or self.stopped(node))
+        )
+
+    def lift_user_rules(self, purpose: str) -> list[str]:
+        """Take the user's rules out of force, and ``revive`` the nodes. Those of faults and the topology stay.
+
+        Return the names of the lifted rules. ``purpose`` ends the message about them, such as "for the final reads".
+        """
+        if self.monitor is None:
+            return []
+        with self._lock:
+            in_force = [rule["name"] for rule in self.monitor.rules()]
+            of_faults = {name for names in self._rules.values() for name in names}
+            lifted = self.monitor.lift(keep=of_faults | {name for name in in_force if not is_user_rule(name)})
+        if lifted:
+            self.log.info(RULES_LIFTED, rules=lifted, purpose=purpose)
+            self._say(f"lifted {describe_rules(lifted)} {purpose}")
+        self.revive()
+        return [rule["name"] for rule in lifted]
+
+    def restore_user_rules(self) -> None:
+        """Put the rules back that ``lift_user_rules`` took out of force."""
+        self._require_monitor().restore()
+        self.log.info(RULES_RESTORED)
 
     def begin_clock(self, at_ns: int) -> None:
         """Set second 0 of the plan to ``at_ns`` (CLOCK_MONOTONIC), for rules such as ``drop @8s..13s``."""
@@ -253,7 +312,7 @@ class Cluster(StartedCluster):
                     sentence = f"{program} of {name} ended by itself, with exit code {status}; {last_output}"
                     deaths.append((name, sentence))
                     self.log.error("program died", node=name, program=program, exit_code=status)
-                    self._note_end(name, f"{program} of {name}")
+                    self._note_end(name, f"{program} of {name}", status)
 
             if name in self._down or process.alive:
                 continue
@@ -265,14 +324,14 @@ class Cluster(StartedCluster):
             exit_code = process.exit_codes[-1] if process.exit_codes else None
             deaths.append((name, f"{name} ended by itself, with exit code {exit_code}; {_quote_last_output(process)}"))
             self.log.error("node died", node=name, exit_code=exit_code, tail=process.tail())
-            self._note_end(name, name)
+            self._note_end(name, name, exit_code)
         return deaths
 
-    def _note_end(self, node: str, program: str) -> None:
-        self._ended[program] = {"node": node, "program": program, "at_ns": time.monotonic_ns()}
+    def _note_end(self, node: str, program: str, exit_code: int | None) -> None:
+        self._ended[program] = {"node": node, "program": program, "at_ns": time.monotonic_ns(), "exit_code": exit_code}
 
     def stayed_down(self) -> list[dict[str, Any]]:
-        """Return the reported ``deaths`` of programs that were not started again: ``node``, ``program``, ``at_ns``."""
+        """Return the ``deaths`` of programs that stayed down: ``node``, ``program``, ``at_ns``, ``exit_code``."""
         return list(self._ended.values())
 
     def kill(self, node: str, *, host: bool = True) -> None:
@@ -301,6 +360,7 @@ class Cluster(StartedCluster):
         self._started_ns[node] = time.monotonic_ns()
         self._launch(node)
         self._down.discard(node)
+        self._killed_by_rules.discard(node)
         # Its earlier crashes no longer count as having stayed down.
         for program in [name for name, death in self._ended.items() if death["node"] == node]:
             del self._ended[program]

@@ -6,12 +6,15 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, as_completed
 
+from raftmon.driver.analysis.results.rule_outcomes import list_lasting_rules
 from raftmon.driver.checkers.advice import SAID
 from raftmon.driver.checkers.peers import APART_ADVICE
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.lifecycle import describe_split
+from raftmon.setup.util.waiting import until
 
 _RETRY_S = 0.2
+_RECONNECT_S = 15.0
 _PATIENCE_S = 2.0
 """Nodes that have exchanged no data after this time are reported."""
 
@@ -46,20 +49,23 @@ def quorum_answers(cluster: Cluster, timeout_s: float) -> bool:
         pool.shutdown(wait=False)  # do not wait for the other nodes
 
 
+def has_lasting_rules(cluster: Cluster) -> bool:
+    """Whether a rule of the user has acted, and is still in force."""
+    return cluster.monitor is not None and bool(list_lasting_rules(cluster.monitor.stats()))
+
+
 def await_quorum(cluster: Cluster, patience_s: float, timeout_s: float, say: Callable[[str], None]) -> bool:
     """Wait until a quorum serves, and return whether it does. Return False if no majority of the nodes runs.
 
-    Each node has ``timeout_s`` to respond. This does not wait if rules stay in force to the end, because they may be
+    Each node has ``timeout_s`` to respond. This does not wait while rules of the user are in force, because they may be
     the reason.
     """
     deadline = time.monotonic() + patience_s
     nodes = cluster.topology.node_names()
-    # A rule without "@" has no end time.
-    has_permanent_rules = any("@" not in rule for rule in cluster.options.rules) or bool(cluster.options.scripts)
 
     announced = False
     while not quorum_answers(cluster, timeout_s):
-        if has_permanent_rules or time.monotonic() >= deadline:
+        if has_lasting_rules(cluster) or time.monotonic() >= deadline:
             return False
         cluster.check_alive()
         running = set(cluster.alive()).intersection(nodes)
@@ -84,9 +90,21 @@ def await_restarted(cluster: Cluster, patience_s: float, timeout_s: float, say: 
         if not late:
             return
         if not announced:
-            say(f"waiting for {', '.join(sorted(late))}, which a fault restarted")
+            say(f"waiting for {', '.join(sorted(late))} to serve after a restart, for at most {patience_s:g} s")
             announced = True
         time.sleep(_RETRY_S)
+
+
+def await_reconnected(cluster: Cluster, timeout_s: float, say: Callable[[str], None]) -> None:
+    """Give the running nodes some time to serve after rules were lifted. TCP backs off on a link that was cut."""
+
+    def find_late() -> list[str]:
+        running = set(cluster.alive()).intersection(cluster.topology.node_names())
+        return sorted(running.difference(nodes_answering(cluster, timeout_s)))
+
+    if late := find_late():
+        say(f"waiting for {', '.join(late)} to serve without your rules, for at most {_RECONNECT_S:g} s")
+        until(lambda: not find_late(), _RECONNECT_S, _RETRY_S)
 
 
 def await_together(cluster: Cluster) -> str | None:

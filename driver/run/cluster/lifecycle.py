@@ -31,6 +31,7 @@ from raftmon.driver.run.applications.group import ApplicationGroup
 from raftmon.driver.run.cluster.leadership import LeaderFinder
 from raftmon.driver.run.cluster.monitor_process import QUEUE_NUM, MonitorProcess
 from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, spoken_codec
+from raftmon.driver.run.cluster.user_rules import OVERDUE_S, RuleWatch
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.rules.node_signals import start_ticks
@@ -286,7 +287,14 @@ class StartedCluster(LeaderFinder):
         def time_left_s() -> float:
             return max(1.0, deadline - time.monotonic())
 
+        watch: RuleWatch | None = RuleWatch(self.monitor)
+        overdue_s = time.monotonic() + OVERDUE_S
+
         def serves(node: Host) -> bool:
+            nonlocal watch
+            if watch is not None and time.monotonic() > overdue_s and (hindrance := watch.describe_hindrance()):
+                self._say(f"{node.name} is not ready, and {hindrance}; waiting for at most {time_left_s():.0f} s more")
+                watch = None
             if nodes is None:  # otherwise the other nodes may be down on purpose
                 self._check_nodes()
             return readiness.ask(node, 1.0, time_left_s() + _LATE_S)

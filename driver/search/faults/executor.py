@@ -22,7 +22,7 @@ from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.cluster.cluster import Cluster
-from raftmon.driver.run.cluster.health import nodes_answering, quorum_answers
+from raftmon.driver.run.cluster.health import has_lasting_rules, nodes_answering, quorum_answers
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord, FaultRow, FaultWorkers
@@ -198,9 +198,11 @@ class FaultExecutor:
     def _must_recover(self) -> bool:
         """Whether all nodes have to serve again after the faults so far."""
         config = self._plan.config
-        has_lasting_rules = any("@" not in rule for rule in config.rules)
+        may_be_hindered = any("@" not in rule for rule in config.rules)
+        if config.rules or config.scripts:
+            may_be_hindered |= has_lasting_rules(self._cluster)
         return not (
-            config.allow_crash or has_lasting_rules or exceeds_promises(self._faults, config.nodes, self._survives)
+            config.allow_crash or may_be_hindered or exceeds_promises(self._faults, config.nodes, self._survives)
         )
 
     def _await_recovery(self, patience_s: float) -> str | None:

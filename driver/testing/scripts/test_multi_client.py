@@ -7,9 +7,10 @@ import time
 import pytest
 
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.testing.load import register_options
+from raftmon.driver.run.cluster.user_rules import RuleWatch
+from raftmon.driver.testing.load import attribute_failure, register_options
 from raftmon.setup.util.waiting import until
-from raftmon.testing import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.testing import NotSetUp, not_applicable, note
 
 pytestmark = pytest.mark.cluster(client_hosts=3)
 title = pytest.mark.raftmon_title
@@ -60,6 +61,7 @@ def test_every_node_serves_its_clients(cluster, clients):
         counts = work.so_far().nodes
         return [node for node in cluster.nodes if node not in counts or not counts[node].ok]
 
+    watch = RuleWatch(cluster.inner.monitor)
     with clients.working(clients=3 * len(cluster.nodes), rate=100, **register_options(cluster)) as work:
         if work.refusals:
             not_applicable(f"{' '.join(sorted(work.refusals))} refuse clients while another node serves them")
@@ -68,5 +70,5 @@ def test_every_node_serves_its_clients(cluster, clients):
         idle = find_idle()
 
     if idle:
-        raise RuleBroken(f"no operation succeeded through {', '.join(idle)}")
+        raise attribute_failure(cluster, watch, f"no operation succeeded through {', '.join(idle)}")
     note(", ".join(f"{work.stats.nodes[node].ok:,} operations through {node}" for node in cluster.nodes))

@@ -4,6 +4,7 @@ import stat
 import threading
 import time
 from concurrent.futures import Future
+from types import SimpleNamespace
 
 import orjson
 import pytest
@@ -240,6 +241,26 @@ def test_a_monitor_that_ends_breaks_its_clients_with_a_sentence(served, client):
     served.server.close()
     with pytest.raises(RaftmonError, match=r"ended before it answered|connection to the monitor broke"):
         client.stats()
+
+
+def test_lifted_rules_come_back_at_their_places(tmp_path):
+    script = tmp_path / "mine.py"
+    script.write_text("def packet(view):\n    return None\n")
+    one = Served(tmp_path / "monitor.sock", [script])
+    one.delivery = SimpleNamespace(flush=lambda: 0)
+    try:
+        with wait_until_ready(one.path, "kim", 5) as client:
+            client.set(["cut: n1->n2 drop", "kept: n2->n1 delay 1ms", "gone: n1->n2 delay 1ms"])
+            lifted = client.lift(keep=["kept"])
+            assert (lifted[0], lifted[-1]) == ({"name": "cut", "rule": "n1->n2 drop"}, {"name": "mine", "rule": ""})
+            assert (one.engine.chain(0) is None, one.engine.chain(1) is None) == (True, False)
+
+            client.remove("gone")
+            client.add("new: n1->n2 drop")
+            client.restore()
+            assert [rule["name"] for rule in client.rules()] == ["cut", "kept", "new", "mine"]
+    finally:
+        one.server.close()
 
 
 def test_scripts_are_followed_and_heal_leaves_them(tmp_path):

@@ -101,6 +101,26 @@ def test_a_majority_that_runs_and_does_not_serve_is_invalid():
     assert "n1, n2, n3 ran after the last heal, a majority, and no quorum served clients within 60 s" in sentence
 
 
+@pytest.mark.parametrize(
+    ("counts", "spent", "is_blamed"),
+    [({"hits": 7, "removed": True}, [], True), ({"hits": 7}, ["r1"], True), ({"hits": 7}, [], False)],
+    ids=["lifted", "spent", "added later"],
+)
+def test_a_silence_is_the_systems_once_the_rules_are_lifted(counts, spent, is_blamed):
+    facts = RunFacts(0, 9 * S, health_after=False, final_reads=UNREAD, running=list(NODES), lifted_rules=["r1"])
+    plan = {"config": {"rules": ["n1->n2 drop"]}, "nodes": dict.fromkeys(NODES)}
+    monitor = {"finished": True, "rules": {"r1": counts}, "rules_spent": spent}
+    assert [result.valid for result in recovery_result(facts, plan, monitor)] == [Valid.NO] * is_blamed
+
+
+@pytest.mark.parametrize(("exit_code", "valid"), [(-9, Valid.UNKNOWN), (2, Valid.NO)])
+def test_a_python_rule_may_have_killed_a_node_by_itself(exit_code, valid):
+    ended = {"node": "n2", "program": "n2", "at_ns": S, "exit_code": exit_code}
+    facts = RunFacts(0, 9 * S, health_after=True, stayed_down=[ended], running=["n1", "n3"])
+    (result,) = recovery_result(facts, {"config": {"scripts": ["mine.py"]}, "nodes": dict.fromkeys(NODES)}, None)
+    assert result.valid is valid
+
+
 def test_a_silence_that_something_explains_accuses_nobody():
     assert judged(served=False, running=["n1"]) == (None, "")
     assert judged(fault("halves", error="it could not be healed"), served=False) == (None, "")

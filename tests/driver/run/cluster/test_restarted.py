@@ -19,7 +19,7 @@ def test_a_node_that_was_restarted_is_waited_for_until_it_serves() -> None:
         cluster({"n2": time.monotonic_ns()}, lambda node, _s: node == "n1" or next(answers)), 3600.0, 1.0, said.append
     )
     assert next(answers, None) is None
-    assert said == ["waiting for n2, which a fault restarted"]
+    assert said == ["waiting for n2 to serve after a restart, for at most 3600 s"]
 
 
 def test_a_node_that_died_again_or_had_its_time_is_not_waited_for() -> None:

@@ -22,6 +22,7 @@ def test_a_node_that_ends_ends_the_wait_for_the_others(tmp_path):
     for node in nodes.values():
         node.start()
     waiting = SimpleNamespace(
+        monitor=None,
         topology=topology,
         _nodes=nodes,
         adapter=SimpleNamespace(ready=lambda *_arguments: False),  # the first waits for the second

@@ -1,0 +1,74 @@
+"""A run lifts the user's rules before it judges the recovery, so that the server does not get the blame."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import sqlite3
+from pathlib import Path
+
+import pytest
+
+from tests.command_line import raftmon
+
+pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
+
+EXAMPLE = Path(__file__).parents[3] / "examples" / "rules" / "kill_at_a_message.py"
+DROPS_PRE_VOTES = """
+from raftmon.rules import drop, kill
+
+killed = False
+
+def message(view):
+    global killed
+    if not killed and "k1" in view.keys and view.kind == "MsgApp":
+        killed = True
+        return kill(view.source)
+    if killed and view.kind == "MsgPreVoteResp":
+        return drop()
+"""
+
+
+def run(store, *options):
+    """Return the results and the folder of a short run whose first leader is n1."""
+    common = ("--fault", "none", "--leader", "n1", "--duration", 3, "--rate", 30, "--store", store, "--json")
+    done = raftmon("run", *common, *options)
+    return json.loads(done.stdout), (store / "latest").resolve()
+
+
+def test_the_example_kills_the_leader_at_its_message_and_ends_with_a_verdict(tmp_path):
+    results, folder = run(tmp_path, "--rules", EXAMPLE)
+    assert results["valid"] == "valid"
+    assert results["checkers"]["stores-agree"]["valid"] == "valid"
+
+    # Only n1 had to be started again, and the servers themselves report that another one took over.
+    starts = [(folder / "nodes" / node / "stdout.log").read_text().count("--- start ") for node in ("n1", "n2", "n3")]
+    assert starts == [2, 1, 1]
+    assert results["leader_after"]["term"] > results["leader_before"]["term"]
+
+    # n1 sent the entry, and no follower acknowledged it in that term.
+    with contextlib.closing(sqlite3.connect(folder / "messages.sqlite")) as record:
+        first_sent = "SELECT log_index, term FROM entries WHERE key = 'k1' AND log_index > 0 ORDER BY message LIMIT 1"
+        acknowledged = "SELECT 1 FROM messages WHERE kind = 'MsgAppResp' AND NOT reject AND log_index >= ? AND term = ?"
+        assert not record.execute(acknowledged, record.execute(first_sent).fetchone()).fetchall()
+    assert "lifted rule kill_at_a_message" in raftmon("timeline", folder).stdout
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "rules",
+    [
+        ["MsgApp key = k1 kill n1", "when MsgApp key = k1: n1<->* drop"],
+        ["n3->n1 drop @1s.."],
+        ["n1->* MsgApp hold @1s..2s"],
+        [],
+    ],
+    ids=["triggered", "one way", "hold", "python"],
+)
+def test_a_rule_that_lasts_to_the_end_leaves_the_run_valid(tmp_path, rules):
+    script = tmp_path / "no_pre_votes.py"
+    script.write_text(DROPS_PRE_VOTES)
+    options = [word for rule in rules for word in ("--rule", rule)] or ["--rules", script]
+    results, _ = run(tmp_path / "store", *options)
+    assert results["valid"] == "valid", results["sentences"]
+    assert len(results["checkers"]["stores-agree"]["details"]["stores"]) == 3
