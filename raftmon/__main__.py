@@ -1,6 +1,8 @@
 """``python -m raftmon``, and the command ``raftmon``."""
 
 import os
+import shlex
+import shutil
 import signal
 import sys
 
@@ -9,23 +11,22 @@ def main() -> int:
     """Run the command; returns its exit status."""
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         signal.signal(signal.SIGINT, signal.SIG_DFL)  # Ctrl-C while modules load: there is nothing to tidy up
-    if "SUDO_UID" in os.environ and os.geteuid() == 0:
-        return _run_under_sudo()
+    is_under_sudo = "SUDO_UID" in os.environ and os.geteuid() == 0
+    sys.dont_write_bytecode |= is_under_sudo  # after an early Ctrl-C, root's folders would stay
     from raftmon.driver.cli import main as run
+    from raftmon.setup.errors import EXIT_UNKNOWN
+    from raftmon.setup.process import ownership, refusals
 
-    return run()
-
-
-def _run_under_sudo() -> int:
-    """Run the command, and leave nothing in the checkout that its owner cannot change."""
-    sys.dont_write_bytecode = True  # after an early Ctrl-C, root's folders would stay
-    from raftmon.driver.cli import main as run
-    from raftmon.setup.process.ownership import hand_over_checkout
-
+    os.environ[refusals.ARGUMENTS_VARIABLE] = shlex.join(sys.argv[1:])
     try:
-        return run()
+        status = run()
     finally:
-        hand_over_checkout()
+        ownership.hand_over_checkout()
+
+    # The verdict of `make run` suggests commands, which the user's shell may not find yet.
+    if refusals.MAKE_GOAL_VARIABLE in os.environ and status <= EXIT_UNKNOWN and not shutil.which("raftmon"):
+        print("To put raftmon on your PATH: . .venv/bin/activate", file=sys.stderr)
+    return status
 
 
 if __name__ == "__main__":

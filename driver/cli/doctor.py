@@ -38,9 +38,11 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.json:
         print_json([dataclasses.asdict(finding) for finding in findings])
     else:
+        advised = {""}  # one cause may fail several probes
         for finding in findings:
             print(f"{_MARKS[finding.state]:<5} {finding.name:<18} {finding.words}")
-            if finding.advice:
+            if finding.advice not in advised:
+                advised.add(finding.advice)
                 print(f"      {'':<18} -> {finding.advice}")
         print(f"raftmon {'can run here' if fit(findings) else 'cannot run here yet: see the first FAIL above'}")
     return 0 if fit(findings) else EXIT_INTERNAL

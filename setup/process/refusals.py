@@ -16,7 +16,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 MAKE_GOAL_VARIABLE = "RAFTMON_MAKE_GOAL"
-"""The target of make, while the installer tries a sandbox for it."""
+"""The target of make that has started this process."""
+ARGUMENTS_VARIABLE = "RAFTMON_ARGUMENTS"
+"""What the user typed after ``raftmon``. The process that creates the sandbox may have other arguments."""
 SYSCTL_FILE = "/etc/sysctl.d/60-raftmon.conf"
 CONTAINER_OPTIONS = {  # by whether the user in the container is root; docs/install.md explains each of them
     True: "--cap-add SYS_ADMIN --cap-add NET_ADMIN --security-opt apparmor=unconfined",
@@ -113,17 +115,10 @@ def _repeat_command() -> str:
         arguments = os.environ.get("ARGS")
         return f"make {goal} ARGS={shlex.quote(arguments)}" if arguments else f"make {goal}"
 
-    words = sys.orig_argv[1:]
-    if words[:2] == ["-I", "-S"]:  # the sandbox's script, which has a Python and its arguments after "--"
-        words = words[words.index("--") + 2 :]
-    if words[:2] == ["-m", "raftmon"]:
-        words = words[1:]
-    program, *arguments_given = words or [""]
-    if Path(program).name == "raftmon":
-        return " ".join([name_raftmon(for_sudo=True), *map(shlex.quote, arguments_given)])
-    if Path(program).name == "pytest":
-        return shlex.join([sys.executable, "-m", "pytest", *arguments_given])
-    return f"{name_raftmon(for_sudo=True)} run"
+    if Path(sys.argv[0]).name == "pytest":
+        return shlex.join([sys.executable, "-m", "pytest", *sys.argv[1:]])
+    arguments = os.environ.get(ARGUMENTS_VARIABLE, "run")
+    return f"{name_raftmon(for_sudo=True)} {'run' if arguments.startswith('doctor') else arguments}"
 
 
 def _find_restrictions(facts: Facts) -> dict[str, str]:

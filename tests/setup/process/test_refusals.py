@@ -79,13 +79,35 @@ def test_raftmon_is_named_by_its_path_unless_the_shell_would_find_it(tmp_path, m
     script.parent.mkdir(parents=True)
     script.touch(0o755)
     monkeypatch.setattr(sys, "executable", str(script.with_name("python")))
-    monkeypatch.setattr(sys, "orig_argv", [sys.executable, str(script), "test", "-k", "a or b"])
+    monkeypatch.setattr(sys, "argv", [str(script)])
+    monkeypatch.setenv(refusals.ARGUMENTS_VARIABLE, "test -k 'a or b'")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", "/nonexistent")
     assert name_raftmon() == ".venv/bin/raftmon"
     monkeypatch.setenv("PATH", str(script.parent))
     assert name_raftmon() == "raftmon"
     assert list_commands(explain(DENIED, Facts()))[0] == "sudo .venv/bin/raftmon test -k 'a or b'"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_on_path", [False, True])
+def test_after_make_run_a_shell_without_raftmon_is_told_how_to_get_it(is_on_path):
+    path = str(Path(sys.executable).parent) if is_on_path else "/nonexistent"
+    environment = os.environ | {"PATH": path, refusals.MAKE_GOAL_VARIABLE: "run"}
+    command = [sys.executable, "-m", "raftmon", "list", "topologies"]
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=True)
+    assert (". .venv/bin/activate" in done.stderr) != is_on_path
+
+
+@pytest.mark.servers
+@pytest.mark.sandbox
+def test_a_run_that_is_refused_repeats_its_command_for_sudo(tmp_path):
+    command = [sys.executable, "-c", WITHOUT_USER_NAMESPACES, sys.executable, "-m", "raftmon", "run", "--nodes", "5"]
+    environment = os.environ | {"RAFTMON_INTERPRETED": "1"}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert done.returncode == 70
+    assert "sysctl user.max_user_namespaces=15000" in done.stderr
+    assert Facts.read().container or "bin/raftmon run --nodes 5\n" in done.stderr
 
 
 def make_on_refusing_host(checkout, *words):
