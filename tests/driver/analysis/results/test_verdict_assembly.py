@@ -126,7 +126,9 @@ def test_a_node_that_stayed_down_makes_it_invalid(run):
     assert (valid, failed["recovery"]) == (Valid.NO, "invalid")
 
 
-def test_a_leader_that_acknowledged_writes_while_it_was_cut_off_makes_it_invalid(run):
+@pytest.mark.parametrize("declared", [True, None], ids=["by the adapter", "by its Raft messages"])
+def test_a_leader_that_needs_a_majority_and_acknowledged_writes_while_cut_off_makes_it_invalid(run, declared):
+    run.edit("config.json", lambda plan: plan.update(needs_majority=declared))
     run.edit("monitor.json", lambda monitor: monitor["rule_windows"][0]["links"].append("n1->n2"))
     valid, failed = outcome(run.judge())
     assert (valid, failed["majority"]) == (Valid.NO, "invalid")
