@@ -20,12 +20,12 @@ import orjson
 from etcd3.etcdrpc import kv_pb2, rpc_pb2, rpc_pb2_grpc
 from google.protobuf.unknown_fields import UnknownFieldSet
 
-from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.capabilities import Granted
 from raftmon.adapters.etcd.api import CHANNEL_OPTIONS as CHANNEL_OPTIONS  # earlier releases had it in this module
 from raftmon.adapters.etcd.api import open_channel, range_end, watch_requests
 from raftmon.adapters.etcd.http import EtcdLogin, wants_user
-from raftmon.adapters.etcd.outcomes import BROKEN, ETCD
+from raftmon.adapters.etcd.outcomes import BROKEN, ETCD, UNREACHABLE
 from raftmon.adapters.outcomes import judge, raise_outcome
 from raftmon.adapters.tls_identity import TlsIdentity
 
@@ -200,8 +200,11 @@ class EtcdClient:
         # After a timeout, the connection may be in a long retransmission pause. gRPC continues to use a broken
         # connection until its own threads have noticed, and the next operation would be lost too. A new connection
         # works immediately.
-        connection_broke = judge(ETCD, code, message) is BROKEN
+        row = judge(ETCD, code, message)
+        connection_broke = row is BROKEN
         self._is_broken = code == "DEADLINE_EXCEEDED" or connection_broke or wants_user(message)
+        if row is UNREACHABLE or (read and connection_broke):
+            raise NoConnection(f"{code}: {message}") from error
         raise_outcome(ETCD, code, message, read=read, cause=error)
 
     def _ask(self, method: str, request: Any, *, read: bool = False) -> Any:

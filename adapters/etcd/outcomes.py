@@ -10,10 +10,11 @@ from raftmon.adapters.outcomes import Row
 
 # Any other UNAVAILABLE error. It comes from gRPC, not from etcd.
 BROKEN = Row("UNAVAILABLE", "", False, "the connection broke while the answer was awaited")
+# From gRPC: its load-balancing policy had no connection for the call, so nothing was sent.
+UNREACHABLE = Row("UNAVAILABLE", "failed to connect to all addresses", True, "no connection, so nothing was sent")
 
 ETCD = (
-    # From gRPC: its load-balancing policy had no connection for the call, so nothing was sent.
-    Row("UNAVAILABLE", "failed to connect to all addresses", True, "no connection, so nothing was sent"),
+    UNREACHABLE,
     Row("UNAVAILABLE", "etcdserver: request timed out", False, "proposed, no answer from the log in time"),
     Row("UNAVAILABLE", "etcdserver: server stopped", False, "stopped while the proposal was under way"),
     Row("UNAVAILABLE", "etcdserver: leader changed", False, "the proposal may have been passed on before"),

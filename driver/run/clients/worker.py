@@ -275,7 +275,8 @@ class Worker(threading.Thread):
             except Exception as error:
                 # An adapter's usual errors need no source location.
                 is_expected = isinstance(error, Definite | Indefinite)
-                self.connect_error = f"{type(error).__name__}: {error}" if is_expected else with_place(error)
+                kind = Definite if isinstance(error, Definite) else type(error)
+                self.connect_error = f"{kind.__name__}: {error}" if is_expected else with_place(error)
                 self.session.close()
 
                 if not is_refusal(error, time.monotonic() - attempt_s):

@@ -58,6 +58,17 @@ def test_a_request_that_another_node_served_keeps_no_rule(raft: TestRaft, monkey
         raft.kept("the follower has the value")
 
 
+def test_a_read_of_a_dead_node_is_no_refusal(raft: TestRaft) -> None:
+    follower = raft.nodes[1]
+    reader = test_reads.Reader(raft, follower, raft.write(raft.leader))
+    raft.cluster.kill(follower)
+    read = reader.begin()
+    read.succeeded(raft.patience_s)
+
+    with pytest.raises(NotSetUp, match=f"a request may not have reached {follower}"):
+        reader.check(read, "while it was dead")
+
+
 def _fail_from(call_number: int, error: Exception, method):
     calls = []
 
