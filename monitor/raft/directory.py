@@ -29,10 +29,12 @@ class Incarnations:
 
     ``told`` returns such times from outside the recording, as name -> ns. It is called before a violation is reported.
     ``replaced`` has the names that moved to another node according to the messages. The caller removes them.
+    ``restarts`` returns in the same form as ``told`` when nodes ended or started again, or None if nobody logged that.
     """
 
     def __init__(self, told: Callable[[], Mapping[str, Sequence[int]]] = dict) -> None:
         self.told = told
+        self.restarts: Callable[[], Mapping[str, Sequence[int]] | None] = lambda: None
         self.replaced: list[str] = []
         self._began: dict[str, list[int]] = {}
         self._identities: dict[str, set[object]] = {}
@@ -58,6 +60,11 @@ class Incarnations:
         first, last = sorted((one_ns, other_ns))
         times = (*self._began.get(name, ()), *self.told().get(name, ()))
         return not any(first < time_ns <= last for time_ns in times)
+
+    def ran_throughout(self, name: str, since_ns: int, until_ns: int) -> bool:
+        """Whether a node is known to have been one process between two times."""
+        restarts = self.restarts()
+        return restarts is not None and not any(since_ns < time_ns <= until_ns for time_ns in restarts.get(name, ()))
 
 
 _MAX_NODES = 4096

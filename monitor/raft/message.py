@@ -38,6 +38,8 @@ KINDS: tuple[str, ...] = (
 )  # fmt: skip
 """etcd's message types by number; other systems' messages are mapped to these and to ``MsgPropResp``."""
 
+APPEND_END = "append_end"
+"""In ``extra`` of a MsgAppResp whose ``index`` is below the end of its append: that end, which the leader may count."""
 LEADER_KINDS = frozenset({"MsgApp", "MsgHeartbeat", "MsgSnap", "MsgTimeoutNow"})
 """The kinds that only the leader of a term sends."""
 

@@ -72,6 +72,21 @@ def other_data(events: Path, offset_ns: int = 0) -> dict[str, list[int]]:
     return times
 
 
+def read_restarts(events: Path, offset_ns: int | None = 0) -> dict[str, list[int]] | None:
+    """Return from a run's event log when nodes ended or started again, by name. See ``other_data``.
+
+    None if the nodes were not run by raftmon's driver, or if the offset is not known.
+    """
+    if offset_ns is None or not any(author == "driver" for _, author in _read_events(events, _RUN_BEGAN, "author")):
+        return None
+
+    times: dict[str, list[int]] = {}
+    for name in _RESTART_EVENTS:
+        for time_ns, node in _read_events(events, name, "node"):
+            times.setdefault(node, []).append(time_ns + offset_ns)
+    return times
+
+
 def read_interventions(events: Path, offset_ns: int = 0) -> list[Intervention]:
     """Return from a run's event log when the monitor forged messages or delivered them again. See ``other_data``."""
     rows = _read_events(events, UNRECORDED, "how", "kind")
@@ -106,6 +121,8 @@ def notes_beside(capture: Path) -> dict[str, list[int]]:
     return {} if offset_ns is None else other_data(capture.with_name("events.jsonl"), offset_ns)
 
 
+_RUN_BEGAN = "clock-began"
+_RESTART_EVENTS = ("node killed", "node stopped", "node died", "node started")
 _FLUSH_MESSAGES = 2000
 _FLUSH_NS = 50_000_000
 _FREEZE_EVERY = 50
@@ -128,17 +145,20 @@ class MessageRecord:
         codecs: Sequence[Codec] = BUILT_IN,
         other_data: Callable[[], Mapping[str, Sequence[int]]] | None = None,
         interventions: Callable[[], Sequence[Intervention]] = list,
+        restarts: Callable[[], Mapping[str, Sequence[int]] | None] = lambda: None,
         **meta: Any,
     ) -> None:
         """``names`` maps IP addresses to node names. If ``live``, the file can be read at any time. ``ports`` are the
         servers' ports to decode (None: all). ``codecs`` are the protocols. ``other_data`` returns when nodes started
-        with other data, and ``interventions`` when they got messages that are not recorded.
+        with other data, and ``interventions`` when they got messages that are not recorded. ``restarts`` is that of
+        ``Incarnations``.
         """
         self.decoder = Decoder(names, ports=ports, codecs=codecs, forgiving=True)
         self.checks = MessageChecks(
             self.decoder.directory.renamed, self.decoder.directory.incarnations, variants_of(codecs)
         )
         self.decoder.directory.incarnations.told = other_data or dict
+        self.decoder.directory.incarnations.restarts = restarts
         self.checks.conformance.tampering.logged = interventions
         self.store = fastest(MessageStore)(path, meta, live=live)
         self._edits = EditLog()  # what rules did to single messages, from the packets' comments
@@ -346,6 +366,7 @@ class MessageSink:
             codecs=codecs,
             other_data=functools.partial(other_data, path.with_name("events.jsonl")),
             interventions=functools.partial(read_interventions, path.with_name("events.jsonl")),
+            restarts=functools.partial(read_restarts, path.with_name("events.jsonl")),
             clock="monotonic",
             wall_offset_ns=wall_offset_ns,
         )
@@ -416,6 +437,7 @@ def decode_capture(
         codecs=codecs,
         other_data=functools.partial(notes_beside, path),
         interventions=lambda: read_interventions(path.with_name("events.jsonl"), _read_wall_offset_ns(path) or 0),
+        restarts=lambda: read_restarts(path.with_name("events.jsonl"), _read_wall_offset_ns(path)),
         clock="utc",
         wall_offset_ns=0,
         capture=str(path),

@@ -38,7 +38,7 @@ RULES: dict[str, str] = {
 
 UNSEEN: dict[str, str] = {
     "vote_asked": "votes whose request may have been sent before the record began",
-    "vote_own": "candidates whose requests were not sent",
+    "vote_own": "candidates whose requests were not sent; those that may have restarted, and did not win",
     "vote_log": "entries that no message of the voter showed, and those that a later leader may have replaced",
     "leader_majority": "elections whose requests are not in the record; voters that were not asked",
     "commit_majority": "terms whose election is not in the record; a commit that no message announces",
@@ -46,7 +46,10 @@ UNSEEN: dict[str, str] = {
     "previous_entry": "followers whose conflicting entry no message showed",
     "log_kept": "nodes that ask for no vote before a later leader reaches them",
     "learner_passive": "learners that were added before the record began",
-    "term_remembered": "connections that were open before the restart; systems that queue messages until they connect",
+    "term_remembered": (
+        "connections that were open before the restart; systems that queue messages until they connect; "
+        "terms that only a request for votes showed"
+    ),
     "old_term": "answers on another connection than the later term; systems whose answers carry no term of their own",
     "commit_own_term": "entries of a term whose election is not in the record",
     "ack_true": "systems whose answers carry the end of the log or no term",

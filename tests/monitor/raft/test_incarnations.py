@@ -26,6 +26,7 @@ ACCUSING = ["vote_own", "vote_log", "term_remembered", "ack_kept", "one_role"]
 
 
 def broken(messages: list[RaftMessage], incarnations: Incarnations) -> list[str]:
+    incarnations.restarts = dict  # no process has ended
     checker = ConformanceChecker({}, incarnations, variants_of())
     return sorted(found.invariant for one in messages for found in checker.feed(one))
 

@@ -13,13 +13,15 @@ from raftmon.monitor.raft.codecs.by_names.entries import EntryReader, encode_ent
 from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, Fields, Vocabulary
 from raftmon.monitor.raft.codecs.by_names.numbering import Numbering
 from raftmon.monitor.raft.inferences import Inferences
-from raftmon.monitor.raft.message import Entry
+from raftmon.monitor.raft.message import APPEND_END, Entry
 from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
 
 _MAX_CALLS = 20_000
 _MAX_KNOWN_ENTRIES = 10_000
 _MAX_UNANSWERED = 32  # of one link, if nothing identifies the request of a response
 _MAY_BE_GROUP = re.compile(r"group|shard|partition|region|tablet|^ring|^range")
+_MAY_BE_LOG_END = re.compile(r"(last|stored|durable|persisted|synced)+(log|entry)?(index|idx)?")
+_MAY_BE_NEXT_INDEX = re.compile(r"next(log|entry)?(index|idx)?")
 _TRUTHS: dict[object, bool] = {
     True: True,
     False: False,
@@ -80,6 +82,7 @@ class NamedReader:
         self._roles_seen: set[tuple[str, str]] = set()  # (kind of message, meaning of a field)
         self._known_entries: dict[int, tuple[object, Entry]] = {}  # by index, with the content as it was sent
         self._entry_offset: int | None = None  # between the index in an entry and its position in the log
+        self._log_end_fields: set[str] = set()  # fields of responses that have equalled the end of their append
         self._rpcs_seen: set[str] = set()
         self._responds_separately = False  # whether a response came as a call of its own
         self._has_termless_results = False  # whether a call's result without a term was taken as a response
@@ -357,7 +360,7 @@ class NamedReader:
         elif request.end is None and request_rpc != names.APPEND:  # the request covered no entry
             reading.kind = "MsgHeartbeatResp"
         elif accepts:
-            reading.fields["index"] = self._find_acknowledged(fields, waiting, is_paired=is_paired)
+            reading.fields.update(self._find_acknowledged(fields, waiting, is_paired=is_paired))
         elif term == request.term:  # the refusal of an old term says nothing about the log
             reading.fields["index"] = request.previous
         return reading
@@ -403,14 +406,46 @@ class NamedReader:
             self._inferences.doubt(doubts.BY_ROLE[role], reason)
         return bool(truth)
 
-    def _find_acknowledged(self, fields: Fields, waiting: list[_Request], *, is_paired: bool) -> int:
-        """Return the index that a response acknowledges: the end of its request, or its own matchIndex if unpaired."""
-        if not is_paired and "matchIndex" in fields.names:
-            return self._numbering.convert(fields.number("matchIndex"))
+    def _find_acknowledged(self, fields: Fields, waiting: list[_Request], *, is_paired: bool) -> dict[str, Any]:
+        """Return the ``index`` that a response acknowledges, and its ``extra`` if the leader may count more.
+
+        That is the end of its request, or less if it says so: a follower may have stored or taken only a part.
+        """
+        has_match = "matchIndex" in fields.names
+        if not is_paired and has_match:
+            return {"index": self._numbering.convert(fields.number("matchIndex"))}
         if len({request.end for request in waiting}) != 1:
             reason = "a response to AppendEntries has no matchIndex and no id, and fits several requests"
             self._inferences.doubt(doubts.OF_ACKS, reason)
-        return (waiting[0].end or 0) if waiting else 0
+
+        end = (waiting[0].end or 0) if waiting else 0
+        index = min([end, *self._read_log_ends(fields, end)])
+        if index < end and not has_match:
+            # Some followers fill in such a field before they append, and their leaders ignore it.
+            return {"index": index, "extra": {APPEND_END: end}}
+        return {"index": index}
+
+    def _read_log_ends(self, fields: Fields, append_end: int) -> list[int]:
+        """Return the indexes at which the fields of an acceptance say that the follower's log ends.
+
+        A field counts once it has equalled the end of an append. Until then, it may be unused or count differently.
+        """
+        stated = {}
+        if "matchIndex" in fields.names:
+            stated[fields.names["matchIndex"]] = fields.number("matchIndex")
+        else:
+            for name, value in fields.unknown.items():
+                is_number = type(value) is int or (isinstance(value, str) and value.isdecimal())
+                if is_number and _MAY_BE_LOG_END.fullmatch(names.normalise(name)):
+                    stated[name] = int(value)
+                elif is_number and _MAY_BE_NEXT_INDEX.fullmatch(names.normalise(name)):
+                    stated[name] = int(value) - 1
+
+        log_ends = {name: self._numbering.convert(index) for name, index in stated.items()}
+        for name, index in log_ends.items():
+            if index == append_end > 0 or self._vocabulary.is_corrected(name):
+                self._log_end_fields.add(name)
+        return [index for name, index in log_ends.items() if name in self._log_end_fields]
 
     # What is reported.
 

@@ -97,6 +97,35 @@ def test_a_response_that_fits_several_requests_needs_an_index(more, is_doubted):
     assert not inferences.is_doubted("one_vote")
 
 
+def acknowledged(field, stated, **settings):
+    """Return the index and the extra of the responses to three appends of one entry, which have this field."""
+    talk = []
+    for previous, value in enumerate(stated):
+        talk += post("/append", append(previous, 3 if previous else 0), ACCEPTED | {field: value})
+    return [(message.index, message.extra) for message in read(talk, **settings)[0][1::2]]
+
+
+@pytest.mark.parametrize(
+    ("stated", "indexes"),
+    [((1, 1, 2), [1, 1, 2]), ((1, 9, 9), [1, 2, 3]), ((0, 0, 0), [1, 2, 3]), ((0, 1, 2), [1, 2, 3])],
+    ids=["stored later", "beyond the append", "unused", "numbered otherwise"],
+)
+def test_a_response_acknowledges_no_more_than_its_match_index_once_that_is_understood(stated, indexes):
+    assert acknowledged("matchIndex", stated) == [(index, None) for index in indexes]
+
+
+def test_a_field_that_the_user_calls_match_index_counts_at_once():
+    assert acknowledged("upto", (0, 1), fields={"upto": "matchIndex"}) == [(0, None), (1, None)]
+
+
+@pytest.mark.parametrize(
+    ("field", "stated"),
+    [("last_log_index", (1, 1)), ("LastLog", (1, 1)), ("storedIndex", ("1", "1")), ("next", (2, 2))],
+)
+def test_the_end_of_a_log_below_the_append_proves_no_more_and_the_leader_may_count_all(field, stated):
+    assert acknowledged(field, stated) == [(1, None), (1, {"append_end": 2})]
+
+
 def test_rules_see_the_index_of_a_response_on_another_connection():
     codec = load_named_codec()
     reader = UnitReader(codec)
