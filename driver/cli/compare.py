@@ -26,7 +26,7 @@ from rich.table import Table
 from raftmon.adapters.registry import system_kind
 from raftmon.driver.analysis.results.statistics import Observation
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say, show
+from raftmon.driver.cli.console import machine, print_json, say, show
 from raftmon.driver.cli.run_options import check_matrix
 from raftmon.driver.scenarios.experiments.campaign import (
     CampaignConfig,
@@ -184,7 +184,7 @@ def _print_experiments() -> None:
         table.add_column(name, overflow="fold", no_wrap=name == "scenario")
     for published in EXPERIMENTS:
         table.add_row(published.name, str(published.nodes), published.title, published.source)
-    NeutralConsole(highlight=False).print(table)
+    show(table)
 
 
 def _compare_systems(arguments: argparse.Namespace) -> int:

@@ -15,11 +15,15 @@ from pathlib import Path
 from typing import Any
 
 import orjson
+from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
+from rich.table import Table
 
 from raftmon.driver.cli.output import keep_lines_whole, neutral
-from raftmon.driver.wrapping import print_wrapped
+from raftmon.driver.wrapping import print_wrapped, terminal_columns
+
+_COLUMN_GAP = 2
 
 
 class NeutralConsole(Console):
@@ -36,9 +40,51 @@ class NeutralConsole(Console):
             yield segment if segment.control else segment._replace(text=neutral(segment.text))
 
 
-def show(what: RenderableType, width: int) -> None:
-    """Print a table on standard output. Lines have at most ``width`` characters if that is not a terminal."""
-    NeutralConsole(highlight=False, width=None if sys.stdout.isatty() else width).print(what)
+def show(table: Table, width: int | None = None) -> None:
+    """Print a table without borders. Lines have at most ``width`` characters if standard output is not a terminal.
+
+    On a terminal no word is cut or split. If the columns do not fit even so, each row becomes a paragraph.
+    """
+    columns = terminal_columns()
+    if columns is None:
+        NeutralConsole(highlight=False, width=width).print(table)
+    elif widths := _fit_columns(table, columns):
+        for column, column_width in zip(table.columns, widths, strict=True):
+            column.width = column_width
+        NeutralConsole(highlight=False, width=columns).print(table)
+    else:
+        _print_paragraphs(table)
+
+
+def _fit_columns(table: Table, columns: int) -> list[int] | None:
+    """Return a width for each column that holds its longest word, or None if the terminal is too narrow for that."""
+    texts = [neutral("\n".join(map(str, (column.header, *column.cells)))) for column in table.columns]
+    widths = [max(map(cell_len, text.split()), default=1) for text in texts]
+    wanted = [max(map(cell_len, text.split("\n"))) for text in texts]
+    spare = columns - sum(widths) - _COLUMN_GAP * (len(widths) - 1)
+    if spare < 0:
+        return None
+
+    # The narrowest column grows first, so that numbers keep their units and only sentences wrap.
+    for _ in range(spare):
+        if narrow := [index for index, width in enumerate(widths) if width < wanted[index]]:
+            widths[min(narrow, key=lambda index: widths[index])] += 1
+    return widths
+
+
+def _print_paragraphs(table: Table) -> None:
+    """Print each row's first cell, and below it the other cells with their headings."""
+    if table.title:
+        print(table.title)
+    headings = [str(column.header) for column in table.columns[1:]]
+    width = max(map(len, headings), default=0)
+    for first, *cells in zip(*(column.cells for column in table.columns), strict=True):
+        print(first)
+        for heading, cell in zip(headings, cells, strict=True):
+            label = f"  {heading:<{width}}  " if width else "  "
+            for line in str(cell).splitlines():
+                print_wrapped(label + line, indent=len(label))
+                label = " " * len(label)
 
 
 def print_json(value: Any) -> None:

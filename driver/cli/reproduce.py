@@ -19,8 +19,9 @@ from pathlib import Path
 
 import psutil
 
+from raftmon.adapters.registry import system_kinds
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say
+from raftmon.driver.cli.console import NeutralConsole, machine, print_json, say, show
 from raftmon.driver.cli.disk_full import until_full
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.scenarios.loader import AFFECTED, CONTROL, AttemptOutcome, LoadedScenario, load_scenario, scenarios
@@ -36,6 +37,7 @@ from raftmon.driver.scenarios.tables import describe_scenarios, page, results, t
 from raftmon.driver.search.api.report import check_scenario_report, report_scenario
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.setup.errors import EXIT_INVALID, InputError
+from raftmon.setup.plugins.registry import unknown
 
 _PIPED_WIDTH = 1000  # one line per scenario, for grep
 _AT_ONCE = 4
@@ -71,6 +73,7 @@ def parser(options: CommandParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Run the selected scenarios, print their results, and return the worst exit status."""
+    _check_system(arguments.system)
     if arguments.list:
         _print_scenarios(arguments.system)
         return 0
@@ -112,6 +115,18 @@ def main(arguments: argparse.Namespace) -> int:
     return EXIT_INVALID if EXIT_INVALID in statuses else max(statuses, default=0)
 
 
+def _check_system(system: str | None) -> None:
+    """Raise InputError for an unknown ``--system``, and say so if a known one has no scenario."""
+    if system is None:
+        return
+    covered = sorted({loaded.scenario.system for loaded in scenarios().values()})
+    if system in covered:
+        return
+    if system not in system_kinds():
+        raise unknown("system", system, covered)
+    say(f"raftmon reproduce: {system} has no scenarios; these have: {', '.join(covered)}")
+
+
 def _print_scenarios(system: str | None) -> None:
     """List the scenarios of one system or of all: as paragraphs on a terminal, else with one line each."""
     chosen = [loaded for loaded in scenarios().values() if system in (None, loaded.scenario.system)]
@@ -143,9 +158,8 @@ def _print_outcomes(outcomes: Reproductions, *, as_json: bool) -> None:
         print_json(rows[0] if len(rows) == 1 else rows)
         return
 
-    console = NeutralConsole(highlight=False)
-    console.print(results(outcomes))
-    console.print(time_taken(outcomes))
+    show(results(outcomes))
+    print(time_taken(outcomes))
     if len(outcomes) == 1:
         _, result = outcomes[0]
         run_with_bug = result.affected.folders.get(AttemptOutcome.SHOWN)

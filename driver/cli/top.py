@@ -23,6 +23,7 @@ from rich.text import Text
 
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole
+from raftmon.driver.escaping import neutral
 from raftmon.driver.storage.run_folder import RunFolder, find_run, live_socket
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.raft.database.query import cluster_now
@@ -97,7 +98,7 @@ def _make_table(columns: Iterable[str], rows: Iterable[Iterable[str | Text]]) ->
     for name in columns:
         table.add_column(name, justify="left" if name in ("node", "group", "role", "link", "rule", "kind") else "right")
     for row in rows:
-        table.add_row(*row)
+        table.add_row(*(neutral(cell) if isinstance(cell, str) else cell for cell in row))  # escapes take room
     return table
 
 

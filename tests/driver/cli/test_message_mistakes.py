@@ -129,3 +129,10 @@ def test_a_complete_capture_gets_no_warning_and_an_unknown_protocol_does(tmp_pat
     assert (out.count(" Msg"), "warning" in err) == (20, False)
     assert main(["messages", capture]) == 0
     assert "a protocol that no codec recognized" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("option", ["--list", "--all"])
+def test_reproduce_refuses_an_unknown_system(option, tmp_path, capsys):
+    assert main(["reproduce", option, "--system", "ETCD", "--store", str(tmp_path)]) == 64
+    assert "unknown system 'ETCD'" in capsys.readouterr().err

@@ -10,6 +10,7 @@ import pytest
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS
+from tests.command_line import command_line
 from tests.driver.analysis.messages.recordings import record
 from tests.monitor.raft.wire import message, put
 from tests.promises.kept import unpacked
@@ -52,6 +53,7 @@ OTHERS = [
     "check memory-lies",
     "check etcd-kill",
     "reproduce --list --system etcd",
+    "compare --list",
     *(f"{command} --help" for command in COMMANDS),
 ]
 
@@ -216,3 +218,49 @@ def test_a_progress_line_is_neutral_fits_and_leaves_no_trace():
         assert terminal.is_restored
     assert b"\\u001b]0;stolen" in terminal.received
     assert (terminal.lines, terminal.overflows, terminal.title) == (["a result"], [], "")
+
+
+_SHOW_TABLE = """
+from rich.table import Table
+from raftmon.driver.cli.console import show
+run = "store/etcd-register/20261229T010047Z"
+table = Table("fault", "outage", "why", box=None, pad_edge=False)
+table.add_row("intermittent-partial", "1,234 ms", "it was longer than on the base\\n" + run)
+show(table)
+"""
+
+
+@pytest.mark.parametrize(
+    ("columns", "rows"),
+    [
+        (
+            70,
+            [
+                "fault                 outage    why",
+                "intermittent-partial  1,234 ms  it was longer than on the base",
+                "                                store/etcd-register/20261229T010047Z",
+            ],
+        ),
+        (
+            50,
+            [
+                "intermittent-partial",
+                "  outage  1,234 ms",
+                "  why     it was longer than on the base",
+                "          store/etcd-register/20261229T010047Z",
+            ],
+        ),
+    ],
+)
+def test_a_table_becomes_paragraphs_rather_than_cut_a_word(columns, rows):
+    with Terminal([sys.executable, "-c", _SHOW_TABLE], columns=columns) as terminal:
+        assert terminal.wait() == 0
+    assert terminal.lines == rows
+
+
+def test_clean_shows_its_question_before_it_waits(folder):
+    with Terminal(command_line("clean"), cwd=folder) as terminal:
+        terminal.wait_for("remove 2 runs?")
+        terminal.send("n\n")
+        assert terminal.wait() == 0
+    assert terminal.lines[-1].startswith("nothing was removed")

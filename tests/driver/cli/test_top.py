@@ -74,3 +74,17 @@ def test_brackets_in_names_are_text() -> None:
     text = drawn("store[/b]/1", {**STATS, "rules": rules})
     for name in ("[red]r[/red]", "[/x]", "store[/b]/1"):
         assert name in text
+
+
+def test_escape_sequences_in_names_are_text() -> None:
+    text = drawn("run\x1b[2J", {**STATS, "rules": {"rule\x1b[2J": {"packets": 1, "hits": 1}}})
+    assert "\x1b" not in text
+    assert text.count("\\u001b[2J") == 2
+
+
+def test_a_low_terminal_shows_fewer_links_and_still_the_messages(tmp_path: Path) -> None:
+    stats = {**STATS, "links": {f"n1->n{number}": number for number in range(2, 20)}}
+    arguments = ("a run", stats, BEFORE, 1.0, record(tmp_path / "m.sqlite"), 5_000_000_000)
+    assert len(drawn(*arguments).splitlines()) > 16
+    assert len(drawn(*arguments, 16).splitlines()) == 16
+    assert "MsgVote" in drawn(*arguments, 16)
