@@ -158,7 +158,7 @@ def _list_events(events: Iterable[dict[str, Any]], *, verbose: bool) -> Iterator
             yield event["time_ns"], "fault", f"a quorum {answers} after {event.get('fault')}"
         elif "fault" in event:
             label = str(event["fault"])
-            text = str(event.get("sentence") or "").removeprefix(f"{label} healed")
+            text = "" if name == "fault healed" else event.get("sentence")  # that would only repeat the name
             receipt = f", {event['receipt']}: {event['shown_by']}" if "receipt" in event and "shown_by" in event else ""
             detail = f", {text}" if text else ""
             yield event["time_ns"], "fault", f"{name}: {label}{detail}{receipt}"

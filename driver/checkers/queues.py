@@ -347,7 +347,18 @@ def pairs_of(operations: Iterable[Operation]) -> list[Pair]:
     return pairs
 
 
-def check_as_bag(name: str, history: History) -> Result:
+class Verbs(NamedTuple):
+    """How findings speak of a kind of container: the past participles of putting and taking, and the name of a take."""
+
+    was_put: str = "enqueued"
+    was_taken: str = "dequeued"
+    take: str = "a dequeue"
+
+
+QUEUE_VERBS = Verbs()
+
+
+def check_as_bag(name: str, history: History, verbs: Verbs = QUEUE_VERBS) -> Result:
     """Return the verdict regardless of order: each value comes once, after its enqueue, and not from an empty queue."""
     findings = Findings()
     enqueued = dequeued = 0
@@ -360,13 +371,13 @@ def check_as_bag(name: str, history: History) -> Result:
         enqueued += sum(operation.ok for attempts in puts.values() for operation in attempts)
         dequeued += sum(map(len, takes.values()))
         for value, taken in takes.items():
-            _match_dequeues(taken, puts.get(value, []), findings)
+            _match_dequeues(taken, puts.get(value, []), findings, verbs)
 
         empties = empty_dequeues(operations)
         if empties and needs_search(operations):
             doubtful = "a dequeue found the queue empty, and values were enqueued twice or dequeues never ended"
         elif empties:
-            _check_empty_responses(empties, pairs_of(operations), findings)
+            _check_empty_responses(empties, pairs_of(operations), findings, verbs)
         unaccounted += [operation.value for operation in _remaining_values(puts, takes)]
 
     return findings.result(
@@ -378,19 +389,21 @@ def check_as_bag(name: str, history: History) -> Result:
     )
 
 
-def _match_dequeues(dequeues: list[Operation], enqueues: list[Operation], findings: Findings) -> bool:
+def _match_dequeues(
+    dequeues: list[Operation], enqueues: list[Operation], findings: Findings, verbs: Verbs = QUEUE_VERBS
+) -> bool:
     """Whether each dequeue of a value has its own enqueue, called before the dequeue returned. Else add a finding."""
     value = repr(dequeues[0].value)
     ends = sorted(dequeues, key=lambda operation: operation.end_ns)
     begins = sorted(enqueues, key=lambda operation: operation.call_ns)
     early = next(((take, put) for take, put in zip(ends, begins, strict=False) if take.end_ns < put.call_ns), None)
     if not enqueues:
-        findings.add("unexpected", f"{value} was dequeued, which no client enqueued", dequeues)
+        findings.add("unexpected", f"{value} was {verbs.was_taken}, which no client {verbs.was_put}", dequeues)
     elif early:
-        findings.add("too-early", f"{value} was dequeued before it was enqueued", early)
+        findings.add("too-early", f"{value} was {verbs.was_taken} before it was {verbs.was_put}", early)
     elif len(dequeues) > len(enqueues):
-        often = f"more often than it was enqueued ({len(dequeues):,} of {len(enqueues):,})"
-        findings.add("duplicate", f"{value} was dequeued, {often}", [*enqueues, *dequeues])
+        often = f"more often than it was {verbs.was_put} ({len(dequeues):,} of {len(enqueues):,})"
+        findings.add("duplicate", f"{value} was {verbs.was_taken}, {often}", [*enqueues, *dequeues])
     else:
         return True
     return False
@@ -422,7 +435,7 @@ class IntervalSet:
         self._ends[first:last] = [end]
 
 
-def _check_empty_responses(empties: list[Operation], pairs: Iterable[Pair], findings: Findings) -> None:
+def _check_empty_responses(empties: list[Operation], pairs: Iterable[Pair], findings: Findings, verbs: Verbs) -> None:
     """Check that each empty response had a moment without a value certainly inside. Values must be unique."""
     # A value is certainly inside from the return of its enqueue to the call of its dequeue.
     inside = [(put.end_ns, NEVER if take is None else take.call_ns, put) for put, take in pairs]
@@ -435,5 +448,5 @@ def _check_empty_responses(empties: list[Operation], pairs: Iterable[Pair], find
         first_free_ns = blocked.after(dequeue.call_ns)
         if first_free_ns > dequeue.end_ns:
             witness = next(put for begin, end, put in inside if begin < dequeue.call_ns < end)
-            sentence = f"a dequeue found it empty though {witness.value!r} or what followed was certainly inside"
+            sentence = f"{verbs.take} found it empty though {witness.value!r} or what followed was certainly inside"
             findings.add("empty", sentence, [witness, dequeue])

@@ -42,6 +42,7 @@ from raftmon.driver.checkers.linearizability.models import FifoQueue, PriorityQu
 from raftmon.driver.checkers.queues import (
     IntervalSet,
     Pair,
+    Verbs,
     check_as_bag,
     empty_dequeues,
     find_overtaken,
@@ -326,16 +327,13 @@ class UniqueValues(SearchWrapper):
         order.
         """
         bag = check_as_bag(
-            self.name, History(operation for _, assignment in decidable for operation in assignment.best_case)
+            self.name,
+            History(operation for _, assignment in decidable for operation in assignment.best_case),
+            order.verbs,
         )
         if bag.valid is Valid.NO and bag.counterexample is not None:
-            sentence = bag.counterexample.sentence
-            # The sentence speaks of a queue. Use this container's words, such as push and pop.
-            for name, own in (("enqueue", order.put), ("dequeue", order.take)):
-                given = f"given to {'an' if own[0] in 'aeiou' else 'a'} {own}"
-                sentence = sentence.replace(f"{name}d", given).replace(name, own)
             involved = tuple(originals(bag.counterexample.operations, history.operations))
-            return bag.details, replace(bag.counterexample, operations=involved, sentence=sentence)
+            return bag.details, replace(bag.counterexample, operations=involved)
 
         for operations, assignment in decidable:
             proof = assignment.shortage_proof or order.find_conflict(assignment.best_case, ())
@@ -385,6 +383,7 @@ class _Order(NamedTuple):
 
     put: str
     take: str
+    verbs: Verbs
     find_conflict: Callable[[Sequence[Operation], Sequence[int]], list[Operation]]
     gone_by: GoneBy | None = None
     sparing: bool = False
@@ -409,13 +408,20 @@ class _Order(NamedTuple):
 
 
 _ORDERS: dict[type, _Order] = {
-    FifoQueue: _Order("enqueue", "dequeue", _find_fifo_violation),
+    FifoQueue: _Order("enqueue", "dequeue", Verbs(), _find_fifo_violation),
     Stack: _Order(
         "push",
         "pop",
+        Verbs("pushed", "popped", "a pop"),
         lambda operations, spare: _operations_of(find_stack_conflict(lifetimes(pairs_of(operations)), spare)),
         gone_by,
         sparing=True,
     ),
-    PriorityQueue: _Order("insert", "extract-max", _find_priority_violation, partial(gone_by, ranked=True)),
+    PriorityQueue: _Order(
+        "insert",
+        "extract-max",
+        Verbs("inserted", "extracted", "an extract-max"),
+        _find_priority_violation,
+        partial(gone_by, ranked=True),
+    ),
 }

@@ -78,8 +78,7 @@ def _upgrade_checker(name: str, row: CheckerRow) -> None:
         return
 
     row.setdefault("advice", [kind for kind, pattern in _ADVICE_BY_WORDING.items() if re.search(pattern, sentence)])
-    parts = _SENTENCE.fullmatch(sentence.removeprefix(f"{verdict}: "))
-    assert parts is not None  # each part is optional
+    parts = _split_sentence(sentence, verdict)
     row["text"] = _LEADING_COUNT.sub(lambda count: f"{int(count[0]):,}", parts["text"])
     row["remedy"] = parts["remedy"] or ""
     row["extent"] = parts["extent"] or ""
@@ -88,6 +87,12 @@ def _upgrade_checker(name: str, row: CheckerRow) -> None:
         details.setdefault("caveats", [passed[1]])
     if name in ("watch", "kubernetes") and isinstance(details.get("examples"), list):
         details["examples"] = [_upgrade_watch_finding(example) for example in details["examples"]]
+
+
+def _split_sentence(sentence: str, verdict: str) -> re.Match[str]:
+    parts = _SENTENCE.fullmatch(sentence.removeprefix(f"{verdict}: "))
+    assert parts is not None  # each part is optional
+    return parts
 
 
 def _upgrade_watch_finding(example: Any) -> Any:
@@ -104,7 +109,7 @@ def _upgrade_explanation(explanation: ExplanationRow, checkers: Mapping[str, Che
     finder = next((row for row in checkers.values() if row["sentence"] == anomaly), None)
 
     explanation.setdefault("checker", finder["checker"] if finder else "")
-    explanation.setdefault("finding", finder["text"] if finder else anomaly.removeprefix("invalid: "))
+    explanation.setdefault("finding", _split_sentence(anomaly, "invalid")["text"])
     explanation.setdefault("rule_only", blame.startswith("a server broke a rule of Raft"))
     explanation.setdefault("messages", [line for line in wire if line.startswith("Msg")])
     explanation.setdefault("known", "")

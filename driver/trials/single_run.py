@@ -14,6 +14,7 @@ from typing import Any, Protocol
 
 import orjson
 
+from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
 from raftmon.setup.process.python_child import end_with_parent, how_it_ended, module_command
 
@@ -161,16 +162,12 @@ def row_of(results: Mapping[str, Any]) -> RunRow:
 
 
 def _worst_sentence(results: Mapping[str, Any]) -> str:
-    """Return the first of a run's sentences whose checker has the worst verdict."""
-    sentences: list[str] = results.get("sentences") or [results.get("error") or ""]
-    verdict_of_sentence = {
-        result.get("sentence"): result.get("valid")
-        for checker, result in (results.get("checkers") or {}).items()
-        if checker != "availability"  # it only measures, and has no part in the run's verdict
-    }
-
+    """Return the sentence of the first checker with the worst verdict, or else the run's first sentence."""
+    # Availability only measures, and has no part in the run's verdict.
+    checkers = [row for name, row in upgrade_results(results).get("checkers", {}).items() if name != "availability"]
     for verdict in ("invalid", "unknown"):
-        for sentence in sentences:
-            if verdict_of_sentence.get(sentence) == verdict:
-                return sentence
+        for row in checkers:
+            if row["valid"] == verdict:
+                return row["sentence"]
+    sentences: list[str] = results.get("sentences") or [results.get("error") or ""]
     return sentences[0]

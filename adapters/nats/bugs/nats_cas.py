@@ -1,5 +1,6 @@
 """nats-server issue 4320: several writers win one compare-and-set by revision."""
 
+from raftmon.checkers import Valid
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
@@ -23,5 +24,8 @@ SCENARIO = Scenario(
 def play(stage: Stage) -> str | None:
     """Ten clients read, write and compare-and-set two keys for a few seconds."""
     stage.clients.work(5.0, "register", clients=10, keys=2)
-    anomaly = stage.anomaly("register")
-    return anomaly if anomaly and "both replaced" in anomaly else None  # NATS also allows reads that are stale
+    for result in stage.judge("register"):
+        # NATS also allows reads that are stale.
+        if result.valid is Valid.NO and result.counterexample and result.counterexample.anomaly == "double-cas":
+            return result.sentence
+    return None

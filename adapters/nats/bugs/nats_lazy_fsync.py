@@ -27,7 +27,7 @@ def play(stage: Stage) -> str | None:
     """Clients add to a set; the power of all nodes is cut; the set is read again."""
     with stage.clients.working("set", at_least=200):
         with stage.cluster.fault("power-cut", node="all") as effect:
-            if "lost nothing" in effect.sentence and effect.sentence.count("lost nothing") == len(stage.nodes):
+            if not effect.lost_data:
                 raise CouldNotSetUp("every node had synced all it had written")
         stage.cluster.wait_healthy()
     anomaly = stage.anomaly("set")

@@ -82,6 +82,7 @@ def build_application_story(folder: Path, began_ns: int, notes: list[str]) -> di
             "start": to_seconds(lease.start_ns),
             "stop": to_seconds(lease.stop_ns),
             "text": lease.text,
+            "short": lease.name,
         }
         for lane, lease in _assign_lanes(leases[:_DRAWN_BARS])
     ]

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
 from raftmon.driver.analysis.messages.arrivals import Fate
 from raftmon.driver.analysis.messages.snapshots import format_snapshot
+from raftmon.monitor.raft.entry_detail import parse_detail
 
 _SHOWN_OPERATIONS = 3
 _SHOWN_VALUE = 32
-_BRANCHES = re.compile(r"(?:(?:then|else)(?:, |$))+")
 
 
 def shorten(text: str, limit: int) -> str:
@@ -25,19 +24,14 @@ def format_operation(operation: dict[str, Any]) -> str:
     if operation["op"] == "conf_change":
         return f"conf_change {detail} {operation['member'] or ''}".strip()
 
-    words = []
-    # In a transaction, the detail begins with the branches that lead to the operation, such as "then, else".
-    if branches := _BRANCHES.match(detail):
-        words += branches[0].replace(",", "").split()
-        detail = detail[branches.end() :]
-
-    words.append(operation["op"])
+    parts = parse_detail(detail)
+    words = [*parts.branches, operation["op"]]
     if operation["key"]:
         words.append(operation["key"])
     if operation["value"]:
         words.append(f"= {shorten(operation['value'], _SHOWN_VALUE)}")
-    if detail:
-        words.append(f"({detail})" if operation["key"] else detail)
+    if parts.rest:
+        words.append(f"({parts.rest})" if operation["key"] else parts.rest)
     return " ".join(words)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterator
@@ -10,8 +9,8 @@ from typing import NamedTuple
 
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
 from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.entry_detail import parse_detail
 
-_LEASE = re.compile(r"\blease ([0-9a-f]+)$")
 _SHOWN_KEYS = 3
 _MEMBER_CHANGES = {
     "add_node": "make {} a voter",
@@ -35,6 +34,7 @@ class LeaseSpan(NamedTuple):
     start_ns: int
     stop_ns: int | None
     text: str
+    name: str = ""
 
 
 def select_new_entries(connection: sqlite3.Connection, operation: str) -> list[sqlite3.Row]:
@@ -77,12 +77,12 @@ def _find_ended_leases(connection: sqlite3.Connection) -> Iterator[Milestone]:
     keys: dict[str, set[str]] = defaultdict(set)
     query = "SELECT DISTINCT operation, key, detail FROM entries WHERE log_index > 0 AND detail LIKE '%lease %'"
     for operation, key, detail in connection.execute(query):
-        match = _LEASE.search(detail)
-        if match is None:
+        parsed = parse_detail(detail)
+        lease = parsed.lease  # such as "lease 7b", which is also the detail of its revocation
+        if not lease:
             continue
-        lease = match.group()  # such as "lease 7b", which is also the detail of its revocation
         if operation == "lease_grant":
-            time_to_live[lease] = detail.partition(",")[0]
+            time_to_live[lease] = parsed.ttl
         elif key:
             keys[lease].add(key)
 
@@ -109,15 +109,15 @@ def find_leases(connection: sqlite3.Connection) -> list[LeaseSpan]:
     time_to_live: dict[str, str] = {}
     leases: dict[str, LeaseSpan] = {}
     for time_ns, operation, key, detail in connection.execute(query):
-        match = _LEASE.search(detail)
-        if match is None:
+        parsed = parse_detail(detail)
+        lease = parsed.lease  # such as "lease 7b", which is also the detail of its revocation
+        if not lease:
             continue
-        lease = match.group()  # such as "lease 7b", which is also the detail of its revocation
         if operation == "lease_grant":
-            time_to_live[lease] = detail.partition(",")[0]
+            time_to_live[lease] = parsed.ttl
         elif key and lease not in leases:
             parts = (lease, time_to_live.get(lease), f"for {key}")
-            leases[lease] = LeaseSpan(time_ns, revoked_ns.get(lease), text=", ".join(filter(None, parts)))
+            leases[lease] = LeaseSpan(time_ns, revoked_ns.get(lease), text=", ".join(filter(None, parts)), name=lease)
     return list(leases.values())
 
 

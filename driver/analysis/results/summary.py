@@ -28,6 +28,8 @@ _MAX_LINES = 5
 _COUNTS = ("ok", "fail", "info")
 _QUANTILES = ("p50", "p99", "max")
 _LONG_MS = 1000.0
+_MOSTLY = 0.9
+"""An outage is attributed to a fault as a whole if this share of it lies in the fault."""
 _BACKLOG_MS = 100.0
 """If the latency from the scheduled start exceeds that from the call by this much, both are shown."""
 
@@ -149,8 +151,9 @@ def outage_lines(results: Results) -> list[Text]:
         during = ""
         for fault, overlap_ms in (outage.get("during") or {}).items():
             part = milliseconds(overlap_ms)
-            during += f", during {fault}" if part == length else f", {part} of it during {fault}"
-        lines.append(Text(f"{outage['start_s']:5.1f}s  no operation of any client succeeded for {length}{during}"))
+            is_inside = overlap_ms >= _MOSTLY * outage["ms"]
+            during += f", during {fault}" if is_inside else f", {part} of it during {fault}"
+        lines.append(Text(f"{outage['start_s']:5.1f}s  no operation succeeded for {length}{during}"))
     if rest := len(results.outages) - len(shown):
         lines.append(Text(f"and {rest:,} more, none longer than {milliseconds(min(outage['ms'] for outage in shown))}"))
     return lines

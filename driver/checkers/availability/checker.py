@@ -490,7 +490,7 @@ class Availability:
 
         sentence = verdict.sentence
         if verdict.how:
-            separator = " " if sentence.endswith(".") else ": "
+            separator = ": " if verdict.label in (Label.CP, Label.UNKNOWN) else " "  # these two end without a period
             sentence += separator + verdict.how
         if self.disturbed:
             sentence += f" {DISTURBED}"

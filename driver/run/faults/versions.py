@@ -142,6 +142,8 @@ class Upgrade(OnNodes):
 class RollingUpgrade(Upgrade):
     """Upgrades all nodes, one after the other. The node that is the leader at the start comes last."""
 
+    _verb = "upgrades"
+
     def __init__(self, name: str, to: str) -> None:
         super().__init__(name, "all", to)
         self._remaining: list[str] = []
@@ -152,7 +154,7 @@ class RollingUpgrade(Upgrade):
         self._remaining = sorted(target.topology.node_names(), key=lambda node: node == leader)  # the leader last
         order = tuple(self._remaining)
         self._background.begin(partial(self._upgrade_remaining, target))
-        return Effect(f"upgrades {', then '.join(order)} to {self._to}", order)
+        return Effect(f"{self._verb} {', then '.join(order)} to {self._to}", order)
 
     def prepare(self, target: Target) -> None:
         """Prepare the cluster before the first upgrade, on the fault's own thread. Raises RaftmonError."""
@@ -255,6 +257,7 @@ class RollingDowngrade(RollingUpgrade):
     """Enables the downgrade, waits until the nodes' data are ready, and starts older servers, the leader last."""
 
     needs = (Downgrade,)
+    _verb = "downgrades"
 
     def __init__(self, name: str, to: str) -> None:
         super().__init__(name, to)
@@ -265,7 +268,7 @@ class RollingDowngrade(RollingUpgrade):
         self._version = _minor_version_of(self._to)
         response = _enable_downgrade(target, self._version)
         effect = super().start(target, random)
-        return Effect(f"{response}, then {effect.sentence.replace('upgrades', 'downgrades', 1)}", effect.nodes)
+        return Effect(f"{response}, then {effect.sentence}", effect.nodes)
 
     def prepare(self, target: Target) -> None:
         """Wait until the data of all nodes are ready. Raises RaftmonError if that takes longer than ``READY_S``."""

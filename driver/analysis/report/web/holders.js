@@ -23,7 +23,7 @@ function holderRows(page) {
       pen.globalAlpha = 1;
       pen.fillRect(x, top + 1, 1, LANE - 2);
       for (const time of bar.marks || []) pen.fillRect(toX(time, width) - 1, top + LANE - 7, 2, 6);
-      labelled.push({ x, to: Math.max(to, x + 2), texts: [bar.text, bar.text.split(",")[0]] });
+      labelled.push({ x, to: Math.max(to, x + 2), texts: [bar.text, bar.short || bar.text] });
     }
     pen.fillStyle = ink.ink;
     for (const label of Axis.labels(labelled, width, (text) => pen.measureText(text).width))
