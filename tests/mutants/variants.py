@@ -1,0 +1,186 @@
+"""Variants of examples/my-raft: legal ones that no test may accuse, and faulty twins that differ in one step.
+
+``python -m tests.mutants.variants FOLDER`` writes them all. The example's own bug is corrected in each.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.mutants.edits import Edit, apply_edits
+
+_EXAMPLE = Path(__file__).parents[2] / "examples" / "my-raft"
+
+
+@dataclass(frozen=True)
+class ServerVariant:
+    """Edits of the example's server and of its TOML file, and the directed tests that meet what they change."""
+
+    description: str
+    tests: Sequence[str]
+    server_edits: Sequence[Edit] = ()
+    file_edits: Sequence[Edit] = ()
+
+
+_CORRECTION = Edit(
+    'request["lastLogIndex"] >= self.last_index',
+    '(request["lastLogTerm"], request["lastLogIndex"]) >= (self.log[-1]["term"], self.last_index)',
+)
+_TIMEOUTS = "election_timeout_ms = [500, 1000]\n"
+_ONLY_LEADER_ANSWERS = Edit(_TIMEOUTS, "@only_leader_answers = true\n")
+_REFUSAL = 'return 503, {"error": "not leader", "leader": self.leader}'
+_ACK = '"success": True}'
+
+_OWN_VOTE_NOT_STORED = Edit("self.voted_for = self.address\n        self.persist()", "self.voted_for = self.address")
+_OWN_TERM_NOT_STORED = Edit("self.observe_term(self.term + 1)", "self.term += 1\n        self.leader = None")
+# The lock is held meanwhile, so the node neither responds nor counts a vote before it has stored its own.
+_STORES_AFTER_ASKING = Edit(
+    "self.votes = set()\n        self.count_vote", "time.sleep(0.1)\n        self.persist()\n        @"
+)
+
+_COUNTS_STORED_ENTRIES = (
+    Edit("        self.recover()\n", "@        self.stored = self.last_index\n"),
+    Edit("changed_index or len(self.log)", "min(@, self.stored + 1)"),
+    Edit("os.fsync(self.journal.fileno())", "@\n        self.stored = self.last_index"),
+    Edit(
+        'if self.role == "leader":\n                    self.reset_timer()',
+        "if self.stored < self.last_index:\n"
+        "                    self.persist()\n"
+        "                    self.commit_replicated()\n"
+        "                @",
+    ),
+    Edit("def commit_replicated(self):", '@\n        if self.role != "leader":\n            return'),
+)
+_FOLLOWER_STORES_LATER = (
+    *_COUNTS_STORED_ENTRIES,
+    Edit("self.log[index:] = entries[offset:]", "replaces = index <= self.last_index\n                @"),
+    Edit("self.persist(index)", "if replaces:\n                    @"),
+)
+_LEADER_STORES_LATER = (*_COUNTS_STORED_ENTRIES, Edit("        self.persist(self.last_index)\n", ""))
+_STORED = "min(self.stored, previous + len(entries))"
+
+
+def _report(field: str, value: str) -> Edit:
+    return Edit(_ACK, f'"success": True, "{field}": {value}}}')
+
+
+def _count(index: str) -> Edit:
+    return Edit(
+        "self.match_index[peer] = next_index - 1", f"self.match_index[peer] = max(self.match_index[peer], {index})"
+    )
+
+
+_OF_CLIENTS = ("leader_alone_commits_nothing", "forwarded_write_appended_once")
+_OF_ACKS = ("acknowledged_entry_is_durable", "ack_covers_only_its_entries")
+
+LEGAL = {
+    "follower_refuses": ServerVariant(
+        "a follower answers clients with 'not leader'",
+        ("forwarded_write_appended_once", "read_waits_for_apply", "new_leader_reads_after_commit"),
+    ),
+    "follower_fails": ServerVariant(
+        "a follower answers clients with an error like any other (hraftd)",
+        _OF_CLIENTS,
+        [Edit(_REFUSAL, "return 500, {}")],
+        [_ONLY_LEADER_ANSWERS],
+    ),
+    "asks_before_storing_term": ServerVariant(
+        "a candidate asks for votes while it stores its term and its vote (etcd-io/raft with AsyncStorageWrites)",
+        ("own_term_is_durable", "learned_term_is_durable", "vote_is_durable"),
+        [_OWN_TERM_NOT_STORED, _OWN_VOTE_NOT_STORED, _STORES_AFTER_ASKING],
+    ),
+    "asks_before_storing_vote": ServerVariant(
+        "a candidate stores its term, asks for votes, and then stores its own vote (hashicorp/raft)",
+        ("own_term_is_durable",),
+        [_OWN_VOTE_NOT_STORED, _STORES_AFTER_ASKING],
+    ),
+    "reports_stored_match": ServerVariant(
+        "a follower responds at once with its last stored entry as matchIndex, and stores in the background",
+        _OF_ACKS,
+        [*_FOLLOWER_STORES_LATER, _report("matchIndex", _STORED), _count('reply["matchIndex"]')],
+    ),
+    "reports_stored_end": ServerVariant(
+        "the same, with the field lastLogIndex (libraft)",
+        _OF_ACKS[:1],
+        [*_FOLLOWER_STORES_LATER, _report("lastLogIndex", _STORED), _count('reply["lastLogIndex"]')],
+    ),
+    "reports_previous_end": ServerVariant(
+        "a follower reports where its log ended before the append, and the leader ignores that (hashicorp/raft)",
+        _OF_ACKS[:1],
+        [Edit('entries = request["entries"]', "end = self.last_index\n        @"), _report("lastLogIndex", "end")],
+    ),
+    "reports_whole_log": ServerVariant(
+        "matchIndex is the end of the follower's log, also beyond the append, and the leader counts only the append",
+        ("conflict_truncated",),
+        [_report("matchIndex", "self.last_index")],
+    ),
+    "accepts_part": ServerVariant(
+        "a follower takes only the first entry of an append, and says so (Openraft's PartialSuccess)",
+        ("conflict_truncated", "leader_finds_matching_entry"),
+        [
+            Edit('entries = request["entries"]', "@[:1]"),
+            _report("matchIndex", "previous + len(entries)"),
+            Edit('next_index += len(request["entries"])', 'next_index = reply["matchIndex"] + 1'),
+        ],
+    ),
+    "leader_stores_in_parallel": ServerVariant(
+        "a leader sends an entry before it has stored it, and counts its own copy afterwards (thesis, 10.2.1)",
+        ("leader_counts_only_durable_copy", "own_term_is_durable"),
+        [*_LEADER_STORES_LATER, Edit("sorted([self.last_index,", "sorted([self.stored,")],
+    ),
+    "narrow_timeouts": ServerVariant(
+        "election timeouts are random within a twentieth of the range that the file declares",
+        ("timeouts_are_random",),
+        [Edit("ELECTION_S = (0.5, 1.0)", "ELECTION_S = (1.0, 1.1)")],
+        [Edit(_TIMEOUTS, "")],
+    ),
+}
+
+FAULTY = {
+    "never_stores_own_term": ServerVariant(
+        "a node stores its own term and vote only with its next entry, which it stores after sending it",
+        ("own_term_is_durable",),
+        [_OWN_TERM_NOT_STORED, _OWN_VOTE_NOT_STORED, Edit("        self.persist(self.last_index)\n", "")],
+    ),
+    "reports_unstored_match": ServerVariant(
+        "a follower's matchIndex includes entries that it stores in the background",
+        _OF_ACKS[:1],
+        [*_FOLLOWER_STORES_LATER, _report("matchIndex", "previous + len(entries)"), _count('reply["matchIndex"]')],
+    ),
+    "one_timeout_per_node": ServerVariant(
+        "each node has another constant as its election timeout",
+        ("timeouts_are_random",),
+        [Edit("random.uniform(*ELECTION_S)", "0.5 + 0.1 * sum(peer < self.address for peer in self.peers)")],
+    ),
+    "reads_at_once": ServerVariant(
+        "a leader reads its store without a commit, and its followers answer with an error like any other",
+        ("new_leader_reads_after_commit",),
+        [
+            Edit(
+                "term = self.term\n        index = self.append(command)",
+                'if "value" not in command:\n'
+                '            value = self.store.get(command["key"])\n'
+                '            return (200, {"value": value}) if value else (404, {"error": "key not found"})\n'
+                "        @",
+            ),
+            Edit(_REFUSAL, "return 500, {}"),
+        ],
+        [_ONLY_LEADER_ANSWERS],
+    ),
+}
+
+
+def build_variant(variant: ServerVariant, folder: Path) -> Path:
+    """Write a variant into a folder, and return its TOML file."""
+    folder.mkdir(parents=True, exist_ok=True)
+    for name, edits in (("server.py", [_CORRECTION, *variant.server_edits]), ("my-raft.toml", variant.file_edits)):
+        (folder / name).write_text(apply_edits((_EXAMPLE / name).read_text(), edits, name))
+    return folder / "my-raft.toml"
+
+
+if __name__ == "__main__":
+    for variant_name, server_variant in (LEGAL | FAULTY).items():
+        print(build_variant(server_variant, Path(sys.argv[1], variant_name)))
