@@ -42,8 +42,7 @@ def find_bar(terminal):
 
 def assert_clean(terminal):
     """Assert that no escape sequence of the display became text, and that none of a user or server was obeyed."""
-    assert "\\u001b" not in terminal.text.replace(SHOWN_STEERING, "")
-    assert b"\\u001b[?25l" not in terminal.received
+    assert b"\\u001b" not in terminal.received.replace(SHOWN_STEERING.encode(), b"")  # not even for a moment
     assert STEERING.encode() not in terminal.received
     assert (terminal.title, terminal.overflows) == ("", [])
     assert "Traceback" not in terminal.text
@@ -80,10 +79,14 @@ class TestOneRun:
         assert_clean(running)
 
     @pytest.mark.parametrize(
-        ("columns", "rows", "env"), [(80, 24, {}), (120, 16, {"NO_COLOR": "1"}), (80, 24, {"TERM": "dumb"})], ids=str
+        ("columns", "rows", "env"),
+        [(80, 24, {}), (120, 16, {"NO_COLOR": "1"}), (80, 24, {"TERM": "dumb"})],
+        ids=["colour", "no-colour", "dumb"],
     )
     def test_top_shows_whole_frames_until_ctrl_c(self, running, folder, columns, rows, env):
         with Terminal(command_line("top", "--interval", 0.2), columns=columns, rows=rows, env=env, cwd=folder) as top:
+            top.wait_for("a second")
+            assert_clean(top)
             top.wait_for(lambda _: "★ leader" in top.text and "Msg" in top.text and top.screen[-1].startswith("╰"))
             assert "printing" in top.text
             assert top.is_on_alternate_screen == ("TERM" not in env)
@@ -136,7 +139,7 @@ def test_a_run_shows_its_progress_and_then_its_verdict(tmp_path, columns, env):
     options = ("--system", "memory", "--fault", "none", "--duration", 1.5, "--rate", 50)
     terminal = on_terminal("run", *options, columns=columns, env=env, cwd=tmp_path)
     assert_clean(terminal)
-    assert "VALID" in "".join(terminal.screen)
+    assert any(row.startswith("╭─ VALID") for row in terminal.screen)  # its top has not scrolled away
     assert find_bar(terminal) is None
     assert terminal.has_shown_colour == (not env)
     if "TERM" in env:
