@@ -147,3 +147,36 @@ def test_a_run_shows_its_progress_and_then_its_verdict(tmp_path, columns, env):
         assert re.search(r"of 1\.5 s  \d+ ok", terminal.text)
     else:
         assert "━".encode() in terminal.received
+
+
+@pytest.mark.servers
+@pytest.mark.extended
+def test_the_prompt_of_step_fits_and_survives_ctrl_c(tmp_path):
+    def is_at_prompt(terminal):
+        return terminal.screen[-1:] == ["(cluster)"]
+
+    with Terminal(command_line("step"), cwd=tmp_path) as terminal:
+        terminal.wait_for(is_at_prompt)
+        terminal.send("help\n")
+        terminal.wait_for(lambda _: "lists the commands" in terminal.words and is_at_prompt(terminal))
+        terminal.send("st")
+        terminal.wait_for("(cluster) st")
+        terminal.send(CTRL_C)
+        terminal.wait_for(lambda _: "(quit ends the session)" in terminal.words and is_at_prompt(terminal))
+        terminal.send("quit\n")
+        assert terminal.wait() == 0
+        assert terminal.is_restored
+    assert_clean(terminal)
+
+
+@pytest.mark.servers
+@pytest.mark.extended
+def test_the_python_prompt_of_a_run_shows_values_as_text(tmp_path):
+    with Terminal(command_line("run", "--shell"), cwd=tmp_path) as terminal:
+        terminal.wait_for(lambda _: terminal.screen[-1:] == [">>>"])
+        terminal.send(f"print({STEERING!r}, end='!')\n")
+        terminal.wait_for(f"{SHOWN_STEERING}!")
+        terminal.send("exit()\n")
+        terminal.wait()
+        assert terminal.is_restored
+    assert_clean(terminal)
