@@ -122,14 +122,15 @@ def _list_elections(connection: sqlite3.Connection, leaders: dict[tuple[str, str
     for row in connection.execute("SELECT * FROM elections ORDER BY start_ns"):
         group = f" ({row['grp']})" if row["grp"] else ""
         silent = f" for {row['silent_ms']:.0f} ms" if row["silent_ms"] is not None else ""
-        votes = ", ".join(orjson.loads(row["votes"])) or "no node"
+        voters = ", ".join(orjson.loads(row["votes"]))
+        votes = f"votes from {voters}" if voters else "no recorded votes"
         if row["end_ns"] is None:
             leader = leaders.get((row["grp"], str(row["term"])))
             result = "no winner was seen" if leader is None else f"{leader} led that term already"
         else:
             result = f"{row['winner']} led {(row['end_ns'] - row['start_ns']) / 1e6:.1f} ms later"
         candidacy = f"{row['candidate']} is a candidate ({row['cause']}{silent})"
-        yield row["start_ns"], "wire", f"election of term {row['term']}: {candidacy}, votes of {votes}; {result}{group}"
+        yield row["start_ns"], "wire", f"election of term {row['term']}: {candidacy}, {votes}; {result}{group}"
 
 
 def _list_milestones(source: MessageSource, *, verbose: bool) -> Iterator[_Line]:

@@ -175,7 +175,7 @@ def test_the_timeline_joins_wire_status_faults_and_clients(run: Path, capsys: py
     assert main(["timeline", str(run)]) == 0
     text = capsys.readouterr().out
     assert "n2 LEADS term 2" in text
-    assert "election of term 2: n2 is a candidate (start), votes of n0, n1" in text
+    assert "election of term 2: n2 is a candidate (start), votes from n0, n1" in text
     assert "fault started: kill-one, killed n0" in text
     assert "no operation succeeded for 898 ms" in text
     details = ("status  n0 reports term 2, role follower", "n2 is in term 2", "n2 is the leader")
