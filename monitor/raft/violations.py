@@ -5,39 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from raftmon.monitor.raft.conformance.rules import CLUSTER_INVARIANTS
 from raftmon.monitor.raft.message import RaftMessage
 
-INVARIANTS: dict[str, str] = {
-    "election_safety": "at most one leader a term",
-    "one_vote": "at most one vote a node and term",
-    "leader_append_only": "a leader never changes an entry of its own log",
-    "log_matching": "index and term determine an entry and the one before it",
-    "leader_completeness": "a committed entry is in the log of every later leader",
-    "state_machine_safety": "a committed entry never changes",
-    "terms_monotonic": "the term of a node's messages on one stream never goes back",
-    "commit_monotonic": "the commit index of a leader's appends on one stream never goes back",
-    "no_stale_append": "a node accepts appends only from the leader of its term",
-    "named_leader": "a partition is led by the node that the cluster's metadata name",
-    "in_sync_leader": "a partition's new leader was in sync with the one before, or eligible",
-    "in_sync_complete": "every node in sync has what is committed",
-    "no_cut_below_commit": "no follower is told to cut committed entries from its log",
-}
-
-LIMITS: dict[str, str] = {
-    "election_safety": "a leader that sent nothing is not seen",
-    "one_vote": "a candidate's vote for itself is not sent; votes that do not carry the request's term",
-    "leader_append_only": "only entries that were sent",
-    "log_matching": "only entries that were sent; entries that a snapshot replaced are not compared",
-    "leader_completeness": "only places of the log that a later leader sent or named as the previous entry",
-    "state_machine_safety": "what a node applies is not sent: the leaders' commit index stands for it",
-    "terms_monotonic": "messages on different connections may overtake each other, so only those of one are compared",
-    "commit_monotonic": "only appends of one connection are compared; heartbeats carry the smaller of commit and match",
-    "no_stale_append": "an answer names its receiver, not the append it answers",
-    "named_leader": "only Kafka's partitions, whose leader is named in entries that were sent",
-    "in_sync_leader": "as above; a leader that was chosen at the price of losing records is not asked",
-    "in_sync_complete": "only Kafka's followers that are sent what they lack",
-    "no_cut_below_commit": "only Kafka's leaders say where to cut, and only entries that were sent are known",
-}
+INVARIANTS: dict[str, str] = {invariant.name: invariant.statement for invariant in CLUSTER_INVARIANTS}
+LIMITS: dict[str, str] = {invariant.name: invariant.unseen for invariant in CLUSTER_INVARIANTS}
 
 
 class Witness(NamedTuple):

@@ -10,44 +10,13 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from raftmon.monitor.raft.conformance.rules import ALL_RULES, ANY_KIND
 from raftmon.monitor.raft.treatment import Effect, Treatment
 
 FORGED = "forged"
 REWRITTEN = "rewritten"
 REDELIVERED = "delivered again"
 
-_OF_COMMITS = ("commit_own_term", "snapshot", "membership")
-_OF_ACKS = (*_OF_COMMITS, "commit_majority", "commit_matched", "read_current", "sent_all")
-_OF_APPENDS = (
-    *_OF_ACKS,
-    "ack_true",
-    "ack_kept",
-    "previous_entry",
-    "log_kept",
-    "vote_log",
-    "one_role",
-    "learner_passive",
-)
-_OF_READS = ("read_index", "read_current")
-
-# The rules that rely on the content of each kind of message. Any message can raise a term, which pre_vote relies on.
-_RELY_ON_CONTENT = {
-    "MsgVote": ("vote_asked", "vote_log"),
-    "MsgVoteResp": ("leader_majority",),
-    "MsgApp": (*_OF_APPENDS, "no_stale_append"),
-    "MsgSnap": (*_OF_APPENDS, "no_stale_append"),
-    "MsgHeartbeat": (*_OF_APPENDS, *_OF_READS, "no_stale_append"),
-    "MsgAppResp": _OF_ACKS,
-    "MsgHeartbeatResp": _OF_READS,
-    "MsgReadIndex": _OF_READS,
-}
-_RELY_ON_LOSS = {
-    "MsgApp": ("previous_entry",),
-    "MsgSnap": ("previous_entry",),
-    "MsgHeartbeat": ("previous_entry",),
-    "MsgAppResp": _OF_COMMITS,
-    "MsgHeartbeatResp": ("read_index",),
-}
 _CHANGE_CONTENT = (Effect.REWRITE, Effect.REWRITE_PACKET, Effect.INJECT_PACKET)
 
 
@@ -60,13 +29,12 @@ class Intervention(NamedTuple):
 
     def explains(self, rule: str) -> bool:
         """Whether a correct node may seem to break this rule afterwards."""
+        record = ALL_RULES[rule]
         if self.how == REDELIVERED:
-            return rule in _RELY_ON_LOSS.get(self.kind, ())
-        if rule == "pre_vote":
-            return True  # any changed message can raise a term
-
-        affected_kinds = [self.kind] if self.kind else list(_RELY_ON_CONTENT)
-        return any(rule in _RELY_ON_CONTENT.get(kind, ()) for kind in affected_kinds)
+            return self.kind in record.relies_on_loss
+        if not self.kind:
+            return bool(record.relies_on_content)
+        return self.kind in record.relies_on_content or ANY_KIND in record.relies_on_content
 
 
 @dataclass(slots=True)

@@ -2,25 +2,20 @@
 
 from __future__ import annotations
 
-from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
-from raftmon.monitor.raft.violations import INVARIANTS
+from raftmon.monitor.raft.conformance.rules import ALL_RULES, WHOLE_RECORD, Part
 
-ALL = (*INVARIANTS, *RULES)
+
+def _list_relying_on(*parts: Part) -> tuple[str, ...]:
+    return tuple(name for name, rule in ALL_RULES.items() if set(parts) & set(rule.relies_on_parts))
+
+
+ALL = tuple(ALL_RULES)
 OF_UNKNOWN_MESSAGES = (*WHOLE_RECORD, "vote_log")
-OF_LOG_ENDS = ("vote_log", "log_kept", "leader_append_only", "previous_entry", "commit_own_term")
-OF_VOTES = (*OF_LOG_ENDS, "one_vote", "vote_own", "vote_asked", "leader_majority", "term_remembered")
-OF_ACKS = (
-    "commit_majority",
-    "commit_own_term",
-    "previous_entry",
-    "log_kept",
-    "vote_log",
-    "ack_true",
-    "snapshot",
-    "sent_all",
-)
-OF_COMMITS = ("commit_majority", "commit_own_term", "leader_completeness", "state_machine_safety", "sent_all")
-OF_LOGS = (*OF_ACKS, *OF_COMMITS, "log_matching", "leader_append_only")
+OF_LOG_ENDS = _list_relying_on(Part.LOG_ENDS)
+OF_VOTES = _list_relying_on(Part.VOTES, Part.LOG_ENDS)
+OF_ACKS = _list_relying_on(Part.ACKS)
+OF_COMMITS = _list_relying_on(Part.COMMITS)
+OF_LOGS = _list_relying_on(Part.ENTRIES, Part.ACKS, Part.COMMITS)
 
 BY_ROLE = {
     "term": ALL,
