@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from raftmon.monitor.raft.conformance.rules import CLUSTER_INVARIANTS
 from raftmon.monitor.raft.message import RaftMessage
@@ -46,21 +46,23 @@ def witness_of(message: RaftMessage) -> Witness:
 
 
 # A Fact is stored instead of a Witness, because formatting each message's description would take most of the time.
-Fact = tuple[int, int, int, str, str | None, str | None, int, int]
-"""Time, packets, kind, source, target and term of a message, and when its connection was opened."""
+@dataclass(slots=True)
+class Fact:
+    """The short form of a message, which tables keep as evidence. ``opened_ns`` is when its connection was opened."""
 
-# The indexes of a Fact's fields. It is a plain tuple, which is faster to create than a named one.
-FACT_TIME_NS: Final = 0
-FACT_KIND: Final = 3
-FACT_SOURCE: Final = 4
-FACT_TARGET: Final = 5
-FACT_TERM: Final = 6
-FACT_OPENED_NS: Final = 7
+    time_ns: int
+    first_packet: int
+    last_packet: int
+    kind: str
+    source: str | None
+    target: str | None
+    term: int
+    opened_ns: int
 
 
 def fact_of(message: RaftMessage) -> Fact:
     """Return the fields of a message that a later violation may cite."""
-    return (
+    return Fact(
         message.time_ns,
         message.first_packet,
         message.last_packet,
@@ -83,13 +85,13 @@ def sent_together(fact: Fact, answer: RaftMessage) -> bool:
     directly after an append therefore sends its MsgVote first. One that was delayed sends the responses to its newest
     heartbeats first.
     """
-    is_simultaneous = answer.channel.answers_last and answer.time_ns - fact[FACT_TIME_NS] < _ONE_MOMENT_NS
-    may_have_overtaken = fact[FACT_KIND] not in _SENT_LAST
+    is_simultaneous = answer.channel.answers_last and answer.time_ns - fact.time_ns < _ONE_MOMENT_NS
+    may_have_overtaken = fact.kind not in _SENT_LAST
     may_have_waited = answer.kind in (*_SENT_LAST, "MsgHeartbeatResp")
     return is_simultaneous and may_have_overtaken and may_have_waited
 
 
 def fact_witness(fact: Fact, more: str = "") -> Witness:
     """Return the message of a fact as a Witness. ``more`` is appended to its description."""
-    time_ns, first, last, kind, source, target, term, _ = fact
-    return Witness(time_ns, first, last, f"{kind} {source}->{target} term {term}{more}", source, term)
+    sentence = f"{fact.kind} {fact.source}->{fact.target} term {fact.term}{more}"
+    return Witness(fact.time_ns, fact.first_packet, fact.last_packet, sentence, fact.source, fact.term)

@@ -37,7 +37,7 @@ def may_be_majority(group: Group, variant: Variant, term: int, supporters: set[s
 
 def acknowledgers(group: Group, term: int, index: int, *, with_dropped: bool) -> set[str]:
     """Return the nodes that acknowledged ``index`` in a term. ``with_dropped``: also if a rule dropped the message."""
-    tables = (group.acks, group.dropped_acks) if with_dropped else (group.acks,)
+    tables = (group.match_indexes, group.dropped_match_indexes) if with_dropped else (group.match_indexes,)
     return {node for table in tables for node, highest in table.get(term, {}).items() if highest >= index}
 
 

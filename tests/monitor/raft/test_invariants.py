@@ -294,7 +294,7 @@ def test_memory_is_bounded_over_groups_and_where_all_entries_have_one_index(monk
         one = message("MsgApp", term=term, log_term=term, index=7, entries=[(term, 8, b"")], commit=0)
         one.group = f"g{term % 30}"
         checker.feed(one)
-    assert sum(len(log.entries) for log in checker._groups.values()) == checker._entries <= 100
+    assert sum(len(log.entries) for log in checker._groups.values()) == checker._entry_count <= 100
     assert checker.forgotten >= 800
 
 

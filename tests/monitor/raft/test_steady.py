@@ -14,6 +14,8 @@ from hypothesis import strategies as st
 
 from raftmon.monitor.raft.checks import MessageChecks
 from raftmon.monitor.raft.codecs.table import variants_of
+from raftmon.monitor.raft.conformance.checker import ConformanceChecker
+from raftmon.monitor.raft.conformance.rules import ALL_RULES
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.steady import SteadyTraffic
 from raftmon.setup.speedups.loader import fastest
@@ -37,6 +39,18 @@ def state(checks: MessageChecks) -> dict[str, Any]:
     return {"summary": summary, "tracker": tracker, "conformance": conformance}
 
 
+def list_starved(fast: MessageChecks, complete: MessageChecks) -> list[str]:
+    """Describe each rule that is checked, or at stake, another number of times if the fast path takes its messages."""
+    starved = []
+    for name in ALL_RULES:
+        counts = [checks.conformance.checked[name] for checks in (fast, complete)]
+        occasions = [checks.conformance.stakes.occasions[name] for checks in (fast, complete)]
+        for what, (with_fast_path, without) in (("checked", counts), ("at stake", occasions)):
+            if with_fast_path != without:
+                starved.append(f"{name} was {what} {with_fast_path} of {without} times")
+    return starved
+
+
 def same(told: Iterable[Told]) -> int:
     """Both ways over the messages, interpreted and (if that was built) compiled; how many went the short way."""
     told = list(told)
@@ -54,6 +68,8 @@ def same_by(kind: type[SteadyTraffic], told: Iterable[Told]) -> int:
         mine = ((), ()) if taken else one.feed(message, comment, delivered)
         assert tuple(map(list, mine)) == tuple(map(list, other.feed(message, comment, delivered)))
     steady.settle()
+    starved = list_starved(one, other)
+    assert not starved, f"monitor/raft/steady.py must check and count these rules too, or decline: {'; '.join(starved)}"
     assert state(one) == state(other)
     return short
 
@@ -86,6 +102,20 @@ def test_any_run_of_a_raft_is_judged_the_same(seed: int, wrong: str) -> None:
 
 
 _, STEADY = decode(DATA / "etcd-3.4.23-head.pcap.gz")
+
+
+def test_a_rule_that_the_fast_path_starves_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    check_by_kind = ConformanceChecker._check_by_kind
+
+    def check_responses_too(checker, group, variant, message, source, target):
+        checker.checked["transfer"] += message.kind == "MsgHeartbeatResp"
+        check_by_kind(checker, group, variant, message, source, target)
+
+    monkeypatch.setattr(ConformanceChecker, "_check_by_kind", check_responses_too)
+    with pytest.raises(AssertionError, match=r"steady.py must check .*: transfer was checked \d+ of \d+ times\n"):
+        same((message, None, None) for message in STEADY)
+
+
 numbers = st.sampled_from([0, 1, 2, 3, (1 << 63) - 1, (1 << 63), (1 << 64) - 1])
 changes = st.one_of(
     st.tuples(st.sampled_from(["term", "log_term", "index", "commit", "snapshot_index"]), numbers),
