@@ -26,6 +26,7 @@ ASSUMPTIONS_NAME = "assumptions"
 APPLICATION_NAME = "application"
 HOLDERS_NAME = "holders"
 ABOUT_APPLICATIONS = (APPLICATION_NAME, HOLDERS_NAME)
+TEST_NAME = "test"
 """The results about the user's programs. They do not rest on the history, and so not on its assumptions."""
 
 FINDINGS_STAND = "findings_stand"
@@ -223,8 +224,8 @@ def combine(results: Iterable[Result]) -> Valid:
     is never valid. It is invalid only with FINDINGS_STAND, because otherwise the findings may be artefacts.
     """
     listed = list(results)
-    if any(result.checker in ABOUT_APPLICATIONS and result.valid is Valid.NO for result in listed):
-        return Valid.NO  # results about the user's programs do not depend on the history's assumptions
+    if any(result.checker in (*ABOUT_APPLICATIONS, TEST_NAME) and result.valid is Valid.NO for result in listed):
+        return Valid.NO  # the findings of a test, and those about programs, do not depend on the history's assumptions
 
     broken = [result for result in listed if result.checker == ASSUMPTIONS_NAME and result.valid is not Valid.YES]
     if any(not result.details.get(FINDINGS_STAND) for result in broken):

@@ -90,6 +90,25 @@ class ScenarioRow(TypedDict, total=False):
     sources: list[str]
 
 
+class TestRow(TypedDict, total=False):
+    """The test that made a run. ``outcome`` is what ``raftmon test`` says, ``own_outcome`` how its own code ended.
+
+    ``finding`` is why that did not pass, and ``evidence`` has further lines, such as the messages that broke ``rule``.
+    ``statement`` is the beginning of the test's docstring. ``left_out`` are the checkers that cannot judge the run.
+    None can unless it ``is_checked``, because the test was broken off.
+    """
+
+    name: str
+    outcome: str
+    own_outcome: str
+    rule: str
+    statement: str
+    finding: str
+    evidence: list[str]
+    is_checked: bool
+    left_out: list[str]
+
+
 class StoredResults(TypedDict, total=False):
     """The content of ``results.json``. ``Results`` and ``RunFacts`` describe the fields.
 
@@ -118,6 +137,7 @@ class StoredResults(TypedDict, total=False):
     monitor: dict[str, Any] | None
     config: dict[str, Any]
     scenario: ScenarioRow
+    test: TestRow
 
 
 def parse_results(content: Mapping[str, Any]) -> StoredResults:

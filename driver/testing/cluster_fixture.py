@@ -45,6 +45,7 @@ class Activity:
 
     ``workload`` names the checkers of the history. ``ran_workload`` is whether clients worked until their final reads.
     ``checked`` are the results that ``history.check`` returned. ``failed`` is whether a test failed by itself.
+    ``given_rules`` are the names of the rules that come from the command line, and not from a test.
     """
 
     began_ns: int
@@ -56,6 +57,7 @@ class Activity:
     checked: list[Result] = field(default_factory=list)
     failed: bool = False
     checked_holders: Result | None = None
+    given_rules: set[str] = field(default_factory=set)
 
     @property
     def saw_anomaly(self) -> bool:

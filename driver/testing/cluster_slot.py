@@ -3,25 +3,25 @@
 from __future__ import annotations
 
 import contextlib
-from dataclasses import replace
-from pathlib import Path
+from collections.abc import Sequence
 
 import pytest
 
-from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import tidy
-from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.older_runs import upgrade_results
+from raftmon.driver.storage.run_folder import RESULTS
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.judging import describe_verdict, judge_test, observe_end
-from raftmon.driver.testing.kept_runs import compact, keep_for_good, mark_replaceable, seal
+from raftmon.driver.testing.kept_runs import keep_for_good, mark_replaceable, seal
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, BadVerdict, Ending
 from raftmon.driver.testing.relay import announce_run
-from raftmon.driver.testing.reports import ENDING, RUN_FOLDER, Summary, gravest
+from raftmon.driver.testing.reports import OUTCOME, RUN_FOLDER, OwnOutcome, gravest
 from raftmon.driver.testing.start import prepare_cluster
+from raftmon.driver.testing.stored_outcome import make_test_row, save_outcome
 from raftmon.setup.errors import RaftmonError
 
 INVOCATION = pytest.StashKey[str]()
@@ -39,13 +39,15 @@ class ClusterSlot:
         self._stack = contextlib.ExitStack()
         self._cluster: TestCluster | None = None
         self._inner: ObservedCluster
-        self._ending = Ending.OK
+        self._outcome = OwnOutcome()
+        self._deciding_test: pytest.Item | pytest.Module | None = None
 
     def acquire(self, test: pytest.Item | pytest.Module) -> TestCluster:
         """Return the running cluster for a test. Raises InputError, RaftmonError or BadVerdict if it does not start."""
         if self._cluster is None:
             self._inner = prepare_cluster(self._options, self._owner.name)
-            self._ending = Ending.OK
+            self._outcome = OwnOutcome()
+            self._deciding_test = None
             if invocation := test.config.stash.get(INVOCATION, ""):
                 mark_replaceable(self._inner.folder, invocation)
         test.stash[RUN_FOLDER] = self._inner.folder.path
@@ -69,16 +71,24 @@ class ClusterSlot:
 
     def release(self, test: pytest.Item) -> None:
         """End a test's use of the cluster, and ``close`` it unless it can serve the module's next test."""
-        self._ending = gravest([self._ending, test.stash.get(ENDING, Ending.OK)])
-        if self._ending not in (*HARMLESS, *UNDECIDED):
+        self._note_outcome(test)
+        if self._outcome.ending not in (*HARMLESS, *UNDECIDED):
             keep_for_good(self._inner.folder)
         if test is self._owner or self._is_spent():
             self.close()
 
+    def _note_outcome(self, test: pytest.Item) -> None:
+        """Keep the first of the gravest outcomes. A module's run is not applicable only if none of its tests is."""
+        outcome = test.stash.get(OUTCOME, OwnOutcome())
+        is_first = self._deciding_test is None
+        if is_first or (outcome.ending is not Ending.NOT_APPLICABLE and self._outcome.then(outcome) is outcome):
+            self._outcome = outcome
+            self._deciding_test = self._owner if outcome.ending is Ending.OK else test
+
     def _is_spent(self) -> bool:
         assert self._cluster is not None
         # Tests that may be repeated on a new cluster cannot depend on what earlier tests wrote.
-        if self._cluster.spent or (self._ending not in HARMLESS and self._options["attempts"] > 1):
+        if self._cluster.spent or (self._outcome.ending not in HARMLESS and self._options["attempts"] > 1):
             return True
 
         # The verdict belongs to the test in which the violation happened, not to the module's last test.
@@ -94,7 +104,9 @@ class ClusterSlot:
 
         folder = self._inner.folder
         activity = cluster.activity
-        activity.failed = self._ending not in HARMLESS
+        activity.failed = self._outcome.ending not in HARMLESS
+        if self._owner.config.getoption("raftmon_rule") or self._owner.config.getoption("raftmon_rules"):
+            activity.given_rules = self._inner.initial_rules
         verdict_counts = self._is_judged and (activity.failed or not activity.saw_anomaly)
         if not (verdict_counts or activity.failed or self._keeps_all):
             self._stack.close()
@@ -104,7 +116,7 @@ class ClusterSlot:
 
         with self._stack:
             facts = observe_end(cluster, self._inner, patient=verdict_counts and not activity.failed)
-        results = judge_test(folder, facts, activity)
+        results, left_out = judge_test(folder, facts, activity)
 
         verdict = Ending.OK
         if verdict_counts and results.valid is Valid.NO:
@@ -112,46 +124,23 @@ class ClusterSlot:
         elif verdict_counts and results.valid is Valid.UNKNOWN:
             verdict = Ending.UNKNOWN
 
-        self._keep_or_remove(results, gravest([self._ending, verdict]))
+        self._keep_or_remove(results, gravest([self._outcome.ending, verdict]), left_out)
         folder.hand_over()
         if verdict is not Ending.OK:
             raise BadVerdict(verdict, describe_verdict(results))
 
-    def _keep_or_remove(self, results: Results, ending: Ending) -> None:
+    def _keep_or_remove(self, results: Results, ending: Ending, left_out: Sequence[str]) -> None:
         folder = self._inner.folder
         if ending in HARMLESS and not self._keeps_all:
             folder.remove()
             return
 
-        if self._ending not in HARMLESS:
-            valid = Valid.NO if results.valid is Valid.NO else Valid.UNKNOWN
-            results = replace(results, valid=valid, reasons=[*results.reasons, f"the test {self._owner.name} failed"])
-        folder.save(RESULTS, results.to_json())
-        if ending not in HARMLESS:  # a report would take a tenth of each test's CPU time
-            with contextlib.suppress(RaftmonError):
-                write_report(folder.path)
+        test = make_test_row(self._deciding_test or self._owner, self._outcome, ending, left_out)
+        # A report would take a tenth of each test's CPU time.
+        save_outcome(folder, upgrade_results(results.to_json()), test, with_report=ending not in HARMLESS)
 
         found_nothing = self._keeps_all and ending in (*HARMLESS, *UNDECIDED)
         if not found_nothing:
             keep_for_good(folder)
         tidy(folder, valid=found_nothing, keep=False)
         seal(folder)
-
-
-def close_interrupted_run(run: Path) -> None:
-    """Free the space that the nodes of an interrupted test had preallocated."""
-    folder = RunFolder(run)
-    if folder.is_run:
-        compact(folder)
-        folder.hand_over()
-
-
-def close_broken_run(run: Path, test: pytest.Item, summary: Summary) -> None:
-    """Keep the run of a test whose sandbox was killed or has died, with the error as its result."""
-    folder = RunFolder(run)
-    if not folder.is_run:  # the test had passed, and hung in a later teardown
-        return
-    keep_for_good(folder)
-    folder.withdraw()
-    folder.save(RESULTS, {"valid": Valid.UNKNOWN.value, "error": f"{test.name}: {summary.messages[-1]}"})
-    close_interrupted_run(run)

@@ -16,12 +16,12 @@ from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
 from raftmon.driver.analysis.results.experiment import check_experiment
 from raftmon.driver.analysis.results.recovery import LAST_READS_NAME
 from raftmon.driver.analysis.results.results import Results, RunFacts
-from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
+from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT, select_user_rules
 from raftmon.driver.analysis.results.verdict import add_application_verdict, judge_cluster
 from raftmon.driver.analysis.results.wire import Invariants
 from raftmon.driver.checkers.advice import SAID
 from raftmon.driver.checkers.availability.checker import Availability
-from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, BY_GRAVITY, HOLDERS_NAME, Result, Valid
+from raftmon.driver.checkers.base import ASSUMPTIONS_NAME, HOLDERS_NAME, TEST_NAME, Result, Valid, combine
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import Wire, same_text, written_value
@@ -31,6 +31,7 @@ from raftmon.driver.run.cluster.health import await_quorum, has_lasting_rules
 from raftmon.driver.run.final_reads import ask_stores
 from raftmon.driver.run.finish import note_session
 from raftmon.driver.storage.run_folder import CONFIG, STORES, RunFolder
+from raftmon.driver.storage.stored_results import NoteRow
 from raftmon.driver.testing.cluster_fixture import Activity, TestCluster
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.monitor.fidelity import Spoils, find_disturbances
@@ -73,29 +74,35 @@ def observe_end(cluster: TestCluster, inner: ObservedCluster, *, patient: bool) 
     return facts
 
 
-def judge_test(folder: RunFolder, facts: RunFacts, activity: Activity) -> Results:
-    """Return the results of a test whose cluster has stopped."""
+def judge_test(folder: RunFolder, facts: RunFacts, activity: Activity) -> tuple[Results, list[str]]:
+    """Return the results of a test whose cluster has stopped, and the names of the checkers that were left out."""
     note_session(folder, facts)
     for fault in facts.faults:
         if fault["name"].startswith("kill-") and not any(host.startswith("c") for host in fault["nodes"]):
             fault["hard"] = CRASH  # so that the adapter's ``survives`` applies to ``cluster.kill``, too
 
     history = read_history(folder.path)
+    if len(history):  # the checkers count their milliseconds from there, too
+        facts.began_ns = int(history.columns.call_ns.min())
     workload = _save_workload(folder, history, activity)
     results = judge_cluster(folder, facts)
 
     left_out = set(_impossible_checks(results, history, workload, activity)) & results.checkers.keys()
+    if expected := set(_checks_of_changed_data(results, activity)):
+        left_out |= expected
+        text = f"its own rule changed data, so these checks do not count: {', '.join(sorted(expected))}"
+        note = NoteRow(topic=TEST_NAME, text=text)
+        results = replace(results, notes=[*results.notes, note], sentences=[*results.sentences, text])
     checkers = {name: result for name, result in results.checkers.items() if name not in left_out}
     dropped = {results.checkers[name]["sentence"] for name in left_out}
     reasons = list(results.reasons) if activity.ran_workload else []
     if ASSUMPTIONS_NAME in left_out:
         reasons += _recording_gaps(results)
 
-    verdicts = [Valid(result["valid"]) for result in checkers.values()]
-    verdicts.append(Valid.UNKNOWN if reasons else Valid.YES)
+    without_checkers = Result(Valid.UNKNOWN if reasons else Valid.YES, TEST_NAME, "")
     results = replace(
         results,
-        valid=min(verdicts, key=BY_GRAVITY.index),
+        valid=combine([without_checkers, *map(Result.from_json, checkers.values())]),
         checkers=checkers,
         reasons=reasons,
         sentences=[sentence for sentence in results.sentences if sentence not in dropped],
@@ -103,8 +110,9 @@ def judge_test(folder: RunFolder, facts: RunFacts, activity: Activity) -> Result
     )
 
     holders = activity.checked_holders
-    expects_conflict = holders is not None and holders.valid is Valid.NO and not activity.failed
-    return add_application_verdict(folder, results, left_out=[HOLDERS_NAME] if expects_conflict else [])
+    if holders is not None and holders.valid is Valid.NO and not activity.failed:  # the test expects a conflict
+        left_out.add(HOLDERS_NAME)
+    return add_application_verdict(folder, results, left_out=sorted(left_out)), sorted(left_out)
 
 
 def _save_workload(folder: RunFolder, history: History, activity: Activity) -> str:
@@ -138,6 +146,19 @@ def _impossible_checks(results: Results, history: History, workload: str, activi
     # The test has had these results from ``history.check``, and has accepted them.
     if not activity.failed:
         yield from undecided & {result.checker for result in activity.checked if result.valid is Valid.UNKNOWN}
+
+
+def _checks_of_changed_data(results: Results, activity: Activity) -> Iterator[str]:
+    """Yield the checkers that did not pass, if the test did and has changed data with its own rule.
+
+    Consensus assumes that messages arrive unchanged. The checks of the rules and of the recording still count.
+    """
+    rules = select_user_rules(results.monitor or {})
+    has_changed_data = any(counts.get("changed") for name, counts in rules.items() if name not in activity.given_rules)
+    if has_changed_data and not activity.failed:
+        for name, result in results.checkers.items():
+            if result["valid"] != Valid.YES and name not in (EXPERIMENT, ASSUMPTIONS_NAME, Availability().name):
+                yield name
 
 
 def _has_unrecorded_writes(history: History, checkers: Mapping[str, Any]) -> bool:

@@ -33,7 +33,8 @@ def _list_files(folder: Path) -> dict[Path, tuple[int, int]]:
 class ObservedCluster(Cluster):
     """Records what a run's driver would know, although the test acts on the nodes directly.
 
-    ``damages`` has a record for each time that the test changed the files of a stopped node.
+    ``damages`` has a record for each time that the test changed the files of a stopped node. ``initial_rules``
+    are the names of the rules that were in force from the start.
     """
 
     def __init__(self, *arguments: Any) -> None:
@@ -105,11 +106,11 @@ class ObservedCluster(Cluster):
         alive = self.alive()
         if any(node not in alive or self.stopped(node) for node in self.topology.node_names()):
             return False
-        return self._rule_names() <= self._initial_rules
+        return self._rule_names() <= self.initial_rules
 
     def _up(self) -> None:
         super()._up()
-        self._initial_rules = self._rule_names()
+        self.initial_rules = self._rule_names()
 
     def _rule_names(self) -> set[str]:
         return set() if self.monitor is None else {rule["name"] for rule in self.monitor.rules()}

@@ -24,7 +24,7 @@ from _pytest.runner import runtestprotocol
 from _pytest.warnings import catch_warnings_for_item
 
 from raftmon.driver.testing.outcomes import BadVerdict
-from raftmon.driver.testing.reports import ENDING
+from raftmon.driver.testing.reports import OUTCOME
 
 DUMP_STACKS = signal.SIGUSR2
 END = b"\n"
@@ -89,8 +89,8 @@ def _diverted(config: pytest.Config, hook_name: str, function: Callable[..., Non
 
 def run_test(item: pytest.Item, next_item: pytest.Item | None, on_report: Callable[[Any], None]) -> None:
     """Run a test in this process. Only ``on_report`` gets the reports of its phases and of its subtests."""
-    if ENDING in item.stash:
-        del item.stash[ENDING]
+    if OUTCOME in item.stash:
+        del item.stash[OUTCOME]
     with _diverted(item.config, "pytest_runtest_logreport", lambda report: on_report(report)):
         runtestprotocol(item, log=True, nextitem=next_item)
 

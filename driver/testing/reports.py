@@ -6,17 +6,33 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
 from raftmon.driver.quantities import counted
 from raftmon.driver.testing.outcomes import HARMLESS, BadVerdict, Ending, NotSetUp, RuleBroken, take_notes
+from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.errors import InputError, RaftmonError
 
 RUN_FOLDER = pytest.StashKey[Path]()
 """The folder of a test's run."""
-ENDING = pytest.StashKey[Ending]()
+
+
+class OwnOutcome(NamedTuple):
+    """How a test's own code ended, and why. ``breaks_rule``: a directed test found a rule of Raft broken."""
+
+    ending: Ending = Ending.OK
+    message: str = ""
+    breaks_rule: bool = False
+
+    def then(self, later: OwnOutcome) -> OwnOutcome:
+        """Return the outcome after a further phase, subtest or test: the first of the gravest ones."""
+        is_replaced = self.ending in HARMLESS or gravest([self.ending, later.ending]) is not self.ending
+        return later if is_replaced else self
+
+
+OUTCOME = pytest.StashKey[OwnOutcome]()
 """How a test's setup, its subtests and its body ended."""
 
 
@@ -29,6 +45,7 @@ class Summary:
     notes: list[str] = field(default_factory=list)
     run: str = ""
     earlier_attempts: list[str] = field(default_factory=list)
+    decisive: OwnOutcome = field(default_factory=OwnOutcome)  # of the first phase with this ending
     fails_by_verdict: bool = False  # the run is invalid, and the test's own check did not fail
 
 
@@ -69,20 +86,21 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         ending, message = Ending.FAILED, str(report.longrepr)
     run = _relative(item.stash[RUN_FOLDER]) if RUN_FOLDER in item.stash else ""
     notes = take_notes()
+    breaks_rule = isinstance(error, RuleBroken) and uses_fixture(item, "_steering")
     report.raftmon = {
         "ending": ending.value,
         "message": message,
         "notes": notes,
         "run": run,
         "is_verdict": isinstance(error, BadVerdict),
+        "breaks_rule": breaks_rule,
     }
     item.user_properties.extend(("raftmon", text) for text in notes)
     report.user_properties = list(item.user_properties)
 
     is_expected_failure = hasattr(report, "wasxfail")
-    earlier = item.stash.get(ENDING, Ending.OK)  # that of a subtest, which does not end its test
-    endings = [Ending.OK if is_expected_failure else ending, *([] if earlier in HARMLESS else [earlier])]
-    item.stash[ENDING] = gravest(endings)
+    outcome = OwnOutcome() if is_expected_failure else OwnOutcome(ending, message, breaks_rule)
+    item.stash[OUTCOME] = item.stash.get(OUTCOME, OwnOutcome()).then(outcome)
     if not report.failed:
         return
 
@@ -182,6 +200,9 @@ def summarize(reports: Sequence[Any]) -> Summary:
         if phase is None:
             return Summary(Ending.ERROR, [str(report.longrepr)])
 
+        if report.failed or phase.get("is_verdict"):
+            outcome = OwnOutcome(Ending(phase["ending"]), phase["message"], phase.get("breaks_rule", False))
+            summary.decisive = summary.decisive.then(outcome)
         if _is_subtest(report):
             summary.notes += phase["notes"]
             if report.failed:

@@ -25,7 +25,7 @@ from _pytest.junitxml import xml_key
 
 from raftmon.driver.testing.deadlines import find_timeout_s
 from raftmon.driver.testing.options import cluster_options
-from raftmon.driver.testing.outcomes import UNDECIDED
+from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED
 from raftmon.driver.testing.relay import DUMP_STACKS, END, Kind, run_test, serve
 from raftmon.driver.testing.reports import complete_reports, fold_reports, summarize
 from raftmon.driver.testing.selection import uses_fixture
@@ -158,6 +158,12 @@ class SandboxRunner:
             raise
         return reports
 
+    def close(self) -> None:
+        """End the sandbox that was kept for a next test, which stops and judges its shared cluster."""
+        if self._process is not None:
+            self._process.end()
+            self._process = None
+
     def interrupt(self) -> None:
         """Interrupt the current test, as Ctrl-C does."""
         if self._process is not None:
@@ -169,9 +175,9 @@ class SandboxRunner:
             self._process.end_within(grace_s)
             self._process = None
         if self._attempt.run is not None and not self._attempt.is_done:
-            from raftmon.driver.testing.cluster_slot import close_interrupted_run
+            from raftmon.driver.testing.stored_outcome import close_interrupted_run
 
-            close_interrupted_run(self._attempt.run)
+            close_interrupted_run(self._attempt.run, self.item)
 
     def advance(self) -> list[Any] | None:
         """Handle what the test has sent, and keep its deadline. Return its reports, or None if it goes on."""
@@ -192,6 +198,10 @@ class SandboxRunner:
         if not attempt.is_done or is_repeated or self._following is None:
             process.end()
             self._process = None
+        if attempt.run is not None and summary.decisive.ending not in HARMLESS:
+            from raftmon.driver.testing.stored_outcome import complete_run
+
+            complete_run(attempt.run, self.item, summary, was_broken_off=not attempt.is_done)
         if not is_repeated:
             return attempt.reports
 
@@ -228,7 +238,7 @@ class SandboxRunner:
                 session.shouldfail = session.shouldfail or value[1]
 
     def _break_off(self, process: _SandboxProcess) -> None:
-        """End a sandbox that is overdue or has died, and complete the reports and the run of its test."""
+        """End a sandbox that is overdue or has died, and complete the reports of its test."""
         attempt = self._attempt
         if process.is_silent_for_good:
             process.end_within(_GRACE_S)
@@ -240,10 +250,6 @@ class SandboxRunner:
 
         seconds = time.monotonic() - attempt.began_s
         complete_reports(attempt.reports, self.item, message, attempt.run, seconds)
-        if attempt.run is not None:
-            from raftmon.driver.testing.cluster_slot import close_broken_run
-
-            close_broken_run(attempt.run, self.item, summarize(attempt.reports))
 
 
 def _record_warning(item: pytest.Item, module: str, name: str, text: str, file: str, line: int) -> None:

@@ -57,6 +57,12 @@ def title_of(test: pytest.Item) -> str:
     return str(marker.args[0]).format(**parameters)
 
 
+def statement_of(test: pytest.Item | pytest.Module) -> str:
+    """Return the first paragraph of a test's docstring as one line. In the script ``raft``, it states the rule."""
+    docstring = inspect.getdoc(test.function) if isinstance(test, pytest.Function) else None
+    return " ".join((docstring or "").partition("\n\n")[0].split())
+
+
 def keyword_of(test: pytest.Item) -> str:
     """Return a test's title as one word that ``-k`` accepts."""
     return re.sub(r"[^\w-]+", "-", title_of(test).replace("'", ""))
@@ -87,14 +93,8 @@ def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterat
 
     details += messages
     details += [f"attempt {number} was repeated: {why}" for number, why in enumerate(summary.earlier_attempts, 1)]
-    if (
-        is_rule
-        and summary.ending is Ending.FAILED
-        and not summary.fails_by_verdict
-        and isinstance(test, pytest.Function)
-    ):
-        statement = (inspect.getdoc(test.function) or "").partition("\n\n")[0]
-        details.append(f"rule: {' '.join(statement.split())}")
+    if is_rule and summary.ending is Ending.FAILED and not summary.fails_by_verdict:
+        details.append(f"rule: {statement_of(test)}")
     if summary.run and summary.ending not in (Ending.OK, Ending.NOT_APPLICABLE):
         details.append(_suggest_command(summary))
     yield from (Row(_INDENT + line) for line in details)

@@ -214,6 +214,8 @@ class ScriptSession:
                 self._record(runner, reports)
                 if group and not self._should_stop(session):
                     begin_next(runner, group)
+                else:
+                    runner.close()
 
     def _should_stop(self, session: pytest.Session) -> bool:
         endings = self._endings()

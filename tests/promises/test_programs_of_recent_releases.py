@@ -74,6 +74,13 @@ def test_a_test_that_steers_an_election_passes(old_python, tmp_path):
     assert "1 passed" in old_python("-m", "pytest", cwd=tmp_path)
 
 
+@pytest.mark.servers
+@pytest.mark.extended
+def test_a_test_that_changes_a_value_on_purpose_passes(old_python, tmp_path):
+    shutil.copy(PROGRAMS / "fff93d7" / "changed_value.py", tmp_path / "test_changed_value.py")
+    assert "1 passed" in old_python("-m", "pytest", cwd=tmp_path)
+
+
 @pytest.mark.sandbox
 @pytest.mark.extended
 def test_a_system_described_in_toml_is_valid(old_python, tmp_path):

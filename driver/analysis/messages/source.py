@@ -43,6 +43,13 @@ class MessageSource:
         self.zero = "the first message" if self.began_ns is None else "the clients' first operation"
         if folder is not None and RunFolder(folder).config.get("attached"):
             self.zero = "the monitor's start"
+        elif folder is not None and began_ns is not None and _is_test_without_operations(RunFolder(folder)):
+            self.zero = "the test's start"
+
+
+def _is_test_without_operations(run: RunFolder) -> bool:
+    results = run.results()
+    return "test" in results and not results.get("operations") and "began_ns" in results
 
 
 def timed_lines(path: Path) -> Iterator[dict[str, Any]]:

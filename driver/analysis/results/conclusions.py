@@ -14,7 +14,15 @@ from raftmon.driver.analysis.results.recovery import LAST_READS_NAME
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.wire import Invariants
 from raftmon.driver.checkers.availability.plain_summary import describe_service
-from raftmon.driver.checkers.base import APPLICATION_NAME, ASSUMPTIONS_NAME, HOLDERS_NAME, UNDERSTOOD, Result, Valid
+from raftmon.driver.checkers.base import (
+    APPLICATION_NAME,
+    ASSUMPTIONS_NAME,
+    HOLDERS_NAME,
+    TEST_NAME,
+    UNDERSTOOD,
+    Result,
+    Valid,
+)
 from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import Wire
 from raftmon.driver.quantities import counted, enumerated
@@ -25,6 +33,7 @@ RUN = "run"
 AVAILABILITY = "availability"
 _HISTORY = "history"
 _LABELS = {
+    TEST_NAME: TEST_NAME,
     RUN: RUN,
     ASSUMPTIONS_NAME: "assumptions",
     "fidelity": "recording",

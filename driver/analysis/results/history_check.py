@@ -14,6 +14,7 @@ from raftmon.driver.analysis.results.conclusions import (
     list_conclusions,
     list_run_problems,
 )
+from raftmon.driver.analysis.results.outcome_of_test import counts_in_test, result_of_test, select_results
 from raftmon.driver.analysis.results.recovery import kept_last_reads, kept_of_nodes, read_kept_results
 from raftmon.driver.analysis.results.rule_outcomes import EXPERIMENT
 from raftmon.driver.analysis.results.verdict import stores_result
@@ -62,6 +63,10 @@ def check_history(
     else:
         checkers = checkers_for(workload, history, level=config.level, trusted=config.trusted)
 
+    test = None if history.meta.folder is None else RunFolder(history.meta.folder).results().get("test")
+    if not config.checkers:
+        checkers = [selected for selected in checkers if counts_in_test(selected.name, test)]
+
     results = []
     for selected in checkers:
         if config.per_key and not isinstance(selected, Assumptions):
@@ -75,9 +80,12 @@ def check_history(
 
 
 def check_run_problems(folder: RunFolder) -> list[Result]:
-    """Return an *unknown* result if the run failed, was interrupted, or had another problem that only it could see."""
-    problems = list_run_problems(folder.results())
-    return [Result(Valid.UNKNOWN, RUN, f"unknown: {'; '.join(problems)}")] if problems else []
+    """Return what only the run could see: the outcome of its test, and an *unknown* result if it had a problem."""
+    stored = folder.results()
+    results = [result_of_test(stored["test"])] if "test" in stored else []
+    if problems := list_run_problems(stored):
+        results.append(Result(Valid.UNKNOWN, RUN, f"unknown: {'; '.join(problems)}"))
+    return results
 
 
 def conclude_again(folder: RunFolder, results: Sequence[Result]) -> list[Conclusion]:
@@ -96,9 +104,8 @@ def _check_run_files(history: History, workload: str, config: CheckConfig) -> li
 
     folder = RunFolder(history.meta.folder)
     results = [*kept_last_reads(folder, history), *kept_of_nodes(folder), *read_kept_results(folder, [EXPERIMENT])]
-    results += check_run_problems(folder)
     results += check_applications(folder.path)
     if not config.checkers:
         results += wire_results(folder, history, workload)
         results += stores_result(folder, list(history.meta.config.get("nodes") or ()))
-    return results
+    return select_results(results, folder.results().get("test")) + check_run_problems(folder)

@@ -100,10 +100,15 @@ def client_outages(
     until_ns = np.where(columns.return_ns == NEVER, columns.call_ns + timeout_ns, columns.return_ns)
     is_answered = find_answered(columns)
     noticed = []
-    for outage in outages(history, facts.began_ns, work_ended_ns(config, facts), least_ms):
+    ended_ns = work_ended_ns(config, facts)
+    if ended_ns is not None and len(until_ns):  # a test may go on after its clients have finished
+        ended_ns = min(ended_ns, int(until_ns.max()))
+
+    for outage in outages(history, facts.began_ns, ended_ns, least_ms):
         start_ns = (facts.began_ns or 0) + outage["start_s"] * 1e9
         stop_ns = start_ns + outage["ms"] * 1e6
         is_waiting = (columns.call_ns < stop_ns) & (until_ns > start_ns)
+        is_waiting &= ~is_answered | (until_ns > start_ns + 1e6)  # the start is an answer, rounded to a millisecond
         if config.get("programs"):  # unlike raftmon's clients, an application may be idle after a quick answer
             is_slow = until_ns - columns.call_ns >= least_ms * 1e6
             is_waiting &= is_slow | ~is_answered

@@ -22,6 +22,7 @@ from raftmon.driver.analysis.applications.verdict import check_applications
 from raftmon.driver.analysis.diagnosis.evidence import MAJORITY
 from raftmon.driver.analysis.diagnosis.explain import Explanation, explain_results, leaders_together, tampered
 from raftmon.driver.analysis.results.experiment import check_experiment, collect_warnings, describe_failure
+from raftmon.driver.analysis.results.outcome_of_test import explain_test, select_results
 from raftmon.driver.analysis.results.recovery import (
     ABOUT_NODES,
     describe_partial_reads,
@@ -423,11 +424,20 @@ def explain_run(folder: RunFolder, *, trusted: bool = False) -> list[Explanation
 
     Raises InputError if the folder has no readable history, and if ``judged`` does.
     """
+    test = folder.results().get("test")
+    if test is not None and not test.get("is_checked", True):
+        return explain_test(test)
+
     history = read_history(folder.path)
     nodes = list(folder.read(CONFIG).get("nodes") or ())
     results = judged(folder, history, folder.config.get("workload", "register"), nodes, trusted=trusted)
-    of_applications = explain_applications(folder.path, check_applications(folder.path), folder.zero_ns())
-    return explain_anomalies(folder, results + kept_of_nodes(folder), history, folder.began_ns()) + of_applications
+    of_cluster = select_results(results + kept_of_nodes(folder), test)
+    of_applications = select_results(check_applications(folder.path), test)
+    return [
+        *explain_test(test),
+        *explain_anomalies(folder, of_cluster, history, folder.began_ns()),
+        *explain_applications(folder.path, of_applications, folder.zero_ns()),
+    ]
 
 
 def explain_anomalies(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import fcntl
-import json
 from xml.etree import ElementTree
 
 import pytest
@@ -125,5 +124,6 @@ def test_raftmon_test_ends_a_hanging_test_as_an_error_and_keeps_its_run(tmp_path
     runs = list(list_runs(tmp_path / "store"))
     assert len(runs) == 2
     for run in runs:
-        assert "did not end within 8 s" in json.loads((run.path / "results.json").read_text())["error"]
+        assert "did not end within 8 s" in run.results()["error"]
+        assert "in command" in "".join(run.results()["test"]["evidence"])
         assert not (run.path / ".until-next-test").exists()

@@ -97,7 +97,8 @@ def test_the_report_of_a_test_that_fails_shows_the_anomaly(tmp_path: Path):
     (kept,) = (tmp_path / "store").glob("test-*/*")
     results = json.loads((kept / "results.json").read_text())
     assert results["valid"] == "invalid"
-    assert results["reasons"] == ["the test test_that_finds_an_anomaly failed"]
+    assert results["test"]["name"] == "test_that_finds_an_anomaly"
+    assert results["test"]["outcome"] == "failed"
     assert "availability" not in results["checkers"]
     assert results["explanations"]
     page = (kept / "report.html").read_text()

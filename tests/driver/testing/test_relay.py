@@ -57,7 +57,7 @@ def test_reads(cluster, subtests):
 
     assert "2 failed" in ended.stdout, ended.stdout + ended.stderr
     (run,) = list_runs(tmp_path / "store")
-    assert run.read("results.json")["valid"] != "valid"
+    assert run.read("results.json")["valid"] == "invalid"
 
 
 OTHER_REPORTS = """

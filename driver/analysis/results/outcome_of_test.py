@@ -1,0 +1,90 @@
+"""Makes the outcome of a test part of the verdict on its run, also when the run is checked or explained again.
+
+What a test asserts cannot be repeated from the recording, so it is stored, and counts as one more checker.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from raftmon.driver.analysis.diagnosis.explain import Explanation
+from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
+from raftmon.driver.storage.stored_results import StoredResults, TestRow
+
+
+def result_of_test(test: TestRow) -> Result:
+    """Return what the test's own code found, apart from the checks of its run."""
+    name = test.get("name", "")
+    finding = test.get("finding", "")
+    match test.get("own_outcome"):
+        case "ok":
+            valid, text = Valid.YES, f"the assertions of {name} hold"
+        case "not applicable":
+            valid, text = Valid.YES, f"{name} does not apply: {finding}"
+        case "failed" if rule := test.get("rule"):
+            valid, text = Valid.NO, f"the rule {rule} is broken: {finding}"
+        case "failed":
+            valid, text = Valid.NO, f"{name} failed: {finding}"
+        case "not set up":
+            valid, text = Valid.UNKNOWN, f"{name} was not set up: {finding}"
+        case "error" | "bad input":
+            valid, text = Valid.UNKNOWN, f"{name} ended with an error: {finding}"
+        case _:
+            valid, text = Valid.UNKNOWN, f"{name} could not decide: {finding}"
+
+    result = Result(valid, TEST_NAME, f"{valid.value}: {text}")
+    return result.with_advice("run the test again") if valid is Valid.UNKNOWN else result
+
+
+def explain_test(test: TestRow | None) -> list[Explanation]:
+    """Return the explanation of a test that failed by itself. Empty for all other runs."""
+    if test is None or (result := result_of_test(test)).valid is not Valid.NO:
+        return []
+
+    evidence = tuple(test.get("evidence", ()))
+    is_rule = bool(test.get("rule"))
+    statement = test.get("statement")
+    blame = "a server broke a rule of Raft" if is_rule else "the test's own check failed"
+    explanation = Explanation(
+        checker=TEST_NAME,
+        anomaly=result.sentence,
+        finding=result.finding,
+        blame=f"{blame}. {statement}" if statement else blame,
+        clients=() if is_rule else evidence,
+        wire=evidence if is_rule else (),
+        nodes=(),
+        rule_only=True,
+        messages=evidence,
+    )
+    return [explanation]
+
+
+def counts_in_test(checker: str, test: TestRow | None) -> bool:
+    """Whether a checker can judge the run of this test. All can if the run is not a test's."""
+    return test is None or (test.get("is_checked", True) and checker not in test.get("left_out", ()))
+
+
+def select_results(results: Iterable[Result], test: TestRow | None) -> list[Result]:
+    """Return the results that count in the run of this test."""
+    return [result for result in results if counts_in_test(result.checker, test)]
+
+
+def add_test(results: StoredResults, test: TestRow) -> StoredResults:
+    """Return a run's results with the outcome of its test, which replaces an earlier one."""
+    own = result_of_test(test)
+    rows = results.get("checkers", {})
+    replaced = rows[TEST_NAME]["sentence"] if TEST_NAME in rows else None
+    others = {name: row for name, row in rows.items() if name != TEST_NAME}
+    explanations = [row for row in results.get("explanations", ()) if row["checker"] != TEST_NAME]
+
+    valid = combine([own, *map(Result.from_json, others.values())])
+    if valid is Valid.YES and (results.get("reasons") or results.get("error")):
+        valid = Valid.UNKNOWN
+    return {
+        **results,
+        "valid": valid.value,
+        "test": test,
+        "checkers": {TEST_NAME: own.as_json(), **others},
+        "sentences": [own.sentence, *(text for text in results.get("sentences", ()) if text != replaced)],
+        "explanations": [*(explanation.to_json() for explanation in explain_test(test)), *explanations],
+    }

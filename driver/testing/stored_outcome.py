@@ -1,0 +1,81 @@
+"""Stores with a run how its test ended, also if the test's own process could not."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.analysis.report.report import write_report
+from raftmon.driver.analysis.results.outcome_of_test import add_test
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.driver.storage.stored_results import StoredResults, TestRow
+from raftmon.driver.testing.kept_runs import compact, keep_for_good
+from raftmon.driver.testing.outcomes import Ending
+from raftmon.driver.testing.reports import OwnOutcome, Summary, gravest
+from raftmon.driver.testing.script_output import statement_of, title_of
+from raftmon.setup.errors import RaftmonError
+
+
+def make_test_row(
+    test: pytest.Item | pytest.Module, own: OwnOutcome, ending: Ending, left_out: Sequence[str] | None
+) -> TestRow:
+    """Return the record of a test. ``left_out`` are the checkers that cannot judge it, or None if none can."""
+    finding, *evidence = own.message.splitlines() or [""]
+    return TestRow(
+        name=test.name,
+        outcome=ending.value,
+        own_outcome=own.ending.value,
+        rule=title_of(test) if isinstance(test, pytest.Function) and own.breaks_rule else "",
+        statement=statement_of(test),
+        finding=finding,
+        evidence=evidence,
+        is_checked=left_out is not None,
+        left_out=sorted(left_out or ()),
+    )
+
+
+def save_outcome(folder: RunFolder, results: StoredResults, test: TestRow, *, with_report: bool) -> None:
+    """Save a run's results with the outcome of its test."""
+    folder.save(RESULTS, add_test(results, test))
+    if with_report:
+        with contextlib.suppress(RaftmonError):
+            write_report(folder.path)
+
+
+def complete_run(run: Path, test: pytest.Item, summary: Summary, *, was_broken_off: bool) -> None:
+    """Store the outcome of a test that did not pass, unless its run has that or a graver one, or goes on.
+
+    A run lacks it if the cluster did not start, if the sandbox ``was_broken_off``, or if a later teardown failed.
+    """
+    folder = RunFolder(run)
+    if not folder.is_run:  # it was removed, because the test had passed until then
+        return
+    results = folder.results()
+    stored = results.get("test")
+    if stored is not None and gravest([Ending(stored["outcome"]), summary.ending]) == stored["outcome"]:
+        return
+    if not results and not was_broken_off:  # the module's next test uses the cluster
+        return
+
+    keep_for_good(folder)
+    if not results:
+        folder.withdraw()
+        compact(folder)
+        results = {"error": summary.messages[-1].partition("\n")[0]}
+    left_out = stored["left_out"] if stored is not None and stored["is_checked"] else None
+    save_outcome(folder, results, make_test_row(test, summary.decisive, summary.ending, left_out), with_report=True)
+    folder.hand_over()
+
+
+def close_interrupted_run(run: Path, test: pytest.Item) -> None:
+    """Store that a test was interrupted, and free the space that its nodes had preallocated."""
+    folder = RunFolder(run)
+    if not folder.is_run or folder.results():
+        return
+    compact(folder)
+    own = OwnOutcome(Ending.UNKNOWN, "it was interrupted")
+    save_outcome(folder, {}, make_test_row(test, own, own.ending, None), with_report=False)
+    folder.hand_over()
