@@ -63,7 +63,7 @@ def fuzz(count: int, seed: int) -> dict[str, int]:
                 assert PacketView(out).malformed is None
                 assert transport_sum_is_valid(out)
             assert splicer.owned <= 2 * MAX_OWNED
-            assert all(len(way.map.edits) <= MAX_EDITS for way in splicer._directions)
+            assert all(len(way.edit_map.edits) <= MAX_EDITS for way in splicer._directions)
         except BaseException as error:
             raise AssertionError(f"seed {seed}, packet {number}: {data.hex()}") from error
         totals["packets"] += 1
