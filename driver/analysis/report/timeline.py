@@ -43,7 +43,7 @@ _AFTER_MOMENT_NS = 300_000_000
 _MAX_ENTRY_LABELS = 8_000
 _COLUMNS = (
     "id, time_ns, kind, source, target, term, log_index, log_term, commit_index, entries, first_index, last_index, "
-    "reject, last_packet, verdict, delivered, size"
+    "reject, last_packet, verdict, delivered, size, action"
 )
 """The fields of each message in the story, in this order."""
 
@@ -162,7 +162,7 @@ def _read_messages(record: sqlite3.Connection, began_ns: int, around: list[float
         if chosen is None or number in chosen:
             message: dict[str, Any] = dict(zip(columns, (number, _to_seconds(time_ns, began_ns), *values), strict=True))
             # To keep the page small, texts become positions in ``names``.
-            for column in ("kind", "source", "target", "verdict"):
+            for column in ("kind", "source", "target", "verdict", "action"):
                 message[column] = names.setdefault(message[column] or "", len(names))
             rows.append(list(message.values()))
             if message["entries"]:
@@ -187,8 +187,7 @@ def _choose_messages(
     """Return the ids to draw: a third for notable messages, a third around events, and a sample of the others."""
     placeholders = ", ".join("?" * len(rare))
     query = (
-        f"SELECT id FROM messages WHERE kind IN ({placeholders}) OR delivered = 0 OR reject = 1 "
-        "OR verdict IS NOT NULL AND verdict NOT LIKE 'accept%'"
+        f"SELECT id FROM messages WHERE kind IN ({placeholders}) OR delivered = 0 OR reject = 1 OR action IS NOT NULL"
     )
     notable = [row[0] for row in record.execute(query, rare)]
     chosen = set(notable[:: _thinning_step(len(notable), MAX_MESSAGES // 3)])

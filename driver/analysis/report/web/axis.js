@@ -120,14 +120,17 @@ const Axis = {
   },
 };
 
-/** How a message was treated, from its verdict and whether it was delivered. */
-function treatment(verdict, delivered) {
-  const words = String(verdict || "").toLowerCase();
-  if (/forge|inject|replay|deliver/.test(words)) return "forged";
-  if (/hold|held/.test(words)) return "held";
-  if (/delay/.test(words)) return "delayed";
-  if (/drop/.test(words) || delivered === 0) return "dropped";
-  return words && words !== "accept" ? "changed" : "passed";
+const TREATMENTS = {
+  forge: "forged", "inject packet": "forged", hold: "held", "hold packet": "held", delay: "delayed",
+  drop: "dropped", "drop packet": "dropped",
+};
+
+/** How a message was treated, from its `action` in messages.sqlite and whether it was delivered. */
+function treatment(action, delivered) {
+  if (Object.hasOwn(TREATMENTS, action)) return TREATMENTS[action];
+  if (delivered === 0) return "dropped";
+  if (action === "delay packet") return "delayed";
+  return action ? "changed" : "passed";
 }
 
 /**

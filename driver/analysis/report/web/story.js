@@ -31,7 +31,7 @@ function raftmonShow(story) {
     .map((m) => ({
       id: m[0], t: m[1], kind: names[m[2]], source: names[m[3]], target: names[m[4]], term: m[5], index: m[6],
       logTerm: m[7], commit: m[8], entries: m[9], first: m[10], last: m[11], reject: m[12], packet: m[13],
-      verdict: names[m[14]], delivered: m[15], size: m[16], how: treatment(names[m[14]], m[15]),
+      verdict: names[m[14]], delivered: m[15], size: m[16], how: treatment(names[m[17]], m[15]),
     }))
     .sort((a, b) => a.t - b.t);
   const nodes = [...new Set([
