@@ -9,22 +9,23 @@ from __future__ import annotations
 import heapq
 import itertools
 from collections import OrderedDict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
+from raftmon.monitor.message_rules.bound_rule import BoundRule, KeptMessage
 from raftmon.monitor.message_rules.call_connection import CallConnection, CallDirection, WaitingPiece
 from raftmon.monitor.message_rules.comments import describe
-from raftmon.monitor.message_rules.spliced_connection import MAX_WAITING, head_of
+from raftmon.monitor.message_rules.dispatch import carry_out
+from raftmon.monitor.message_rules.spliced_connection import head_of
 from raftmon.monitor.message_rules.splicing import SplicingRules
 from raftmon.monitor.packets.view import ACK, SYN, Connection, PacketView
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.rules.actions.decision import ActionEffect
-from raftmon.monitor.rules.actions.effects import draw_delay_ns
-from raftmon.monitor.rules.actions.kinds import Action, Delay, Drop, Duplicate, Hold, RewriteMessage
+from raftmon.monitor.rules.actions.kinds import RewriteMessage
+from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
@@ -68,6 +69,9 @@ class CallRules(SplicingRules):
     def stats(self) -> dict[str, Any]:
         """See ``MessageRules.stats``. ``one_way`` is ``CallEditor.is_one_way`` for the latest message."""
         return super().stats() | {"one_way": self._is_one_way}
+
+    def _splicers(self) -> Iterable[Splicer]:
+        return (connection.splicer for connection in self._connections.values())
 
     def _effect(self, link: Link) -> ActionEffect:
         return self._apply
@@ -123,7 +127,8 @@ class CallRules(SplicingRules):
             if bound is None:  # no rule, but a user's program has taken it
                 waiting.blocked = True
             else:
-                self._carry_out(bound, action, KeptMessage(self._packet.now_ns, link, head, waiting))
+                kept = KeptMessage(self._packet.now_ns, link, head, waiting)
+                carry_out(self, bound, action, kept, self._packet.departure_ns)
             return
 
     def note_lost(self, messages: list[RaftMessage]) -> None:
@@ -133,39 +138,55 @@ class CallRules(SplicingRules):
     def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
         do(KeptMessage(self._packet.now_ns, link, head, self._current, gate=self._acting))
 
-    def _carry_out(self, bound: BoundRule, action: Action, message: KeptMessage) -> None:
-        """Apply a rule's action to a message. If that is impossible, the message passes and the reason is counted."""
-        waiting: WaitingPiece = message.item
-        now_ns = self._packet.now_ns
-        if isinstance(action, Delay | Duplicate) and len(self._timers) >= MAX_WAITING:
-            self._pass_instead(bound, "too many messages were waiting for their delivery")
-        elif isinstance(action, Hold) and len(bound.held) >= MAX_WAITING:
-            self._pass_instead(bound, HOLDS_TOO_MANY)
-        elif isinstance(action, Duplicate) and not self._is_one_way:
-            self._pass_instead(bound, NO_COPIES)
-        elif isinstance(action, Duplicate):
-            for number in range(1, action.copies + 1):
-                self._schedule(now_ns + int(number * action.gap_ms * 1e6), partial(self._deliver, message))
-        elif isinstance(action, Delay):
-            waiting.blocked = True
-            delay_ns = draw_delay_ns(action, bound.gate.rng, bound.gate.drawn)
-            self._schedule(now_ns + delay_ns, partial(self._deliver, message))
-        elif isinstance(action, Hold):
-            waiting.blocked = True
-            bound.held.append(message)
-        elif isinstance(action, Drop):
-            self._drop(waiting)
-        elif isinstance(action, RewriteMessage):
-            fate = self._rewrite(bound, action, message.head, waiting.piece.data)
-            waiting.piece = replace(waiting.piece, data=fate.instead or waiting.piece.data)
+    # The ``Transport``. A message's ``item`` is its ``WaitingPiece``.
 
-    def _drop(self, waiting: WaitingPiece) -> None:
+    @property
+    def waiting(self) -> int:
+        """See ``Transport``."""
+        return len(self._timers)
+
+    def accept(self, message: KeptMessage) -> None:
+        """Do nothing, because a piece passes unless it is blocked."""
+
+    def pass_instead(self, bound: BoundRule, message: KeptMessage, reason: str) -> None:
+        """See ``Transport``."""
+        self._withdraw_action(bound, reason)
+
+    def delay(self, message: KeptMessage, due_ns: int) -> None:
+        """See ``Transport``."""
+        message.item.blocked = True
+        self._schedule(due_ns, partial(self._deliver, message))
+
+    def hold(self, bound: BoundRule, message: KeptMessage) -> None:
+        """See ``Transport``."""
+        message.item.blocked = True
+        bound.held.append(message)
+
+    def duplicate(self, bound: BoundRule, message: KeptMessage, times_ns: Sequence[int]) -> None:
+        """See ``Transport``. Only one-way messages can have copies."""
+        if not self._is_one_way:
+            self.pass_instead(bound, message, NO_COPIES)
+            return
+        for due_ns in times_ns:
+            self._schedule(due_ns, partial(self._deliver, message))
+
+    def rewrite(self, bound: BoundRule, message: KeptMessage, action: RewriteMessage) -> None:
+        """See ``Transport``."""
+        waiting: WaitingPiece = message.item
+        fate = self._rewrite_unit(bound, action, message.head, waiting.piece.data)
+        waiting.piece = replace(waiting.piece, data=fate.instead or waiting.piece.data)
+
+    def drop(self, bound: BoundRule, message: KeptMessage) -> None:
+        """Lose the message, and let its call fail."""
+        self._lose_call(message.item)
+
+    def _lose_call(self, waiting: WaitingPiece) -> None:
         waiting.direction.lose(waiting.piece.lane)
         self._schedule(self._packet.now_ns + _FAILURE_NS, partial(self._fail_call, waiting))
 
     def _lose_taken(self, message: KeptMessage) -> None:
         if message.item.blocked and message not in self._released:
-            self._drop(message.item)
+            self._lose_call(message.item)
 
     # Delivery.
 

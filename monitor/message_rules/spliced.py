@@ -9,14 +9,14 @@ others. If the messages of a protocol cannot be edited, each rule on them is ref
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
+from raftmon.monitor.message_rules.bound_rule import BoundRule, KeptMessage
 from raftmon.monitor.message_rules.calls import CallRules
+from raftmon.monitor.message_rules.dispatch import carry_out
 from raftmon.monitor.message_rules.interest import KINDS_WITH_WRITES, kinds_matched
 from raftmon.monitor.message_rules.spliced_connection import (
-    MAX_WAITING,
     EditedDirection,
     QueuedUnit,
     SplicedConnection,
@@ -31,10 +31,10 @@ from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.rules.actions.decision import ActionEffect
-from raftmon.monitor.rules.actions.effects import draw_delay_ns
-from raftmon.monitor.rules.actions.kinds import Accept, Action, Delay, Duplicate, Forge, Hold, RewriteMessage
+from raftmon.monitor.rules.actions.kinds import Accept, Forge, RewriteMessage
 from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import RuleSet
+from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
 from raftmon.setup.topology import Link
@@ -122,6 +122,9 @@ class SplicedRules(SplicingRules):
     def tick(self, now_ns: int) -> None:
         self._inserter.tick(now_ns)
 
+    def _splicers(self) -> Iterable[Splicer]:
+        return (connection.splicer for connection in self._connections.values())
+
     def _effect(self, link: Link) -> ActionEffect | None:
         """Return the same effect for all links, as splicing needs both directions, or None if none is needed."""
         is_needed = self._has_message_rules or self.watch.waiting or self.table.open
@@ -205,44 +208,42 @@ class SplicedRules(SplicingRules):
             if bound is None:  # no rule, but a user's program has taken it
                 direction.taken = self._last_kept if self.codec.in_order else None
                 return UnitFate(lost=True)
-            return self._carry_out(
-                bound, action, KeptMessage(self._packet.now_ns, direction.link, head, self._current_unit)
-            )
+            message = KeptMessage(self._packet.now_ns, direction.link, head, self._current_unit)
+            return carry_out(self, bound, action, message, self._packet.departure_ns)
         return UnitFate()
 
-    def _carry_out(self, bound: BoundRule, action: Action, message: KeptMessage) -> UnitFate:
-        """Apply a rule's action to a message. A unit that is delivered later is ``lost`` from its present position."""
-        direction, unit = message.item
-        now_ns = self._packet.now_ns
-        if isinstance(action, Accept):
-            return UnitFate()
-        if isinstance(action, RewriteMessage):
-            return self._rewrite(bound, action, message.head, unit)
-        if isinstance(action, Delay | Duplicate) and len(self._inserter) >= MAX_WAITING:
-            return self._pass_instead(bound, "too many messages were waiting for their delivery")
+    # The ``Transport``. A unit that is delivered later is ``lost`` from its present position.
 
-        if isinstance(action, Delay):
-            due_ns = now_ns + draw_delay_ns(action, bound.gate.rng, bound.gate.drawn)
-            return self._delay(direction, unit, due_ns)
-        if isinstance(action, Hold):
-            return self._hold(bound, message)
-        if isinstance(action, Duplicate):
-            return self._duplicate(direction, unit, action)
-        return self._drop(bound, message.head, unit)
+    @property
+    def waiting(self) -> int:
+        """See ``Transport``."""
+        return len(self._inserter)
 
-    def _delay(self, direction: EditedDirection, unit: bytes, due_ns: int) -> UnitFate:
+    def accept(self, message: KeptMessage) -> UnitFate:
+        """See ``Transport``."""
+        return UnitFate()
+
+    def pass_instead(self, bound: BoundRule, message: KeptMessage, reason: str) -> UnitFate:
+        """See ``Transport``."""
+        self._withdraw_action(bound, reason)
+        return UnitFate()
+
+    def rewrite(self, bound: BoundRule, message: KeptMessage, action: RewriteMessage) -> UnitFate:
+        """See ``Transport``."""
+        _, unit = message.item
+        return self._rewrite_unit(bound, action, message.head, unit)
+
+    def delay(self, message: KeptMessage, due_ns: int) -> UnitFate:
         """Take a unit out of its stream until ``due_ns``. If the protocol needs its order, later units wait too."""
+        direction, unit = message.item
         if self.codec.in_order:
             self._inserter.enqueue(direction, QueuedUnit(unit, due_ns))
             return _QUEUED
         self._inserter.postpone(due_ns, direction, unit)
         return UnitFate(lost=True)
 
-    def _hold(self, bound: BoundRule, message: KeptMessage) -> UnitFate:
+    def hold(self, bound: BoundRule, message: KeptMessage) -> UnitFate:
         """Take a message out of its stream until its release. If the protocol needs its order, later ones wait too."""
-        if len(bound.held) >= MAX_WAITING:
-            return self._pass_instead(bound, HOLDS_TOO_MANY)
-
         bound.held.append(message)
         if not self.codec.in_order:
             return UnitFate(lost=True)
@@ -253,16 +254,18 @@ class SplicedRules(SplicingRules):
         self._inserter.enqueue(direction, queued)
         return _QUEUED
 
-    def _duplicate(self, direction: EditedDirection, unit: bytes, action: Duplicate) -> UnitFate:
-        """Let a unit pass, followed by its copies: at once, or at intervals of ``action.gap_ms``."""
-        if not action.gap_ms:
-            return UnitFate(copies=action.copies)
-        for number in range(1, action.copies + 1):
-            self._inserter.postpone(self._packet.now_ns + int(number * action.gap_ms * 1e6), direction, unit)
+    def duplicate(self, bound: BoundRule, message: KeptMessage, times_ns: Sequence[int]) -> UnitFate:
+        """Let a unit pass. Copies without a gap follow it directly."""
+        if max(times_ns) <= self._packet.departure_ns:
+            return UnitFate(copies=len(times_ns))
+        direction, unit = message.item
+        for due_ns in times_ns:
+            self._inserter.postpone(due_ns, direction, unit)
         return UnitFate()
 
-    def _drop(self, bound: BoundRule, head: MessageHead, unit: bytes) -> UnitFate:
+    def drop(self, bound: BoundRule, message: KeptMessage) -> UnitFate:
         """Remove a unit. If the protocol's receiver must get something, send the codec's replacement instead."""
+        _, unit = message.item
         if self.codec.instead_of is None:
             return UnitFate(lost=True)
         try:
@@ -272,9 +275,9 @@ class SplicedRules(SplicingRules):
 
         if instead is not None:
             return UnitFate(lost=True, instead=instead)
-        if head.reject:  # it is already the refusal that would replace it
+        if message.head.reject:  # it is already the refusal that would replace it
             return UnitFate()
-        return self._pass_instead(bound, "the codec has no replacement for the dropped message")
+        return self.pass_instead(bound, message, "the codec has no replacement for the dropped message")
 
 
 UNREAD = "nobody reads what these nodes say to each other (--codec FILE.py teaches it: docs/raft.md)"

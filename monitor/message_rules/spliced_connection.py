@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from raftmon.monitor.message_rules.bound_rule import KeptMessage
+from raftmon.monitor.message_rules.dispatch import MAX_WAITING
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.packets.view import Connection
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, guess
@@ -302,7 +303,6 @@ def head_of(message: RaftMessage) -> MessageHead:
     return head
 
 
-MAX_WAITING = 10_000
 _RETRY_NS = 10_000_000
 _REDIAL_NS = 500_000_000
 _ORPHAN_TIMEOUT_NS = 10_000_000_000  # how long a message waits for its link's next connection

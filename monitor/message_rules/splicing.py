@@ -79,12 +79,12 @@ class SplicingRules(MessageRules):
             return False
 
         # The splicer feeds the payload to the direction, which evaluates the rules and fills in ``self._packet``.
-        packet = self._packet = PacketAtHand(decision.now_ns)
+        packet = self._packet = PacketAtHand.of(decision)
         data = view.data if decision.data is None else decision.data
         direction = connection.directions[0 if view.link == connection.directions[0].link else 1]
         unread_before = direction.unread
         direction.began_unit = False
-        outcome = connection.splicer.packet(direction.forth, data, decision.now_ns)
+        outcome = connection.splicer.packet(direction.forth, data, decision.now_ns, packet.departure)
         if direction.unread > unread_before:
             self.reach[direction.link].passed(direction.unread - unread_before, known=direction.carries)
 
@@ -92,12 +92,11 @@ class SplicingRules(MessageRules):
         if direction.began_unit:  # so that the recorder assigns a later packet's comment to this message
             comments.append(HELD)
         decision.rules += packet.acted
-        decision.inject = (*decision.inject, *(self._present(packet) for packet in outcome.extra))
+        decision.spliced = tuple(map(self._present, outcome.extra))
 
         # The packet itself is dropped, replaced by an edited one, or unchanged.
         if outcome.packet is None:
-            decision.lose(", ".join(comments) or "spliced: comes again in order, or says nothing new")
-            return True
+            return decision.withhold(", ".join(comments) or "spliced: comes again in order, or says nothing new")
         if outcome.packet is not data:
             decision.data = outcome.packet
             decision.comments.append(", ".join(comments) or "spliced")
@@ -105,7 +104,7 @@ class SplicingRules(MessageRules):
         decision.comments += comments
         return bool(packet.acted or outcome.extra)
 
-    def _rewrite(self, bound: BoundRule, action: RewriteMessage, head: MessageHead, unit: bytes) -> UnitFate:
+    def _rewrite_unit(self, bound: BoundRule, action: RewriteMessage, head: MessageHead, unit: bytes) -> UnitFate:
         """Replace a message by one with the action's field values. It passes if it has them, or if encoding fails."""
         assert self.codec.rewriter is not None
         changes = []
@@ -123,9 +122,3 @@ class SplicingRules(MessageRules):
             return UnitFate()
         self._note_rewrite(bound.gate, head, changes)
         return UnitFate(lost=True, instead=rewritten)
-
-    def _pass_instead(self, bound: BoundRule, reason: str) -> UnitFate:
-        """Let a message pass against its rule. Its comment is withdrawn, as checks of the recording rely on that."""
-        bound.gate.could_not_act(reason)
-        self._packet.comments.pop()
-        return UnitFate()

@@ -31,7 +31,7 @@ from raftmon.monitor.message_rules.triggers import ArmedTrigger, Trigger, Trigge
 from raftmon.monitor.message_rules.user_actions import FATES, SIDE_EFFECTS, collect_actions
 from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead, RaftMessage
 from raftmon.monitor.raft.tracker import NewestLeader
-from raftmon.monitor.rules.actions.decision import ActionEffect, node_of
+from raftmon.monitor.rules.actions.decision import ActionEffect, Decision, node_of
 from raftmon.monitor.rules.actions.kinds import (
     Accept,
     Action,
@@ -49,6 +49,8 @@ from raftmon.monitor.rules.conditions.messages import KindIs, head_test
 from raftmon.monitor.rules.message_view import MessageView, call_with_view
 from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import Rule, RuleGate, RuleSet
+from raftmon.monitor.splice.direction import AT_ONCE, Departure
+from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
@@ -148,11 +150,29 @@ def _format_size(count: int) -> str:
 
 @dataclass(slots=True)
 class PacketAtHand:
-    """The decisions about one packet. ``acted`` are the names of the rules, and ``comments`` describe what each did."""
+    """The decisions about one packet. ``acted`` are the names of the rules, and ``comments`` describe what each did.
+
+    ``departure`` is when the packet rules let it leave.
+    """
 
     now_ns: int
     acted: list[str] = field(default_factory=list)
     comments: list[str] = field(default_factory=list)
+    departure: Departure = AT_ONCE
+
+    @classmethod
+    def of(cls, decision: Decision) -> PacketAtHand:
+        """Return the packet about which the packet rules have made this decision."""
+        task = decision.task
+        if task is None and not decision.due_ns:
+            return cls(decision.now_ns)
+        is_held = None if task is None else lambda: not task.ended
+        return cls(decision.now_ns, departure=Departure(decision.due_ns or 0, is_held))
+
+    @property
+    def departure_ns(self) -> int:
+        """The time at which the packet leaves, unless it waits for a task."""
+        return max(self.now_ns, self.departure.due_ns)
 
 
 class MessageRules:
@@ -202,7 +222,7 @@ class MessageRules:
         self._forged_kinds: set[str] = set()
         self._to_forge: list[tuple[Link, BoundRule]] = []  # until it is possible, and their rules' windows are open
 
-    # These methods depend on how messages are edited. Without a rule on messages, none but the first three is called.
+    # These methods depend on how messages are edited. Without a rule on messages, none but the first four is called.
 
     @property
     def due_ns(self) -> int | None:
@@ -211,6 +231,10 @@ class MessageRules:
 
     def tick(self, now_ns: int) -> None:
         """Deliver the messages that are due."""
+
+    def _splicers(self) -> Iterable[Splicer]:
+        """Return the splicers of all connections."""
+        return ()
 
     def _effect(self, link: Link) -> ActionEffect | None:
         """Return the effect that reads a link's packets, or None if none of their messages matters."""
@@ -313,9 +337,8 @@ class MessageRules:
     def bind(self, link: Link, gates: Sequence[RuleGate]) -> ActionEffect | None:
         """Set a link's rules on messages. Return the function that applies them to a packet, or None if needless.
 
-        ``gates`` are the rules with their state on this link. The function returns whether any rule acted. If
-        ``decision.ended``, an earlier packet rule accepted the packet: the function may read it, to follow the stream,
-        but must not act.
+        ``gates`` are the rules with their state on this link. The function returns whether any rule acted. It also
+        gets the packets that a packet rule has accepted.
         """
         if link.source in self._clients or link.target in self._clients:
             return None
@@ -345,6 +368,11 @@ class MessageRules:
         if self._why_not is not None:
             raise InputError(f"triggers wait for single messages, which is impossible here: {self._why_not}")
         return self.watch.arm(trigger, now_ns, on_fire)
+
+    def flush(self) -> None:
+        """Send the withheld bytes that wait for delayed packets, because those have been released."""
+        for splicer in self._splicers():
+            splicer.flush()
 
     def stats(self) -> dict[str, Any]:
         """Return the counters of rules on messages.
@@ -495,6 +523,11 @@ class MessageRules:
             comments.append(describe(type(action).__name__.lower(), head, ordinal))
             if isinstance(action, Forge):
                 self._send_forged(link, gate, action)
+
+    def _withdraw_action(self, bound: BoundRule, reason: str) -> None:
+        """Count that a rule could not act on the current message. Its comment is removed, as checks rely on that."""
+        bound.gate.could_not_act(reason)
+        self._packet.comments.pop()
 
     def _send_forged(self, link: Link, gate: RuleGate, action: Forge) -> None:
         self._acting = gate

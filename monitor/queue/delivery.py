@@ -125,6 +125,7 @@ class Delivery:
         self._hold_heap: list[tuple[int, int, _HeldPacket]] = []
         self._serial = 0
         self.most_held = 0  # by delays, at the same time
+        self.on_flush: Callable[[], None] = lambda: None  # releases what else waits for the delayed packets
         self._send = send
         self._tasks = tasks
         self._counters = counters
@@ -151,7 +152,7 @@ class Delivery:
         counters = self._counters
         copies = verdict.copies  # what leaves, and when; none for a dropped packet
         sent: bytes | None = None  # the new content, if a rule changed it
-        waits_for_task = verdict.task is not None and self._start(verdict.task, now_ns)
+        awaited = verdict.task if verdict.task is not None and self._start(verdict.task, now_ns) else None
         if not copies:
             packet.drop()
             counters.dropped += 1
@@ -170,18 +171,24 @@ class Delivery:
             else:
                 counters.copied += 1
 
-            item: _HeldPacket = (packet if index == 0 else None, payload)
-            if waits_for_task and verdict.task is not None:
-                self._wait_for(verdict.task, copy.due_ns, item)
-            elif copy.due_ns <= now_ns:
-                self._release(item)
-            else:
-                self._hold_until(copy.due_ns, item)
+            self._schedule((packet if index == 0 else None, payload), copy.due_ns, awaited, now_ns)
 
+        for copy in verdict.later:
+            counters.injected += 1
+            self._schedule((None, copy.data), copy.due_ns, awaited, now_ns)
         for forged in verdict.inject:
             counters.injected += self.send(forged)
         comment = verdict.comment if verdict.steps is None else join_comment(verdict.steps, verdict.comment)
         return PipeFrame(now_ns, route.link_id, data, comment, delivered=bool(copies), sent=sent)
+
+    def _schedule(self, item: _HeldPacket, due_ns: int, awaited: Task | None, now_ns: int) -> None:
+        """Release a packet when it is due and the awaited task has ended, which may be at once."""
+        if awaited is not None:
+            self._wait_for(awaited, due_ns, item)
+        elif due_ns <= now_ns:
+            self._release(item)
+        else:
+            self._hold_until(due_ns, item)
 
     def send(self, packet: bytes) -> bool:
         """Send an IP packet, with delivery addresses, past the queue. Return whether it was sent."""
@@ -211,6 +218,7 @@ class Delivery:
         while self._hold_heap:
             _, _, item = heapq.heappop(self._hold_heap)
             self._release(item)
+        self.on_flush()
         return count
 
     def drain(self) -> None:

@@ -25,7 +25,7 @@ from raftmon.monitor.packets.tls_share import TlsShare
 from raftmon.monitor.queue.delivery import Delivery
 from raftmon.monitor.queue.dialers import Dialers
 from raftmon.monitor.queue.kernel_path import KernelPath
-from raftmon.monitor.recorder.pipe import BATCH_NS, BATCH_PACKETS, NO_LINK, Batch, PipeFrame, PlainFrame
+from raftmon.monitor.recorder.pipe import BATCH_NS, BATCH_PACKETS, NO_LINK, Batch, PipeFrame, PlainFrame, find_syns
 from raftmon.monitor.rules.engine import Chain, Engine
 from raftmon.monitor.rules.scripts import UserCodeError
 from raftmon.monitor.rules.verdict import ACCEPT
@@ -192,6 +192,8 @@ class PacketHandler(FastPath):
         self._dialers = dialers
         if dialers is not None:
             dialers.judge = lambda packet, data: self._evaluate(packet, data, clock_ns())
+        self._collected: Batch | None = None  # packets that wait for ``take_batch``, and whose SYNs the engine knows
+        engine.watch_connections(clock_ns())
         self.refresh()
 
     def refresh(self) -> None:
@@ -216,6 +218,11 @@ class PacketHandler(FastPath):
                 self.kernel_path.end()
         self.set_routes(fast_routes)
 
+        if self._engine.asks_ages:  # a connection that has just been opened must not count as old
+            if self.kernel_path is not None:
+                self.kernel_path.gather(whole=True)
+            self._collect()
+
     def settle_links(self, now_ns: int) -> None:
         """Return links to the fast path if they have no rules and no held packets at ``now_ns``."""
         if self._engine.settle(now_ns):
@@ -224,10 +231,24 @@ class PacketHandler(FastPath):
     @property
     def waiting(self) -> bool:
         """Whether ``take_batch`` would return a batch."""
-        return bool(self.frames) or (self.kernel_path is not None and self.kernel_path.waiting)
+        has_copies = self.kernel_path is not None and self.kernel_path.waiting
+        return bool(self.frames) or has_copies or self._collected is not None
 
     def take_batch(self) -> Batch | None:
         """Return and count the packets since the last call. None if there are none."""
+        self._collect()
+        batch, self._collected = self._collected, None
+        if batch is not None:
+            self.link_packets.update(batch.links)
+            self._counters.packets += batch.packets
+            self._counters.bytes += batch.size
+        return batch
+
+    def _collect(self) -> None:
+        """Add the new packets to those for the recorder, and tell the engine of the connections that they open.
+
+        Looking for SYNs in whole batches keeps that work off the path of each packet.
+        """
         if self.tls_share is not None:
             for frame in self.frames[:_SAMPLED_PER_BATCH]:
                 self.tls_share.sample(frame[2])  # the packet's bytes
@@ -235,11 +256,14 @@ class PacketHandler(FastPath):
         batch = self.take()
         if self.kernel_path is not None:
             batch = self.kernel_path.with_copies(batch)
-        if batch is not None:
-            self.link_packets.update(batch.links)
-            self._counters.packets += batch.packets
-            self._counters.bytes += batch.size
-        return batch
+        if batch is None:
+            return
+
+        for time_ns, link_id, data in find_syns(batch.chunk):
+            if link_id != NO_LINK:
+                self._engine.note_syn(link_id, data, time_ns)
+        earlier = self._collected
+        self._collected = batch if earlier is None else earlier.joined(batch, earlier.chunk + batch.chunk)
 
     def let_go(self) -> None:
         """Accept the packets that wait for the owner of their connection, because the monitor ends."""

@@ -107,6 +107,8 @@ class QueueLoop:
 
     def run(self) -> None:
         """Process packets until ``stop``, then release held ones. Raises UserCodeError if strict user code failed."""
+        if self.timers is not None:
+            self._delivery.on_flush = self.timers.flush
         cpu.raise_priority()
         self._has_large_buffer = _limit_blocking(self.descriptor) >= _LARGE_BUFFER_BYTES
         self._idle_cpu.look()

@@ -256,6 +256,29 @@ def in_order(bytes copies, bytes judged):
     return found
 
 
+def find_syns(bytes chunk):
+    """See ``raftmon.monitor.recorder.pipe.find_syns_in_python``."""
+    cdef const uint8_t *data = <const uint8_t *> PyBytes_AS_STRING(chunk)
+    cdef const uint8_t *packet
+    cdef Py_ssize_t at = 0, end = PyBytes_GET_SIZE(chunk), protocol_at, flags_at
+    cdef FrameHead head
+    found = []
+    while at + <Py_ssize_t> sizeof(FrameHead) <= end:
+        memcpy(&head, data + at, sizeof(FrameHead))
+        packet = data + at + sizeof(FrameHead)
+        at += sizeof(FrameHead) + head.size + head.sent + head.comment
+        if head.size < 40 or at > end:
+            continue
+
+        if packet[0] >> 4 == 4:
+            protocol_at, flags_at = 9, (packet[0] & 0x0F) * 4 + 13
+        else:
+            protocol_at, flags_at = 6, 40 + 13
+        if flags_at < head.size and packet[flags_at] & 0x02 and packet[protocol_at] == 6:  # SYN, TCP
+            found.append((head.time_ns, head.link, PyBytes_FromStringAndSize(<const char *> packet, head.size)))
+    return found
+
+
 cdef struct LinkAddresses:
     uint8_t arrival[8]
     uint8_t recorded[8]

@@ -23,7 +23,9 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from raftmon.monitor.packets.addresses import AddressBook
+from raftmon.monitor.packets.headers import IPV6_HEADER_BYTES
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
+from raftmon.monitor.packets.view import SYN, TCP
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.speedups.loader import twin
 from raftmon.setup.topology import Link
@@ -35,6 +37,8 @@ BATCH_NS = 20_000_000
 LATE_NS = 60_000_000
 """How long bytes may stay unread in the pipe before ``Backlog`` calls ``on_late``, by the packets' times."""
 _PIPE_BYTES = 1 << 20
+_SMALLEST_SEGMENT = 40
+_TCP_FLAGS_OFFSET = 13
 GO = b"\x01"
 """Sent before the first frame, to let a recorder that was started early open its files."""
 DELIVERED = 1
@@ -130,6 +134,25 @@ class Batch(NamedTuple):
             return early, None
         late_links = {link: count - links[link] for link, count in self.links.items() if count > links[link]}
         return early, Batch(self.chunk[offset:], self.packets - packets, self.size - size, late_links, self.last_ns)
+
+
+def find_syns_in_python(chunk: bytes) -> list[PlainFrame]:
+    """Return the frames of a batch's chunk whose packet is a TCP segment with SYN. IPv6 must have no extensions."""
+    found = []
+    offset = 0
+    while offset < len(chunk):
+        time_ns, link_id, size, sent_size, comment_size, _ = FRAME_HEAD.unpack_from(chunk, offset)
+        start = offset + FRAME_HEAD.size
+        offset = start + size + sent_size + comment_size
+        if size < _SMALLEST_SEGMENT:
+            continue
+
+        first_byte = chunk[start]
+        protocol_at, header_size = (9, (first_byte & 0x0F) * 4) if first_byte >> 4 == 4 else (6, IPV6_HEADER_BYTES)
+        flags_at = header_size + _TCP_FLAGS_OFFSET
+        if flags_at < size and chunk[start + flags_at] & SYN and chunk[start + protocol_at] == TCP:
+            found.append((time_ns, link_id, chunk[start : start + size]))
+    return found
 
 
 class FrameDecoder:
@@ -346,5 +369,7 @@ class RecordPathInPython:
 
 RecordPath: type[RecordPathInPython] = RecordPathInPython
 """The compiled class if it was built, otherwise the one in Python."""
+find_syns: Callable[[bytes], list[PlainFrame]] = find_syns_in_python
 if (_compiled := twin("raftmon.monitor.recorder._frames")) is not None:
     RecordPath = _compiled.RecordPath
+    find_syns = _compiled.find_syns

@@ -2,8 +2,8 @@
 
 A packet meets the packet rules of its link in their order. A rule acts if its condition matches and its modifiers allow
 it. The effects are collected in a ``Decision``, until a rule accepts the packet (``decision.ended``) or no rule is
-left. The rules on messages come last, and only for packets that were not dropped. User code that raises or does not
-return never stops traffic, except in a strict run.
+left. The rules on messages come last, and only for packets that will reach their receiver. User code that raises or
+does not return never stops traffic, except in a strict run.
 
 The engine is pure: it has no clock and does no I/O. Each link has its own random stream, derived from the run's seed. A
 change of the rules on one link therefore does not affect the random numbers of any other link.
@@ -18,7 +18,7 @@ from typing import Any, Protocol
 
 from raftmon.monitor.packets.view import TCP, PacketView
 from raftmon.monitor.rules.actions.decision import ActionContext, ActionEffect, Decision, Order
-from raftmon.monitor.rules.actions.effects import bind
+from raftmon.monitor.rules.actions.effects import bind, refusals
 from raftmon.monitor.rules.actions.kinds import Accept, Call, Corrupt, Rewrite
 from raftmon.monitor.rules.conditions import ALWAYS, Age, Always, Dialled, leaves
 from raftmon.monitor.rules.conditions.connections import ConnectionTable
@@ -177,6 +177,21 @@ class Engine:
         """
         return self._link_states[link_id].chain
 
+    def watch_connections(self, now_ns: int) -> None:
+        """Promise to call ``note_syn`` for each SYN from now on. A TCP connection without one counts from now."""
+        for state in self._link_states:
+            state.connections.watched_since_ns = now_ns
+
+    def note_syn(self, link_id: int, data: bytes, time_ns: int) -> None:
+        """Learn when a connection was opened, for rules on ages that are added later."""
+        state = self._link_states[link_id]
+        state.connections.observe(PacketView(data, state.link, time_ns))
+
+    @property
+    def asks_ages(self) -> bool:
+        """Whether an active rule has a condition on the age of connections."""
+        return any(isinstance(leaf, Age) for rule in self.ruleset for leaf in leaves(rule.match))
+
     def paused_chain(self, link_id: int) -> Chain | None:
         """Return the replacement for ``chain`` while rules are paused. It applies none, but follows edited streams.
 
@@ -310,8 +325,13 @@ class Engine:
                     decision = apply_rule(rule, view, decision)
                     if decision is not None and decision.ended:
                         break
-            if message_effect is not None and (decision is None or not decision.lost):
-                decision = apply_message_rules(message_effect, view, decision)
+            if message_effect is not None:
+                if decision is not None:
+                    decision.shape(order)
+                if decision is None or not (decision.lost or decision.damaged):
+                    decision = apply_message_rules(message_effect, view, decision)
+                elif decision.inject:
+                    self._translate_reset(message_effect, state, decision)
 
             if decision is not None:
                 return decision.finish(order)
@@ -347,6 +367,17 @@ class Engine:
         decision = decision or Decision(view)
         acted = not self._message_placeholder.hung and self._run_effect(self._message_placeholder, stage, decision)
         return decision if acted or decision.rules else None
+
+    def _translate_reset(self, stage: ActionEffect, state: LinkState, rejected: Decision) -> None:
+        """Pass the reset for a rejected segment's target through the message rules, which shift sequence numbers."""
+        resets = refusals(rejected.view, None)
+        if len(resets) < 2:
+            return  # only the sender gets a reply
+        to_sender, to_target = resets
+        edited = self._apply_message_rules(stage, PacketView(to_target, state.link, rejected.now_ns), None)
+        if edited is not None and edited.data is not None:
+            present = state.scene.present or bytes
+            rejected.inject = (to_sender, present(edited.data))
 
     def _run_effect(self, rule: PacketRule, effect: ActionEffect, decision: Decision) -> bool:
         """Apply an effect, and return whether it acted. Mistakes in user code never stop traffic."""

@@ -34,8 +34,9 @@ class Verdict:
     when it has ended or was abandoned. Without copies, the packet is dropped immediately. To hold or drop later packets
     too, a rule returns the same Task until ``task.ended``.
 
-    ``steps`` is set by the monitor on a verdict that your function returned: what the verdict does, in the monitor's
-    own words. Checks rely on it, and never on your ``comment``.
+    The monitor sets the last two fields itself. ``steps`` says in its own words what a verdict of your function does;
+    checks rely on that, never on your ``comment``. ``later`` is like ``inject``, for the packets that message rules
+    make of a packet that is held back.
     """
 
     copies: tuple[Copy, ...]
@@ -45,6 +46,7 @@ class Verdict:
     record: bool | None = None
     task: Task | None = None
     steps: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+    later: tuple[Copy, ...] = field(default=(), repr=False, kw_only=True)
 
 
 ACCEPT = Verdict((Copy(),))

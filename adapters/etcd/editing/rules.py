@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import struct
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -25,25 +25,22 @@ from raftmon.adapters.etcd.editing.skimmer import Skimmer
 from raftmon.adapters.etcd.editing.snapshots import SnapshotMemory
 from raftmon.adapters.etcd.editing.spliced_stream import SplicedStream
 from raftmon.adapters.etcd.editing.stream_editor import StreamEditor, find_frames
-from raftmon.monitor.message_rules.bound_rule import HOLDS_TOO_MANY, BoundRule, KeptMessage
+from raftmon.monitor.message_rules.bound_rule import BoundRule, KeptMessage
+from raftmon.monitor.message_rules.dispatch import carry_out
 from raftmon.monitor.message_rules.interest import KINDS_WITH_WRITES, RuleInterest
 from raftmon.monitor.message_rules.stage import MessageRules, PacketAtHand, Reach
 from raftmon.monitor.packets.view import RST, SYN, TCP, Connection, PacketView, with_payload
 from raftmon.monitor.raft.message import KINDS, LoggedOperation, MessageHead, RaftMessage
 from raftmon.monitor.raft.treatment import HELD, SAME
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision
-from raftmon.monitor.rules.actions.effects import draw_delay_ns
 from raftmon.monitor.rules.actions.kinds import (
-    Accept,
     Action,
-    Delay,
-    Duplicate,
     Forge,
-    Hold,
     MessageCall,
     RewriteMessage,
 )
 from raftmon.monitor.rules.rule import RuleGate, RuleSet
+from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.errors import InputError
 from raftmon.setup.network.nftables import HTTP_STARTS
 from raftmon.setup.topology import Link
@@ -54,7 +51,6 @@ if TYPE_CHECKING:
 _MAX_STREAMS = 1024
 _MAX_SPLICED_PER_LINK = 16
 _PORTS = struct.Struct(">HH")
-_MAX_HELD = 10_000
 _FORGE_POLL_NS = 10_000_000  # time between checks whether a rule's window for a forged message is open
 
 
@@ -191,6 +187,9 @@ class EditedRules(MessageRules):
         self._last_tick_ns = now_ns
         self._forge_what_waits(now_ns, lambda _link, _action: True)
 
+    def _splicers(self) -> Iterable[Splicer]:
+        return (stream.splicer for stream in self._spliced.values())
+
     def _can_deliver(self, head: MessageHead) -> bool:
         """See ``MessageRules``. The program gets the message's bytes alone, so they must have all fields."""
         if head.carrier == "msgapp":
@@ -306,21 +305,21 @@ class EditedRules(MessageRules):
         # The splicer calls the rules for each message, and they note their actions in ``_packet``.
         self._stream = None
         self._splicing = stream
-        packet = self._packet = PacketAtHand(decision.now_ns)
+        packet = self._packet = PacketAtHand.of(decision)
         self._occurrences.clear()
 
         data = decision.view.data if decision.data is None else decision.data
         unread_before = stream.unread
-        outcome = stream.packet(link, data, decision.now_ns)
+        outcome = stream.packet(link, data, decision.now_ns, packet.departure)
         if stream.unread > unread_before:
             self.reach[link].passed(stream.unread - unread_before, known=True)
         if stream.began_message:
             packet.comments.append(HELD)
 
         decision.rules += packet.acted
-        decision.inject = (*decision.inject, *map(self._present, outcome.extra))
+        decision.spliced = tuple(map(self._present, outcome.extra))
         if outcome.packet is None:
-            return decision.lose(", ".join(packet.comments) or "spliced: comes again in order, or says nothing new")
+            return decision.withhold(", ".join(packet.comments) or "spliced: comes again in order, or says nothing new")
         decision.comments += packet.comments
         if outcome.packet != data:
             decision.data = outcome.packet
@@ -332,12 +331,12 @@ class EditedRules(MessageRules):
         # The editor calls the rules for each message, and they note their actions in ``_packet``.
         self._stream = stream
         self._splicing = None
-        packet = self._packet = PacketAtHand(decision.now_ns)
+        packet = self._packet = PacketAtHand.of(decision)
         self._occurrences.clear()
 
         read_before = reach.read
         unread_before = stream.unread
-        edited = stream.segment(view.seq or 0, payload, decision.now_ns, view.data)
+        edited = stream.segment(view.seq or 0, payload, decision.now_ns, decision.data or view.data)
         # Unread bytes count as missed messages only on a connection that is known to carry messages.
         stream.carries = stream.carries or reach.read > read_before
         if stream.unread > unread_before:
@@ -345,10 +344,9 @@ class EditedRules(MessageRules):
 
         decision.rules += packet.acted
         for held_packet, new_payload in edited.released:
-            decision.inject = (*decision.inject, self._rebuild_released_packet(held_packet, new_payload))
+            decision.spliced += (self._rebuild_released_packet(held_packet, new_payload),)
         if not edited.keep:
-            decision.lose(", ".join([*packet.comments, edited.comment]))
-            return True
+            return decision.withhold(", ".join([*packet.comments, edited.comment]))
         if edited.payload is not None:
             decision.data = with_payload(view.data if decision.data is None else decision.data, edited.payload)
             decision.comments.append(", ".join(packet.comments) or SAME)
@@ -391,7 +389,7 @@ class EditedRules(MessageRules):
         head.raw = raw
 
         if not self._evaluate(message.link, head):
-            self.deliver_kept(message)
+            self._post(0, message)
         report_complete(head)
 
     def _evaluate(self, link: Link, head: MessageHead) -> bool:
@@ -404,16 +402,70 @@ class EditedRules(MessageRules):
             return False
 
         bound, action = match
-        # These actions need the message's bytes, so they run when all have arrived.
-        if bound is not None and isinstance(action, RewriteMessage):
-            if head.carrier == "snapshot":  # the comment follows with the end of its database
-                self._packet.comments.append(HELD)
-            self._when_whole(link, head, partial(self._rewrite, bound, action, self._occurrences[identity]))
-        if bound is not None and isinstance(action, Delay | Duplicate | Hold):
-            delay_ns = draw_delay_ns(action, bound.gate.rng, bound.gate.drawn) if isinstance(action, Delay) else 0
-            carry_out = partial(self._carry_out, bound, action, self._packet.now_ns + delay_ns)
-            self._when_whole(link, head, carry_out)
-        return not isinstance(action, Accept | Duplicate)
+        if bound is None:  # no rule, but a user's program has taken it
+            return True
+        return carry_out(self, bound, action, KeptMessage(self._packet.now_ns, link, head), self._packet.departure_ns)
+
+    # The ``Transport``. It decides at a message's header, and returns whether to remove the message from the stream.
+    # What needs the message's bytes runs when all have arrived.
+
+    @property
+    def waiting(self) -> int:
+        """Always 0, because the agent limits its own queue."""
+        return 0
+
+    def accept(self, message: KeptMessage) -> bool:
+        """See ``Transport``."""
+        return False
+
+    def pass_instead(self, bound: BoundRule, message: KeptMessage, reason: str) -> bool:
+        """See ``Transport``."""
+        self._withdraw_action(bound, reason)
+        return False
+
+    def drop(self, bound: BoundRule, message: KeptMessage) -> bool:
+        """See ``Transport``."""
+        return True
+
+    def delay(self, message: KeptMessage, due_ns: int) -> bool:
+        """See ``Transport``."""
+        self._when_whole(message.link, message.head, partial(self._post, due_ns))
+        return True
+
+    def hold(self, bound: BoundRule, message: KeptMessage) -> bool:
+        """See ``Transport``. The message is delivered if its rule is removed before it is complete."""
+
+        def keep(complete: KeptMessage) -> None:
+            if bound in self._rules[complete.link]:
+                bound.held.append(complete)
+            else:
+                self._post(0, complete)
+
+        self._when_whole(message.link, message.head, keep)
+        return True
+
+    def duplicate(self, bound: BoundRule, message: KeptMessage, times_ns: Sequence[int]) -> bool:
+        """See ``Transport``."""
+
+        def post_copies(complete: KeptMessage) -> None:
+            for due_ns in times_ns:
+                self._post(due_ns, complete)
+
+        self._when_whole(message.link, message.head, post_copies)
+        return False
+
+    def rewrite(self, bound: BoundRule, message: KeptMessage, action: RewriteMessage) -> bool:
+        """See ``Transport``."""
+        head = message.head
+        if head.carrier == "snapshot":  # the comment follows with the end of its database
+            self._packet.comments.append(HELD)
+        ordinal = self._occurrences[head.kind, head.term, head.index]
+        self._when_whole(message.link, head, partial(self._rewrite, bound, action, ordinal))
+        return True
+
+    def _post(self, due_ns: int, message: KeptMessage) -> None:
+        """Have the agent deliver a message that the current packet completes, but not before that packet leaves."""
+        self._redelivery.deliver(message, max(due_ns, self._packet.departure.due_ns))
 
     def _rewrite(self, bound: BoundRule, action: RewriteMessage, ordinal: int, message: KeptMessage) -> None:
         """Put the changed message in the place of the original. If that is impossible, the agent delivers it."""
@@ -431,19 +483,4 @@ class EditedRules(MessageRules):
 
         changed_fields = [change.name for change in rewriter.changes]
         if self._splicing is None or not self._splicing.replace(head, raw, changed_fields):
-            self.deliver_kept(replace(message, head=replace(head, raw=raw)))
-
-    def _carry_out(self, bound: BoundRule, action: Action, due_ns: int, message: KeptMessage) -> None:
-        """Hold a message, or have it or its copies delivered from ``due_ns`` on.
-
-        A message to hold is delivered too, if its rule was removed meanwhile or holds too many.
-        """
-        if isinstance(action, Hold) and bound in self._rules[message.link]:
-            if len(bound.held) < _MAX_HELD:
-                bound.held.append(message)
-                return
-            message.report_failure(HOLDS_TOO_MANY)
-
-        copies, gap_ms = (action.copies, action.gap_ms) if isinstance(action, Duplicate) else (1, 0)
-        for number in range(1, copies + 1):
-            self._redelivery.deliver(message, due_ns + number * int(gap_ms * 1e6))
+            self._post(0, replace(message, head=replace(head, raw=raw)))

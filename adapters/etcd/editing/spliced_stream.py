@@ -17,7 +17,7 @@ from raftmon.monitor.packets.view import PacketView, with_payload
 from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, Request, Response
 from raftmon.monitor.raft.message import MessageHead
-from raftmon.monitor.splice.direction import Edit, Insert, Keep, Overwrite, Remove, SplicedPackets
+from raftmon.monitor.splice.direction import AT_ONCE, Departure, Edit, Insert, Keep, Overwrite, Remove, SplicedPackets
 from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.topology import Link
 
@@ -113,8 +113,8 @@ class SplicedStream:
         """Whether the last packet had the beginning of a message, but not its end."""
         return self._body.began_frame
 
-    def packet(self, link: Link, packet: bytes, now_ns: int) -> SplicedPackets:
-        """Edit a packet of either direction."""
+    def packet(self, link: Link, packet: bytes, now_ns: int, departure: Departure = AT_ONCE) -> SplicedPackets:
+        """Edit a packet of either direction. See ``Splicer.packet``."""
         forth = link == self.link
         self.last_packet_ns = now_ns
         self._body.began_frame = False
@@ -126,7 +126,7 @@ class SplicedStream:
             patched = self._editor.repeat_edits(view.seq or 0, view.payload)
             if patched is not None:
                 packet = with_payload(packet, patched)
-        return self.splicer.packet(forth, packet, now_ns)
+        return self.splicer.packet(forth, packet, now_ns, departure)
 
     def replace(self, head: MessageHead, raw: bytes, changed_fields: Collection[str]) -> bool:
         """Put the raftpb.Message ``raw`` in the place of the message that is being decided.

@@ -9,7 +9,7 @@ from typing import Literal, Protocol
 
 from raftmon.monitor.packets.view import PacketView, with_payload
 from raftmon.monitor.rules.actions import kinds
-from raftmon.monitor.rules.verdict import Copy, Verdict
+from raftmon.monitor.rules.verdict import Copy, Task, Verdict
 from raftmon.setup.topology import Link
 
 _FLOW_LIMIT = 4096
@@ -58,8 +58,8 @@ class Decision:
     """The decision about one packet. The actions of matching rules fill it, and ``finish`` returns the verdict.
 
     The stages are fixed, so that shaping rules mean the same in any order. Rewrites are applied at once, in rule order.
-    ``finish`` applies corrupt, rate, delay, order and duplicate, in this sequence. A packet that a rule drops takes no
-    tokens.
+    ``shape`` applies corrupt, rate, delay and order, in this sequence, to the packet as it arrived. A dropped packet
+    takes no tokens. The message rules follow, and may edit or withhold the packet. ``finish`` duplicates it.
     """
 
     def __init__(self, view: PacketView) -> None:
@@ -77,13 +77,28 @@ class Decision:
         self.rates: list[Callable[[int, int], int | None]] = []  # token buckets: (time, size) -> departure time
         self.inject: tuple[bytes, ...] = ()  # further packets to send, such as resets
         self.record: bool | None = None  # None: as configured for the run
-        self.verdict: Verdict | None = None  # returned by a user's function, and used unchanged
+        self.verdict: Verdict | None = None  # returned by a user's function, and in place of the other actions
+        self.due_ns: int | None = None  # set by ``shape``: when the packet leaves, 0 for immediately
+        self.damaged = False  # whether its checksum is wrong, so that its receiver discards it
+        self.spliced: tuple[bytes, ...] = ()  # further packets that the message rules made of it, to leave with it
 
     def lose(self, comment: str) -> Literal[True]:
         """Drop the packet, for the reason in ``comment``. Returns True, as an effect that applied does."""
         self.lost = self.ended = True
         self.comments = [comment]
         return True
+
+    def withhold(self, comment: str) -> Literal[True]:
+        """Keep the packet from its receiver for a message rule. Unlike with ``lose``, the packet rules have acted."""
+        self.lost = self.ended = True
+        self.comments.append(comment)
+        return True
+
+    @property
+    def task(self) -> Task | None:
+        """The task for which the packet waits, if any."""
+        task = None if self.verdict is None else self.verdict.task
+        return None if task is None or task.ended else task
 
     def payload(self) -> bytes:
         """Return the payload with all rewrites so far."""
@@ -103,34 +118,63 @@ class Decision:
         self.comments.append(f"rewrite {len(before)} B to {len(after)} B")
         return True
 
-    def finish(self, order: Order) -> Verdict:
-        """Return the verdict. ``order`` keeps the packet behind earlier ones of its connection."""
-        rule = "+".join(self.rules)
+    def shape(self, order: Order) -> None:
+        """Complete the packet rules. ``order`` keeps the packet behind earlier ones of its connection."""
+        self.due_ns = 0
         if self.verdict is not None:
-            own = self.verdict
-            steps = ", ".join(_describe_verdict(own, self.view))
-            return replace(own, rule=own.rule or rule, comment=own.comment or "user verdict", steps=steps)
+            self.comments = list(_describe_verdict(self.verdict, self.view))
+            self.lost = not self.verdict.copies
+            if not self.lost:
+                self.data = self.verdict.copies[0].data
+                self.due_ns = self.verdict.copies[0].due_ns
+            return
+        if self.lost:
+            return
 
-        if not self.lost:
-            for corrupt in self.corrupts:
-                corrupt(self)
-            due_ns = self._compute_departure_ns()
-        if self.lost:  # by a rule, or just now by a full queue of a rate limit
-            return Verdict((), rule, ", ".join(self.comments), self.inject, self.record)
+        for corrupt in self.corrupts:
+            corrupt(self)
+        due_ns = self._compute_departure_ns()
+        if self.keep_order and not self.lost:  # it is lost if the queue of a rate limit is full
+            self.due_ns = order.clamp(self.view, due_ns)
+        elif due_ns > self.now_ns:
+            self.due_ns = due_ns
 
-        if self.keep_order:
-            due_ns = order.clamp(self.view, due_ns)
-        elif due_ns <= self.now_ns:
-            due_ns = 0  # immediately
+    def finish(self, order: Order) -> Verdict:
+        """Return the verdict. Calls ``shape`` unless that was done."""
+        if self.due_ns is None:
+            self.shape(order)
+        due_ns = self.due_ns or 0
 
-        copies = [Copy(due_ns, self.data)]
-        for count, gap_ns in self.duplicates:
+        copies = [] if self.lost else [Copy(due_ns, self.data)]
+        for count, gap_ns in () if self.lost else self.duplicates:
             for _ in range(count):
                 copy_due_ns = copies[-1].due_ns
                 if gap_ns:
                     copy_due_ns = (copy_due_ns or self.now_ns) + gap_ns  # a due time of 0 means now
                 copies.append(Copy(copy_due_ns, self.data))
-        return Verdict(tuple(copies), rule, ", ".join(self.comments), self.inject, self.record)
+        verdict = Verdict(tuple(copies), "+".join(self.rules), ", ".join(self.comments), self.inject, self.record)
+
+        if self.verdict is not None:
+            verdict = self._complete_users_verdict(self.verdict, verdict)
+        return self._add_spliced(verdict, due_ns) if self.spliced else verdict
+
+    def _complete_users_verdict(self, own: Verdict, computed: Verdict) -> Verdict:
+        """Return a user's verdict with the edits of the message rules, and with what the monitor says about it."""
+        copies = () if self.lost else own.copies
+        if copies and self.data is not copies[0].data:
+            copies = tuple(Copy(copy.due_ns, self.data) if copy.data == copies[0].data else copy for copy in copies)
+        rule = own.rule or computed.rule
+        return replace(own, copies=copies, rule=rule, comment=own.comment or "user verdict", steps=computed.comment)
+
+    def _add_spliced(self, verdict: Verdict, due_ns: int) -> Verdict:
+        """Add the packets that the message rules made. They are delayed and duplicated like the packet itself."""
+        packets = self.spliced
+        if self.duplicates:
+            with_payload_only = tuple(packet for packet in packets if PacketView(packet).payload_size)
+            packets += with_payload_only * sum(count for count, _ in self.duplicates)
+        if due_ns <= self.now_ns and self.task is None:
+            return replace(verdict, inject=(*verdict.inject, *packets))
+        return replace(verdict, later=tuple(Copy(due_ns, packet) for packet in packets))
 
     def _compute_departure_ns(self) -> int:
         """Return when the packet has passed all token buckets and delays. Sets ``lost`` if a bucket's queue is full."""

@@ -265,6 +265,7 @@ def _bind_corrupt(action: kinds.Corrupt, scene: ActionContext) -> ActionEffect:
             if action.bits > 1 and transport_sum_is_valid(bytes(damaged)):
                 damaged[view.end - 1] ^= 1
             decision.data = bytes(damaged)
+            decision.damaged = True
 
     def apply(decision: Decision) -> bool:
         """Schedule the damage, unless there is nothing to damage, or no checksum that could be repaired."""

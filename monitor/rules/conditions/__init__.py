@@ -278,7 +278,7 @@ class Dialled(Match):
 
 @dataclass(frozen=True, slots=True)
 class Age(Match):
-    """Packets of connections whose age compares to ``age_ms`` as given. The age counts from the first packet seen."""
+    """Packets of connections whose age compares to ``age_ms`` as given. The age counts from their SYN."""
 
     operator: str
     age_ms: float

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from raftmon.monitor.packets.view import ACK, SYN, PacketView
+from raftmon.monitor.packets.view import ACK, SYN, TCP, PacketView
 
 _MAX_CONNECTIONS = 4096
 _SYN_RETRY_NS = 10_000_000_000
@@ -18,9 +18,13 @@ class ConnectionTable:
     older, the side with a port in ``listening`` was dialled. If that does not decide it, the side whose port is below
     Linux's ephemeral range was dialled, provided that the other's port is inside the range. At most 4096 connections
     are kept; the oldest is removed first.
+
+    If the table is told of all SYNs from ``watched_since_ns`` on, a TCP connection without one counts from that time.
+    Other connections count from their first packet.
     """
 
     def __init__(self, listening: Collection[int] = ()) -> None:
+        self.watched_since_ns: int | None = None
         self._listening = frozenset(listening)
         self._seen: dict[bytes, tuple[str | None, int]] = {}
         self._newest: tuple[PacketView | None, tuple[str | None, int] | None] = None, None
@@ -41,13 +45,19 @@ class ConnectionTable:
                 # A repeated SYN does not make the connection younger. A new one on the same ports starts a new
                 # connection.
                 known_dialler, first_seen_ns = entry
-                if known_dialler == dialler and view.now_ns - first_seen_ns < _SYN_RETRY_NS:
+                is_assumed = first_seen_ns == self.watched_since_ns
+                if known_dialler == dialler and not is_assumed and view.now_ns - first_seen_ns < _SYN_RETRY_NS:
                     return entry
                 del self._seen[key]
             elif len(self._seen) >= _MAX_CONNECTIONS:
                 del self._seen[next(iter(self._seen))]
-            entry = self._seen[key] = (dialler, view.now_ns)
+            entry = self._seen[key] = (dialler, self._estimate_opening_ns(view))
         return entry
+
+    def _estimate_opening_ns(self, first: PacketView) -> int:
+        """Return when a connection was opened, given its first packet here."""
+        is_older = first.protocol == TCP and not first.syn
+        return self.watched_since_ns if is_older and self.watched_since_ns is not None else first.now_ns
 
     def _infer_dialler(self, view: PacketView) -> str | None:
         """Return the host that opened a packet's connection, by the handshake or by the ports. None if unclear."""
@@ -73,6 +83,6 @@ class ConnectionTable:
         return entry[0] if entry is not None else None
 
     def age_ns(self, view: PacketView) -> int | None:
-        """Return the time since the connection was first seen on this link. None for packets without ports."""
+        """Return the time since the connection was opened. None for packets without ports."""
         entry = self.observe(view)
         return view.now_ns - entry[1] if entry is not None else None

@@ -234,3 +234,18 @@ def test_a_forged_timeout_now_has_acted_when_its_receiver_asks_for_votes(answer:
         bench.wire.seq["client"] += len(payload)
     assert bench.engine.stats()["r1"]["hits"] == acted
     assert bench.engine.stats()["r1"]["packets"] == 1
+
+
+@pytest.mark.parametrize(
+    ("window", "lost_at_s"),
+    [("for 5s", [1]), ("after 5s", [7, 10, 14]), ("after 5s for 4s", [7]), ("@8s..13s", [10])],
+)
+def test_a_rule_acts_only_in_its_window(window: str, lost_at_s: list[int]) -> None:
+    bench = Bench(f"n1->n2 MsgVote drop {window}").stream()
+    bench.engine.clock.zero_ns = 0
+    lost = []
+    for second in (1, 7, 10, 14):
+        bench.now_ns = second * S + S // 2
+        if bench.play(raftpb(5)) == LOST:
+            lost.append(second)
+    assert lost == lost_at_s

@@ -5,8 +5,21 @@ import sys
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from scapy.layers.inet import IP, TCP, UDP, IPOption_NOP
+from scapy.layers.inet6 import IPv6
 
-from raftmon.monitor.recorder.pipe import LATE_NS, NO_LINK, Backlog, Batch, FrameDecoder, PipeFrame, encode, open_pipe
+from raftmon.monitor.recorder.pipe import (
+    LATE_NS,
+    NO_LINK,
+    Backlog,
+    Batch,
+    FrameDecoder,
+    PipeFrame,
+    encode,
+    find_syns,
+    find_syns_in_python,
+    open_pipe,
+)
 from raftmon.setup.speedups.loader import is_built
 from tests.machine import needs_compiler
 
@@ -146,3 +159,12 @@ print(twin({module!r}))
 """
     done = subprocess.run([sys.executable, "-P", "-c", script], capture_output=True, text=True, timeout=60, check=False)
     assert done.stdout == "None\n", done.stderr
+
+
+@pytest.mark.parametrize("find", [find_syns, find_syns_in_python])
+def test_syns_are_found_in_a_batch(find):
+    syns = [IP() / TCP(flags="S"), IP(options=[IPOption_NOP()] * 4) / TCP(flags="SA"), IPv6() / TCP(flags="S")]
+    others = [IP() / TCP(flags="A") / b"\x02", IP() / UDP() / (b"\x02" * 40), IP(ihl=15) / TCP(flags="S"), IP()]
+    frames = [(number, 1, bytes(packet)) for number, packet in enumerate([*others, *syns])]
+    changed = PipeFrame(0, 1, bytes(others[0]), "rewrite 41 B to 40 B", sent=bytes(syns[0]))
+    assert find(encode([changed, *frames])) == frames[len(others) :]

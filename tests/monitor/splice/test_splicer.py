@@ -1,13 +1,25 @@
 """A spliced connection: both ends get exactly the edited streams, whatever the network does."""
 
 import random
+import struct
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
-from raftmon.monitor.splice.direction import EditMap, Keep, OutgoingSegment, Remove, build, parse
+from raftmon.monitor.splice.direction import (
+    Departure,
+    EditMap,
+    Insert,
+    Keep,
+    OutgoingSegment,
+    Remove,
+    build,
+    options_with,
+    parse,
+    stamp_option,
+)
 from raftmon.monitor.splice.splicer import MAX_OWNED, Splicer
 from tests.monitor.splice.model import Pass, RandomEdits, run, template
 from tests.tools.fuzz_splice import fuzz
@@ -143,6 +155,53 @@ def test_a_reset_bears_the_number_that_the_receiver_expects_and_nothing_is_sent_
     assert talk.splicer.tick(10**12) == []
 
 
+def test_a_reset_after_a_removal_has_the_number_of_the_shorter_stream():
+    talk = _Talk([Keep(3), Remove(4), Keep(2)])
+    talk.say(True, 1000, 5000, b"abclostde")
+    ((_, reset),) = talk.say(True, 1009, 5000, flags=RST | ACK)
+    assert reset.seq == 1005
+
+
+def test_each_removed_byte_has_the_offset_of_its_removal():
+    edits = EditMap()
+    edits.keep(3)
+    edits.remove(5)
+    edits.keep(2)
+    assert [edits.to_edited(offset) for offset in range(10)] == [0, 1, 2, 3, 3, 3, 3, 3, 3, 4]
+
+
+def test_sack_blocks_get_the_senders_numbers():
+    talk = _Talk([Keep(10), Remove(100), Keep(30)])
+    talk.say(True, 1000, 5000, bytes(140))
+    options = options_with(struct.pack("!BBBB8x", 1, 1, 5, 10), ((1020, 1040),))  # two NOPs and one block
+    packet = build(talk.heads[False], OutgoingSegment(5000, 1000, ACK, 1000, b"", options))
+    assert parse(talk.splicer.packet(False, packet, 0).packet).sack == ((1120, 1140),)
+
+
+def _send_stamped(talk, seq, data, stamp, now_ns, departure):
+    packet = build(talk.heads[True], OutgoingSegment(seq, 5000, ACK, 1000, data, stamp_option((stamp, 0))))
+    outcome = talk.splicer.packet(True, packet, now_ns, departure)
+    return b"".join(parse(one).payload for one in (outcome.packet, *outcome.extra) if one)
+
+
+def test_an_insertion_waits_for_its_delayed_packet_and_has_no_newer_timestamp():
+    talk = _Talk([Keep(1)], [Insert(b"new"), Remove(3)])
+    _send_stamped(talk, 1000, b"a", 10, 0, Departure())
+    assert _send_stamped(talk, 1001, b"old", 11, 1, Departure(10**9)) == b""
+    assert _send_stamped(talk, 1004, b"b", 12, 2, Departure(2 * 10**9)) == b"b"  # the caller delays it
+
+    assert talk.splicer.due_ns == 10**9
+    assert talk.splicer.tick(10**9 - 1) == []
+    (inserted,) = map(parse, talk.splicer.tick(10**9))
+    assert (inserted.payload, inserted.stamps[0]) == (b"new", 11)
+
+
+def test_an_insertion_does_not_wait_for_a_delayed_packet_without_edits():
+    talk = _Talk([Keep(1)], [Insert(b"new"), Remove(3)])
+    _send_stamped(talk, 1000, b"a", 10, 0, Departure(10**9))
+    assert _send_stamped(talk, 1001, b"old", 11, 1, Departure()) == b"new"
+
+
 def test_nothing_is_put_in_behind_a_fin_which_comes_after_what_was_put_in():
     talk = _Talk()
     talk.splicer.insert(True, b"new", 0)
@@ -183,7 +242,7 @@ def test_places_of_both_streams_agree(operations, data):
         (edits.keep if what == "k" else edits.remove)(size)
     acknowledged = data.draw(st.integers(0, len(edited)))
     edits.acknowledge(acknowledged)
-    for place, byte in enumerate(original[edits.base :], edits.base):
+    for place, byte in enumerate(original[edits.original_acked :], edits.original_acked):
         if byte in edited:
             at = edited.index(byte)
             assert edits.to_edited(place) == at
@@ -195,7 +254,7 @@ def test_places_of_both_streams_agree(operations, data):
         for place in range(first, last)
     ]
     wanted = [(place, edited.index(byte)) for place, byte in enumerate(original) if byte in edited]
-    assert passed == [pair for pair in wanted if pair[0] >= edits.base]
+    assert passed == [pair for pair in wanted if pair[0] >= edits.original_acked]
 
 
 @pytest.mark.slow

@@ -1,0 +1,69 @@
+"""One dispatch carries out the actions on messages, and an action that it does not know loses no message."""
+
+from __future__ import annotations
+
+import dataclasses
+import typing
+from unittest.mock import Mock
+
+import pytest
+
+from raftmon.monitor.message_rules import dispatch, stage
+from raftmon.monitor.message_rules.user_actions import FATES
+from raftmon.monitor.rules.actions import kinds
+from raftmon.monitor.rules.language import ruleset_from_items
+from raftmon.monitor.rules.rule import RuleSet
+from tests.monitor.message_rules import test_spliced
+from tests.monitor.message_rules.bench import NAMES, PASSES, Bench
+from tests.monitor.raft.wire import raftpb
+
+METHODS = {
+    kinds.Accept(): "accept",
+    kinds.Drop(): "drop",
+    kinds.Delay(5): "delay",
+    kinds.Duplicate(): "duplicate",
+    kinds.Hold(): "hold",
+    kinds.RewriteMessage.of(commit=0): "rewrite",
+}
+
+
+@dataclasses.dataclass(frozen=True)
+class Truncate(kinds.Action):
+    """An action that someone has added to ``FATES``, and to nothing else."""
+
+    stage = "message"
+
+
+def test_each_fate_calls_its_own_method():
+    assert {type(action) for action in METHODS} == set(typing.get_args(FATES))
+    for action, method in METHODS.items():
+        transport = Mock(waiting=0)
+        dispatch.carry_out(transport, Mock(held=[]), action, Mock(), 0)
+        assert [name for name, _, _ in transport.method_calls] == [method]
+
+
+@pytest.fixture
+def truncating(monkeypatch) -> RuleSet:
+    monkeypatch.setattr(stage, "FATES", FATES | Truncate)
+    rules = ruleset_from_items(["n1->n2 MsgVoteResp drop"], NAMES)
+    return dataclasses.replace(rules, rules=(dataclasses.replace(rules.rules[0], action=Truncate()),))
+
+
+def test_an_unknown_action_lets_etcds_message_pass_and_is_reported(truncating):
+    bench = Bench(ruleset=truncating).stream()
+    assert bench.play(raftpb(6)) == PASSES
+    assert "the monitor cannot truncate a message" in str(bench.engine.stats()["r1"])
+
+
+def test_an_unknown_action_lets_a_spliced_message_pass_and_is_reported(truncating):
+    bench = test_spliced.Bench("MsgVote accept")
+    bench.engine.load(truncating, bench.now_ns)
+    verdict, got = bench.say(test_spliced.VOTE)
+    assert (got, verdict.comment) == (test_spliced.VOTE, "")
+    assert "the monitor cannot truncate a message" in str(bench.engine.stats()["r1"])
+
+
+def test_a_messages_delay_counts_from_the_end_of_its_packets_delay():
+    bench = Bench("n1->n2 delay 200ms", "n1->n2 MsgVote delay 100ms").stream()
+    bench.play(raftpb(5))
+    assert [due_ns - bench.now_ns for _, _, due_ns in bench.agent.posted] == [300_000_000]
