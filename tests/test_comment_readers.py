@@ -46,7 +46,7 @@ def find_readers(source: str) -> list[int]:
 def _may_have_comments(source: str) -> bool:
     """Whether a module may handle packets or messages. Runs have a ``verdict`` too."""
     has_messages = "verdict" in source and re.search(
-        r"FROM messages|raft\.database|analysis\.messages|message: sqlite3", source
+        r"FROM messages|database\.(query|store|reading)|analysis\.messages|message: sqlite3", source
     )
     return bool(has_messages) or "comment" in source or "treatment" in source
 
