@@ -11,6 +11,7 @@ from rich.console import Console
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.results.verdict import unread_words
+from tests.driver.analysis.results.test_conclusions import HEALTHY, measure
 
 S = 10**9
 ROW = {"ok": 900, "fail": 90, "info": 3, "latency_ms": {"p50": 2.0, "p99": 9.0, "max": 40.0}}
@@ -55,6 +56,27 @@ def test_a_valid_run_fits_on_one_screen_and_ends_with_the_report_and_one_command
     assert "next     raftmon timeline store/etcd-register/1" in text
     for word in ("monitor", "confirmed", "judged", "valid:"):
         assert word not in text
+
+
+def test_the_box_of_a_default_run_leaves_room_for_the_prompt_on_a_terminal_of_24_rows():
+    availability = measure(lambda node, at_s: node == "n3" and 2 <= at_s < 5)
+    results = {
+        **VALID,
+        "sentences": [],
+        "ended_ns": 20 * S,
+        "checkers": {result.checker: result.as_json() for result in [*HEALTHY, availability]},
+        "operations": {"cas": {**ROW, "ok": 13724, "fail": 2715, "lost_races": 2610}},
+        "faults": [CUT, {**CUT, "did": "killed n2 (leader)", "terms": [2, 3]}],
+        "outages": [
+            {"start_s": 6.8, "ms": 900.0, "during": {"partial-partition": 900.0}},
+            {"start_s": 16.0, "ms": 1300.0, "during": {"kill-leader": 1200.0}},
+        ],
+    }
+    folder = "store/etcd-register/20261229T004954.156469Z"
+    text = shown(results, width=80, folder=folder)
+    assert len(text.splitlines()) <= 23
+    for whole in ("availability  n3 served no client", f"{folder}/report.html", f"raftmon timeline {folder}"):
+        assert whole in text
 
 
 def test_a_path_that_is_too_long_for_the_box_breaks_after_a_slash():
