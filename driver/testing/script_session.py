@@ -267,7 +267,11 @@ def main(arguments: Sequence[str]) -> int:
     if signal.getsignal(signal.SIGINT) is not signal.SIG_IGN:
         signal.signal(signal.SIGINT, _interrupt_once)
     session = ScriptSession(int(arguments[0]), arguments[1])
-    status = pytest.main(list(arguments[2:]), plugins=[session])
+    try:
+        status = pytest.main(list(arguments[2:]), plugins=[session])
+    except KeyboardInterrupt:  # pytest handles it only during its session, not while it starts or ends
+        return EXIT_INTERRUPTED
+    signal.signal(signal.SIGINT, signal.SIG_IGN)
     if session.exit_status is not None:
         return session.exit_status
     if status == pytest.ExitCode.NO_TESTS_COLLECTED:
