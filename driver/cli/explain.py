@@ -23,7 +23,7 @@ from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.analysis.results.verdict_lines import format_conclusions
-from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.base import TEST_NAME, Valid
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, print_json
 from raftmon.driver.cli.pager import paged
@@ -119,6 +119,8 @@ def _make_panel(explanation: Explanation, width: int) -> Panel:
         "on the wire": explanation.wire,
         "nodes and disks": explanation.nodes,
     }
+    if explanation.checker == TEST_NAME:  # it has only what the test quotes
+        witnesses = {name: lines for name, lines in witnesses.items() if lines}
     table = Table(box=None, pad_edge=False, header_style="dim", expand=True)
     if width >= _WIDE:
         for name in witnesses:

@@ -19,7 +19,7 @@ from pathlib import Path
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.finish import tidy
 from raftmon.driver.storage.run_folder import REPLACEABLE, RESULTS, RunFolder, is_own_file, json_object, list_runs
-from raftmon.setup.errors import InputError
+from raftmon.setup.errors import InputError, is_full
 from raftmon.setup.process.sandbox import own_to_caller
 
 _FORMAT = 1
@@ -68,6 +68,8 @@ def open_invocation(store: Path) -> Iterator[str]:
         store.mkdir(parents=True, exist_ok=True)
         lock = unlocked.open("xb")
     except OSError as error:
+        if is_full(error):
+            raise
         advice = "give --store a folder that you can write"
         raise InputError(f"the store {store} cannot be written ({error.strerror}): {advice}") from error
 

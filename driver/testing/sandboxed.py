@@ -214,10 +214,7 @@ class SandboxRunner:
         config = self.item.config
         match kind:
             case Kind.REPORT:
-                report = config.hook.pytest_report_from_serializable(config=config, data=value)
-                if isinstance(report.longrepr, list):  # a skip's (path, line, reason), for which pytest needs a tuple
-                    report.longrepr = tuple(report.longrepr)
-                attempt.reports.append(report)
+                attempt.reports.append(_parse_report(config, value))
             case Kind.RUN:
                 attempt.run = Path(value)
             case Kind.WARNING:
@@ -250,6 +247,16 @@ class SandboxRunner:
 
         seconds = time.monotonic() - attempt.began_s
         complete_reports(attempt.reports, self.item, message, attempt.run, seconds)
+
+
+def _parse_report(config: pytest.Config, data: dict[str, Any]) -> Any:
+    subtest = data.get("_subtest.context")
+    report = config.hook.pytest_report_from_serializable(config=config, data=data)
+    if isinstance(report.longrepr, list):  # a skip's (path, line, reason), for which pytest needs a tuple
+        report.longrepr = tuple(report.longrepr)
+    if subtest:
+        report.context.kwargs.update(subtest["kwargs"])  # pytest has applied repr() to them a second time
+    return report
 
 
 def _record_warning(item: pytest.Item, module: str, name: str, text: str, file: str, line: int) -> None:

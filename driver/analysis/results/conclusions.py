@@ -118,7 +118,9 @@ def _read_checkers(results: StoredResults, run_verdict: Valid) -> Iterator[Concl
             continue
 
         text = _describe_success(result) if result.valid is Valid.YES else result.finding
-        if result.valid is Valid.YES and result.details.get("never_at_stake") and not is_attached:
+        if result.valid is Valid.YES and name == Invariants.name and results.get("test", {}).get("rule"):
+            text = f"no other violation in {counted(result.details.get('messages', 0), 'message')}"
+        elif result.valid is Valid.YES and result.details.get("never_at_stake") and not is_attached:
             text += " (see `raftmon test raft`)"
         if has_several_on_history and name not in _LABELS:
             text = f"{name}: {text}"

@@ -41,6 +41,7 @@ def test_failed_subtests_fail_their_test(tmp_path, options):
     assert ended.returncode == 1, ended.stdout + ended.stderr
     assert "5 failed, 1 passed" in ended.stdout
     assert ended.stdout.count("SUBFAILED") == 3
+    assert options or "SUBFAILED(node='n2')" in ended.stdout
     cases = ElementTree.parse(tmp_path / "results.xml").iter("testcase")
     failed = {case.get("name") for case in cases if case.find("failure") is not None}
     assert failed == {"test_fails", "test_of_unittest"}
