@@ -32,7 +32,7 @@ _SILENT_TERMS = 3
 _MOST_SERIES = 6  # a node with ten possible timeouts draws the same one so often in 1 of 100,000 tests
 _TIMEOUTS_PER_NODE = 5
 _SAME_TIMEOUT = 0.05  # the relative difference up to which two measured timeouts count as equal
-_JITTER_S = 0.01
+_JITTER_S = 0.01  # how far apart most measurements of one timeout are, even on a busy machine
 
 
 def test_idle_leader_sends_heartbeats(raft: TestRaft) -> None:
