@@ -37,7 +37,9 @@ _ANY_ARGUMENT = frozenset((
     "GEORADIUSBYMEMBER", "LMOVE", "LMPOP", "MIGRATE", "MSETEX", "MSETNX", "PFCOUNT", "PFMERGE", "RENAME", "RENAMENX",
     "RPOPLPUSH", "SMOVE", "SORT", "XGROUP", "ZMPOP",
 ))  # fmt: skip
-_EVERY_KEY = frozenset(("DEBUG", "EVAL", "EVALSHA", "FCALL", "SWAPDB"))
+_SCRIPTS = frozenset(("EVAL", "EVALSHA", "FCALL"))
+_MOST_DIGITS = 10
+_EVERY_KEY = _SCRIPTS | {"DEBUG", "SWAPDB"}
 """Listed only to recognise connections by them. A script may use keys that it does not declare."""
 _ERASING_CLUSTER_COMMANDS = (b"RESET", b"FLUSHSLOT")
 
@@ -45,7 +47,7 @@ NAMES = READ_ONLY | _FIRST_ARGUMENT | _ANY_ARGUMENT | _EVERY_KEY
 
 
 def reach_of(name: str, words: Sequence[bytes]) -> list[Reach]:
-    """Return what the command may change, in any database."""
+    """Return what the command may change, in any database. ALL_KEYS is followed by the keys that it names."""
     if name == "CLUSTER" and words and words[0].upper() in _ERASING_CLUSTER_COMMANDS:
         return [ALL_KEYS]
     if name in READ_ONLY:
@@ -54,4 +56,13 @@ def reach_of(name: str, words: Sequence[bytes]) -> list[Reach]:
         return [*map(key_of, words[:1])]
     if name in _ANY_ARGUMENT:
         return [*map(key_of, words)]
-    return [ALL_KEYS]
+    return [ALL_KEYS, *map(key_of, _list_named_keys(name, words))]
+
+
+def _list_named_keys(name: str, words: Sequence[bytes]) -> Sequence[bytes]:
+    """Return the keys that a script declares. Any argument of a command that is not known may be a key."""
+    if name not in _EVERY_KEY:
+        return words
+    if name in _SCRIPTS and len(words) > 1 and words[1].isdigit() and len(words[1]) < _MOST_DIGITS:
+        return words[2 : 2 + int(words[1])]  # after the script and the number of its keys
+    return ()

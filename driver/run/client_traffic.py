@@ -9,9 +9,14 @@ from collections.abc import Callable, Iterator
 
 from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.driver.analysis.captures.reader import Clock, Traffic
+from raftmon.driver.analysis.captures.unnamed_keys import check_unnamed_keys
 from raftmon.driver.analysis.captures.verdict import describe_gap, describe_uncertain
 from raftmon.driver.analysis.results.wire import CLIENTS_CAPTURE
 from raftmon.driver.checkers.assumptions import CAPTURE_GAP
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.register import RegisterChecker
+from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.writers import write_history
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.errors import RaftmonError
@@ -40,6 +45,14 @@ def capture_clients(folder: RunFolder, topology: Topology) -> Iterator[None]:
             folder.save(CONFIG, {**folder.read(CONFIG), CAPTURE_GAP: "packets of the clients were not captured"})
 
 
+def _describe_unnamed_key(observed: Observed, history: History) -> str:
+    """Describe a result that only a request which names no key explains. Empty if there is none, or a violation."""
+    doubts = check_unnamed_keys(observed.unexcused, check_safely)
+    if not doubts or check_safely(RegisterChecker(), history).valid is Valid.NO:
+        return ""
+    return doubts[0].text
+
+
 def write_traffic_history(folder: RunFolder, topology: Topology, say: Callable[[str], None]) -> None:
     """Create the history from the capture."""
     path = folder.path / CLIENTS_CAPTURE
@@ -51,7 +64,7 @@ def write_traffic_history(folder: RunFolder, topology: Topology, say: Callable[[
         say(sentence)
 
     logs = observed.log_history(path)
-    if gap := describe_gap(traffic, history):
+    if gap := describe_gap(traffic, history) or _describe_unnamed_key(observed, history):
         folder.save(CONFIG, {CAPTURE_GAP: gap, **folder.read(CONFIG)})
     # Clients that only produced and consumed records are checked as the workload "log".
     if not len(history) and len(logs):

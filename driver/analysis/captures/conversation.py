@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, ClassVar, Protocol
 
-from raftmon.driver.analysis.captures.effects import ALL_KEYS, FAIL, OK, BroadEffect, Effect, Impact
+from raftmon.driver.analysis.captures.effects import ALL_KEYS, FAIL, OK, UNKNOWN_IMPACTS, BroadEffect, Effect, Impact
 from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.monitor.packets.tcp_table import Budget, Flow
 from raftmon.monitor.raft.codecs.base import TapCounters
@@ -24,7 +24,6 @@ SERVER = 1
 _MAX_MESSAGE_BYTES = 1 << 29
 _SIZE_BYTES = 4
 _UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError, RecursionError, struct.error)
-_UNKNOWN_IMPACTS = (Impact.UNKNOWN, Impact.RENUMBERS)
 ANY_EFFECT = BroadEffect(Impact.UNKNOWN, ALL_KEYS, all_spaces=True)
 
 
@@ -113,8 +112,8 @@ class Conversation:
         is_unknown = False
         for effect in effects:
             if isinstance(effect, BroadEffect):
-                is_unknown |= effect.impact in _UNKNOWN_IMPACTS
-                self.observed.add_broad(self.client, effect, call_ns, end_ns, outcome)
+                is_unknown |= effect.impact in UNKNOWN_IMPACTS
+                self.observed.add_broad(self.client, effect, call_ns, end_ns, outcome).request = name
             else:
                 self.observed.add(self.client, effect, call_ns, end_ns, outcome)
         if is_unknown and outcome != FAIL:

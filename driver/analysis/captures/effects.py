@@ -76,6 +76,9 @@ class Impact(IntEnum):
     """It returned all of them that exist."""
 
 
+UNKNOWN_IMPACTS = (Impact.UNKNOWN, Impact.RENUMBERS)
+
+
 class BroadEffect(NamedTuple):
     """An effect that is not one known operation on one key.
 
@@ -97,12 +100,18 @@ Effect = ObservedEffect | BroadEffect
 
 @dataclass(slots=True, eq=False)
 class TimedEffect:
-    """A broad effect with the times of its request. ``end_ns`` is NEVER while there is no response."""
+    """A broad effect with the times and the name of its request. ``end_ns`` is NEVER while there is no response."""
 
     client: int
     effect: BroadEffect
     call_ns: int
     end_ns: int = NEVER
+    request: str = ""
+
+    @property
+    def names_no_key(self) -> bool:
+        """Whether the effect is unknown, and reaches all keys only because nothing limits it."""
+        return self.effect.impact in UNKNOWN_IMPACTS and self.effect.reach == ALL_KEYS
 
 
 class OperationRow(NamedTuple):

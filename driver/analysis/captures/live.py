@@ -14,6 +14,7 @@ import sys
 import time
 from collections import deque
 from collections.abc import Sequence
+from functools import partial
 from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from pathlib import Path
@@ -22,6 +23,7 @@ from typing import IO, NamedTuple
 from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.driver.analysis.captures.reader import Traffic
 from raftmon.driver.analysis.captures.sniffer import PacketSocket
+from raftmon.driver.analysis.captures.unnamed_keys import check_unnamed_keys
 from raftmon.driver.analysis.captures.verdict import check_histories, describe_uncertain, describe_unchecked
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.checkers.findings import milliseconds
@@ -199,10 +201,11 @@ class ClientWatch:
         """Check the recent operations. Return the results, and the delays of the late reads not yet reported."""
         nothing_lost = self._losses[0].total == self._losses[-1].total
         registers, versions = self._observed.histories(Path("clients"), closed=self._closed)
+        check = partial(check_safely, timeout_s=_CHECK_TIMEOUT_S)
         results = check_histories(
             (registers, versions, self._observed.log_history(Path("clients"))),
             self._observed.others,
-            lambda checker, history: check_safely(checker, history, _CHECK_TIMEOUT_S),
+            check,
             closed=self._closed,
             complete=nothing_lost,
         )
@@ -213,6 +216,8 @@ class ClientWatch:
             )
         elif unchecked := describe_unchecked(self._observed, registers):
             results.append(Result(Valid.UNKNOWN, "capture", f"unknown: {unchecked}"))
+        elif combine(results) is Valid.YES:
+            results += check_unnamed_keys(self._observed.unexcused, check)
 
         late = [delay_ns for read, delay_ns in late_reads(versions) if (read.return_ns or 0) > self._reported_until_ns]
         return results, late

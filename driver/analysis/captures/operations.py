@@ -40,7 +40,7 @@ from raftmon.driver.analysis.captures.excuses import ExcuseCounts
 from raftmon.driver.analysis.captures.logs import ObservedLogs
 from raftmon.driver.analysis.captures.registers import RegisterSorter
 from raftmon.driver.histories.history import NEVER, Columns, History, Meta, Values
-from raftmon.driver.histories.operation import FOUND, NamedProcess
+from raftmon.driver.histories.operation import FOUND, NamedProcess, Operation, Outcome
 from raftmon.setup.process.limits import uncollected
 
 OUTSIDE = "a client before or outside the capture"
@@ -218,6 +218,18 @@ def _make_history(
     return History(columns=columns, meta=meta)
 
 
+class Unexcused(NamedTuple):
+    """The histories of the keys with excused results, as if a request changed only keys that it names.
+
+    ``requests`` are those that name no key. ``unwritten`` are the keys that then have a value which nobody wrote.
+    """
+
+    registers: History
+    versions: History
+    requests: list[Operation]
+    unwritten: set[str]
+
+
 class Observed:
     """The operations of all captures, whose clocks may differ by ``skew_ns``. ``strict`` also checks late reads.
 
@@ -250,6 +262,7 @@ class Observed:
         self.uncertain_spaces = 0
         self.not_understood: Counter[str] = Counter()
         self.excuses = ExcuseCounts()
+        self.unexcused: Unexcused | None = None  # if requests that name no key may have excused results
 
         self.start_ns = NEVER
         self._forgotten_ns = 0
@@ -284,8 +297,9 @@ class Observed:
     def begin_unknown(self, client: int, name: str, reaches: Iterable[Reach], call_ns: int) -> list[TimedEffect]:
         """Note a request that may do anything to ``reaches``, in any space, until ``end_unknown`` is called."""
         self.count_unknown(name)
+        call_ns -= self._skew_ns
         effects = [
-            TimedEffect(client, BroadEffect(Impact.UNKNOWN, reach, all_spaces=True), call_ns - self._skew_ns)
+            TimedEffect(client, BroadEffect(Impact.UNKNOWN, reach, all_spaces=True), call_ns, request=name)
             for reach in reaches
         ]
         self._effects.update(dict.fromkeys(effects))
@@ -407,11 +421,11 @@ class Observed:
         outside = self.client(OUTSIDE, None)
         sorter = self._make_sorter(enough=1 if closed else _SHARED_VALUES)
         began_empty = bool(self._names)  # only the servers of a new cluster have names
-        registers = self._registers
+        rows = self._registers
         if self._forgotten_ns:  # changes from before are optional, as others that happened then were forgotten
-            registers = [_make_optional(row) if row.end_ns < self._forgotten_ns else row for row in registers]
+            rows = [_make_optional(row) if row.end_ns < self._forgotten_ns else row for row in rows]
         explainer = self.client(_EXPLAINER, None)
-        registers = sorter.sort_values(registers, explainer, began_empty=began_empty)
+        registers = sorter.sort_values(rows, explainer, began_empty=began_empty)
         versions = sorter.sort_versions(self._versions)
         self.excuses = sorter.counts
 
@@ -420,10 +434,45 @@ class Observed:
         self.others = _add_outside_writes(registers, outside, self.start_ns, closed=closed, empty=began_empty)
         _add_outside_writes(versions, outside, self.start_ns, closed=False, empty=True)
         meta = Meta(source=source, format="capture", initial_known=True)
+        self.unexcused = self._withdraw_excuses(sorter, rows, (outside, explainer), meta, closed=closed)
         return (
             _make_history(registers, self._clients, self._servers, meta),
             _make_history(versions, self._clients, self._servers, meta),
         )
+
+    def _withdraw_excuses(
+        self, sorter: RegisterSorter, rows: list[OperationRow], invented: tuple[int, int], meta: Meta, *, closed: bool
+    ) -> Unexcused | None:
+        """Sort the operations again without the requests that name no key. None if that would change nothing.
+
+        ``sorter`` has sorted the ``rows`` with all effects. ``invented`` are the outside client and the explainer.
+        """
+        unnamed = [timed for timed in self._effects if timed.names_no_key]
+        may_renumber = any(timed.effect.impact is Impact.RENUMBERS for timed in unnamed)
+        if not unnamed or not (sorter.excused_keys or may_renumber):
+            return None
+
+        outside, explainer = invented
+        began_empty = bool(self._names)
+        strict = sorter.with_effects([timed for timed in self._effects if not timed.names_no_key])
+        excused_rows = (row for row in rows if row.key in sorter.excused_keys)
+        registers = strict.sort_values(excused_rows, explainer, began_empty=began_empty)
+        versions = strict.sort_versions(self._versions) if may_renumber else []
+        others = _add_outside_writes(registers, outside, self.start_ns, closed=closed, empty=began_empty)
+        _add_outside_writes(versions, outside, self.start_ns, closed=False, empty=True)
+        return Unexcused(
+            _make_history(registers, self._clients, self._servers, meta),
+            _make_history(versions, self._clients, self._servers, meta),
+            requests=list(map(self._as_operation, unnamed)),
+            unwritten=others - self.others if closed else set(),
+        )
+
+    def _as_operation(self, timed: TimedEffect) -> Operation:
+        """Return the request of an effect as an operation without a key, so that it can be shown next to others."""
+        return_ns, outcome = (None, Outcome.INFO) if timed.end_ns == NEVER else (timed.end_ns, Outcome.OK)
+        name = timed.request or "a request"
+        client = self._clients[timed.client]
+        return Operation(client, name, None, None, timed.call_ns, return_ns, outcome, node=self._servers[timed.client])
 
     def log_history(self, source: Path) -> History:
         """Return the history of logs. May be called once."""

@@ -16,16 +16,22 @@ from raftmon.monitor.raft.message import text_of
 class RegisterSorter:
     """Applies the broad ``effects`` to operations. ``data_sets`` has the data set of each client.
 
-    ``used`` are the data sets with operations. ``counts`` has the excused results.
+    ``used`` are the data sets with operations. ``counts`` has the excused results, and ``excused_keys`` their keys.
     """
 
     def __init__(self, data_sets: Mapping[int, DataSet], used: set[DataSet], effects: Collection[TimedEffect]) -> None:
         self._data_sets = data_sets
+        self._used = used
         self._effects = effects
         self._has_several_servers = len({data_set.server for data_set in used}) > 1
         self._has_several_spaces = len({data_set.space for data_set in used}) > 1
         self._owners: dict[str, tuple[DataSet, str, int]] = {}
         self.counts = ExcuseCounts()
+        self.excused_keys: set[str] = set()
+
+    def with_effects(self, effects: Collection[TimedEffect]) -> RegisterSorter:
+        """Return a sorter of the same data sets that applies other effects."""
+        return RegisterSorter(self._data_sets, self._used, effects)
 
     def sort_values(self, rows: Iterable[OperationRow], explainer: int, *, began_empty: bool) -> list[OperationRow]:
         """Return the operations to check, without the results that an uncertain effect may have caused.
@@ -46,7 +52,10 @@ class RegisterSorter:
                 is_uncertain = foreign or key in timelines or (len(key_rows) > 1 and needs_excuses(key_rows))
                 if is_uncertain:
                     excuses = KeyExcuses(key_rows, timelines.get(key, {}), foreign, began_empty=began_empty)
-                    kept = excuses.apply(explainer, self.counts)
+                    excused_before = self.counts.excused
+                    kept = list(excuses.apply(explainer, self.counts))
+                    if self.counts.excused > excused_before:
+                        self.excused_keys.add(key)
                 checked += self._rename(kept, data_set, key)
             check_memory()
         return checked

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from raftmon.driver.analysis.captures.effects import READ
 from raftmon.driver.analysis.captures.operations import OUTSIDE, Observed
 from raftmon.driver.analysis.captures.reader import Clock, Traffic, compare_clocks, counted
-from raftmon.driver.checkers.base import Checker, Result, Valid
+from raftmon.driver.analysis.captures.unnamed_keys import Check, check_unnamed_keys
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.checkers.selection import checkers_for
 from raftmon.driver.checkers.versioned_registers import CountedRegisters
@@ -18,9 +19,6 @@ from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.readers.memory_limit import bounded_memory
 
 _MOST_NAMED = 5
-
-Check = Callable[[Checker, History], Result]
-"""Runs a checker within its limits."""
 
 
 def check_captures(
@@ -67,6 +65,10 @@ def check_captures(
             "give --skew-ms"
         )
         results.append(Result(Valid.UNKNOWN, "clocks", why))
+    elif all(result.valid is Valid.YES for result in results):
+        doubts = check_unnamed_keys(observed.unexcused, check)
+        count_uncertain(doubts, observed)
+        results = doubts or results
 
     history.notes += [Problem(None, sentence) for sentence in _describe_captures(traffic, observed, clocks)]
     return history, results

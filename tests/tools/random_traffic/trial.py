@@ -43,7 +43,9 @@ def check_variants(capture: Path, seed: int, folder: Path) -> Iterator[str]:
     def expect(allowed, name, variant, *, closed):
         path = write_capture(folder / f"{name}.pcapng", variant)
         _, results = check_captures([path], check_safely, closed=closed)
-        if combine(results).value not in allowed:
+        # A request such as SWAPDB changes keys that it does not name, which makes a healthy capture unknown.
+        is_rightly_unknown = "valid" in allowed and all("request" in result.details for result in results)
+        if combine(results).value not in allowed and not is_rightly_unknown:
             yield f"{path}{' --closed' * closed}: {'; '.join(result.sentence for result in results)}"
 
     beginnings = random.Random(seed).sample(range(len(packets)), _BEGINNINGS)

@@ -60,7 +60,18 @@ def check(tmp_path):
         ("SET x 1 EX 2; PERSIST x > :1; GET x > $-1", "invalid"),
         ("SET x 1 EX 2; EXPIRE x 60 > :1; GET x > $-1", "invalid"),
         ("SET x 1 EX 1; GET x > $-1; GET x > $1 1", "invalid"),
-        ("SET x 1; NEW.COMMAND y; GET x > $-1", "valid"),
+        ("SET x 1; NEW.COMMAND y; GET x > $-1", "unknown"),
+        ("SET x 1; NEW.COMMAND y x; GET x > $-1", "valid"),
+        ("SET x 1; EVAL code 1 y; GET x > $1 1", "valid"),
+        ("SET x 1; EVAL code 1 y x; GET x > $-1", "unknown"),
+        ("SET x 1; EVALSHA f00 2 y x; GET x > $-1", "valid"),
+        ("SET x 1; FCALL name 1 y; GET x > $1 2", "unknown"),
+        ("SET x 1; SET x 2; EVAL code 0; GET x > $1 1", "unknown"),
+        ("SET x 1; EVAL code 1 y; GET x > $1 1; GET x > $-1", "unknown"),
+        ("SET x 1 EX 1; EVAL code 1 y; GET x > $-1", "valid"),
+        ("SET x 1; EVAL code 1 x; EVAL code 1 y; GET x > $-1", "valid"),
+        ("SET x 1; EVAL code 1 y; GET x > $-1; SET z 1; GET z > $-1", "invalid"),
+        ("HSET h f 1 > :1; EVAL code 1 h; HGET h f > $1 2", "valid"),
         ("NEW.COMMAND y; SET x 1; GET x > $-1", "invalid"),
         ("SET x 1; LPUSH y x > :1; GET x > $-1", "invalid"),
         ("SET x 1; SET x 2 NEWOPTION; GET x > $1 1", "valid"),
@@ -74,8 +85,17 @@ def test_an_effect_reaches_only_its_keys_and_its_time(check, script, verdict, jo
 
 
 def test_the_verdict_counts_what_it_does_not_cover(check):
-    _, sentence, _ = check(redis_packets("SET x 1; EVAL code 0; GET x > $1 2"))
+    _, sentence, _ = check(redis_packets("SET x 1; EVAL code 1 x; GET x > $1 2"))
     assert "1 requests have an unknown effect (EVAL 1); 1 results were not checked" in sentence
+
+
+def test_a_result_that_only_a_script_on_another_key_explains_is_shown_with_it(tmp_path):
+    packets = redis_packets("SET x 1; EVAL code 1 y; GET x > $-1; FCALL later 0")
+    done = raftmon("check", write_capture(tmp_path / "made.pcapng", packets), "--closed")
+    assert done.returncode == 2
+    assert 'does not name the key x can explain "read x -> nil": EVAL of' in done.stdout
+    shown = [line.rpartition("|")[2].strip() for line in done.stdout.splitlines() if line.startswith("    process")]
+    assert shown == ["write x 1", "EVAL", "read x -> nil"]
 
 
 def test_older_connections_are_checked_together_once_one_sees_a_change_of_the_other(check):
@@ -91,7 +111,7 @@ def test_older_connections_are_checked_together_once_one_sees_a_change_of_the_ot
 def test_an_unrecognised_connection_to_the_server_may_write(check):
     packets = redis_packets("SET x 1; GET x > $-1")
     Talk(packets, joined=True).redis(1500, "NEW.COMMAND", b"+OK\r\n")
-    assert check(sorted(packets, key=lambda packet: packet[0]))[0] == "valid"
+    assert check(sorted(packets, key=lambda packet: packet[0]))[0] == "unknown"
 
 
 @pytest.mark.slow
@@ -104,6 +124,19 @@ def test_a_key_of_etcd_vanishes_only_with_its_lease(check, ttl_s, revoked, verdi
     client.call(2, "POST /v3/kv/put", {"key": packed("x"), "lease": 7}, header)
     client.call(3, "POST /v3/lease/revoke", {"ID": revoked}, header)
     client.call(3000, "POST /v3/kv/range", {"key": packed("x")}, header)
+    assert check(packets)[0] == verdict
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("is_kept", "verdict"), [(True, "valid"), (False, "unknown")])
+def test_an_unknown_call_of_etcd_does_not_excuse_a_lost_key(check, is_kept, verdict):
+    packets = []
+    client = Http(packets, "10.0.0.9:2379")
+    header = {"header": {"revision": 2}}
+    stored = {"kvs": [{"key": packed("x"), "value": packed("1"), "mod_revision": 2}], "count": 1}
+    client.call(1, "POST /v3/kv/put", {"key": packed("x"), "value": packed("1")}, header)
+    client.call(20, "POST /v3/kv/new", {}, header)
+    client.call(40, "POST /v3/kv/range", {"key": packed("x")}, header | stored if is_kept else header)
     assert check(packets)[0] == verdict
 
 

@@ -86,7 +86,7 @@ def test_nothing_is_concluded_across_an_unknown_effect(redis, command, response)
     one.redis(3, "SET x 2", OK)
     one.redis(5, command, response)
     other.redis(7, "GET x", b"$1\r\n1\r\n")
-    assert redis(closed=True)[0] == "valid"
+    assert redis(closed=True)[0] == ("valid" if "x" in command.split() else "unknown")
     one.redis(9, "SET x 3", OK)
     other.redis(11, "GET x", b"$1\r\n1\r\n")
     assert redis(closed=True)[0] == "invalid"
