@@ -8,6 +8,7 @@ from collections.abc import Sequence
 import pytest
 
 from raftmon.driver.analysis.results.results import Results
+from raftmon.driver.analysis.results.rule_outcomes import list_lasting_rules
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import tidy
 from raftmon.driver.storage.older_runs import upgrade_results
@@ -17,7 +18,7 @@ from raftmon.driver.testing.judging import describe_verdict, judge_test, observe
 from raftmon.driver.testing.kept_runs import keep_for_good, mark_replaceable, seal
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.options import cluster_options
-from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, BadVerdict, Ending
+from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, BadVerdict, Ending, note
 from raftmon.driver.testing.relay import announce_run
 from raftmon.driver.testing.reports import OUTCOME, RUN_FOLDER, OwnOutcome, gravest
 from raftmon.driver.testing.start import prepare_cluster
@@ -74,6 +75,8 @@ class ClusterSlot:
         self._note_outcome(test)
         if self._outcome.ending not in (*HARMLESS, *UNDECIDED):
             keep_for_good(self._inner.folder)
+        if test.stash.get(OUTCOME, OwnOutcome()).ending not in HARMLESS:
+            self._note_acting_rules()
         if test is self._owner or self._is_spent():
             self.close()
 
@@ -84,6 +87,15 @@ class ClusterSlot:
         if is_first or (outcome.ending is not Ending.NOT_APPLICABLE and self._outcome.then(outcome) is outcome):
             self._outcome = outcome
             self._deciding_test = self._owner if outcome.ending is Ending.OK else test
+
+    def _note_acting_rules(self) -> None:
+        """Name the rules from the options that acted during a test that did not pass, as they may be the cause."""
+        monitor = self._inner.monitor
+        if monitor is None or not (self._options.get("rule") or self._options["rules"]):
+            return
+        with contextlib.suppress(RaftmonError, OSError):  # the monitor has died
+            if acting := list_lasting_rules(monitor.stats()):
+                note(f"rules that acted and are still in force: {', '.join(acting)}")
 
     def _is_spent(self) -> bool:
         assert self._cluster is not None
