@@ -11,8 +11,8 @@ from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.linearizability.search import search
 from raftmon.driver.checkers.registry import checker
 from raftmon.driver.checkers.unique_values import Lifetime, find_stack_conflict
-from raftmon.driver.histories.history import NEVER
-from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.histories.history import NEVER, History
+from raftmon.driver.histories.operation import Operation, Outcome
 from tests.driver.checkers.making import FAIL, INFO, history, op
 from tests.driver.checkers.thoroughness import TIMES
 
@@ -222,3 +222,9 @@ def test_a_pop_that_never_ended_takes_no_value_that_lies_under_the_others_alread
     assert search([*pushes, *pops, *endless], checker("linearizable-stack").search.model).valid is Valid.NO
     values = [Lifetime(*one, (push, None)) for one, push in zip(times, pushes, strict=True)]
     assert find_stack_conflict(values, [8, 32])
+
+
+def test_a_finding_uses_the_verbs_of_its_container_and_leaves_the_value_alone():
+    popped = Operation(0, "pop", None, "enqueued", 0, 1, Outcome.OK)
+    result = checker("linearizable-stack").check(History([popped]))
+    assert result.text == "'enqueued' was popped, which no client pushed"
