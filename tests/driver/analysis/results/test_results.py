@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from raftmon.driver.analysis.results.outcome_of_test import add_test
 from raftmon.driver.analysis.results.results import FinalReads, LeaderAt, Results, RunFacts
 from raftmon.driver.checkers.base import Result, Valid
 
@@ -55,4 +56,4 @@ def test_every_key_is_documented():
     page = (Path(__file__).parents[4] / "docs" / "verdicts.md").read_text()
     rows = [line.split("|")[1] for line in page.partition("## results.json")[2].splitlines() if line.startswith("| `")]
     documented = {key.strip().strip("`") for row in rows for key in row.split(",")}
-    assert documented == {*WHOLE.to_json(), *FAILED.to_json()}
+    assert documented == {*add_test(WHOLE.to_json(), {"own_outcome": "ok"}), *FAILED.to_json()}
