@@ -209,7 +209,7 @@ ACTIONS = [
     (kinds.Corrupt, ("payload > 1000 corrupt every 5 count 1",), arrives_with_its_second_attempt),
     (kinds.Corrupt, ("payload > 1000 corrupt repaired every 5 count 1",), arrives_with_one_wrong_bit),
     (kinds.Rate, ("rate 400kbit",), arrives_late),
-    (kinds.Rate, ("rate 4mbit queue 9kB",), arrives_with_its_second_attempt),
+    (kinds.Rate, ("rate 400kbit queue 6kB",), arrives_with_its_second_attempt),
     (kinds.Replace, (REWRITE,), arrives_changed),
     (kinds.Kill, ("payload > 1000 kill n2",), partial(signals_the_node, "Z")),
     (kinds.Pause, ("payload > 1000 pause n2",), partial(signals_the_node, "T")),
