@@ -77,7 +77,7 @@ class Decision:
         self.rates: list[Callable[[int, int], int | None]] = []  # token buckets: (time, size) -> departure time
         self.inject: tuple[bytes, ...] = ()  # further packets to send, such as resets
         self.record: bool | None = None  # None: as configured for the run
-        self.verdict: Verdict | None = None  # returned by a user's function, and in place of the other actions
+        self.verdict: Verdict | None = None  # returned by a user's function, and applied on top of earlier rules
         self.due_ns: int | None = None  # set by ``shape``: when the packet leaves, 0 for immediately
         self.damaged = False  # whether its checksum is wrong, so that its receiver discards it
         self.spliced: tuple[bytes, ...] = ()  # further packets that the message rules made of it, to leave with it
@@ -122,22 +122,31 @@ class Decision:
         """Complete the packet rules. ``order`` keeps the packet behind earlier ones of its connection."""
         self.due_ns = 0
         if self.verdict is not None:
-            self.comments = list(_describe_verdict(self.verdict, self.view))
-            self.lost = not self.verdict.copies
-            if not self.lost:
-                self.data = self.verdict.copies[0].data
-                self.due_ns = self.verdict.copies[0].due_ns
+            self._adopt_verdict(self.verdict)
+        if not self.lost:
+            for corrupt in self.corrupts:
+                corrupt(self)
+            due_ns = self._compute_departure_ns()
+        if self.lost:  # by a rule, or just now by a full queue of a rate limit
             return
-        if self.lost:
-            return
+        if self.keep_order:
+            due_ns = order.clamp(self.view, due_ns)
 
-        for corrupt in self.corrupts:
-            corrupt(self)
-        due_ns = self._compute_departure_ns()
-        if self.keep_order and not self.lost:  # it is lost if the queue of a rate limit is full
-            self.due_ns = order.clamp(self.view, due_ns)
-        elif due_ns > self.now_ns:
-            self.due_ns = due_ns
+        # The delays of the rules are added to the one that a user's verdict asks for.
+        wanted_ns = 0 if self.verdict is None else self.verdict.copies[0].due_ns
+        self.due_ns = wanted_ns if due_ns <= self.now_ns else due_ns + max(0, wanted_ns - self.now_ns)
+
+    def _adopt_verdict(self, own: Verdict) -> None:
+        """Continue with the first copy of a user's verdict as the packet."""
+        steps = list(_describe_verdict(own, self.view))
+        if not own.copies:
+            self.lose(", ".join(steps))
+            return
+        self.comments += steps
+        if own.copies[0].data is not None:
+            self.data = own.copies[0].data
+        if not self.rates and not self.delay_ns:
+            self.keep_order = False  # the verdict alone says when the packet leaves
 
     def finish(self, order: Order) -> Verdict:
         """Return the verdict. Calls ``shape`` unless that was done."""
@@ -145,26 +154,36 @@ class Decision:
             self.shape(order)
         due_ns = self.due_ns or 0
 
-        copies = [] if self.lost else [Copy(due_ns, self.data)]
-        for count, gap_ns in () if self.lost else self.duplicates:
-            for _ in range(count):
-                copy_due_ns = copies[-1].due_ns
-                if gap_ns:
-                    copy_due_ns = (copy_due_ns or self.now_ns) + gap_ns  # a due time of 0 means now
-                copies.append(Copy(copy_due_ns, self.data))
-        verdict = Verdict(tuple(copies), "+".join(self.rules), ", ".join(self.comments), self.inject, self.record)
+        copies: tuple[Copy, ...] = () if self.lost else (Copy(due_ns, self.data),)
+        if copies and self.duplicates:
+            copies += tuple(self._make_duplicates(due_ns))
+        verdict = Verdict(copies, "+".join(self.rules), ", ".join(self.comments), self.inject, self.record)
 
         if self.verdict is not None:
             verdict = self._complete_users_verdict(self.verdict, verdict)
         return self._add_spliced(verdict, due_ns) if self.spliced else verdict
 
+    def _make_duplicates(self, due_ns: int) -> Iterator[Copy]:
+        for count, gap_ns in self.duplicates:
+            for _ in range(count):
+                if gap_ns:
+                    due_ns = (due_ns or self.now_ns) + gap_ns  # a due time of 0 means now
+                yield Copy(due_ns, self.data)
+
     def _complete_users_verdict(self, own: Verdict, computed: Verdict) -> Verdict:
-        """Return a user's verdict with the edits of the message rules, and with what the monitor says about it."""
-        copies = () if self.lost else own.copies
-        if copies and self.data is not copies[0].data:
-            copies = tuple(Copy(copy.due_ns, self.data) if copy.data == copies[0].data else copy for copy in copies)
+        """Return a user's verdict with the effects of the other rules, which ``computed`` has for its first copy."""
+        copies = computed.copies
+        if copies:
+            first, *others = own.copies
+            added_ns = max(copies[0].due_ns, self.now_ns) - max(first.due_ns, self.now_ns)
+            for copy in others:
+                due_ns = max(copy.due_ns, self.now_ns) + added_ns if added_ns else copy.due_ns
+                copies += (Copy(due_ns, self.data if copy.data == first.data else copy.data),)
+
         rule = own.rule or computed.rule
-        return replace(own, copies=copies, rule=rule, comment=own.comment or "user verdict", steps=computed.comment)
+        comment = own.comment or "user verdict"
+        record = computed.record if own.record is None else own.record
+        return replace(own, copies=copies, rule=rule, comment=comment, record=record, steps=computed.comment, later=())
 
     def _add_spliced(self, verdict: Verdict, due_ns: int) -> Verdict:
         """Add the packets that the message rules made. They are delayed and duplicated like the packet itself."""

@@ -30,6 +30,14 @@ def test_user_code_returns_an_action_several_a_verdict_or_nothing() -> None:
     assert (verdict.copies, verdict.rule, verdict.comment) == (own.copies, "mine", "forged")
 
 
+def test_a_users_verdict_keeps_the_effects_of_earlier_rules() -> None:
+    echo = call(lambda view: Verdict((Copy(), Copy(view.now_ns + 30_000_000))))
+    assert delays_ms(chain_with(Rule("slow", ALWAYS, delay(5)), echo)(PACKET, 1), 1) == [5, 35]
+
+    limited = chain_with(Rule("narrow", ALWAYS, rate(8, burst_bytes=140)), call(lambda view: Verdict((Copy(),))))
+    assert [delays_ms(limited(PACKET, 1), 1) for _ in range(2)] == [[0], [140]]
+
+
 def test_user_code_that_accepts_stops_later_rules_and_one_without_opinion_does_not() -> None:
     assert chain_with(Rule("first", ALWAYS, Drop()), call(lambda view: accept()))(PACKET, 0).copies == ()
     engine = Engine(LINKS, "", 0)
