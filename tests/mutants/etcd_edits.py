@@ -7,6 +7,8 @@ from tests.mutants.edits import Edit
 VERSION = "3.6.18"
 _RAFT = "vendor/go.etcd.io/raft/v3"
 _SERVER = "vendor/go.etcd.io/etcd/server/v3"
+MODULES = {"raft": _RAFT, "server": _SERVER}
+"""The folder of each of etcd's Go modules in the module that is built."""
 
 ADDED_FILES = {
     "switches.go": "seeded/switches.go",

@@ -22,7 +22,7 @@ EMPTY_PAGE = "above\n<!-- written by make mutants -->\n<!-- end -->\nbelow\n"
 def test_every_bug_has_a_switch_and_a_directed_test() -> None:
     scripts = "".join(path.read_text() for path in Path(raft.__file__).parent.glob("test_*.py"))
 
-    assert etcd_build.list_switches() == sorted(BUGS)
+    assert etcd_build.list_switches(()) == sorted(BUGS)
     assert set(toy.list_switches()) <= BUGS.keys()
     assert {bug.test for bug in BUGS.values()} - set(re.findall(r"def test_(\w+)", scripts)) == set()
 

@@ -6,10 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/quorum"
 	pb "go.etcd.io/raft/v3/raftpb"
-	"raftmon-build/seeded"
 )
-
-var bug = seeded.Bug
 
 // A process has one Raft node, and one goroutine steps it.
 var (

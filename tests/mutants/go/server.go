@@ -11,10 +11,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"raftmon-build/seeded"
 )
-
-var bug = seeded.Bug
 
 // unless calls step, except if skip is true.
 func unless(skip bool, step func() error) error {

@@ -5,10 +5,7 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"raftmon-build/seeded"
 )
-
-var bug = seeded.Bug
 
 // SeededIsLeader is set by the server before each write.
 var SeededIsLeader atomic.Bool

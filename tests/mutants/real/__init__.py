@@ -1,0 +1,1 @@
+"""The bugs that really happened, put back into etcd, and their measurement against `raftmon test all`."""

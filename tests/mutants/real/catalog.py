@@ -1,0 +1,42 @@
+"""The sets of real bugs. Each has a TOML file with its bugs, and with the edits that reverse their fixes."""
+
+from __future__ import annotations
+
+import enum
+import tomllib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from tests.mutants.edits import Edit
+
+
+class BugSet(enum.StrEnum):
+    """A set of real bugs. The tests are written with knowledge of the first two."""
+
+    DESCRIBED = "described"
+    DEVELOPMENT = "development"
+    HELD_BACK = "held-back"
+
+
+OPEN_SETS = (BugSet.DESCRIBED,)
+
+
+@dataclass(frozen=True)
+class RealBug:
+    """A bug with the link to its ``fix``. Each edit comes with its file, as ``raft/…`` or ``server/…``."""
+
+    name: str
+    description: str
+    fix: str
+    edits: Sequence[tuple[str, Edit]]
+
+
+def read_bugs(bug_set: BugSet) -> list[RealBug]:
+    """Return the bugs of a set, in the order of its file."""
+    catalog = tomllib.loads(Path(__file__).with_name(f"{bug_set.name.lower()}.toml").read_text())
+    bugs = []
+    for name, fields in catalog.items():
+        edits = [(edit.pop("file"), Edit(**edit)) for edit in fields.pop("edits", [])]
+        bugs.append(RealBug(name, edits=edits, **fields))
+    return bugs
