@@ -65,8 +65,6 @@ class Control:
             "add": self._add,
             "remove": self._remove,
             "heal": self._heal,
-            "lift": self._lift,
-            "restore": self._restore,
             "stats": lambda _request: self.stats(),
             "watch": lambda _request: self.stats(),
             "flush": self._flush,
@@ -82,6 +80,8 @@ class Control:
             "lose": self.lose,
             "begin": self.begin,
             "nodes": self.know,
+            "lift": self._lift,
+            "restore": self._restore,
             "acts": lambda _request: [dataclasses.asdict(act) for act in list(monitor.nodes.acts)],
         }
 
