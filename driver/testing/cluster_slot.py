@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Sequence
+from functools import partial
 
 import pytest
 
@@ -19,7 +20,7 @@ from raftmon.driver.testing.kept_runs import keep_for_good, mark_replaceable, se
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, BadVerdict, Ending, note
-from raftmon.driver.testing.relay import announce_run
+from raftmon.driver.testing.relay import announce_run, announce_wait
 from raftmon.driver.testing.reports import OUTCOME, RUN_FOLDER, OwnOutcome, gravest
 from raftmon.driver.testing.start import prepare_cluster
 from raftmon.driver.testing.stored_outcome import make_test_row, save_outcome
@@ -47,6 +48,7 @@ class ClusterSlot:
         """Return the running cluster for a test. Raises InputError, RaftmonError or BadVerdict if it does not start."""
         if self._cluster is None:
             self._inner = prepare_cluster(self._options, self._owner.name)
+            self._inner.announce_wait = partial(announce_wait, test.config)
             self._outcome = OwnOutcome()
             self._deciding_test = None
             if invocation := test.config.stash.get(INVOCATION, ""):

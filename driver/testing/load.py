@@ -28,7 +28,6 @@ from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
 from raftmon.driver.testing.writers import Writers
 from raftmon.setup.process.limits import start_limit_s
-from raftmon.setup.util.notices import announce
 from raftmon.setup.util.waiting import NotInTime, until
 
 T = TypeVar("T")
@@ -171,7 +170,8 @@ class Load:
                     watch = RuleWatch(inner.monitor)
                     began_s = time.monotonic()
                     continue
-                announce(f"{missing} yet, and {hindrance}; waiting for at most {self.patience_s:.0f} s")
+                left_s = self.patience_s - waited_s
+                inner.announce_wait(f"{missing} yet, and {hindrance}; waiting {left_s:.0f} s more")
             if waited_s >= self.patience_s:
                 raise attribute_failure(self._cluster, watch, f"{missing} within {self.patience_s:.0f} s", error)
             time.sleep(_POLL_S)

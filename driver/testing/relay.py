@@ -25,6 +25,7 @@ from _pytest.warnings import catch_warnings_for_item
 
 from raftmon.driver.testing.outcomes import BadVerdict
 from raftmon.driver.testing.reports import OUTCOME
+from raftmon.setup.util.notices import announce
 
 DUMP_STACKS = signal.SIGUSR2
 END = b"\n"
@@ -36,6 +37,7 @@ class Kind(enum.StrEnum):
 
     REPORT = "report"  # a serialized report of a phase or a subtest
     RUN = "run"  # the path of the test's run
+    NOTICE = "notice"  # why the test is waiting
     WARNING = "warning"  # module and name of its category, text, file, line
     TIMER = "timer"  # the seconds that pytest-timeout allows from now on, or None
     SUITE_PROPERTY = "suite property"  # name and value, for the JUnit file
@@ -66,6 +68,13 @@ def announce_run(config: pytest.Config, run: Path) -> None:
     """Tell the parent, if there is one, where the run of the current test is."""
     if RELAY in config.stash:
         config.stash[RELAY].send(Kind.RUN, str(run))
+
+
+def announce_wait(config: pytest.Config, reason: str) -> None:
+    """Tell the user why the current test is waiting: in its output, and through the parent if there is one."""
+    announce(reason)
+    if RELAY in config.stash:
+        config.stash[RELAY].send(Kind.NOTICE, reason)
 
 
 @contextlib.contextmanager

@@ -113,6 +113,7 @@ class SandboxRunner:
 
     def __init__(self) -> None:
         self.earlier_attempts: list[str] = []
+        self.notices: list[str] = []  # why the test is waiting; whoever shows them removes them
         self._attempts = 1
         self._process: _SandboxProcess | None = None
         self._following: pytest.Item | None = None
@@ -217,6 +218,8 @@ class SandboxRunner:
                 attempt.reports.append(_parse_report(config, value))
             case Kind.RUN:
                 attempt.run = Path(value)
+            case Kind.NOTICE:
+                self.notices.append(value)
             case Kind.WARNING:
                 _record_warning(self.item, *value)
             case Kind.TIMER if self._timeout_s is None:

@@ -208,7 +208,10 @@ class ScriptSession:
             self._show_progress(session)
             select.select(list(running), [], [], min(_REFRESH_S, *(runner.seconds_left for runner in running)))
             for runner in list(running):
-                if (reports := runner.advance()) is None:
+                reports = runner.advance()
+                while runner.notices:
+                    self._screen.print_line(f"{title_of(runner.item)}: {runner.notices.pop(0)}")
+                if reports is None:
                     continue
                 group = running.pop(runner)
                 self._record(runner, reports)

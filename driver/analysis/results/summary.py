@@ -67,7 +67,9 @@ def _describe_fault(results: Results, fault: Mapping[str, Any], from_ns: int, *,
     """Return a line with a fault's times and effect, the rise of the term, and the recovery if slow or ``verbose``."""
     began_ns = results.facts.began_ns or 0
     start_s = (from_ns - began_ns) / 1e9
-    stop = f"{(fault['stop_ns'] - began_ns) / 1e9:.1f}s" if fault["stop_ns"] else "not healed"
+    is_lifted = fault["name"] in {f"rule {name}" for name in results.facts.lifted_rules or ()}
+    stop_ns = fault["stop_ns"] or (results.facts.ended_ns if is_lifted else None)
+    stop = f"{(stop_ns - began_ns) / 1e9:.1f}s" if stop_ns else "not healed"
     text = f"{start_s:5.1f}s .. {stop}  {fault['did']}"
 
     ended_ns = work_ended_ns(results.config, results.facts)

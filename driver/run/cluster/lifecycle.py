@@ -92,6 +92,7 @@ class StartedCluster(LeaderFinder):
         self.monitor: MonitorClient | None = None
         self.network: Network | None = None
         self.meanwhile: Callable[[], None] = lambda: None
+        self.announce_wait = say  # tells the user which rules may be why a wait takes long
         self.applications = ApplicationGroup(folder.path)
 
         self._stack = ExitStack()
@@ -293,7 +294,7 @@ class StartedCluster(LeaderFinder):
         def serves(node: Host) -> bool:
             nonlocal watch
             if watch is not None and time.monotonic() > overdue_s and (hindrance := watch.describe_hindrance()):
-                self._say(f"{node.name} is not ready, and {hindrance}; waiting for at most {time_left_s():.0f} s more")
+                self.announce_wait(f"{node.name} is not ready, and {hindrance}; waiting {time_left_s():.0f} s more")
                 watch = None
             if nodes is None:  # otherwise the other nodes may be down on purpose
                 self._check_nodes()

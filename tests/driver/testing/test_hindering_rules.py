@@ -17,9 +17,12 @@ def test_a_rule_that_the_test_keeps_is_named_and_stays(cluster, clients, monitor
     with under_load(cluster, clients) as load:
         follower = cluster.followers()[0]
         patience_s, load.patience_s = load.patience_s, IMPATIENT_S
+        notices = []
+        cluster.inner.announce_wait = notices.append
         monitor.add(f"mine: {follower}<->{','.join(cluster.others(follower))} drop")
         with pytest.raises(NotSetUp, match=r"not every node served again within 3 s, but rule mine \(.* drop\) acted"):
             load.await_recovery()
+        assert ["rule mine" in notice for notice in notices] == [True]
         assert names_in_force(monitor) == ["mine"]
         monitor.remove("mine")
 
