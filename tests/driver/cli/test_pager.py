@@ -23,7 +23,10 @@ def folder(tmp_path_factory):
 
 
 def is_at_prompt(terminal):
-    return terminal.screen[-1:] == [":"]
+    """Whether less waits for a key, and raftmon has handled its signals and waits for less."""
+    command = psutil.Process(terminal.process.pid)
+    states = {process.status() for process in (command, *command.children())}
+    return terminal.screen[-1:] == [":"] and states == {psutil.STATUS_SLEEPING}
 
 
 @pytest.mark.parametrize(
