@@ -468,7 +468,7 @@ def _compare_with_log(
     if captured:
         history = _as_recorded(history)
     elif connection.execute("SELECT 1 FROM entries WHERE length(value) != value_size LIMIT 1").fetchone():
-        long_values = LongValues(history, _find_packing(workload, history.meta.config), unpack)
+        long_values = LongValues(history, _find_packing(workload, folder.config), unpack)
         history = long_values.rename(history)
     puts = list(committed_puts(connection, history, unpack, captured=captured, long_values=long_values))
 

@@ -10,9 +10,9 @@ import pytest
 
 from raftmon.driver.analysis.results.wire import wire_results
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.histories.history import History, Meta
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.message import Channel, Entry, LoggedOperation
 from tests.monitor.raft.wire import message
@@ -39,8 +39,8 @@ def compare(folder, logged, operations, *, workload="register", options=(), key=
         Operation(0, f, key, value, 10 * number, 10 * number + 5, outcome[0] if outcome else Outcome.OK)
         for number, (f, value, *outcome) in enumerate(operations)
     ]
-    history = History(rows, meta=Meta(config={"workload_options": list(options)}))
-    _invariants, result = wire_results(RunFolder(folder), history, workload)
+    RunFolder(folder).save(CONFIG, {"config": {"workload_options": list(options)}})
+    _invariants, result = wire_results(RunFolder(folder), History(rows), workload)
     return result
 
 
