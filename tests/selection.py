@@ -12,6 +12,8 @@ WITHOUT_SERVERS = (
     "tests/monitor/",
     "tests/setup/network/",
     "tests/driver/checkers/",
+    "tests/driver/cli/test_on_terminal.py",
+    "tests/driver/cli/test_live_terminal.py::test_a_run_shows_its_progress_and_then_its_verdict",
     "tests/driver/testing/test_sandboxed.py",
     "tests/test_selection.py",
 )
