@@ -44,12 +44,20 @@ if unshare({_CLONE_NEWNET}):
     return subprocess.run([sys.executable, "-S", "-c", program], capture_output=True, check=False).returncode == 0
 
 
+def is_in_user_namespace():
+    return Path("/proc/self/uid_map").read_text().split() != ["0", "0", "4294967295"]
+
+
+def has_libfuse():
+    return ctypes.util.find_library("fuse3") is not None
+
+
 def has_program(name):
     return shutil.which(name, path=os.environ.get("PATH", "") + ":/usr/sbin:/sbin") is not None
 
 
 def has_fuse():
-    return os.access("/dev/fuse", os.R_OK | os.W_OK) and ctypes.util.find_library("fuse3") is not None
+    return os.access("/dev/fuse", os.R_OK | os.W_OK) and has_libfuse()
 
 
 def has_ipv6():

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.machine import needs_compiler, skip_without_kernel_path
+from tests.machine import is_in_user_namespace, needs_compiler, skip_without_kernel_path
 from tests.monitor.live import Live, echo, exchange, retransmitted, until
 
-pytestmark = pytest.mark.net
+pytestmark = [pytest.mark.net, pytest.mark.programs("tshark")]
 
 BURST = 200_000  # packets, more than the log's socket holds
 
@@ -27,7 +27,10 @@ def _kernel_path():
 
 @pytest.fixture
 def live(tmp_path, request):
-    with Live(tmp_path, nodes=3, transparent=getattr(request, "param", False), leave_to_kernel=True) as one:
+    transparent = getattr(request, "param", False)
+    if not transparent and is_in_user_namespace():
+        pytest.skip("needs the host's root: some kernels let nobody else rewrite addresses with nftables")
+    with Live(tmp_path, nodes=3, transparent=transparent, leave_to_kernel=True) as one:
         assert "every packet is queued" not in (tmp_path / "events.jsonl").read_text()
         yield one
 

@@ -25,6 +25,7 @@ def live(tmp_path):
         yield one
 
 
+@pytest.mark.programs("tshark")
 def test_every_rewritten_packet_is_accepted_by_a_real_kernel_and_recorded_with_good_checksums(live):
     dialled, accepted = live.connect()
     echo(accepted)
@@ -52,6 +53,7 @@ def test_a_node_dials_itself_by_the_address_that_it_advertises(live):
     assert live.finish()["unknown_link"] == 0
 
 
+@pytest.mark.programs("tcpdump", "tshark")
 def test_everything_tcpdump_sees_on_a_veth_is_in_the_record(live, tmp_path):
     capture = tmp_path / "veth.pcap"
     dump = subprocess.Popen(
@@ -79,6 +81,7 @@ def test_everything_tcpdump_sees_on_a_veth_is_in_the_record(live, tmp_path):
     assert {row for row in seen if row[2] == "0"} <= {row for row in recorded if row[2] == "0"}
 
 
+@pytest.mark.programs("tshark")
 def test_a_drop_rule_cuts_one_direction_at_once_and_its_packets_say_so(live):
     dialled, accepted = live.connect()
     echo(accepted)
@@ -95,6 +98,7 @@ def test_a_drop_rule_cuts_one_direction_at_once_and_its_packets_say_so(live):
     assert all(name in row[1] or "drop" in row[1] for row in comments)
 
 
+@pytest.mark.programs("tshark")
 def test_a_delayed_packet_takes_that_long_and_is_not_late(live):
     dialled, accepted = live.connect()
     echo(accepted)
@@ -118,6 +122,7 @@ def test_duplicates_really_arrive(live):
     assert live.client.stats()["inject_failed"] == 0
 
 
+@pytest.mark.programs("tshark")
 def test_ipv6_between_nodes_is_presented_and_recorded(live):
     if not has_ipv6():
         pytest.skip("this kernel has no IPv6")
@@ -180,6 +185,7 @@ def ended(pid):
         return True
 
 
+@pytest.mark.programs("tshark")
 def test_killing_the_monitor_leaves_a_whole_record_and_a_cut_cluster(live):
     dialled, accepted = live.connect()
     echo(accepted)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import shutil
+import tarfile
 import tomllib
 from collections.abc import Iterable
 from pathlib import Path
@@ -31,6 +33,13 @@ def unpacked(release: str, folder: Path) -> Path:
     """The store of that release, in ``folder``."""
     shutil.unpack_archive(_RELEASED / release / "store.tar.xz", folder)
     return folder
+
+
+@functools.cache
+def list_stored(release: str) -> set[str]:
+    """The relative paths of the files and folders in the store of that release."""
+    with tarfile.open(_RELEASED / release / "store.tar.xz") as archive:
+        return {name.removeprefix("./") for name in archive.getnames()}
 
 
 def stale_reasons(release: str, lines: Iterable[str], sections: Iterable[str]) -> list[str]:

@@ -20,7 +20,7 @@ from raftmon.driver.storage.run_folder import find_run
 from raftmon.driver.trials.sweep import Ledger
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from tests.promises import fields
-from tests.promises.kept import RELEASES, reasons_missing, unpacked
+from tests.promises.kept import RELEASES, list_stored, reasons_missing, unpacked
 from tests.promises.release import OUTPUTS
 
 
@@ -83,14 +83,16 @@ def test_what_is_written_today_has_every_table_and_column(kept: tuple[str, Path]
         assert reasons_missing(release, lost) == []
 
 
-@pytest.mark.parametrize("output", OUTPUTS)
+@pytest.mark.parametrize(
+    ("kept", "output"),
+    [(release, output) for release in RELEASES for output in OUTPUTS if f"outputs/{output}" in list_stored(release)],
+    indirect=["kept"],
+)
 def test_commands_print_every_field_that_they_printed(
     output: str, kept: tuple[str, Path], raftmon: Callable[[str], tuple[int, str]]
 ) -> None:
     release, store = kept
     file = store / "outputs" / output
-    if not file.exists():
-        pytest.skip(f"{release} had no such command")
     read = _columns if output.endswith(".csv") else _fields
     lost = fields.gone(read(file.read_text()), read(raftmon(OUTPUTS[output])[1]), output)
     assert reasons_missing(release, lost) == []
@@ -104,10 +106,9 @@ def _columns(text: str) -> dict[str, str]:
     return dict.fromkeys(next(csv.reader(io.StringIO(text))), "column")
 
 
+@pytest.mark.parametrize("kept", [release for release in RELEASES if "sweep" in list_stored(release)], indirect=True)
 def test_a_sweep_and_an_exploration_go_on(kept: tuple[str, Path], tmp_path: Path) -> None:
-    release, store = kept
-    if not (store / "sweep").exists():
-        pytest.skip(f"{release} had neither")
+    _, store = kept
     shutil.copytree(store, tmp_path / "store")
     assert main(["sweep", "--store", str(tmp_path / "store"), "--name", "sweep", "--resume"]) == 0
     corpus = Corpus.open(tmp_path / "store" / "explore", Schedule.reader(1.0))

@@ -47,7 +47,7 @@ def test_ctl_exec_and_messages_work_on_a_run_that_is_on(running: str, capsys: py
         """The command in this process: two calls of ``raftmon ctl`` below are from another shell."""
         return main(["ctl", *words, *store]), *capsys.readouterr()
 
-    addresses = raftmon("exec", *store, "n1", "ip", "-br", "addr")
+    addresses = raftmon("exec", *store, "n1", "cat", "/proc/net/fib_trie")
     assert "10.77.1.2" in addresses.stdout, addresses.stderr
     assert "unknown host 'n9' in that run (available: c1, n1, n2, n3)" in raftmon("exec", *store, "n9", "true").stderr
     version = raftmon("exec", *store, "n1", "etcdctl", "version")  # it lies beside the server

@@ -37,7 +37,8 @@ def planned(tmp_path):
 
 
 @pytest.mark.parametrize("fault", ["kill-leader", "full-partition", "power-cut(node=leader)", "cut(links=leader->n2)"])
-def test_both_cures_are_named(planned, fault):
+def test_both_cures_are_named(planned, monkeypatch, fault):
+    monkeypatch.setattr("raftmon.driver.run.faults.disks.why_not", lambda: None)  # a plan needs no FUSE
     with pytest.raises(InputError, match=r"nobody can say who leads.*leadership\(node, timeout_s\).*--codec"):
         planned(fault)
 

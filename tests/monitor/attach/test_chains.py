@@ -167,6 +167,7 @@ def attached(folder, *options, prefix=()):
 
 
 @pytest.mark.net
+@pytest.mark.programs("ip", "tshark")
 def test_traffic_in_namespaces_raftmon_did_not_make_is_judged_and_recorded(foreign, tmp_path):
     router = ("ip", "netns", "exec", "r")
     before = chains(*router)
@@ -188,6 +189,7 @@ def test_traffic_in_namespaces_raftmon_did_not_make_is_judged_and_recorded(forei
 
 
 @pytest.mark.net
+@pytest.mark.programs("ip", "tshark")
 def test_presented_addresses_work_on_a_foreign_router(foreign, tmp_path):
     a = Node("192.168.1.2", 2380, "ip", "netns", "exec", "a")
     Node("192.168.2.2", 2380, "ip", "netns", "exec", "b")
@@ -202,6 +204,7 @@ def test_presented_addresses_work_on_a_foreign_router(foreign, tmp_path):
 
 
 @pytest.mark.net
+@pytest.mark.programs("ip")
 def test_nothing_stays_in_the_firewall_after_sigkill(foreign, tmp_path):
     router = ("ip", "netns", "exec", "r")
     before = chains(*router)
@@ -214,6 +217,7 @@ def test_nothing_stays_in_the_firewall_after_sigkill(foreign, tmp_path):
 
 
 @pytest.mark.net
+@pytest.mark.programs("ip")
 def test_a_second_monitor_leaves_the_first_ones_queue_chains_and_record_alone(foreign, tmp_path):
     router = ("ip", "netns", "exec", "r")
     nodes = ("--node", "n1=192.168.1.2", "--node", "n2=192.168.2.2")
@@ -260,6 +264,7 @@ def test_without_record_nothing_stays_in_the_temporary_folder(tmp_path):
 
 
 @pytest.mark.net
+@pytest.mark.programs("ip", "tshark")
 def test_on_loopback_links_are_told_apart_by_who_dialled(tmp_path, capfd):
     ip("link", "set", "lo", "mtu", "1500", "up")
     first, second = Node("127.0.0.1", 2380), Node("127.0.0.1", 12380)

@@ -4,7 +4,6 @@ import contextlib
 import http.client
 import http.server
 import json
-import shutil
 import socket
 import socketserver
 import subprocess
@@ -167,14 +166,15 @@ TRANSPORTS = {
 
 @pytest.fixture(scope="module")
 def go_program(tmp_path_factory):
-    if shutil.which("go") is None:
-        pytest.skip("go is not installed")
     program = tmp_path_factory.mktemp("go") / "votes"
     subprocess.run(["go", "build", "-o", program, Path(__file__).with_name("votes.go")], check=True)
     return program
 
 
-@pytest.fixture(params=TRANSPORTS)
+_NEEDS_GO = pytest.mark.programs("go")
+
+
+@pytest.fixture(params=[pytest.param(name, marks=[_NEEDS_GO] if name == "net-rpc" else []) for name in TRANSPORTS])
 def peers(request):
     with contextlib.ExitStack() as stack:
         started = TRANSPORTS[request.param](stack)

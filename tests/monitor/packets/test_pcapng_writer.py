@@ -14,6 +14,7 @@ def fields(path, *names):
 
 
 @pytest.mark.slow
+@pytest.mark.programs("tshark")
 def test_tshark_reads_interfaces_times_and_comments(tmp_path):
     writer = PcapngWriter(["n1->n2", "n2->n1"], 1_700_000_000_000_000_000, "raftmon")
     path = tmp_path / "a.pcapng"
@@ -31,6 +32,7 @@ def test_tshark_reads_interfaces_times_and_comments(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.programs("tshark")
 def test_interfaces_may_come_later(tmp_path):
     writer = PcapngWriter(["a"], 0, "raftmon")
     path = tmp_path / "a.pcapng"
@@ -39,6 +41,7 @@ def test_interfaces_may_come_later(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.programs("tshark")
 def test_an_overlong_comment_is_cut_to_what_an_option_holds(tmp_path):
     writer = PcapngWriter(["a"], 0, "raftmon")
     path = tmp_path / "a.pcapng"

@@ -9,6 +9,7 @@ from tests.tools.fuzz_raft import fuzz
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.extended
 def test_mutated_packets_raise_nothing_and_hold_little(seed: int) -> None:
     totals = fuzz(1_500, seed)
     assert totals["mutated"] > 25

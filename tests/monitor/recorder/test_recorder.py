@@ -122,6 +122,7 @@ def comments(folder):
 
 
 @pytest.mark.slow
+@pytest.mark.programs("tshark")
 def test_the_process_ends_its_file_when_the_monitor_is_gone(process):
     child, folder = process
     child.stdin.write(encode([(200, 0, ARRIVED), PipeFrame(300, 1, ARRIVED, "drop", False)]) + b"half a fra")
@@ -134,6 +135,7 @@ def test_the_process_ends_its_file_when_the_monitor_is_gone(process):
 
 
 @pytest.mark.slow
+@pytest.mark.programs("tshark")
 def test_what_was_recorded_can_be_read_after_the_process_is_killed(process):
     child, folder = process
     path = folder / "packets.pcapng"

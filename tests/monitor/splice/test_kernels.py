@@ -106,6 +106,7 @@ def _all_of(connection, data):
 
 
 @pytest.mark.parametrize(("size", "loss", "edit"), [(400_000, 0.0, True), (60_000, 0.02, True), (400_000, 0.0, False)])
+@pytest.mark.programs("ip")
 def test_two_kernels_get_the_edited_streams_and_no_reset(size, loss, edit):
     rng = random.Random(size)
     policies = (RandomEdits(rng), RandomEdits(rng)) if edit else (Pass(), Pass())

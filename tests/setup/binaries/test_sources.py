@@ -5,7 +5,6 @@ import io
 import json
 import os
 import platform
-import shutil
 import subprocess
 import tarfile
 
@@ -116,7 +115,7 @@ def test_every_named_release_is_pinned(architecture):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not shutil.which("keytool"), reason="needs Java's keytool")
+@pytest.mark.programs("keytool")
 def test_java_reads_the_trust_store(tmp_path):
     store = tmp_path / "cacerts"
     store.write_bytes(encode_trust_store(read_host_certificates()[:2]))

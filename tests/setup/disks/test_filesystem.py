@@ -11,6 +11,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from tests.machine import has_libfuse
+
+if not has_libfuse():
+    pytest.skip("needs libfuse 3", allow_module_level=True)
+
 from raftmon.setup.disks.disk import Behaviour, Injector
 from raftmon.setup.disks.filesystem import DiskFilesystem
 from raftmon.setup.disks.pages import GRAVEYARD, CutShare, DirtyFile

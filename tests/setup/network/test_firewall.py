@@ -11,12 +11,14 @@ from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.network import firewall
 from raftmon.setup.network.firewall import Firewall, FirewallRule, plan
 from raftmon.setup.network.namespaces import Network, in_namespace
+from raftmon.setup.network.nfqueue import NetfilterQueue
 from raftmon.setup.topology import Topology
+from tests.machine import needs_compiler
 
 PRESENTED = Topology.star(2, client_hosts=1)
 TRANSPARENT = Topology.star(2, client_hosts=1, transparent=True)
 QUEUE = 3
-BACKENDS = pytest.mark.parametrize("backend", ["iptc", "restore"])
+BACKENDS = pytest.mark.parametrize("backend", [pytest.param("iptc", marks=needs_compiler), "restore"])
 
 
 def present(data):
@@ -32,8 +34,6 @@ def present(data):
 @contextlib.contextmanager
 def monitored(backend, topology=PRESENTED, **options):
     """A network, its firewall and a monitor; ``exchange`` tells how many packets of one exchange were queued."""
-    from netfilterqueue import NetfilterQueue
-
     queued = []
 
     def judge(packet):
@@ -150,6 +150,7 @@ def test_nothing_is_left_after_remove_and_remove_may_be_called_twice(backend):
 
 
 @pytest.mark.net
+@needs_compiler
 def test_packets_are_led_through_no_table_but_ours():
     with Firewall(PRESENTED, QUEUE, backend="iptc", ipv6=True):
         for names in ("ip_tables_names", "ip6_tables_names"):

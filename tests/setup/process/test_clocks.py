@@ -1,7 +1,6 @@
 """The clocks of a live process, shifted in its own memory; asked of the process itself."""
 
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -101,7 +100,7 @@ def test_restoring_a_program_that_has_ended_is_no_error(program: tuple[int, Ask]
     clocks.restore()
 
 
-@pytest.mark.skipif(not shutil.which("as") or not shutil.which("objcopy"), reason="needs binutils")
+@pytest.mark.programs("as", "objcopy")
 def test_the_stub_is_what_its_source_assembles_to(tmp_path: Path) -> None:
     source, made, binary = Path(__file__).with_name("clock_stub.s"), tmp_path / "stub.o", tmp_path / "stub.bin"
     subprocess.run(["as", str(source), "-o", str(made)], check=True)

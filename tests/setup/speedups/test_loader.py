@@ -80,6 +80,7 @@ def test_a_source_that_does_not_compile_is_told_with_its_place(small):
     assert loader.missing() == [NAME]
 
 
+@pytest.mark.extended  # needs Cython
 def test_without_a_compiler_that_is_said(small, monkeypatch):
     monkeypatch.setenv("PATH", "/nowhere")
     monkeypatch.setenv("CC", "/nowhere/cc")
@@ -105,6 +106,7 @@ def test_behind_a_command_that_lasted_it_is_done_and_a_failure_is_kept(small, mo
     assert compiler.last_failure() == ""
 
 
+@pytest.mark.extended  # needs Cython
 def test_only_one_process_waits_for_the_end_of_a_command(small, monkeypatch):
     began = []
     monkeypatch.setattr(compiler.sandbox, "inside", bool)

@@ -111,5 +111,7 @@ def test_an_origin_lies_between_the_contradicting_messages(wire, rule, between, 
 @pytest.mark.parametrize(("own_ending", "by_verdict"), [(Ending.NOT_SET_UP, True), (Ending.FAILED, False)])
 def test_an_invalid_run_is_not_attributed_to_the_rule_of_its_test(own_ending, by_verdict):
     phases = [{"ending": own_ending, "is_verdict": False}, {"ending": Ending.FAILED, "is_verdict": True}]
-    reports = [SimpleNamespace(raftmon={**phase, "message": "", "notes": [], "run": ""}) for phase in phases]
+    reports = [
+        SimpleNamespace(failed=False, raftmon={**phase, "message": "", "notes": [], "run": ""}) for phase in phases
+    ]
     assert summarize(reports).fails_by_verdict == by_verdict

@@ -34,6 +34,7 @@ def test_a_wrong_key_is_found_beside_hard_ones_and_ends_the_search():
 
 
 @pytest.mark.slow
+@pytest.mark.extended  # long without the compiled search
 def test_hard_keys_share_the_time_there_is():
     clock = _ticking()
     found = search_partitions({"a": hard(30), "b": hard(30)}, Counter(), Limits(timeout_s=50, clock=clock))

@@ -25,6 +25,7 @@ def _needed(name: str) -> dict[str, str]:
 @pytest.mark.parametrize("name", list(catalogue(NODES)))
 def test_every_fault_heals_itself_completely(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("raftmon.driver.run.faults.disks.REFUSAL_S", 0.0)
+    monkeypatch.setattr("raftmon.driver.run.faults.disks.why_not", lambda: None)  # the target's disks need no FUSE
     target = FakeTarget(5)
     system = target.with_system(tmp_path)
     fault = make_fault(name, _needed(name), NODES)

@@ -69,6 +69,7 @@ def test_corrupt_repaired_reaches_the_program_and_corrupt_is_thrown_away_and_sen
     until(lambda: any(live.kernel_counter("n2", *error) for error in errors))
 
 
+@pytest.mark.programs("tshark")
 def test_unrecorded_packets_pass_and_mirror_brings_some_back(live: Live) -> None:
     live.client.add("n1->n2 unrecorded")
     live.client.add("n1->n2 syn mirror")

@@ -174,7 +174,7 @@ def test_a_program_that_has_ended_is_no_error(launched: Callable[..., "subproces
     assert children[1].returncode == 0
 
 
-@pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")
+@pytest.mark.programs("cc")
 def test_a_static_program_is_refused_by_name(launched: Callable[..., "subprocess.Popen[str]"], tmp_path: Path) -> None:
     source, program = tmp_path / "waits.c", tmp_path / "staticwaits"
     source.write_text('void _start(void) { for (;;) __asm__ volatile("syscall" : : "a"(34) : "rcx", "r11"); }')  # pause
@@ -204,7 +204,7 @@ def test_a_c_library_that_waits_in_an_unknown_way_is_refused_by_name(
     eventually(lambda: not stands_still(child.pid), "the program going on")
 
 
-@pytest.mark.skipif(not shutil.which("as") or not shutil.which("objcopy"), reason="needs binutils")
+@pytest.mark.programs("as", "objcopy")
 def test_the_code_for_deadlines_is_what_its_source_assembles_to(tmp_path: Path) -> None:
     source, made, binary = Path(__file__).parents[2] / "deadline_stub.s", tmp_path / "stub.o", tmp_path / "stub.bin"
     subprocess.run(["as", str(source), "-o", str(made)], check=True)
