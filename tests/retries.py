@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.testing.sandboxed import REPEATED_ATTEMPT
+
 _LOG_VARIABLE = "RAFTMON_TEST_RETRIES"
 
 
@@ -46,6 +48,15 @@ def pytest_configure(config):
     patch = pytest.MonkeyPatch()
     patch.setenv(_LOG_VARIABLE, str(log))
     config.add_cleanup(patch.undo)
+
+
+def pytest_runtest_logreport(report):
+    """Report the attempts that raftmon's plugin repeated for ``pytest.mark.cluster(attempts=...)``."""
+    if "PYTEST_XDIST_WORKER" in os.environ:  # the controller gets the same report
+        return
+    for name, reason in report.user_properties:
+        if name == REPEATED_ATTEMPT:
+            record_retry(reason, report.nodeid)
 
 
 def pytest_terminal_summary(terminalreporter):

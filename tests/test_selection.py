@@ -40,9 +40,24 @@ def test_hangs():
 """
 
 
+SECOND_ATTEMPT = """
+import pathlib
+import pytest
+from raftmon.testing import NotSetUp
+
+@pytest.mark.cluster(nodes=1, attempts=3)
+def test_second_attempt(cluster):
+    tried = pathlib.Path(__file__).with_name("tried")
+    if not tried.exists():
+        tried.touch()
+        raise NotSetUp("the moment was missed")
+"""
+
+
 def run_pytest(*words, **variables):
+    variables = {name: value for name, value in os.environ.items() if "XDIST" not in name} | variables
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *words]
-    return subprocess.run(command, cwd=ROOT, env=os.environ | variables, capture_output=True, text=True, check=False)
+    return subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
 
 
 def collect(*words):
@@ -87,6 +102,18 @@ def test_make_test_has_the_fast_and_the_listed_tests(test_id, markers, belongs):
 
 def test_every_collected_test_has_a_deadline(request):
     assert [item.nodeid for item in request.session.items if item.get_closest_marker("timeout") is None] == []
+
+
+@pytest.mark.servers
+def test_the_repeated_attempt_of_a_cluster_test_is_listed(tmp_path):
+    (tmp_path / "test_sample.py").write_text(SECOND_ATTEMPT)
+
+    output = run_pytest(
+        "-p", "tests.retries", "--raftmon-store", tmp_path / "store", tmp_path / "test_sample.py"
+    ).stdout
+
+    assert re.search(r"retries: 1 =+\n\S*test_second_attempt: the moment was missed", output), output
+    assert "1 passed" in output
 
 
 @pytest.mark.slow

@@ -56,6 +56,10 @@ _LONGEST_WAIT_S = 3600.0
 _PYTEST_FRAME = re.compile(r'  File "[^"]*/(_pytest|pluggy)/')
 
 
+REPEATED_ATTEMPT = "repeated attempt"
+"""The name of a test's property that says why one of its attempts was repeated."""
+
+
 def run_here(item: pytest.Item, next_item: pytest.Item | None) -> list[Any]:
     """Run a test in this process, and return its reports."""
     reports: list[Any] = []
@@ -204,6 +208,8 @@ class SandboxRunner:
 
             complete_run(attempt.run, self.item, summary, was_broken_off=not attempt.is_done)
         if not is_repeated:
+            # JUnit files take a test's properties from its last report.
+            attempt.reports[-1].user_properties += [(REPEATED_ATTEMPT, reason) for reason in self.earlier_attempts]
             return attempt.reports
 
         self.earlier_attempts.append("\n".join(summary.messages).partition("\n")[0])

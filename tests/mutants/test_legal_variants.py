@@ -12,6 +12,7 @@ from raftmon.testing import TestRaft, pre_votes
 from tests.machine import has_fuse
 from tests.mutants.trials import DIRECTED, Detection, Trial, run_trial
 from tests.mutants.variants import FAULTY, LEGAL, ServerVariant, build_variant
+from tests.retries import record_retries_in
 
 pytestmark = [pytest.mark.servers, pytest.mark.extended]
 
@@ -27,6 +28,7 @@ def _run_tests(variant: ServerVariant, folder: Path) -> tuple[Trial, dict[str, s
     selection = " or ".join(f"test_{test}" for test in variant.tests)
     options = ["--system", str(build_variant(variant, folder)), "-k", selection, "--attempts", "6", "--jobs", "3"]
     trial = run_trial(DIRECTED, None, options)
+    record_retries_in(trial.output)
     rows = [line.split(maxsplit=1) for line in trial.output.splitlines()]
     return trial, {row[0]: row[1] for row in rows if len(row) == 2 and row[0] in variant.tests}
 

@@ -11,6 +11,7 @@ from tests.mutants.bugs import BUGS
 from tests.mutants.edits import Edit, apply_edits
 from tests.mutants.toy import build_toy, list_switches
 from tests.mutants.trials import DIRECTED, Detection, run_trial
+from tests.retries import record_retries_in
 
 pytestmark = pytest.mark.servers
 
@@ -32,6 +33,7 @@ def test_the_directed_test_names_the_bug(name: str, tmp_path: Path) -> None:
 
     trial = run_trial(DIRECTED, BUGS[name], [*build_toy(tmp_path), *_PATIENT])
 
+    record_retries_in(trial.output)
     assert trial.detection is Detection.NAMED, trial.output
 
 
@@ -40,6 +42,7 @@ def test_the_same_tests_reach_the_bugs_and_pass_if_they_are_off(tmp_path: Path) 
 
     control = run_trial(DIRECTED, None, [*build_toy(tmp_path), *_PATIENT, "-k", tests, "--jobs", "2"])
 
+    record_retries_in(control.output)
     assert control.detection is Detection.PASSED, control.output
     assert control.reached == list_switches()
 
