@@ -106,7 +106,9 @@ def cases(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     folder = tmp_path_factory.mktemp("project")
     run_pytest(folder, PROJECT, "--junit-xml=results.xml")
     return {
-        case.attrib["name"].removeprefix("test_"): "".join(f"{child.tag}: {child.text}" for child in case)
+        case.attrib["name"].removeprefix("test_"): "".join(
+            f"{child.tag}: {child.text}" for child in case if child.tag != "properties"
+        )
         for case in ElementTree.parse(folder / "results.xml").iter("testcase")
     }
 
