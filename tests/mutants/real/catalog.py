@@ -19,7 +19,8 @@ class BugSet(enum.StrEnum):
     HELD_BACK = "held-back"
 
 
-OPEN_SETS = (BugSet.DESCRIBED,)
+OPEN_SETS = (BugSet.DESCRIBED, BugSet.DEVELOPMENT)
+"""The etcd that people try their tests on has only these, so that it does not show the names of the others."""
 
 
 @dataclass(frozen=True)
