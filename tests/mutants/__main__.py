@@ -1,6 +1,7 @@
 """Measures which commands catch the bugs of the seeded etcd (docs/mutants.md).
 
 Exit status: 0 if `raftmon test raft` named every bug, 1 if it did not or a control failed, 2 if the time ran out.
+With --real: 0 if `raftmon test all` caught every bug.
 """
 
 from __future__ import annotations
@@ -15,11 +16,21 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, RaftmonError
+from raftmon.setup.errors import (
+    EXIT_INTERNAL,
+    EXIT_INVALID,
+    EXIT_UNKNOWN,
+    EXIT_USAGE,
+    EXIT_VALID,
+    InputError,
+    RaftmonError,
+)
 from raftmon.setup.process.sandbox_init import EXIT_INTERRUPTED
 from tests.mutants.bugs import BUGS, SeededBug
 from tests.mutants.etcd_build import build_etcd
 from tests.mutants.journal import Journal
+from tests.mutants.real.catalog import BugSet
+from tests.mutants.real.command import measure_real_bugs
 from tests.mutants.table import format_tables, replace_tables
 from tests.mutants.trials import COMMANDS, DIRECTED, Detection, Trial, run_trial
 
@@ -71,21 +82,25 @@ class Measurement:
 
 
 def _parse_arguments(words: Sequence[str]) -> argparse.Namespace:
-    jobs = _JOBS_PER_CPU * len(os.sched_getaffinity(0))
     parser = argparse.ArgumentParser(prog="python -m tests.mutants", description=__doc__)
-    parser.add_argument(
-        "bugs", nargs="*", metavar="BUG", help="run only the directed tests of these bugs, and show them"
-    )
+    parser.add_argument("bugs", nargs="*", metavar="BUG", help="run only these bugs, and write no tables")
+    sets = [bug_set.value for bug_set in BugSet]
+    parser.add_argument("--real", action="append", choices=sets, help="measure this set of real bugs; repeatable")
+    parser.add_argument("-k", metavar="EXPRESSION", help="with --real: run only these tests, and write no tables")
     parser.add_argument("--also", action="append", default=[], choices=COMMANDS, help="measure this script, too")
     parser.add_argument("--again", action="store_true", help="discard the results so far")
     parser.add_argument("--minutes", type=float, default=45, help="stop after this time (default: %(default)s)")
-    parser.add_argument("--jobs", type=int, default=jobs, help="trials at a time (default: %(default)s)")
+    parser.add_argument("--jobs", type=int, help="clusters at a time (default: by the number of CPUs)")
     parser.add_argument("--write", type=Path, metavar="FILE.md", help="put the tables between the page's markers")
     arguments = parser.parse_args(words)
 
-    if unknown := [name for name in arguments.bugs if name not in BUGS]:
-        parser.exit(EXIT_USAGE, f"there is no seeded bug {unknown[0]}: give a name of tests/mutants/bugs.toml\n")
-    if arguments.jobs < 1:
+    if arguments.real and arguments.also:
+        parser.exit(EXIT_USAGE, "--real measures all scripts: leave --also out\n")
+    if arguments.k and not arguments.real:
+        parser.exit(EXIT_USAGE, "-k selects tests for real bugs: add --real SET\n")
+    if not arguments.real and (unknown := [name for name in arguments.bugs if name not in BUGS]):
+        parser.exit(EXIT_USAGE, f"{unknown[0]} is not in tests/mutants/bugs.toml: for a real bug, add --real SET\n")
+    if arguments.jobs is not None and arguments.jobs < 1:
         parser.exit(EXIT_USAGE, f"--jobs is {arguments.jobs}: give 1 or more\n")
     return arguments
 
@@ -100,11 +115,15 @@ def _report_survivors(trials: Sequence[Trial]) -> int:
 
 def _measure(arguments: argparse.Namespace) -> int:
     deadline_s = time.monotonic() + 60 * arguments.minutes
+    if arguments.real:
+        return measure_real_bugs(arguments, deadline_s)
+
     server = build_etcd()
     folder = server.with_name("trials")
     if arguments.again:
         shutil.rmtree(folder, ignore_errors=True)
-    measurement = Measurement(server, Journal(folder), arguments.jobs, deadline_s)
+    jobs = arguments.jobs or _JOBS_PER_CPU * len(os.sched_getaffinity(0))
+    measurement = Measurement(server, Journal(folder), jobs, deadline_s)
 
     if arguments.bugs:
         trials = measurement.run_bugs(DIRECTED, [BUGS[name] for name in arguments.bugs])
@@ -141,6 +160,9 @@ def main(words: Sequence[str]) -> int:
     except KeyboardInterrupt:
         print("Interrupted. The same command resumes.")
         return EXIT_INTERRUPTED
+    except InputError as error:
+        print(error, file=sys.stderr)
+        return EXIT_USAGE
     except RaftmonError as error:
         print(error, file=sys.stderr)
         return EXIT_INTERNAL

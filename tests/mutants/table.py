@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from tests.mutants.bugs import BUGS
 from tests.mutants.trials import COMMANDS, Detection, Trial
 
-_BEGIN = "<!-- written by make mutants -->"
 _END = "<!-- end -->"
 
 
-def _format_table(heading: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+def format_table(heading: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
+    """Return a table in Markdown."""
     lines = [f"| {' | '.join(cells)} |" for cells in (heading, *rows)]
     lines.insert(1, "|---" * len(heading) + "|")
     return "\n".join(lines)
@@ -34,11 +34,12 @@ def format_tables(trials: Sequence[Trial]) -> str:
         cells = [detections[command, bug.name].value for command in commands]
         rows.append([f"`{bug.name}`: {bug.description}", bug.section, f"`{bug.test}`", *cells])
 
-    summary = _format_table([f"of {len(BUGS)} bugs", *Detection], totals)
-    return summary + "\n\n" + _format_table(["bug", "section", "directed test", *commands], rows)
+    summary = format_table([f"of {len(BUGS)} bugs", *Detection], totals)
+    return summary + "\n\n" + format_table(["bug", "section", "directed test", *commands], rows)
 
 
-def replace_tables(page: str, tables: str) -> str:
-    """Return the page with new tables between its markers. Raises ValueError if a marker is missing."""
-    start = page.index(_BEGIN) + len(_BEGIN)
+def replace_tables(page: str, tables: str, section: str = "") -> str:
+    """Return the page with new tables between the markers of a section. Raises ValueError if a marker is missing."""
+    begin = f"<!-- written by make mutants{section and ': '}{section} -->"
+    start = page.index(begin) + len(begin)
     return f"{page[:start]}\n{tables}\n{page[page.index(_END, start) :]}"

@@ -1,0 +1,203 @@
+"""The measurement of real bugs counts only what the bug caused, resumes, and keeps the share of unseen bugs."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.testing.outcomes import Ending
+from tests.mutants import __main__ as benchmark
+from tests.mutants.real import command, report
+from tests.mutants.real.catalog import BugSet, RealBug
+from tests.mutants.real.measurement import CHECKOUT, judge
+from tests.mutants.real.outcomes import Outcome, OutcomeFolder
+from tests.mutants.trials import Detection
+
+OK, FAILED, UNKNOWN = Ending.OK, Ending.FAILED, Ending.UNKNOWN
+SECTIONS = (*BugSet, command.UNSEEN)
+BUGS = {BugSet.DESCRIBED: ["common", "rare", "remote"], BugSet.DEVELOPMENT: ["known"], BugSet.HELD_BACK: ["secret"]}
+REACHED = {
+    "a::test_one": ["common", "secret"],
+    "a::test_two": ["common", "rare"],
+    "b::test_three": ["common", "known"],
+}
+
+
+@pytest.mark.parametrize(
+    ("control", "ending", "reached", "detection"),
+    [
+        (OK, FAILED, ["bug"], Detection.CAUGHT),
+        (OK, FAILED, ["other"], Detection.UNDECIDED),
+        (FAILED, FAILED, ["bug"], Detection.UNDECIDED),
+        (UNKNOWN, FAILED, ["bug"], Detection.UNDECIDED),
+        (OK, UNKNOWN, ["bug"], Detection.UNDECIDED),
+        (OK, Ending.NOT_SET_UP, ["bug"], Detection.UNDECIDED),
+        (OK, Ending.ERROR, ["bug"], Detection.UNDECIDED),
+        (OK, OK, ["bug"], Detection.PASSED),
+        (OK, OK, [], Detection.NOT_REACHED),
+    ],
+)
+def test_a_failure_counts_if_the_control_passed_and_the_bug_was_reached(control, ending, reached, detection) -> None:
+    finding = judge("bug", [Outcome("test", control, ["bug"])], [Outcome("test", ending, reached)])
+
+    assert finding.detection is detection
+
+
+class FakeBench:
+    """Runs the benchmark on the tests of REACHED, which pass except for ``outcomes``. Time is up after ``most``."""
+
+    def __init__(self, folder: Path) -> None:
+        self.page = folder / "page.md"
+        self.page.write_text("".join(f"<!-- written by make mutants: {name} -->\n<!-- end -->\n" for name in SECTIONS))
+        self.folder = folder
+        self.outcomes: dict[tuple[str, str], Outcome] = {}
+        self.calls: list[tuple[str, str]] = []
+        self.builds: list[set[BugSet]] = []
+        self.source = ("1111", "")
+        self.most = 1000
+
+    def fail(self, bug: str, test: str, reached: list[str] | None = None) -> None:
+        self.outcomes[bug, test] = Outcome(test, FAILED, REACHED[test] if reached is None else reached)
+
+    def build_etcd(self, sets) -> Path:
+        self.builds.append(set(sets))
+        return self.folder / "etcd"
+
+    def run_tests(self, _options, _deadline_s, bug: str, folder: OutcomeFolder) -> None:
+        if folder.read_plan() is None:
+            folder.plan(list(REACHED))
+        for test in folder.list_open_tests():
+            if len(self.calls) >= self.most:
+                raise subprocess.TimeoutExpired(test, 0)
+            self.calls.append((bug, test))
+            outcome = self.outcomes.get((bug, test), Outcome(test, OK, REACHED[test]))
+            folder.add(outcome)
+            if bug and outcome.ending is FAILED:
+                return
+
+    def measure(self, bug_set: str, *words: str) -> int:
+        return benchmark.main(["--real", bug_set, *words, "--write", str(self.page)])
+
+    def read_section(self, name: str) -> str:
+        return self.page.read_text().partition(f": {name} -->")[2].partition("<!-- end")[0].strip()
+
+    def tests_of(self, bug: str) -> list[str]:
+        return [test for name, test in self.calls if name == bug]
+
+
+@pytest.fixture
+def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeBench:
+    fake = FakeBench(tmp_path)
+    for module in (command, report):
+        monkeypatch.setattr(module, "read_bugs", lambda bug_set: [RealBug(name, "", "", ()) for name in BUGS[bug_set]])
+    monkeypatch.setattr(command, "run_tests", fake.run_tests)
+    monkeypatch.setattr(command, "build_etcd", fake.build_etcd)
+    monkeypatch.setattr(command, "identify_source", lambda: fake.source)
+    monkeypatch.setattr(command, "FIRST_MEASUREMENT", tmp_path / "first.json")
+    return fake
+
+
+def test_a_bug_runs_on_the_tests_that_reach_it_until_one_fails(bench: FakeBench) -> None:
+    bench.fail("common", "a::test_two")
+
+    assert bench.measure("described") == 1
+    assert [bench.tests_of(bug) for bug in BUGS[BugSet.DESCRIBED]] == [list(REACHED)[:2], ["a::test_two"], []]
+    assert "**1 of 3** bugs (33%)" in bench.read_section("described")
+    assert "| 3 | caught | `two` |" in bench.read_section("described")
+    assert "| 1 | 1 | 1 | 0 |" in bench.read_section("described")
+
+
+def test_a_failure_without_the_bug_does_not_end_its_trial(bench: FakeBench) -> None:
+    bench.fail("common", "a::test_one", reached=[])
+    bench.fail("common", "b::test_three")
+
+    assert bench.measure("described", "common") == 0
+    assert bench.tests_of("common") == list(REACHED)
+
+
+def test_a_test_that_fails_in_the_control_is_left_out(bench: FakeBench) -> None:
+    bench.fail("", "a::test_two")
+
+    assert bench.measure("described") == 1
+    assert bench.tests_of("common") == ["a::test_one", "b::test_three"]
+    assert "1 of its 3 tests did not pass" in bench.read_section("described")
+
+
+@pytest.mark.parametrize(("ending", "reached"), [(FAILED, ["common"]), (OK, [])])
+def test_nothing_is_measured_if_most_of_the_control_fails_or_records_nothing(bench: FakeBench, ending, reached) -> None:
+    for test in ("a::test_two", "b::test_three"):
+        bench.outcomes["", test] = Outcome(test, ending, reached)
+
+    assert bench.measure("held-back") == 1
+    assert bench.tests_of("secret") == []
+    assert not command.FIRST_MEASUREMENT.exists()
+
+
+@pytest.mark.parametrize("most", [2, 4])
+def test_a_measurement_resumes_and_runs_no_test_twice(bench: FakeBench, most: int) -> None:
+    bench.most = most
+    assert bench.measure("described") == 2
+    assert bench.read_section("described") == ""
+
+    bench.most = 1000
+    assert bench.measure("described") == 1
+    assert len(bench.calls) == len(set(bench.calls)) == 7
+
+
+def test_the_sets_share_a_control_until_raftmon_changes(bench: FakeBench) -> None:
+    bench.measure("described")
+    bench.measure("development")
+    assert bench.tests_of("") == list(REACHED)
+
+    bench.source = ("1111", "a changed test")
+    bench.measure("development")
+    assert bench.tests_of("") == 2 * list(REACHED)
+    assert "1111 with changes" in bench.read_section("development")
+
+
+@pytest.mark.parametrize("words", [("common",), ("-k", "one")])
+def test_a_part_of_a_measurement_is_not_published(bench: FakeBench, words) -> None:
+    bench.measure("described", *words)
+
+    assert bench.tests_of("common")
+    assert bench.read_section("described") == ""
+
+
+def test_the_held_back_bugs_run_only_if_their_set_is_named(bench: FakeBench) -> None:
+    bench.measure("described", "--real", "development")
+
+    assert bench.measure("described", "secret") == 64
+    assert bench.tests_of("secret") == []
+    assert bench.builds == [{BugSet.DESCRIBED, BugSet.DEVELOPMENT}]
+
+
+@pytest.mark.parametrize(("words", "changes"), [(("secret",), ""), (("-k", "one"), ""), ((), "a changed test")])
+def test_the_first_measurement_is_whole_and_of_a_commit(bench: FakeBench, words, changes) -> None:
+    bench.source = ("1111", changes)
+
+    assert bench.measure("held-back", *words) == 64
+    assert bench.calls == []
+
+
+def test_a_later_measurement_does_not_replace_the_share_of_unseen_bugs(bench: FakeBench) -> None:
+    assert bench.measure("held-back") == 1
+    first = command.FIRST_MEASUREMENT.read_text()
+    assert bench.read_section("held-back") == ""
+
+    bench.source = ("2222", "")
+    bench.fail("secret", "a::test_one")
+    assert bench.measure("held-back", "--again") == 0
+    assert command.FIRST_MEASUREMENT.read_text() == first
+    assert "At commit 1111, `raftmon test all` caught **0 of 1**" in bench.read_section("unseen")
+    assert "At commit 2222, `raftmon test all` caught **1 of 1**" in bench.read_section("held-back")
+
+
+def test_the_page_has_all_sections_and_the_kept_share_of_unseen_bugs() -> None:
+    page = (CHECKOUT / "docs" / "mutants.md").read_text()
+    is_measured = command.FIRST_MEASUREMENT.exists()
+    unseen = report.SetReport.load(command.FIRST_MEASUREMENT).format_tables() if is_measured else "Not measured yet."
+
+    assert all(f"<!-- written by make mutants: {name} -->" in page for name in SECTIONS)
+    assert f": {command.UNSEEN} -->\n{unseen}\n<!-- end -->" in page
