@@ -82,7 +82,8 @@ def _relative(path: Path) -> str:
 def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> None:
     """Add the attribute ``raftmon`` to the report of one phase. It has plain values, because reports are serialized."""
     ending, message = (Ending.OK, "") if error is None else _classify(error)
-    if error is None and report.failed:  # another plugin has decided so, as those for soft assertions do
+    # Plugins for soft assertions fail a report without an error. So does a strict xfail, before the run is judged.
+    if error is None and report.failed and item.get_closest_marker("xfail") is None:
         ending, message = Ending.FAILED, str(report.longrepr)
     run = _relative(item.stash[RUN_FOLDER]) if RUN_FOLDER in item.stash else ""
     notes = take_notes()
