@@ -75,6 +75,7 @@ class TestCluster:
         self.activity = Activity(time.monotonic_ns())
         cluster.begin_clock(self.activity.began_ns)
         self.spent = False
+        self.thorough = False  # whether the test's marker has ``thorough=True``
         self.final_reads = FinalReads()
         self.worked = False  # whether clients have run a workload
         self._timeout_s = client_timeout_s
@@ -299,6 +300,11 @@ class TestCluster:
         name = record.planned.name
         evidence = {"receipt": receipt.verdict, "shown_by": receipt.sentence} if receipt else {}
         self.inner.log.info("fault healed", fault=name, sentence=f"{name} healed", **evidence)
+
+    @property
+    def fault_count(self) -> int:
+        """The number of ``fault`` blocks and cuts that are in force."""
+        return len(self._faults_in_force) + len(self._injector.subjects("cut"))
 
     def receipt(self) -> Receipt:
         """Return the evidence that the fault of the innermost ``fault`` block has acted, and save it with the run."""

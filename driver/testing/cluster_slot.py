@@ -56,6 +56,7 @@ class ClusterSlot:
         test.stash[RUN_FOLDER] = self._inner.folder.path
         announce_run(test.config, self._inner.folder.path)
         self._cluster = self._cluster or self._start()
+        self._cluster.thorough = bool(cluster_options(test).get("thorough"))
         return self._cluster
 
     def _start(self) -> TestCluster:

@@ -5,7 +5,13 @@ from __future__ import annotations
 import itertools
 from collections.abc import Collection, Sequence
 
+from raftmon.driver.run.faults.links import PARTITIONS
 from raftmon.setup.topology import Link
+
+
+def cuts_links(fault: str) -> bool:
+    """Whether a fault lets nothing through its links. Others, such as delays, only disturb the messages."""
+    return fault in (*PARTITIONS, "cut")
 
 
 def undisturbed_majority(nodes: Sequence[str], down: Collection[str], cut: Collection[Link]) -> tuple[str, ...]:

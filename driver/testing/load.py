@@ -18,14 +18,15 @@ from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.cluster.user_rules import OVERDUE_S, RuleWatch
 from raftmon.driver.run.faults.base import Effect, PlannedCluster, Unavailable
-from raftmon.driver.run.faults.links import PARTITIONS
 from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.driver.run.faults.schedule import fault_and_options
 from raftmon.driver.testing.clients_fixture import TestClients
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.consequences import possible_leaders, undisturbed_majority
+from raftmon.driver.testing.consequences import cuts_links, possible_leaders, undisturbed_majority
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.driver.testing.progress.under_load import LoadProgress
+from raftmon.driver.testing.progress.watch import NoProgress
 from raftmon.driver.testing.writers import Writers
 from raftmon.setup.process.limits import start_limit_s
 from raftmon.setup.util.waiting import NotInTime, until
@@ -97,14 +98,14 @@ def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
     options = register_options(cluster)
     with log_statuses(inner.statuses, inner.log), contextlib.closing(Writers(inner, _OPERATION_S)) as writers:
         with clients.working(clients=client_count, rate=_RATE, op_timeout_s=_OPERATION_S, **options):
-            load = Load(cluster, writers)
-            for node in cluster.nodes:
-                writers.add(node)
-            load.await_writes()
+            with contextlib.closing(Load(cluster, writers)) as load:
+                for node in cluster.nodes:
+                    writers.add(node)
+                load.await_writes()
 
-            yield load
+                yield load
 
-            load.await_recovery()
+                load.await_recovery()
             writers.stop()
 
         # The clients have stopped, so that a slow follower can catch up.
@@ -140,6 +141,11 @@ class Load:
         rule_names = [line.partition(":")[0] for line in inner.options.rules]
         self._may_lift = bool(inner.options.scripts) or any(map(is_user_rule, rule_names))
         self._has_lifted = False
+        self._progress = LoadProgress(cluster)
+
+    def close(self) -> None:
+        """Close the record of messages."""
+        self._progress.close()
 
     @property
     def has_leader(self) -> bool:
@@ -151,23 +157,28 @@ class Load:
 
         The system is not blamed (RuleBroken) while your rules hinder it. If the cluster was started with rules, they
         are lifted after 10 s, until the next fault. Otherwise the error is NotSetUp, and names them.
+        In a thorough test, the wait also ends when the oracle of progress finds the cluster stuck (RuleBroken).
         """
         inner = self._cluster.inner
         watch = RuleWatch(inner.monitor)
         began_s = time.monotonic()
         overdue_s = min(OVERDUE_S, self.patience_s / 2)
         is_named = False
+        progress = self._progress.watch()
 
         while True:
             self._require_intact(missing, error, is_overdue=time.monotonic() > began_s + OVERDUE_S)
             if result := condition():
                 return result
+            if progress is not None:
+                progress.poll()
             waited_s = time.monotonic() - began_s
             if waited_s > overdue_s and not is_named and (hindrance := inner.describe_hindrance(watch)):
                 is_named = True
                 if error is RuleBroken and self._may_lift:
                     self._lift_rules(f"because {missing} within {waited_s:.0f} s")
                     watch = RuleWatch(inner.monitor)
+                    progress = self._progress.watch()
                     began_s = time.monotonic()
                     continue
                 left_s = self.patience_s - waited_s
@@ -244,7 +255,8 @@ class Load:
         self.restore_rules()
         try:
             with self._cluster.fault(text, self._random.getrandbits(32)) as effect:
-                yield effect
+                with self._progress.during(name, effect):
+                    yield effect
                 receipt = self._cluster.receipt()
         except Unavailable as error:
             raise NotSetUp(f"the fault {name} could not be injected: {error}") from None
@@ -266,8 +278,7 @@ class Load:
             time.sleep(_SIGNAL_NS / 1e9)
             dead = [node for node in nodes if node not in inner.alive()]
             paused = [node for node in nodes if inner.stopped(node)]
-            # Other faults on links, such as delays, let messages through.
-            is_partition = text.partition("(")[0] in (*PARTITIONS, "cut")
+            is_partition = cuts_links(text.partition("(")[0])
             cut = effect.links if is_partition else frozenset()
 
             down = [*dead, *paused]
@@ -311,11 +322,14 @@ class Load:
         )
 
     def _await_failover(self, majority: Collection[str]) -> None:
+        deadline_s = time.monotonic() + self.patience_s
         try:
             self.await_leader(majority)
         except NotSetUp as error:
             if self._needs_majority is False:
                 not_applicable(f"{error}, and a system without majorities need not fail over")
+            if self._progress.is_owed and time.monotonic() >= deadline_s:
+                raise NoProgress(str(error)) from None
             raise
 
     def _require_no_writes(self, since_ns: int, down: Collection[str]) -> None:

@@ -97,6 +97,16 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
         find_timeout_s(item)
 
 
+@pytest.hookimpl(wrapper=True, trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
+    """End a thorough directed test that has passed with a heal under the oracle of progress."""
+    result = yield
+    raft = getattr(item, "funcargs", {}).get("_steering")
+    if raft is not None and raft.cluster.thorough and not raft.has_recovered:
+        raft.require_progress()
+    return result
+
+
 @pytest.hookimpl(optionalhook=True, tryfirst=True)
 def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> bool | None:
     """Take over the limit of pytest-timeout for a sandboxed test. Its own timer would only see the waiting parent."""

@@ -53,6 +53,7 @@ _PLUGIN_OPTIONS = (
     "attempts",
     "configure",
     "steered",
+    "thorough",
 )
 
 

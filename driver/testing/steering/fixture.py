@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -16,13 +16,16 @@ from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
+from raftmon.driver.testing.progress.watch import ProgressWatch
 from raftmon.driver.testing.steering.clients import NodeClient, is_connection_failure
 from raftmon.driver.testing.steering.conditions import ASKS, LEADS, accepted, delivered, exchange, pre_votes, votes
+from raftmon.driver.testing.steering.healing import Recovery
 from raftmon.driver.testing.steering.messages import Message
-from raftmon.driver.testing.steering.network import SteeredNetwork
+from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, SteeredNetwork
 from raftmon.driver.testing.steering.pending import Pending, Proposal
+from raftmon.setup.disks.disk import Behaviour
 from raftmon.setup.disks.pages import CutShare
-from raftmon.setup.errors import RaftmonError
+from raftmon.setup.errors import InputError, RaftmonError
 
 T = TypeVar("T")
 
@@ -54,6 +57,7 @@ class TestRaft(SteeredNetwork):
         self.needs_greeting = False
         self._clients: list[NodeClient] = []
         self._paused: set[str] = set()
+        self._gone: set[str] = set()
         self._listeners_at_crash: dict[str, int] = {}
 
     @property
@@ -105,6 +109,55 @@ class TestRaft(SteeredNetwork):
         """Return the last entry that a node has sent in the latest term in which it led."""
         appends = self.messages(f"source {leader} {LEADS}", after=after_ns)
         return max(((append.term, max(append.index, append.last_index)) for append in appends), default=(0, 0))[1]
+
+    def require_progress(self, gone: Collection[str] = ()) -> str:
+        """Heal everything, and require a leader and equal logs without the nodes ``gone``. Return a line for ``kept``.
+
+        The nodes ``gone`` are killed. All rules of the test are removed, and all other nodes run again. They must be
+        a majority. The test fails if the messages prove that they are stuck, and is unknown if they are merely silent.
+        A node in ``may_exit`` is not started again, and need not catch up. ``nodes``, ``term`` and ``index`` are set.
+        """
+        inner = self.cluster.inner
+        known = [host.name for host in (*inner.topology.nodes, *inner.topology.spares)]
+        if isinstance(gone, str) or not set(gone) <= set(known):
+            raise InputError(f"require_progress: gone is {gone!r}: give a list of nodes ({', '.join(known)})")
+        nodes = self._heal(gone)
+        if len(nodes) < 2:
+            self.need(not gone, "fewer than two nodes remain, so no message can show progress")
+            return "fewer than two members remain"
+
+        watch = ProgressWatch(inner, self._log, nodes, leaving=self.may_exit)
+        reign = Recovery(self, watch, self._require_alive).await_end()
+        self.nodes = [reign.leader, *(node for node in nodes if node != reign.leader and node not in self.may_exit)]
+        self.term = reign.term
+        self.index = reign.last_index
+        self.has_recovered = True
+        return f"{reign.leader} leads term {reign.term}, and {', '.join(sorted(self.nodes))} have equal logs"
+
+    def _heal(self, gone: Collection[str]) -> list[str]:
+        """Kill the nodes ``gone``, end all other faults, and return the nodes that must then make progress."""
+        inner = self.cluster.inner
+        self._require_alive()
+        inner.acts()
+        self._gone |= set(gone)
+        for node in self._gone & set(inner.alive()):
+            FaultInjector(inner).inject("kill", node, host=False)
+
+        self.cluster.heal()
+        if inner.options.scripts or any(rule != FOLLOW_STREAMS for rule in inner.options.rules):
+            inner.lift_user_rules("for the heal")
+        self.remove_rules()
+
+        staying = [node for node in self.cluster.nodes if node not in self._gone | self.may_exit]
+        nodes = list(dict.fromkeys([*staying, *inner.alive()]))  # with the spares that have joined
+        for node in nodes:
+            if inner.options.disks:
+                inner.disk(node).behave(Behaviour())
+            if node not in inner.alive():
+                inner.start(node)
+            elif inner.stopped(node):
+                self.cluster.resume(node)
+        return nodes
 
     # What the messages show about the system.
 

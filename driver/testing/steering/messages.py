@@ -90,6 +90,11 @@ class MessageLog:
         first = bisect.bisect_right(self._messages, after_ns, key=lambda message: message.time_ns)
         return [message for message in self._messages[first:] if tests[message.source, message.target](message.head)]
 
+    def list_all(self) -> Sequence[Message]:
+        """Return all messages so far, oldest first."""
+        self._read_new()
+        return self._messages
+
     def entry_index(self, append: Message, key: str) -> int | None:
         """Return the index of the append's entry whose key contains ``key``, or None."""
         query = "SELECT max(log_index) FROM entries WHERE message = ? AND instr(key, ?)"

@@ -54,7 +54,8 @@ class SteeredNetwork:
 
     ``patience_s`` limits each wait for something that must happen. ``quiet_s`` is how long a test watches for
     something that must not. ``may_exit`` has the nodes that may end by themselves, such as removed members.
-    ``has_calls`` is whether each message belongs to a call, which ends with its connection.
+    ``has_calls`` is whether each message belongs to a call, which ends with its connection. ``has_recovered``
+    is whether progress was shown since messages were last steered.
     """
 
     def __init__(self, cluster: TestCluster, monitor: TestMonitor) -> None:
@@ -71,6 +72,7 @@ class SteeredNetwork:
         self.traits = traits_of(inner.adapter)
         self.group = ""
         self.has_calls = False
+        self.has_recovered = False
         self.may_exit: set[str] = set()
         self.quiet_s = max(1.0, self.traits.election_timeout_s[0])
         self.patience_s = max(_LEAST_PATIENCE_S, _PATIENCE_TIMEOUTS * self.traits.election_timeout_s[1])
@@ -80,6 +82,7 @@ class SteeredNetwork:
         self._allowed: tuple[str, ...] = (ANY,)
         self._gate: str | None = None
         self._unread = 0
+        self._initial_rules = {rule["name"] for rule in monitor.rules()}
 
     def close(self) -> None:
         """Close the record of messages. The rules stay."""
@@ -97,6 +100,13 @@ class SteeredNetwork:
     def allow_all(self) -> None:
         """Let all messages arrive, except those that are held."""
         self.only(ANY)
+
+    def remove_rules(self) -> None:
+        """Remove every rule that was added since the test began, and let all messages arrive."""
+        for rule in self.monitor.rules():
+            if rule["name"] not in self._initial_rules and rule["name"] != self._gate:
+                self.monitor.remove(rule["name"])
+        self.allow_all()
 
     def intercept(self, condition: str, action: str) -> str:
         """Apply a rule's action to messages, whether ``only`` allows them or not. Return the rule's name."""
@@ -196,10 +206,13 @@ class SteeredNetwork:
     def _count_unread(self) -> int:
         return reach_of(self.monitor.stats()).unread
 
-    def _give_up(self, what: str) -> NoReturn:
+    def _require_alive(self) -> None:
         for node, death in self.cluster.inner.take_deaths():
             if node not in self.may_exit:
                 raise RuleBroken(death)
+
+    def _give_up(self, what: str) -> NoReturn:
+        self._require_alive()
         raise NotSetUp(f"waited {self.patience_s:g} s in vain for {what}")
 
     def _in_group(self, condition: str) -> str:
@@ -208,6 +221,7 @@ class SteeredNetwork:
 
     def _replace_gate(self, allowed: tuple[str, ...]) -> None:
         # While both gates exist, only what both allow passes.
+        self.has_recovered = False
         previous = self._gate
         forbidden = " and ".join(f"not ({condition})" for condition in allowed)
         self._gate = self.monitor.add(f"{self._in_group(forbidden or ANY)} drop")

@@ -1,0 +1,1 @@
+"""The oracle of progress: a connected majority gets a leader, and each of its nodes catches up."""

@@ -1,0 +1,104 @@
+"""Applies the oracle of progress to a running cluster."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Collection
+from dataclasses import replace
+
+from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.options import spoken_codec
+from raftmon.driver.testing.outcomes import BadVerdict, Ending, RuleBroken
+from raftmon.driver.testing.progress.elections import MOST_ROUNDS
+from raftmon.driver.testing.progress.oracle import find_stall
+from raftmon.driver.testing.progress.period import FailedWrite, Period
+from raftmon.driver.testing.steering.messages import Message, MessageLog
+from raftmon.monitor.raft.variant import Variant
+from raftmon.setup.process.limits import start_limit_s
+
+_CHECK_EVERY_S = 2.0
+_STATUS_S = 1.0
+
+
+class Stuck(RuleBroken):
+    """The messages prove that a connected majority does not make progress."""
+
+
+class NoProgress(BadVerdict):
+    """A connected majority made no progress in time, and its messages do not prove that it is stuck."""
+
+    def __init__(self, missing: str) -> None:
+        super().__init__(Ending.UNKNOWN, f"{missing}, and no messages prove a cause")
+
+
+class ProgressWatch:
+    """Watches a period from now on, in which ``nodes`` are a majority that nothing disturbs.
+
+    The period ends unjudged when a node stops or starts, or the rules change. ``patience_s`` is long enough for the
+    oracle to reach its bounds.
+    """
+
+    def __init__(
+        self, cluster: Cluster, log: MessageLog, nodes: Collection[str], leaving: Collection[str] = ()
+    ) -> None:
+        codec = spoken_codec(cluster.adapter, cluster.options.codecs)
+        traits = traits_of(cluster.adapter)
+        self.period = Period(
+            nodes=frozenset(nodes),
+            leaving=frozenset(leaving),
+            began_ns=time.monotonic_ns(),
+            most_voters=len(cluster.topology.nodes) + len(cluster.topology.spares),
+            traits=traits,
+            variant=(codec and codec.variant) or Variant(),
+        )
+        rounds_s = MOST_ROUNDS * traits.election_timeout_s[1]
+        self.patience_s = max(start_limit_s(cluster.options.start_timeout_s), rounds_s)
+        self._cluster = cluster
+        self._log = log
+        self._conditions = self._read_conditions()
+        self._checked_s = time.monotonic()
+
+    def add_failed_write(self, write: FailedWrite) -> None:
+        """Record that a node got a write and did not acknowledge it."""
+        self.period = replace(self.period, failed_writes=(*self.period.failed_writes, write))
+
+    def poll(self, group: str | None = None) -> None:
+        """Call ``check`` from time to time during a wait, and learn which nodes are responsive."""
+        if time.monotonic() < self._checked_s + _CHECK_EVERY_S:
+            return
+        known_ns = self.period.responsive_ns
+        answering = [node for node, status in self._cluster.statuses(_STATUS_S).items() if status is not None]
+        responsive_ns = {node: known_ns.get(node, time.monotonic_ns()) for node in answering}
+        self.period = replace(self.period, responsive_ns=responsive_ns)
+        self.check(group)
+
+    def check(self, group: str | None = None) -> None:
+        """Raise Stuck if the messages so far prove it for a Raft group. Default: any whose majority is connected."""
+        groups: dict[str, list[Message]] = {}
+        for message in self._log.list_all():
+            groups.setdefault(message.group, []).append(message)
+
+        for name, recording in groups.items():
+            members = {node for message in recording for node in (message.source, message.target)}
+            nodes = (self.period.nodes & members) - (self.period.leaving - set(self._cluster.alive()))
+            if name != group and (group is not None or 2 * len(nodes) <= len(members)):
+                continue
+            stall = find_stall(recording, replace(self.period, nodes=nodes))
+            if stall is not None and self._is_intact():
+                raise Stuck(str(stall))
+        self._checked_s = time.monotonic()
+
+    def _is_intact(self) -> bool:
+        """Whether the period still lasts, and its messages were understood."""
+        return self._read_conditions() == self._conditions and not self._log.list_doubts()
+
+    def _read_conditions(self) -> tuple[object, ...]:
+        cluster = self._cluster
+        staying = self.period.nodes - self.period.leaving
+        running = {node for node in cluster.alive() if node in staying and not cluster.stopped(node)}
+        started_ns = {
+            node: since_ns for node, since_ns in cluster.restarted().items() if node not in self.period.leaving
+        }
+        rules = [] if cluster.monitor is None else [rule["name"] for rule in cluster.monitor.rules()]
+        return running, started_ns, rules
