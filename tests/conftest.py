@@ -8,6 +8,7 @@ servers comes first: at the end short tests fill up whatever processor is free.
 from __future__ import annotations
 
 import os
+import signal
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -32,6 +33,10 @@ settings.register_profile(
 settings.load_profile("raftmon")
 
 os.environ.pop("COLUMNS", None)  # pytest-xdist tells its workers a width, and commands would break their lines there
+
+# A shell's background job ignores SIGINT, and so would every command that a test wants to interrupt.
+if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+    signal.signal(signal.SIGINT, signal.default_int_handler)
 
 SPREAD = (
     "adapters/contract/test_systems.py",

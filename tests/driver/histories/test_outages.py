@@ -27,7 +27,7 @@ def test_compare_and_sets_that_lose_a_race_are_no_outage(fields, is_answer):
     ]
     history = History(rows)
     outages = client_outages(history, {}, RunFacts(began_ns=0, ended_ns=10 * STEP_NS))
-    assert outages == ([] if is_answer else [{"start_s": 0.0, "ms": 2000.0}])
+    assert outages == ([] if is_answer else [{"start_s": 0.0, "ms": 1800.0}])  # until the last operation
 
     answers = 10 if is_answer else 1
     assert len(successes(history)["n1"]) == answers

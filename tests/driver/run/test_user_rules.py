@@ -32,7 +32,8 @@ def message(view):
 def run(store, *options):
     """Return the results and the folder of a short run whose first leader is n1."""
     common = ("--fault", "none", "--leader", "n1", "--duration", 3, "--rate", 30, "--store", store, "--json")
-    done = raftmon("run", *common, *options)
+    # With this seed, five writes precede the first write of k1. A run in which no write succeeds would be unknown.
+    done = raftmon("run", *common, "--seed", 14, *options)
     return json.loads(done.stdout), (store / "latest").resolve()
 
 
