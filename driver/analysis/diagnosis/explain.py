@@ -51,7 +51,7 @@ _ELECTION_RULES = (
     "one_role",
     "term_remembered",
 )
-_SINGLE_NODE_RULES = ("one_vote", "vote_own", "term_remembered", "vote_log", "log_kept", "ack_kept")
+_SINGLE_NODE_RULES = ("one_vote", "vote_own", "term_remembered", "vote_log", "log_kept", "log_true", "ack_kept")
 _LOST_ENTRY_RULES = ("leader_completeness", "state_machine_safety", "log_matching", "no_cut_below_commit")
 _FORGOTTEN_TERM_RULES = (
     "term_remembered",

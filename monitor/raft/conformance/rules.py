@@ -295,6 +295,17 @@ NODE_RULES = (
         relies_on_loss=(),
     ),
     Rule(
+        name="log_true",
+        statement="a candidate's log ends with an entry that it created or was sent (3.5, 3.6.1)",
+        unseen="committed entries; entries of a term whose election is not in the record; a leader's unsent entries",
+        applies=lambda variant, _channel: variant.acks_match,
+        occasion=None,
+        needs_whole_record=True,
+        relies_on_parts=(Part.LOG_ENDS, Part.ENTRIES),
+        relies_on_content=_APPENDS,
+        relies_on_loss=(),
+    ),
+    Rule(
         name="learner_passive",
         statement="a learner starts no election (4.2.1)",
         unseen="learners that were added before the record began",

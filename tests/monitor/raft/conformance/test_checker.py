@@ -117,6 +117,12 @@ FORGED: dict[str, tuple[RaftMessage, ...]] = {
         ACK,
         message("MsgVote", "n2", "n3", 6, log_term=5, index=10, packet=9),
     ),
+    "log_true": (
+        *TERM_5,
+        append(5, 9),
+        message("MsgPreVote", "n2", "n3", 6, log_term=5, index=10),
+        message("MsgPreVote", "n2", "n3", 6, log_term=5, index=11, packet=9),
+    ),
     "learner_passive": (
         change_member(2, 10, "add_learner", 4),
         message("MsgPreVote", "n4", "n1", 3, log_term=2, index=11, packet=9),
@@ -353,7 +359,7 @@ def test_a_thousand_late_answers_of_one_node_do_not_hide_anothers() -> None:
 def test_a_late_grant_of_the_previous_pre_vote_may_start_an_election() -> None:
     first = (*TERM_2, message("MsgPreVote", "n3", "n2", 5))
     late_grant = message("MsgPreVoteResp", "n2", "n3", 5)
-    second = (message("MsgPreVote", "n3", "n2", 6), message("MsgVote", "n3", "n2", 6, log_term=2, index=10))
+    second = (message("MsgPreVote", "n3", "n2", 6), message("MsgVote", "n3", "n2", 6, log_term=1, index=9))
 
     assert [violation.invariant for violation in broken(*first, *second)] == ["pre_vote"]
     assert broken(*first, late_grant, *second) == []
