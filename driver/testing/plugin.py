@@ -103,7 +103,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
     result = yield
     raft = getattr(item, "funcargs", {}).get("_steering")
     if raft is not None and raft.cluster.thorough and not raft.has_recovered:
-        raft.require_progress()
+        raft.heal_at_end()
     return result
 
 

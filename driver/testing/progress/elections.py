@@ -15,7 +15,7 @@ MOST_LAPSES = 3
 """In so many rounds, one node must fail to do its part. A broken connection or a late heartbeat explains two."""
 MOST_ROUNDS = 20
 """A candidate wins a fair round with a chance of at least 1/2, so it loses so many in less than 1 of 10**6 cases."""
-_ROUND_GAP = 0.8
+ROUND_GAP = 0.8
 """Requests that are closer than this share of the shortest election timeout count as one round."""
 
 
@@ -28,7 +28,7 @@ class Elections:
         exchanges = pair_exchanges(messages)
         self._exchanges = [exchange for exchange in exchanges if exchange.request.source not in period.leaving]
         self._rounds = group_rounds(self._exchanges)
-        self._gap_ns = _ROUND_GAP * period.shortest_timeout_ns
+        self._gap_ns = ROUND_GAP * period.shortest_timeout_ns
 
     def find_stalls(self) -> Iterator[Stall]:
         """Yield the stalls, those with the most specific cause first."""
@@ -180,6 +180,8 @@ class Elections:
         all_awake_ns = max(awake_ns[node] for node in nodes)
         for one in rounds:
             if one.following is None or one.first.time_ns < all_awake_ns:
+                continue
+            if not all(exchange.request.delivered for exchange in one.exchanges):
                 continue
             if (one.first.kind, one.following.first.kind) == ("MsgPreVote", "MsgVote"):
                 continue  # the election that follows is the round's result

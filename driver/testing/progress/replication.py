@@ -13,6 +13,8 @@ MOST_BEATS = 60
 """So many messages may show a node alive while nothing advances."""
 _BEAT_GAP_NS = 250_000_000
 """Closer messages count as one: each read may cause a heartbeat, and a transport may back off for 10 s."""
+_LARGE_APPEND_BYTES = 64 * 1024
+"""Copies of such appends may fill a connection, while heartbeats overtake the queued entries on another one."""
 _MOST_FAILED_WRITES = 3
 
 
@@ -70,7 +72,8 @@ class Reign:
 
     def _count_beats(self, messages: Iterable[Message], since_ns: int) -> list[Message]:
         """Return those of the messages that count towards ``MOST_BEATS``: the leader led before and after them."""
-        since_ns = max(since_ns, self._period.began_ns)
+        large = (sent for sent in self._sent if sent.kind == "MsgApp" and sent.size >= _LARGE_APPEND_BYTES)
+        since_ns = max(since_ns, self._period.began_ns, *(append.time_ns for append in large))
         until_ns = self._sent[-1].time_ns
         return thin_out((message for message in messages if since_ns < message.time_ns <= until_ns), _BEAT_GAP_NS)
 
@@ -105,7 +108,7 @@ class Reign:
         elif all(beat.kind in REQUEST_KINDS for beat in beats):
             node, cause = follower, f"{follower} asks for votes, and does not respond to {leader}"
         elif refusals and refusals[-1].time_ns > recent[0].time_ns:
-            node, cause = leader, f"{follower} refuses the appends, and {leader} does not go further back"
+            node, cause = leader, f"{follower} refuses the appends, and {leader} does not repair its log"
         elif data and data[-1].time_ns >= recent[0].time_ns:
             node, cause = follower, f"{follower} does not acknowledge what {leader} sends it again and again"
         elif data and data[-1].kind == "MsgSnap":

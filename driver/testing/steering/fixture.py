@@ -15,7 +15,8 @@ from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
-from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
+from raftmon.driver.testing.observed_cluster import ObservedCluster
+from raftmon.driver.testing.outcomes import BadVerdict, Ending, NotSetUp, RuleBroken, not_applicable
 from raftmon.driver.testing.progress.watch import ProgressWatch
 from raftmon.driver.testing.steering.clients import NodeClient, is_connection_failure
 from raftmon.driver.testing.steering.conditions import ASKS, LEADS, accepted, delivered, exchange, pre_votes, votes
@@ -133,6 +134,17 @@ class TestRaft(SteeredNetwork):
         self.index = reign.last_index
         self.has_recovered = True
         return f"{reign.leader} leads term {reign.term}, and {', '.join(sorted(self.nodes))} have equal logs"
+
+    def heal_at_end(self) -> None:
+        """Require progress after a test that has passed, unless its run is invalid anyway."""
+        inner = self.cluster.inner
+        if isinstance(inner, ObservedCluster) and inner.first_violation():
+            return
+
+        try:
+            self.require_progress()
+        except RuleBroken as error:  # but not the rule that the test is about
+            raise BadVerdict(Ending.FAILED, f"after the heal at the end of the test, {error}") from None
 
     def _heal(self, gone: Collection[str]) -> list[str]:
         """Kill the nodes ``gone``, end all other faults, and return the nodes that must then make progress."""

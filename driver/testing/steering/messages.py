@@ -29,6 +29,7 @@ class Message:
 
     ``index`` and ``log_term`` name the entry before those of an append, or the last entry of a candidate.
     ``last_index`` is the last entry of an append, or 0. ``delivered`` is false if a rule dropped or held the message.
+    ``size`` is in bytes, without a snapshot's data.
     """
 
     id: int
@@ -46,6 +47,7 @@ class Message:
     delivered: bool
     group: str
     head: MessageHead = field(repr=False, compare=False)
+    size: int = 0
 
     def __str__(self) -> str:
         parts = [f"#{self.id} {self.source}->{self.target} {self.kind} term {self.term}"]
@@ -164,4 +166,5 @@ class MessageLog:
             delivered=row["delivered"] != 0,
             group=row["grp"],
             head=head,
+            size=row["size"],
         )

@@ -284,7 +284,7 @@ def test_a_leader_goes_back_after_each_refusal(recording, step):
 
     stall = recording.judge()
 
-    assert stall is None if step else stall.sentence.endswith("n1 does not go further back")
+    assert stall is None if step else stall.sentence.endswith("n1 does not repair its log")
 
 
 def test_a_slow_follower_that_advances_is_not_stuck(recording):
@@ -295,6 +295,20 @@ def test_a_slow_follower_that_advances_is_not_stuck(recording):
         recording.send("n2->n1", "MsgAppResp", 3, index=index)
         recording.send("n1->n2", "MsgApp", 3, index=40, commit=index)
     assert recording.judge() is None
+
+
+@pytest.mark.parametrize(("size", "cause"), [(100, Cause.NO_CATCH_UP), (1_000_000, None)])
+def test_entries_may_wait_behind_copies_of_a_large_append(recording, size, cause):
+    recording.elect()
+    recording.send("n1->n2", "MsgApp", 3, index=16, last_index=17)
+    for _ in range(MOST_BEATS):
+        recording.send("n1->n2", "MsgApp", 3, index=9, last_index=10, size=size)
+        recording.send("n2->n1", "MsgAppResp", 3, index=10)
+        recording.beat(4)
+
+    stall = recording.judge()
+
+    assert (stall and stall.cause) == cause
 
 
 def test_a_node_in_a_later_term_tells_the_leader(recording):

@@ -20,7 +20,7 @@ from raftmon.driver.testing.steering.conditions import (
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
 
-pytestmark = pytest.mark.cluster(nodes=3)
+pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _BATCH = 4
 

@@ -8,7 +8,7 @@ from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 
-pytestmark = pytest.mark.cluster(nodes=3)
+pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 
 def _count_entries(appends: list[Message], key: str) -> int:

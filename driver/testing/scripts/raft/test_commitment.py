@@ -23,7 +23,7 @@ from raftmon.driver.testing.steering.conditions import (
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.pending import Proposal
 
-pytestmark = pytest.mark.cluster(nodes=3)
+pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _STALE_ENTRIES = 7  # more than two new leaders append with their first writes
 _LARGEST_VALUE = 200_000

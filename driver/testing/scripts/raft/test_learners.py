@@ -25,7 +25,7 @@ from raftmon.driver.testing.steering.conditions import (
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.pending import Pending
 
-pytestmark = pytest.mark.cluster(nodes=3, spares=1, unless=lacks_learners)
+pytestmark = pytest.mark.cluster(nodes=3, spares=1, unless=lacks_learners, thorough=True)
 
 _MISSED_WRITES = 20
 _ELECTIONS = 3

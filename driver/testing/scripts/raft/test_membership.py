@@ -25,7 +25,7 @@ from raftmon.driver.testing.steering.conditions import (
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 
-pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_members)
+pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_members, thorough=True)
 
 _CHANGE = "conf_change"
 

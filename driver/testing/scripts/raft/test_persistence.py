@@ -37,7 +37,7 @@ def _why_not_restartable(adapter: object) -> str | None:
     return None if CRASH in hooks(adapter).survives else "the system does not promise to survive a crash"
 
 
-pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), unless=_why_not_restartable)
+pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), unless=_why_not_restartable, thorough=True)
 
 _SLOW_WRITE_MS = 60
 _RELEASE_S = 0.5  # from the decision to release a message to its arrival, on a busy machine
@@ -203,4 +203,7 @@ def test_truncation_is_durable(raft: TestRaft) -> None:
     end = _first_request(raft, follower, fault)
     if end.log_term <= raft.term:
         raft.broken(f"the log of {follower} ends in term {end.log_term} again after a {fault}", ack, end)
+    last_sent = max(sent.last_index for sent in raft.messages(f"target {follower} MsgApp term > {raft.term}", after=0))
+    if end.index > last_sent:
+        raft.broken(f"{follower} was sent entries up to {last_sent}, and has {end.index} after a {fault}", ack, end)
     raft.kept(f"the log of {follower} ends with the new leader's entries after a {fault}", ack, end)

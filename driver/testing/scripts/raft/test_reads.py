@@ -27,7 +27,7 @@ def _why_not_linearizable(adapter: object) -> str | None:
     return "the system does not promise linearizable reads" if traits_of(adapter).reads == "local" else None
 
 
-pytestmark = pytest.mark.cluster(nodes=3, unless=_why_not_linearizable)
+pytestmark = pytest.mark.cluster(nodes=3, unless=_why_not_linearizable, thorough=True)
 
 _OLD = 1
 _NEW = 2

@@ -26,7 +26,7 @@ from raftmon.driver.testing.steering.conditions import (
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 
-pytestmark = pytest.mark.cluster(nodes=3)
+pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _ORPHANS = 5  # more than a new leader appends with its first write
 _MANY_RESPONSES = 20

@@ -35,7 +35,7 @@ def _lacks_snapshots(adapter: object) -> str | None:
     return None
 
 
-pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_snapshots, configure=with_early_snapshots)
+pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_snapshots, configure=with_early_snapshots, thorough=True)
 
 
 def _fall_behind(raft: TestRaft, follower: str) -> None:

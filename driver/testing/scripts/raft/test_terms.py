@@ -22,7 +22,7 @@ from raftmon.driver.testing.steering.conditions import (
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
 
-pytestmark = pytest.mark.cluster(nodes=3)
+pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _MANY_MESSAGES = 10
 _IGNORED_MESSAGES = 6

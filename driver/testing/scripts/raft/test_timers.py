@@ -9,9 +9,13 @@ import time
 import pytest
 
 from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.progress.elections import MOST_LAPSES, ROUND_GAP, Elections
+from raftmon.driver.testing.progress.period import Period, thin_out
+from raftmon.driver.testing.progress.rounds import Exchange, pair_exchanges
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
     heard_leader_until,
+    leave_orphans,
     outrun_leader,
     require_pre_vote,
 )
@@ -22,13 +26,17 @@ from raftmon.driver.testing.steering.conditions import (
     accepted,
     delivered,
     pre_votes,
+    rejected,
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.network import ANY
 
-pytestmark = pytest.mark.cluster(nodes=3)
+pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _SILENT_TERMS = 3
+_OWN_ROUNDS = 3
+_MISSED_TIMEOUTS = 5  # for so many of its longest timeouts, a node must show that it runs and not stand
 _MOST_SERIES = 6  # a node with ten possible timeouts draws the same one so often in 1 of 100,000 tests
 _TIMEOUTS_PER_NODE = 5
 _SAME_TIMEOUT = 0.05  # the relative difference up to which two measured timeouts count as equal
@@ -198,6 +206,75 @@ def test_leader_is_not_disrupted(raft: TestRaft) -> None:
         raft.broken(f"{voter} voted for {candidate} while it was responding to {leader}", vote)
     follows = raft.expect(f"{voter}->{leader} {FOLLOWS} term <= {raft.term}", accepted, after=raft.now())
     raft.kept(f"{voter} stayed with {leader} when {candidate} asked for its vote", request, follows)
+
+
+def test_leaderless_node_answers(raft: TestRaft) -> None:
+    """A node that has asked for pre-votes has no leader, so it answers the requests of all others (4.2.3, 9.6)."""
+    require_pre_vote(raft)
+    if raft.traits.refuses_silently:
+        not_applicable("a node may refuse without a response (trait refuses_silently)")
+    raft.stand(*raft.nodes)
+    raft.only("MsgPreVote")
+    period = Period(nodes=frozenset(raft.nodes), began_ns=raft.now(), most_voters=len(raft.nodes), traits=raft.traits)
+
+    def is_decided() -> bool:
+        messages = period.select(raft.messages(ANY))
+        for stall in Elections(messages, period).find_voter_lapses():
+            raft.broken(stall.sentence, *stall.evidence)
+        return _answers_all(raft, pair_exchanges(messages))
+
+    raft.need(raft.within(is_decided, 2 * raft.patience_s), "some requests got no response, but too few to be sure")
+    responses = raft.messages("MsgPreVoteResp")
+    raft.kept(f"each node answered {MOST_LAPSES} rounds of each other one between its own rounds", responses[-1])
+
+
+def _answers_all(raft: TestRaft, exchanges: list[Exchange]) -> bool:
+    """Whether on each link several requests in a row got their responses."""
+    for link in itertools.permutations(raft.nodes, 2):
+        on_link = [one for one in exchanges if (one.request.source, one.request.target) == link]
+        series = itertools.groupby(on_link, lambda one: one.response is not None)
+        if not any(is_answered and len(list(run)) >= MOST_LAPSES for is_answered, run in series):
+            return False
+    return True
+
+
+@pytest.mark.parametrize("answer", ["granted", "refused"])
+def test_pre_vote_keeps_timer(raft: TestRaft, answer: str) -> None:
+    """A node that answers requests for pre-votes still starts its own elections in time (3.4, 9.6)."""
+    require_pre_vote(raft)
+    voters = list(raft.nodes)
+    if answer == "refused":
+        if raft.traits.refuses_silently:
+            not_applicable("a node may refuse without a response (trait refuses_silently)")
+        leave_orphans(raft)
+        voters = [raft.leader]
+    raft.stand(*raft.nodes)
+    raft.only("MsgPreVote")
+
+    def have_stood() -> bool:
+        return min(_count_own_rounds(raft, voter, answer) for voter in voters) >= _OWN_ROUNDS
+
+    raft.need(raft.within(have_stood, 2 * raft.patience_s), "the nodes started too few elections")
+    response = raft.expect(f"source {voters[0]} MsgPreVoteResp", accepted if answer == "granted" else rejected)
+    request = raft.expect(f"source {voters[0]} MsgPreVote", after=response)
+    raft.kept(f"{', '.join(voters)} {answer} pre-votes, and still stood {_OWN_ROUNDS} times", response, request)
+
+
+def _count_own_rounds(raft: TestRaft, voter: str, answer: str) -> int:
+    """Return how often a node stood since its first response. The rule is broken if it only responds for too long."""
+    shortest_s, longest_s = raft.traits.election_timeout_s
+    responses = raft.messages(f"source {voter} MsgPreVoteResp")
+    if not responses:
+        return 0
+    gap_ns = ROUND_GAP * shortest_s * NS_PER_S
+    rounds = thin_out(raft.messages(f"source {voter} {ASKS}", after=responses[0]), gap_ns)
+
+    since_ns = rounds[-1].time_ns if rounds else 0
+    meanwhile = thin_out((response for response in responses if response.time_ns > since_ns), gap_ns)
+    if len(meanwhile) >= _MISSED_TIMEOUTS * longest_s / (ROUND_GAP * shortest_s):
+        text = f"{voter} started no election while it {answer} pre-votes in {len(meanwhile)} rounds"
+        raft.broken(f"{text}: they reset its election timer", *rounds[-1:], meanwhile[0], meanwhile[-1])
+    return len(rounds)
 
 
 def test_pre_vote_keeps_term(raft: TestRaft) -> None:

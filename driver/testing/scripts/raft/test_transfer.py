@@ -35,7 +35,7 @@ def _lacks_transfer(adapter: object) -> str | None:
     return None
 
 
-pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_transfer)
+pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_transfer, thorough=True)
 
 
 def _begin_transfer(raft: TestRaft, target: str) -> Pending:

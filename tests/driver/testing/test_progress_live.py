@@ -1,0 +1,82 @@
+"""The oracle of progress on running clusters: the heal, the three outcomes, and who opts in."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.driver.testing.outcomes import BadVerdict, Ending
+from raftmon.driver.testing.progress import replication, watch
+from raftmon.driver.testing.progress.under_load import LoadProgress
+from raftmon.setup.errors import InputError
+from raftmon.testing import RuleBroken
+from raftmon.testing import replication as replicating
+
+pytestmark = pytest.mark.cluster(attempts=3)
+
+
+def keep_after_heal(raft, monkeypatch, *allowed):
+    """Imitate a faulty server by a gate that the heal does not open."""
+    monkeypatch.setattr(raft, "remove_rules", lambda: raft.only(*allowed))
+
+
+def test_the_heal_ends_every_fault_but_the_loss_of_the_leader(raft):
+    leader, paused, killed = raft.nodes
+    term = raft.term
+    raft.hold("MsgVote")
+    raft.only()
+    raft.cluster.isolate(paused)
+    raft.cluster.pause(paused)
+    raft.cluster.kill(killed)
+    with pytest.raises(InputError, match=r"gone is 'n1': give a list of nodes \(n1, n2, n3\)"):
+        raft.require_progress(gone="n1")
+
+    line = raft.require_progress(gone=[leader])
+
+    assert sorted(raft.nodes) == sorted(raft.cluster.inner.alive()) == sorted([paused, killed])
+    assert raft.term > term
+    assert line.startswith(f"{raft.leader} leads term {raft.term}, and ")
+
+
+@pytest.mark.extended
+def test_a_follower_that_gets_only_heartbeats_fails_the_heal(raft, monkeypatch):
+    leader, follower, third = raft.nodes
+    monkeypatch.setattr(replication, "MOST_BEATS", 8)
+    keep_after_heal(raft, monkeypatch, replicating(leader, third), raft.heartbeats(leader))
+
+    with pytest.raises(RuleBroken, match=rf"{follower} does not catch up with {leader}(.*\n)+#\d+ {follower}->"):
+        raft.require_progress()
+
+    # It is another rule than that of a directed test which has passed.
+    with pytest.raises(BadVerdict, match="after the heal at the end of the test") as failure:
+        raft.heal_at_end()
+    assert failure.value.ending is Ending.FAILED
+
+
+@pytest.mark.extended
+def test_silence_is_unknown(raft, monkeypatch):
+    monkeypatch.setattr(watch, "start_limit_s", lambda _asked_s: 3.0)
+    monkeypatch.setattr(watch, "MOST_ROUNDS", 1)
+    keep_after_heal(raft, monkeypatch)
+
+    with pytest.raises(BadVerdict, match=r"none of n\d, n\d became the leader within \d+ s, and no mess") as failure:
+        raft.require_progress(gone=[raft.leader])
+
+    assert failure.value.ending is Ending.UNKNOWN
+
+
+def test_the_oracle_counts_only_in_a_thorough_test_with_an_undisturbed_majority(cluster, monitor):
+    progress = LoadProgress(cluster)
+    assert progress.watch() is None
+
+    cluster.thorough = True
+    assert progress.watch().period.nodes == {"n1", "n2", "n3"}
+    with monitor.rule("n1->n2 delay 1ms"):
+        assert progress.watch() is None
+
+    cuts = {"cut(links=n1<->n2+n1<->n3)": {"n2", "n3"}, "cut(links=n1<->n2)": None}
+    for fault, majority in cuts.items():
+        with cluster.fault(fault) as effect:
+            assert progress.watch() is None  # the fault is not that of the load
+            with progress.during("cut", effect):
+                assert (progress.watch() and progress.watch().period.nodes) == majority
+    progress.close()
