@@ -37,7 +37,7 @@ def unpacked(release: str, folder: Path) -> Path:
 
 @functools.cache
 def list_stored(release: str) -> set[str]:
-    """The relative paths of the files and folders in the store of that release."""
+    """The relative paths of the files in the store of that release."""
     with tarfile.open(_RELEASED / release / "store.tar.xz") as archive:
         return {name.removeprefix("./") for name in archive.getnames()}
 

@@ -106,7 +106,9 @@ def _columns(text: str) -> dict[str, str]:
     return dict.fromkeys(next(csv.reader(io.StringIO(text))), "column")
 
 
-@pytest.mark.parametrize("kept", [release for release in RELEASES if "sweep" in list_stored(release)], indirect=True)
+@pytest.mark.parametrize(
+    "kept", [release for release in RELEASES if "sweep/ledger.sqlite" in list_stored(release)], indirect=True
+)
 def test_a_sweep_and_an_exploration_go_on(kept: tuple[str, Path], tmp_path: Path) -> None:
     _, store = kept
     shutil.copytree(store, tmp_path / "store")
