@@ -56,3 +56,18 @@ def test_a_response_to_an_earlier_append_does_not_show_that_a_late_one_was_harml
 
     assert trial.detection is Detection.UNDECIDED, trial.output
     assert "did not respond to a late append" in trial.output
+
+
+@pytest.mark.extended
+def test_an_awkward_state_names_a_voter_that_refuses_every_better_log(tmp_path: Path) -> None:
+    options = build_toy(tmp_path)
+    server = tmp_path / "toy_raft.py"
+    picky = Edit('granted = m["term"] == term', '@ and m["last"] <= len(self.journal.log)')
+    server.write_text(apply_edits(server.read_text(), [picky], server.name))
+
+    trial = run_trial(DIRECTED, None, [*options, *_PATIENT, "-k", "shorter_log_in_later_term"])
+
+    record_retries_in(trial.output)
+    assert "broken" in trial.output, trial.output
+    assert "got no working leader" in trial.output
+    assert "had a longer log than" in trial.output

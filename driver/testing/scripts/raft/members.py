@@ -34,7 +34,14 @@ def lacks_learners(adapter: object) -> str | None:
 
 
 def add_spare(raft: TestRaft, *, learner: bool = False) -> str:
-    """Add the first spare node to the members, start it, and return its name."""
+    """Add the first spare node to the members, start it, wait until it has the log, and return its name."""
+    node = start_spare(raft, learner=learner)
+    raft.expect(f"source {node} MsgAppResp index > {raft.index}", accepted)
+    return node
+
+
+def start_spare(raft: TestRaft, *, learner: bool = False) -> str:
+    """Add the first spare node to the members, start it, wait until it responds to the leader, and return its name."""
     node = raft.cluster.inner.topology.spares[0].name
     try:
         raft.members.add(node, learner=learner)
@@ -45,8 +52,6 @@ def add_spare(raft: TestRaft, *, learner: bool = False) -> str:
     raft.may_exit.add(node)
     raft.expect(f"source {node} {FOLLOWS}")
     raft.may_exit.remove(node)
-
-    raft.expect(f"source {node} MsgAppResp index > {raft.index}", accepted)
     return node
 
 

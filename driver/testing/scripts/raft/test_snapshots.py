@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from raftmon.adapters.raft_traits import traits_of, with_early_snapshots
+from raftmon.adapters.raft_traits import with_early_snapshots
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.members import (
     add_spare,
@@ -19,8 +19,8 @@ from raftmon.driver.testing.scripts.raft.situations import (
     require_late_delivery,
 )
 from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
+from raftmon.driver.testing.scripts.raft.transfers import fall_behind, lacks_snapshots
 from raftmon.driver.testing.steering.conditions import (
-    ASKS,
     LEADS,
     accepted,
     delivered,
@@ -28,33 +28,13 @@ from raftmon.driver.testing.steering.conditions import (
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 
-
-def _lacks_snapshots(adapter: object) -> str | None:
-    if traits_of(adapter).snapshot_writes is None:
-        return "the adapter does not declare when a log is compacted (trait snapshot_writes)"
-    return None
-
-
-pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_snapshots, configure=with_early_snapshots, thorough=True)
-
-
-def _fall_behind(raft: TestRaft, follower: str) -> None:
-    """Have the leader compact entries that a follower lacks. Afterwards a snapshot can reach it, but no entry."""
-    leader = raft.leader
-    without_follower = (f"not (source {follower} or target {follower})", raft.heartbeats(leader, follower))
-    raft.only(*without_follower)
-    for _ in range(raft.traits.snapshot_writes or 0):
-        raft.write(leader)
-
-    # The follower refuses these appends, which shows the leader where its log ends.
-    probes = f"{leader}->{follower} MsgApp index > {raft.index}"
-    raft.only(*without_follower, probes, f"{leader}->{follower} MsgSnap", f"source {follower} and not {ASKS}")
+pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_snapshots, configure=with_early_snapshots, thorough=True)
 
 
 def _install_snapshot(raft: TestRaft, follower: str) -> tuple[Message, Message]:
     """Let a follower fall behind and catch up by a snapshot. Return the snapshot and its acknowledgement."""
     leader = raft.leader
-    _fall_behind(raft, follower)
+    fall_behind(raft, follower)
     snapshot = raft.sent(f"{leader}->{follower} MsgSnap", delivered, within_s=raft.patience_s)
     if snapshot is None:
         refusal = raft.expect(
@@ -108,7 +88,7 @@ def test_old_snapshot_ignored(raft: TestRaft) -> None:
     leader, follower, _ = raft.nodes
     snapshots = f"{leader}->{follower} MsgSnap"
     late = raft.hold(snapshots, 1)
-    _fall_behind(raft, follower)
+    fall_behind(raft, follower)
     old = raft.expect(snapshots)
 
     raft.allow_all()
@@ -134,7 +114,7 @@ def test_old_leaders_snapshot_refused(raft: TestRaft) -> None:
     old, follower, leader = raft.nodes
     snapshots = f"{old}->{follower} MsgSnap"
     late = raft.hold(snapshots)
-    _fall_behind(raft, follower)
+    fall_behind(raft, follower)
     snapshot = raft.expect(snapshots)
 
     term = raft.elect(leader, follower)
@@ -181,7 +161,7 @@ def test_snapshot_keeps_later_entries(raft: TestRaft) -> None:
     raft.kept(f"{follower} kept {what}", ack, snapshot, end)
 
 
-@pytest.mark.cluster(spares=1, unless=lambda adapter: _lacks_snapshots(adapter) or lacks_members(adapter))
+@pytest.mark.cluster(spares=1, unless=lambda adapter: lacks_snapshots(adapter) or lacks_members(adapter))
 def test_snapshot_brings_members(raft: TestRaft) -> None:
     """A follower takes the members from a snapshot, because the entries that changed them are gone (5.1)."""
     # The last node stays behind, because a new member may ask the first one for the members.

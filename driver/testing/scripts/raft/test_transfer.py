@@ -7,12 +7,11 @@ import time
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.capabilities import MoveLeader
-from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
     need_in_office,
 )
+from raftmon.driver.testing.scripts.raft.transfers import begin_transfer, lacks_transfer
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     delivered,
@@ -20,30 +19,13 @@ from raftmon.driver.testing.steering.conditions import (
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
-from raftmon.driver.testing.steering.pending import Pending
 
 _RETRY_S = 0.02
 _SURE_SHARE = 0.7
 """The part of an election timeout in which no transfer is aborted. A timer that counts ticks may fire a tick early."""
 
 
-def _lacks_transfer(adapter: object) -> str | None:
-    if not isinstance(adapter, MoveLeader):
-        return "the adapter cannot transfer the leadership (capability MoveLeader)"
-    if not traits_of(adapter).timeout_now:
-        return "the adapter does not declare that a transfer uses TimeoutNow (trait timeout_now)"
-    return None
-
-
-pytestmark = pytest.mark.cluster(nodes=3, unless=_lacks_transfer, thorough=True)
-
-
-def _begin_transfer(raft: TestRaft, target: str) -> Pending:
-    inner = raft.cluster.inner
-    host = inner.topology.host
-    return raft.begin(
-        lambda: inner.capability(MoveLeader).move_leader(host(raft.leader), host(target), raft.patience_s)
-    )
+pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_transfer, thorough=True)
 
 
 def test_transfer_elects_updated_target(raft: TestRaft) -> None:
@@ -53,14 +35,14 @@ def test_transfer_elects_updated_target(raft: TestRaft) -> None:
     raft.only(raft.heartbeats(leader), replication(leader, third))
     write = raft.propose(leader)
     raft.until(write.succeeded, "the commit of a write")
-    transfer = _begin_transfer(raft, target)
+    transfer = begin_transfer(raft, target)
     if early := raft.sent(orders, within_s=raft.quiet_s):
         raft.broken(f"{leader} sent TimeoutNow to {target}, which lacks entry {write.index}", write.append, early)
     raft.need_connected(leader, transfer.error)
     need_in_office(raft, leader, raft.term, raft.now())
 
     def transfer_again() -> Message | None:
-        _begin_transfer(raft, target)  # the first transfer may have been aborted
+        begin_transfer(raft, target)  # the first transfer may have been aborted
         return raft.sent(orders, delivered, within_s=raft.quiet_s)
 
     raft.allow_all()
@@ -92,7 +74,7 @@ def test_transfer_pauses_writes(raft: TestRaft) -> None:
 
     # The messages are recorded with a delay, so the writes cannot wait until the transfer shows.
     deadline_ns = raft.now() + _SURE_SHARE * raft.traits.election_timeout_s[0] * NS_PER_S
-    _begin_transfer(raft, target)
+    begin_transfer(raft, target)
     attempts = []
     while (began_ns := raft.now()) < deadline_ns:
         is_accepted = write()
