@@ -236,7 +236,7 @@ NODE_RULES = (
         occasion="a node that was free to vote responded to a candidate with a worse log",
         needs_whole_record=False,
         relies_on_parts=(Part.LOG_ENDS, Part.ACKS),
-        relies_on_content=(*_APPENDS, "MsgVote"),
+        relies_on_content=(*_APPENDS, "MsgVote", "MsgPreVote"),
         relies_on_loss=(),
     ),
     Rule(

@@ -178,6 +178,44 @@ def test_nothing_rests_on_what_was_not_seen_when_bytes_are_missing(name: str) ->
     assert broken(*FORGED[name], complete=False) == []
 
 
+@pytest.mark.parametrize(("asked_ms", "index", "rules"), [(5, 10, ["vote_log"]), (5, 11, []), (1, 10, [])])
+def test_a_pre_vote_is_compared_with_what_the_voter_had_before_the_request(asked_ms, index, rules) -> None:
+    ack = acknowledge("n2", 5, 11, at_ms=3)
+    request = message("MsgPreVote", "n3", "n2", 6, log_term=5, index=index, at_ms=asked_ms)
+    between = sorted((ack, request), key=lambda one: one.time_ns)
+
+    found = broken(append(5, 10), *between, message("MsgPreVoteResp", "n2", "n3", 6, at_ms=6))
+
+    assert [violation.invariant for violation in found] == rules
+    assert all("n2 granted a pre-vote in term 6 for n3" in violation.sentence for violation in found)
+
+
+@pytest.mark.parametrize(
+    ("node", "term", "index", "words"),
+    [
+        ("n2", 5, 9, "but n1 began that term after entry 9"),
+        ("n2", 5, 11, "have sent it entries only up to 10"),
+        ("n3", 5, 10, "have sent it entries only up to 0"),
+        ("n2", 5, 10, None),
+        ("n1", 5, 15, None),  # the leader's own entries
+        ("n2", 4, 15, None),  # of a leader whose election was not recorded
+    ],
+)
+def test_a_candidate_names_an_entry_that_reached_it(node, term, index, words) -> None:
+    requests = [
+        message("MsgPreVote", node, peer, 6, log_term=term, index=index) for peer in {"n1", "n2", "n3"} - {node}
+    ]
+
+    found = broken(*TERM_5, append(5, 9), *requests)
+
+    assert [words in violation.sentence for violation in found] == ([True] if words else [])
+
+
+def test_a_capture_on_one_host_does_not_show_what_others_were_sent() -> None:
+    record = (*TERM_5, append(5, 9, "n3"), message("MsgPreVote", "n3", "n2", 6, log_term=5, index=10))
+    assert broken(*(one for one in record if "n2" in (one.source, one.target))) == []
+
+
 def test_every_rule_says_what_it_cannot_judge() -> None:
     assert RULES.keys() == UNSEEN.keys() == {*FORGED, OF_THE_WHOLE}
 
