@@ -63,6 +63,8 @@ class AdapterHooks:
         how the names of the environment variables begin that configure the server (``raftmon.adapters.environment``)
     ``cas_creates``
         False if a cas cannot expect a missing key; tests of that are not applicable
+    ``features``
+        the ``FeatureSet`` for the script ``features``, or its ``module:name``
     """
 
     nodes_needed: bool = True
@@ -82,6 +84,7 @@ class AdapterHooks:
     clients_use_tls: bool = False
     environment_prefix: str = ""
     cas_creates: bool = True
+    features: Any = None
 
 
 def hooks(adapter: object) -> AdapterHooks:

@@ -13,7 +13,9 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.run.applications.instance import Application
 from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
+from raftmon.driver.testing.features import Anomaly, Feature, FeatureSet, KnownBug, Occurrence
 from raftmon.driver.testing.load import Load, under_load
+from raftmon.driver.testing.member_feature import MemberFeature
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
 from raftmon.driver.testing.steering.clients import NodeClient
 from raftmon.driver.testing.steering.conditions import (
@@ -36,13 +38,19 @@ __all__ = [
     "ASKS",
     "FOLLOWS",
     "LEADS",
+    "Anomaly",
     "Application",
     "Definite",
+    "Feature",
+    "FeatureSet",
     "Indefinite",
+    "KnownBug",
     "Load",
+    "MemberFeature",
     "Message",
     "NodeClient",
     "NotSetUp",
+    "Occurrence",
     "Pending",
     "Proposal",
     "RuleBroken",

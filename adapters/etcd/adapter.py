@@ -108,6 +108,7 @@ class EtcdAdapter:
     client_port = CLIENT_PORT
     environment_prefix = ENVIRONMENT_PREFIX
     login_option = "user=root:secret"
+    features = "raftmon.adapters.etcd.features.declaration:FEATURES"
     client_class = clients_are("raftmon.adapters.etcd.client:EtcdClient")
 
     def __init__(self, options: Mapping[str, Any] | None = None, *, pre_vote: bool | None = None) -> None:
@@ -211,6 +212,11 @@ class EtcdAdapter:
             return tuple(flag for flag in flags if _has_flag(binary, flag))
         return flags
 
+    def has_flag(self, flag: str) -> bool:
+        """Whether the server has a flag, if need be under its newer name."""
+        binary = program(self._server, "etcd", self.name)
+        return all(_has_flag(binary, name) for name in translate_flags([flag], version_numbers(binary)))
+
     def flag(self, name: str) -> str | None:
         """Return the value of one of ``server_flags``, by its name in this version. None if it is not set."""
         flags = (flag.partition("=") for flag in self._flags_of(program(self._server, "etcd", self.name)))
@@ -246,12 +252,12 @@ class EtcdAdapter:
     def enable_downgrade(self, through: Host, version: str, timeout_s: float) -> str:
         """See ``Downgrade``. This is ``etcdctl downgrade enable``, by HTTP: raftmon's gRPC stubs lack the call."""
         for action in ("VALIDATE", "ENABLE"):
-            self._gateway(through)("maintenance/downgrade", {"action": action, "version": version}, timeout_s)
+            self.gateway(through)("maintenance/downgrade", {"action": action, "version": version}, timeout_s)
         return f"{through.name} has members rewrite their data for {version}"
 
     def cancel_downgrade(self, through: Host, timeout_s: float) -> str:
         """See ``Downgrade``. This is ``etcdctl downgrade cancel``."""
-        self._gateway(through)("maintenance/downgrade", {"action": "CANCEL"}, timeout_s)
+        self.gateway(through)("maintenance/downgrade", {"action": "CANCEL"}, timeout_s)
         return f"{through.name} cancelled the downgrade"
 
     def data_version(self, node: Host, timeout_s: float) -> str | None:
@@ -265,7 +271,7 @@ class EtcdAdapter:
     def _status(self, node: Host, timeout_s: float) -> dict[str, Any] | None:
         """Return the node's own view (``Maintenance.Status``), or None if it does not answer."""
         try:
-            return self._gateway(node)("maintenance/status", {}, timeout_s)
+            return self.gateway(node)("maintenance/status", {}, timeout_s)
         except (Indefinite, Definite):
             return None
 
@@ -275,7 +281,7 @@ class EtcdAdapter:
     def _make_login(self, node: Host) -> EtcdLogin:
         return EtcdLogin(f"{node.address}:{CLIENT_PORT}", self._user, self.tls.for_client_port)
 
-    def _gateway(self, node: Host) -> Callable[[str, Mapping[str, Any], float], dict[str, Any]]:
+    def gateway(self, node: Host) -> Callable[[str, Mapping[str, Any], float], dict[str, Any]]:
         """Return a function that calls the node's JSON gateway with (method, body, timeout)."""
         return self._login(node).call
 
@@ -342,7 +348,7 @@ class EtcdAdapter:
 
     def members(self, through: Host, timeout_s: float) -> dict[str, str]:
         """See ``Members``. A member that was added and never started has its peer URL as its name."""
-        response = self._gateway(through)("cluster/member/list", {}, timeout_s)
+        response = self.gateway(through)("cluster/member/list", {}, timeout_s)
         return {member.get("name") or member["peerURLs"][0]: member["ID"] for member in response.get("members", [])}
 
     def add_member(self, through: Host, node: Host, timeout_s: float) -> None:
@@ -351,11 +357,11 @@ class EtcdAdapter:
 
     def _add(self, through: Host, node: Host, timeout_s: float, *, learner: bool) -> None:
         body = {"peerURLs": [self._peer_url(node)], "isLearner": learner}
-        self._gateway(through)("cluster/member/add", body, timeout_s)
+        self.gateway(through)("cluster/member/add", body, timeout_s)
 
     def learners(self, through: Host, timeout_s: float) -> list[str]:
         """See ``Learners``. Members without a name are listed by their peer URL."""
-        members = self._gateway(through)("cluster/member/list", {}, timeout_s).get("members", [])
+        members = self.gateway(through)("cluster/member/list", {}, timeout_s).get("members", [])
         return [member.get("name") or member["peerURLs"][0] for member in members if member.get("isLearner")]
 
     def add_learner(self, through: Host, node: Host, timeout_s: float) -> None:
@@ -364,11 +370,7 @@ class EtcdAdapter:
 
     def promote(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Learners``. etcd refuses while the learner is behind."""
-        members = self.members(through, timeout_s)
-        identity = members.get(node.name) or members.get(self._peer_url(node))
-        if identity is None:
-            raise Definite(f"{node.name} is no member of the cluster as {through.name} knows it")
-        self._gateway(through)("cluster/member/promote", {"ID": identity}, timeout_s)
+        self.gateway(through)("cluster/member/promote", {"ID": self._identity(through, node, timeout_s)}, timeout_s)
 
     def native(self, node: Host, timeout_s: float) -> CommandLine:
         """See ``Native``. This is ``etcdctl``, with responses in JSON."""
@@ -391,15 +393,19 @@ class EtcdAdapter:
             ("auth/user/grant", {"user": name, "role": "root"}),
             ("auth/enable", {}),
         ):
-            self._gateway(through)(method, body, timeout_s)
+            self.gateway(through)(method, body, timeout_s)
         return f"clients have to log in, as {name}"
 
     def remove_member(self, through: Host, node: Host, timeout_s: float) -> None:
         """See ``Members``. Raises Definite if there is no such member."""
-        identity = self.members(through, timeout_s).get(node.name)
+        self.gateway(through)("cluster/member/remove", {"ID": self._identity(through, node, timeout_s)}, timeout_s)
+
+    def _identity(self, through: Host, node: Host, timeout_s: float) -> str:
+        members = self.members(through, timeout_s)
+        identity = members.get(node.name) or members.get(self._peer_url(node))
         if identity is None:
             raise Definite(f"{node.name} is no member of the cluster as {through.name} knows it")
-        self._gateway(through)("cluster/member/remove", {"ID": identity}, timeout_s)
+        return identity
 
     def hash_at(self, node: Host, revision: int, timeout_s: float) -> tuple[int, int]:
         """See ``Hash``. This is ``Maintenance.HashKV``, for the node's keys up to ``revision``."""
@@ -421,7 +427,7 @@ class EtcdAdapter:
         begin = base64.b64encode(after.encode() + b"\0").decode()
         body = {"key": begin, "range_end": end, "serializable": True, "limit": str(limit)}
 
-        response = self._gateway(node)("kv/range", body, timeout_s)
+        response = self.gateway(node)("kv/range", body, timeout_s)
         return {
             _decode_base64(pair["key"]): [int(pair.get("mod_revision", 0)), _decode_base64(pair.get("value", ""))]
             for pair in response.get("kvs", [])

@@ -11,7 +11,7 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
 from etcd3.etcdrpc import rpc_pb2
 
@@ -33,10 +33,43 @@ def member_api(host: Host) -> contextlib.closing[EtcdApi]:
     return contextlib.closing(EtcdApi(f"{host.address}:{CLIENT_PORT}", ASK_S, PlainChannel))
 
 
-class _MemberWatch:
-    """One member's events by revision. ``skipped`` are ranges of revisions that were compacted meanwhile."""
+class Change(NamedTuple):
+    """An event of a watch."""
 
-    def __init__(self, host: Host, prefix: str, first: int, name: str) -> None:
+    revision: int
+    is_delete: bool
+    key: str
+    value: str
+    create_revision: int
+    version: int
+    lease: int
+
+
+class MemberWatch:
+    """One member's events by revision. ``skipped`` are ranges of revisions that were compacted meanwhile.
+
+    It watches all keys with a prefix, or one ``key`` below it. ``changes`` are the whole events, and ``previous`` has
+    the mod revision of each one's previous pair. ``connections`` counts the streams on which the watch was created.
+    """
+
+    def __init__(
+        self,
+        host: Host,
+        prefix: str,
+        first: int,
+        name: str,
+        *,
+        key: str = "",
+        only_deletes: bool = False,
+        with_previous: bool = False,
+    ) -> None:
+        self.first = first
+        self.with_previous = with_previous
+        self.changes: list[Change] = []
+        self.previous: dict[Change, int] = {}
+        self.connections = 0
+        self._key = prefix + key if key else ""
+        self._only_deletes = only_deletes
         self.host = host
         self.name = name
         self.events: defaultdict[int, list[str]] = defaultdict(list)
@@ -55,17 +88,24 @@ class _MemberWatch:
         self._closed.set()
         self._channel.close()
 
+    def selects(self, change: Change) -> bool:
+        """Whether the watch should get this event of a key with its prefix."""
+        is_filtered = self._only_deletes and not change.is_delete
+        return change.revision >= self.first and self._key in ("", change.key) and not is_filtered
+
     def _watch(self) -> None:
         """Record events until ``close``. A broken watch resumes at the revision ``next``, or after a compaction."""
-        start = self._prefix
-        end = range_end(self._prefix)
+        start = self._key.encode() or self._prefix or b"\0"
+        end = b"" if self._key else range_end(self._prefix)
+        options = {"prev_kv": self.with_previous, "filters": ["NOPUT"] if self._only_deletes else []}
         while not self._closed.is_set():
-            create = rpc_pb2.WatchCreateRequest(key=start, range_end=end, start_revision=self.next)
+            create = rpc_pb2.WatchCreateRequest(key=start, range_end=end, start_revision=self.next, **options)
             request = rpc_pb2.WatchRequest(create_request=create).SerializeToString()
             with contextlib.suppress(CallFailed), contextlib.closing(self._channel):
                 for response in map(rpc_pb2.WatchResponse.FromString, self._channel.responses(_WATCH, request)):
                     if self._closed.is_set():  # it was closed while it connected
                         return
+                    self.connections += response.created
                     self.began.set()
                     if response.canceled:
                         if response.compact_revision > self.next:
@@ -86,7 +126,12 @@ class _MemberWatch:
                     f"{self.host.name} sent an event of revision {revision} to a watch that had got one of revision "
                     f"{self.next - 1}"
                 )
-            self.events[revision].append(f"{'delete' if event.type else 'put'} {event.kv.key.decode()}")
+            pair = event.kv
+            key, value = pair.key.decode(errors="replace"), pair.value.decode(errors="replace")
+            self.events[revision].append(f"{'delete' if event.type else 'put'} {key}")
+            change = Change(revision, bool(event.type), key, value, pair.create_revision, pair.version, pair.lease)
+            self.previous[change] = event.prev_kv.mod_revision
+            self.changes.append(change)
             self.next = max(self.next, revision + 1)
 
 
@@ -96,7 +141,7 @@ class EtcdObserver:
     def __init__(self, hosts: Sequence[Host], prefix: str, first: int) -> None:
         self._prefix = prefix
         self._first = first
-        self._watches = [_MemberWatch(host, prefix, first, host.name) for host in hosts]
+        self._watches = [MemberWatch(host, prefix, first, host.name) for host in hosts]
         for watch in self._watches:  # on a busy machine, a short program could end before
             watch.began.wait(_CATCH_UP_S)
 
@@ -115,7 +160,7 @@ class EtcdObserver:
             return []
 
         # A second watch at each member reads the same events from its history.
-        self._watches += [_MemberWatch(host, self._prefix, self._first, f"{host.name} later") for host in hosts]
+        self._watches += [MemberWatch(host, self._prefix, self._first, f"{host.name} later") for host in hosts]
         deadline = time.monotonic() + _CATCH_UP_S
         while min(watch.next for watch in self._watches) <= last_revision and time.monotonic() < deadline:
             time.sleep(_POLL_S)

@@ -31,6 +31,7 @@ SCRIPTS = {
     "multi-client": "test_multi_client.py",
     "restart": "test_restart.py",
     "partition": "test_partition.py",
+    "features": "features",
     "raft": "raft",
 }
 JOBS_PER_CPU = 3

@@ -23,6 +23,7 @@ from raftmon.driver.run.faults.schedule import fault_and_options
 from raftmon.driver.testing.clients_fixture import TestClients
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.consequences import cuts_links, possible_leaders, undisturbed_majority
+from raftmon.driver.testing.features import use_features
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
 from raftmon.driver.testing.progress.under_load import LoadProgress
@@ -91,17 +92,23 @@ def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
     """Let clients work through every node during a block.
 
     After the block, all nodes must serve again, and every acknowledged write must be there. Raises RuleBroken if not,
-    and NotSetUp if a rule of yours hinders that.
+    and NotSetUp if a rule of yours hinders that. A thorough test also uses and checks the server's watches and leases.
     """
     inner = cluster.inner
     client_count = _CLIENTS_PER_NODE * len(cluster.nodes)
     options = register_options(cluster)
-    with log_statuses(inner.statuses, inner.log), contextlib.closing(Writers(inner, _OPERATION_S)) as writers:
+    with (
+        log_statuses(inner.statuses, inner.log),
+        contextlib.closing(Writers(inner, _OPERATION_S)) as writers,
+        use_features(cluster) as traffic,
+    ):
         with clients.working(clients=client_count, rate=_RATE, op_timeout_s=_OPERATION_S, **options):
             with contextlib.closing(Load(cluster, writers)) as load:
                 for node in cluster.nodes:
                     writers.add(node)
                 load.await_writes()
+                if traffic is not None:
+                    load.wait(traffic.has_begun, "the traffic of the server's features did not begin")
 
                 yield load
 
@@ -115,6 +122,8 @@ def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
             lost = writers.find_lost(load.patience_s)
         except NotInTime as error:
             raise attribute_failure(cluster, watch, str(error), NotInTime) from error
+        if traffic is not None and not lost:
+            traffic.conclude()
         load.restore_rules()
         if lost:
             total = len(writers.acknowledged_since(0))

@@ -12,6 +12,7 @@ class Ending(enum.StrEnum):
     """How a test ended. ``ERROR`` is a failure of raftmon, an adapter or the machine, and ``BAD_INPUT`` the user's."""
 
     OK = "ok"
+    KNOWN_BUG = "known bug"
     FAILED = "failed"
     NOT_SET_UP = "not set up"
     UNKNOWN = "unknown"
@@ -20,7 +21,7 @@ class Ending(enum.StrEnum):
     BAD_INPUT = "bad input"
 
 
-HARMLESS = (Ending.OK, Ending.NOT_APPLICABLE)
+HARMLESS = (Ending.OK, Ending.NOT_APPLICABLE, Ending.KNOWN_BUG)
 """The endings of a test that does not make its session fail."""
 UNDECIDED = (Ending.NOT_SET_UP, Ending.UNKNOWN)
 """The endings of a test that neither passed nor found a violation. Only such a test is attempted again."""
@@ -43,6 +44,10 @@ class NotSetUp(AssertionError):
 
 class RuleBroken(AssertionError):
     """The system broke the rule that the test checks. The message is shown without a traceback."""
+
+
+class HasKnownBug(pytest.xfail.Exception):  # type: ignore[name-defined,misc]
+    """The server has shown a bug that its version is known to have. pytest reports an expected failure."""
 
 
 def not_applicable(reason: str) -> NoReturn:

@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from raftmon.driver.quantities import counted
-from raftmon.driver.testing.outcomes import HARMLESS, BadVerdict, Ending, NotSetUp, RuleBroken, take_notes
+from raftmon.driver.testing.outcomes import HARMLESS, BadVerdict, Ending, HasKnownBug, NotSetUp, RuleBroken, take_notes
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.errors import InputError, RaftmonError
 
@@ -63,6 +63,7 @@ def _classify(error: BaseException) -> tuple[Ending, str]:
 
     endings = (
         (pytest.skip.Exception, Ending.NOT_APPLICABLE),
+        (HasKnownBug, Ending.KNOWN_BUG),
         (NotSetUp, Ending.NOT_SET_UP),
         (AssertionError, Ending.FAILED),
         (pytest.fail.Exception, Ending.FAILED),
@@ -183,6 +184,7 @@ _GRAVEST_FIRST = (
     Ending.ERROR,
     Ending.NOT_SET_UP,
     Ending.UNKNOWN,
+    Ending.KNOWN_BUG,
     Ending.NOT_APPLICABLE,
     Ending.OK,
 )

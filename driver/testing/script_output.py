@@ -20,6 +20,7 @@ from raftmon.driver.testing.outcomes import HARMLESS, Ending
 from raftmon.driver.testing.reports import Summary
 
 _RAFT = "raft"
+_FEATURES = "features"
 _RAFT_WORDS = {Ending.OK: "kept", Ending.FAILED: "broken"}
 _INDENT = " " * 6
 
@@ -43,8 +44,8 @@ class Row:
 
 def script_of(test: pytest.Item) -> str:
     """Return the name of a test's script, as ``raftmon test`` takes it."""
-    if test.path.parent.name == _RAFT:
-        return _RAFT
+    if test.path.parent.name in (_RAFT, _FEATURES):
+        return test.path.parent.name
     return test.path.stem.removeprefix("test_").replace("_", "-")
 
 
@@ -87,7 +88,7 @@ def format_test(test: pytest.Item, summary: Summary, title_width: int) -> Iterat
         word = summary.ending.value  # another rule is broken, and the verdict names it
         details = [*observations, *details]
         observations = ["the run has a violation, and it is not this test's decision"]
-    if messages and (summary.ending is Ending.NOT_APPLICABLE or not observations):
+    if messages and (summary.ending in (Ending.NOT_APPLICABLE, Ending.KNOWN_BUG) or not observations):
         observations = [messages.pop(0)]
     yield Row(f"  {title_of(test):<{title_width}}{Row.GAP}", word, ", ".join(observations), summary.ending)
 

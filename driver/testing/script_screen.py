@@ -19,7 +19,11 @@ from raftmon.driver.wrapping import terminal_columns, wrap_line
 _ERASE_LINE = "\r\x1b[K"
 _RESET = "\x1b[0m"
 _RED = "\x1b[1;31m"
-_COLOURS = {Ending.OK: "\x1b[32m", Ending.NOT_APPLICABLE: "\x1b[2m", **dict.fromkeys(UNDECIDED, "\x1b[1;33m")}
+_COLOURS = {
+    Ending.OK: "\x1b[32m",
+    Ending.NOT_APPLICABLE: "\x1b[2m",
+    **dict.fromkeys((*UNDECIDED, Ending.KNOWN_BUG), "\x1b[1;33m"),
+}
 _SHORT_INDENT = 6
 
 

@@ -49,6 +49,7 @@ from raftmon.setup.process.sandbox_init import EXIT_INTERRUPTED
 _EXIT_STATUS = {
     Ending.OK: EXIT_VALID,
     Ending.NOT_APPLICABLE: EXIT_VALID,
+    Ending.KNOWN_BUG: EXIT_VALID,
     Ending.FAILED: EXIT_INVALID,
     Ending.NOT_SET_UP: EXIT_UNKNOWN,
     Ending.UNKNOWN: EXIT_UNKNOWN,

@@ -146,6 +146,14 @@ VOTER = "voter"
 LEARNER = "learner"
 
 
+def read_roles(system: Any, through: Host) -> dict[str, str]:
+    """Return ``voter`` or ``learner`` for each member, by node, as one node knows them."""
+    # Nodes are compared, because a new member may be listed by address at first, and by name a moment later.
+    nodes = list(map(_node_of_member, system.members(through, ASK_S)))
+    learners = set(map(_node_of_member, system.learners(through, ASK_S))) if isinstance(system, Learners) else set()
+    return {node: LEARNER if node in learners else VOTER for node in nodes}
+
+
 class MemberChanges:
     """Changes the members of one cluster. Each method raises Unavailable if the system refuses."""
 
@@ -158,12 +166,7 @@ class MemberChanges:
 
     def roles(self) -> dict[str, str]:
         """Return ``voter`` or ``learner`` for each member, by node. A system without learners has only voters."""
-        nodes = list(map(_node_of_member, self.names()))
-        learners: set[str] = set()
-        if isinstance(self._target.capability(Members), Learners):
-            # Nodes are compared, because a new member may be listed by address at first, and by name a moment later.
-            learners = self._query(lambda system, through: set(map(_node_of_member, system.learners(through, ASK_S))))
-        return {node: LEARNER if node in learners else VOTER for node in nodes}
+        return dict(self._query(read_roles))
 
     def remove(self, node: str) -> None:
         """Remove a node from the members, and kill it."""

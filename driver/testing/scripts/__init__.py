@@ -1,1 +1,1 @@
-"""The test scripts that ``raftmon test`` runs: sanity, multi-client, restart, partition."""
+"""The test scripts that ``raftmon test`` runs: sanity, multi-client, restart, partition, features, raft."""

@@ -9,7 +9,7 @@ import pytest
 from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
 from raftmon.adapters.etcd import observer
-from raftmon.adapters.etcd.observer import EtcdObserver, _MemberWatch
+from raftmon.adapters.etcd.observer import EtcdObserver, MemberWatch
 from raftmon.setup.util.waiting import eventually
 
 N1, N2 = (SimpleNamespace(name=f"n{number}", address=f"127.0.0.{number}") for number in (1, 2))
@@ -52,7 +52,7 @@ def member(monkeypatch):
 
 
 def watched():
-    watch = _MemberWatch(N1, "k", 1, "n1")
+    watch = MemberWatch(N1, "k", 1, "n1")
     eventually(lambda: watch.next > LAST, "the last event")
     return watch
 
@@ -96,9 +96,9 @@ def test_a_member_that_stops_does_not_wait_for_a_watch(member):
 
 @pytest.mark.parametrize(("responses", "wrong"), [([[2, 2], [3]], 0), ([[2], [2]], 1), ([[3], [2]], 1), ([[3, 2]], 1)])
 def test_a_watch_that_gets_its_last_revision_again_went_back(responses, wrong, monkeypatch) -> None:
-    monkeypatch.setattr(_MemberWatch, "_watch", lambda _self: None)
-    watch = _MemberWatch(N1, "k", 2, "n1")
+    monkeypatch.setattr(MemberWatch, "_watch", lambda _self: None)
+    watch = MemberWatch(N1, "k", 2, "n1")
     for revisions in responses:
-        events = [SimpleNamespace(type=0, kv=SimpleNamespace(mod_revision=one, key=b"k")) for one in revisions]
-        watch._record_events(SimpleNamespace(events=events))
+        events = [{"kv": {"mod_revision": one, "key": b"k"}} for one in revisions]
+        watch._record_events(rpc_pb2.WatchResponse(events=events))
     assert len(watch.wrong) == wrong

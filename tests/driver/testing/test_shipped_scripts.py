@@ -17,9 +17,10 @@ pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
         ("multi-client", "one-key", 1),
         ("restart", "kill-leader or restart-all-twice", 2),
         ("partition", "isolate-leader or halves", 2),
+        ("features", "leases-and-snapshot", 1),
         ("raft", "commit_needs_majority or no_vote_for_shorter_log", 2),
     ],
-    ids=["sanity", "multi-client", "restart", "partition", "raft"],
+    ids=["sanity", "multi-client", "restart", "partition", "features", "raft"],
 )
 def test_the_script_passes_on_etcd(tmp_path, script, selection, count):
     selecting = ["-k", selection] if selection else []

@@ -1,0 +1,1 @@
+"""etcd's features for the script ``features``, and its traffic for ``under_load`` (``declaration.py``)."""

@@ -1,0 +1,198 @@
+"""The keys under one prefix, with the model of ``raftmon search``. A wrong response or store raises Anomaly."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from raftmon.adapters.capabilities import Hash
+from raftmon.adapters.etcd.adapter import CLIENT_PORT
+from raftmon.adapters.etcd.api import EtcdRefused
+from raftmon.adapters.etcd.http import call
+from raftmon.adapters.etcd.observer import member_api
+from raftmon.adapters.etcd.request_client import EtcdRequests
+from raftmon.adapters.etcd.requests import API
+from raftmon.driver.search.api.findings import short
+from raftmon.driver.search.api.model import PossibleStates
+from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.features import REQUEST_S, Anomaly, await_result
+from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.setup.topology import Host
+from raftmon.setup.util.waiting import until
+
+EVERYTHING = ["a", "z"]
+_DEFAULTS: Mapping[str, Mapping[str, Any]] = {
+    "put": {"size": 0, "lease": None},
+    "get": {"range": EVERYTHING, "revision": "now"},
+    "grant": {"negative": False},
+}
+_SETTLE_S = 5.0
+"""How long stores may differ on nodes that have caught up, because a lease expires or a compaction goes on."""
+_MOST_NAMED = 4
+
+
+def ask_gateway(cluster: TestCluster, node: Host, method: str, body: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the response to a request that changes nothing. It is repeated until the node responds."""
+    target = f"{node.address}:{CLIENT_PORT}"
+    return await_result(cluster, lambda: call(target, method, body, REQUEST_S), f"{node.name} did not answer {method}")
+
+
+def await_current(cluster: TestCluster, node: Host) -> int:
+    """Wait until a node has applied all acknowledged writes, and return its revision."""
+
+    def read_revision() -> int:
+        with member_api(node) as member:
+            return member.revision()
+
+    return await_result(cluster, read_revision, f"{node.name} did not answer a read")
+
+
+def name_keys(keys: Iterable[str]) -> str:
+    """Return ``the key a``, or ``6 keys (a, b, c, d, …)``."""
+    names = sorted(keys)
+    if len(names) == 1:
+        return f"the key {names[0]}"
+    return f"{len(names)} keys ({', '.join(names[:_MOST_NAMED])}{', …' if len(names) > _MOST_NAMED else ''})"
+
+
+def check_hashes(cluster: TestCluster) -> None:
+    """Require equal revisions, and equal hashes of all keys with their history."""
+    nodes = cluster.inner.topology.nodes
+    system: Hash = cluster.inner.capability(Hash)
+
+    def read_hash(node: Host) -> tuple[int, int]:
+        missing = f"{node.name} did not return its hash"
+        return await_result(cluster, lambda: system.hash_at(node, 0, REQUEST_S), missing)
+
+    hashes: dict[str, tuple[int, int]] = {}
+
+    def are_equal() -> bool:
+        hashes.update({node.name: read_hash(node) for node in nodes})
+        return len(set(hashes.values())) == 1
+
+    if not until(are_equal, _SETTLE_S):
+        found = ", ".join(f"{node} has {digest} at revision {revision}" for node, (digest, revision) in hashes.items())
+        raise Anomaly("hash", f"the hashes of the members' histories differ: {found}")
+
+
+class Keyspace:
+    """Sends the requests of ``requests.py`` to any node, one at a time, and compares the responses with the model.
+
+    ``revision`` is that of the last write, and ``first_revision`` that of the first. Nothing else writes meanwhile.
+    """
+
+    def __init__(self, cluster: TestCluster, name: str) -> None:
+        self.name = name
+        self.nodes = cluster.inner.topology.nodes
+        self.states = PossibleStates(API, API.begin({}))
+        self.requests = 0
+        self.may_expire = False
+        """Whether a lease may end, which takes a revision that no response reports."""
+        self._cluster = cluster
+        self.revision = await_current(cluster, self.nodes[0])
+        self.first_revision = self.revision + 1
+
+    @property
+    def state(self) -> dict[str, Any]:
+        """The model's state (``semantics.py``)."""
+        return self.states.one
+
+    def fill(self, request: str, arguments: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a request's arguments with their values. A revision may be a name or a number."""
+        self.requests += 1
+        given = {**_DEFAULTS.get(request, {}), **arguments}
+        exact = {"revision": given.pop("revision")} if isinstance(given.get("revision"), int) else {}
+        return API.fill(self.state, request, given, self.requests) | exact
+
+    def send(self, node: Host, request: str, arguments: Mapping[str, Any]) -> Any:
+        """Return the response to a filled request, without the model. Raises NotSetUp if a write gets none."""
+
+        def send_once() -> Any:
+            try:
+                with contextlib.closing(EtcdRequests(node, self.name, REQUEST_S)) as client:
+                    return client.ask(request, arguments)
+            except EtcdRefused as error:
+                if API.requests[request].reads:
+                    raise
+                raise NotSetUp(f"a {request} through {node.name} got no response: {error}") from error
+
+        return await_result(self._cluster, send_once, f"{node.name} did not answer a {request}")
+
+    def ask(self, node: Host, request: str, **arguments: Any) -> Any:
+        """Send a request, and return ``[revision, result]`` or ``["no", reason]`` if the model explains it."""
+        filled = self.fill(request, arguments)
+        began_s = time.time()
+        earlier_events = self.state["events"]
+        response = self.send(node, request, filled)
+        if wrong := self.states.after((request, filled), response, began_s, time.time()):
+            raise Anomaly(request, f"on {node.name}, {wrong}")
+
+        if response[0] != "no":
+            self._check_revision(node, request, response[0], has_changed=self.state["events"] != earlier_events)
+        return response
+
+    def _check_revision(self, node: Host, request: str, revision: int, *, has_changed: bool) -> None:
+        """Require that a request takes the next revision if it changes keys, and else none."""
+        expected = self.revision + has_changed
+        if revision != expected and not self.may_expire and request != "revoke":
+            text = f"{node.name} answered a {request} with revision {revision} instead of {expected}"
+            raise Anomaly("revision ahead" if revision > expected else "revision behind", text)
+        self.revision = max(self.revision, revision)
+
+    def put(self, node: Host, *keys: str, **arguments: Any) -> None:
+        """Write each of the keys."""
+        for key in keys:
+            self.ask(node, "put", key=key, **arguments)
+
+    def delete(self, node: Host, first: str, end: str = "") -> None:
+        """Delete a key, or those from ``first`` to before ``end``."""
+        self.ask(node, "delete", range=[first, end])
+
+    def transact(self, node: Host, *operations: tuple[str, Mapping[str, Any]]) -> None:
+        """Send requests as one transaction without a condition."""
+        branch = [[request, {**_DEFAULTS.get(request, {}), **arguments}] for request, arguments in operations]
+        self.ask(node, "txn", **{"if": [], "then": branch, "else": []})
+
+    def check_stores(self) -> None:
+        """Compare each node's own keys and revision with the model."""
+        for node in self.nodes:
+            await_current(self._cluster, node)
+            until(lambda node=node: self._find_difference(node) is None, _SETTLE_S)  # type: ignore[misc]
+            if anomaly := self._find_difference(node):
+                raise anomaly
+        for node in self.nodes:
+            self.ask(node, "get")  # with the keys' leases
+
+    def _find_difference(self, node: Host) -> Anomaly | None:
+        missing = f"{node.name} did not return its keys"
+        cells = await_result(self._cluster, lambda: API.contents(node, [self.name])[self.name], missing)
+        values = {cell: value for cell, (value, _lease) in cells.items()}
+        revision = values["revision"]
+
+        if revision > self.revision and not self.may_expire:
+            excess = f"is at revision {revision}, but the last write has revision {self.revision}"
+            return Anomaly("revision ahead", f"{node.name} {excess}, so it applied writes twice")
+        if self.states.wrong(values, time.time()):
+            return self._describe_keys(node.name, {key: cell for key, cell in cells.items() if key != "revision"})
+        if revision < self.revision:
+            return Anomaly("revision behind", f"{node.name} went back from revision {self.revision} to {revision}")
+        return None
+
+    def _describe_keys(self, node: str, cells: Mapping[str, tuple[Any, Any]]) -> Anomaly:
+        """Describe how a node's keys, as (value and revisions, lease), differ from the model's."""
+        expected = self.state["keys"]
+        leases = [lease for lease, _until_s in self.state["leases"].values()]
+        extra = cells.keys() - expected.keys()
+        if orphans := [key for key in extra if cells[key][1] not in (0, *leases)]:
+            return Anomaly("orphans", f"{node} keeps {name_keys(orphans)}, whose lease has ended")
+        if extra:
+            return Anomaly("keys", f"{node} has {name_keys(extra)}, which should not exist")
+        if lost := expected.keys() - cells.keys() - set(API.fading(self.state, time.time())):
+            return Anomaly("keys", f"{node} lacks {name_keys(lost)}")
+
+        changed = [key for key in sorted(cells) if cells[key][0] != expected[key][:4]]
+        examples = [f"{key} is {cells[key][0]} instead of {expected[key][:4]}" for key in changed]
+        details = "; ".join(examples) or f"it has only {name_keys(cells)}"
+        return Anomaly("keys", f"on {node}, {short(details)} (value, create and mod revision, version)")

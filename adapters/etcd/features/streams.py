@@ -1,0 +1,109 @@
+"""Many watchers on one stream, whose client reads late. The member then has to queue responses of all kinds."""
+
+from __future__ import annotations
+
+import contextlib
+import queue
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import grpc
+from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
+
+from raftmon.adapters.etcd.adapter import CLIENT_PORT
+from raftmon.adapters.etcd.api import open_channel
+from raftmon.adapters.etcd.features.keyspace import Keyspace
+from raftmon.adapters.etcd.features.watchers import name_revisions
+from raftmon.driver.testing.features import Anomaly
+from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.setup.topology import Host
+
+_STREAM_S = 30.0
+_BLOCKING_WATCHERS = 2
+_BLOCKING_BYTES = 200_000
+"""The first response of this size fills the connection, so that the second one blocks the stream."""
+_WATCHERS = 200
+"""More than the 128 responses that etcd queues for a stream."""
+_SYNC_S = 0.25
+"""etcd serves watchers that are behind every 0.1 s."""
+
+
+class WatchStream:
+    """A stream of watchers at one member. etcd numbers them from 0. ``revisions`` has those of each one's events."""
+
+    def __init__(self, node: Host, token: str = "") -> None:
+        self.revisions: defaultdict[int, list[int]] = defaultdict(list)
+        self.created: set[int] = set()
+        self.cancellations = 0
+        self._node = node
+        self._requests: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        # Without the probe, the connection buffers at most 64 kB.
+        self._channel = open_channel(f"{node.address}:{CLIENT_PORT}", None, ("grpc.http2.bdp_probe", 0))
+        self._responses: Iterator[Any] = rpc_pb2_grpc.WatchStub(self._channel).Watch(
+            iter(self._requests.get, None), timeout=_STREAM_S, metadata=[("token", token)] if token else []
+        )
+
+    def create(self, key: str, end: bytes = b"", first: int = 0) -> None:
+        """Request a watcher of a key or a range, from a revision on."""
+        request = rpc_pb2.WatchCreateRequest(key=key.encode(), range_end=end, start_revision=first)
+        self._requests.put(rpc_pb2.WatchRequest(create_request=request))
+
+    def cancel(self, watcher: int) -> None:
+        """Request the end of a watcher."""
+        self._requests.put(rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=watcher)))
+
+    def read_until(self, condition: Callable[[], object]) -> bool:
+        """Receive responses until a condition holds. Return False if it does not within the stream's time limit."""
+        try:
+            while not condition():
+                self._record(next(self._responses))
+        except (grpc.RpcError, StopIteration) as error:
+            if isinstance(error, grpc.RpcError) and error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
+                return False
+            raise NotSetUp(f"a stream of watchers at {self._node.name} broke: {error}") from error
+        return True
+
+    def _record(self, response: Any) -> None:
+        watcher = response.watch_id
+        if response.canceled:
+            self.cancellations += 1
+        elif response.created:
+            self.created.add(watcher)
+        if response.events and watcher not in self.created:
+            text = f"{self._node.name} sent events to watcher {watcher} before the response that announces its ID"
+            raise Anomaly("events before creation", text)
+        self.revisions[watcher] += [event.kv.mod_revision for event in response.events]
+
+    def close(self) -> None:
+        """End the stream."""
+        self._requests.put(None)
+        self._channel.close()
+
+
+def check_slow_client(keys: Keyspace, node: Host) -> int:
+    """Create and cancel watchers, and write, while nothing is read. Each must get all events. Return their number."""
+    prefix = f"{keys.name}/"
+    watchers = range(_BLOCKING_WATCHERS, _BLOCKING_WATCHERS + _WATCHERS)
+    keys.put(node, "w", size=_BLOCKING_BYTES)
+    with contextlib.closing(WatchStream(node)) as stream:
+        for _ in range(_BLOCKING_WATCHERS):
+            stream.create(f"{prefix}w", first=keys.revision)
+        time.sleep(_SYNC_S)
+        for _ in watchers:
+            stream.create(f"{prefix}a", f"{prefix}b".encode(), keys.first_revision)
+        time.sleep(_SYNC_S)
+        stream.cancel(0)
+        keys.put(node, "a", "a")
+
+        expected = [revision for revision, _is_delete, key, _value in keys.state["events"] if key == "a"]
+        for watcher in watchers:
+            received = stream.revisions[watcher]
+            stream.read_until(lambda received=received: keys.revision in received[-1:])  # type: ignore[misc]
+            who = f"watcher {watcher} of a slow client of {node.name}"
+            if missed := set(expected) - set(received):
+                raise Anomaly("slow client", f"{who} missed {name_revisions(missed)}")
+            if received != expected:
+                raise Anomaly("slow client", f"{who} got events twice, or in the wrong order")
+    return _WATCHERS

@@ -1,0 +1,46 @@
+"""A node rewrites its database directly after a write."""
+
+from functools import partial
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.capabilities import Defragment, Snapshot
+from raftmon.adapters.hooks import CRASH
+from raftmon.driver.testing.features import Occurrence, await_result
+from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
+from raftmon.setup.errors import RaftmonError
+from raftmon.testing import NotSetUp
+
+DEFRAGMENT_S = 30.0
+
+
+def lacks_defragmentation(adapter):
+    return None if isinstance(adapter, Defragment) else "the adapter cannot defragment a node (capability Defragment)"
+
+
+pytestmark = mark_event("defragmentation", lacks_defragmentation, survives=[CRASH])
+
+
+def save_databases(crossing):
+    """Have each node store what it has applied so far, so that only the feature's writes are at stake."""
+    if isinstance(crossing.adapter, Snapshot):
+        for node in crossing.cluster.nodes:
+            save = partial(crossing.adapter.snapshot, crossing.host(node), DEFRAGMENT_S)
+            await_result(crossing.cluster, save, f"{node} saved no snapshot")
+
+
+def defragment_and_kill(crossing):
+    """Defragment both followers. One goes on with the new file, and the other starts from it, before any write."""
+    crossing.change_everywhere()
+    running, killed = followers = crossing.cluster.others(crossing.find_leader())
+    for node in followers:
+        try:
+            crossing.adapter.defragment(crossing.host(node), DEFRAGMENT_S)
+        except (Definite, Indefinite, RaftmonError) as error:
+            raise NotSetUp(f"{node} was not defragmented: {error}") from error
+
+    crossing.kill_and_start(killed)
+    return Occurrence(killed, f"{running} and {killed} defragmented and {killed} was killed", restarted=[killed])
+
+
+def test_feature_survives_a_defragmentation(cluster, feature):
+    cross(cluster, feature, defragment_and_kill, defragment_and_kill, before=save_databases)
