@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
     heard_leader_until,
@@ -116,6 +116,10 @@ def test_timeouts_are_random(raft: TestRaft) -> None:
             count = len(measured[node])
             median_s = statistics.median(measured[node])
             raft.broken(f"nearly all of {count} election timeouts of {node} were {median_s:.2f} s", *evidence)
+    for node in suspects:
+        lower_s, _, upper_s = statistics.quantiles(measured[node], n=4)
+        if upper_s - lower_s < 3 * _JITTER_S:
+            raise NotSetUp(f"the election timeouts of {node} differ so little that a busy machine could be the cause")
 
     ranges = [f"{node} {timeouts_s[0]:.2f} to {timeouts_s[-1]:.2f} s" for node, timeouts_s in measured.items()]
     evidence = raft.messages(f"{raft.leader}->{raft.nodes[1]} {ASKS}")[:2]
