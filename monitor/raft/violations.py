@@ -1,15 +1,11 @@
-"""Lists Raft's safety properties by name, what cannot be observed of them, and how a violation is reported."""
+"""A violation of Raft's safety properties, and the messages that are its evidence."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from raftmon.monitor.raft.conformance.rules import CLUSTER_INVARIANTS
 from raftmon.monitor.raft.message import RaftMessage
-
-INVARIANTS: dict[str, str] = {invariant.name: invariant.statement for invariant in CLUSTER_INVARIANTS}
-LIMITS: dict[str, str] = {invariant.name: invariant.unseen for invariant in CLUSTER_INVARIANTS}
 
 
 class Witness(NamedTuple):

@@ -9,7 +9,18 @@ from dataclasses import dataclass
 from raftmon.monitor.raft.message import Channel
 from raftmon.monitor.raft.variant import Variant
 
-__all__ = ["ALL_RULES", "RULES", "SENT_ALL", "UNSEEN", "WHOLE_RECORD", "Part", "Rule", "Variant"]
+__all__ = [
+    "ALL_RULES",
+    "INVARIANTS",
+    "LIMITS",
+    "RULES",
+    "SENT_ALL",
+    "UNSEEN",
+    "WHOLE_RECORD",
+    "Part",
+    "Rule",
+    "Variant",
+]
 
 SENT_ALL = "sent_all"
 """The rule that is asked of a complete record (``raftmon.monitor.raft.database.unsent``)."""
@@ -468,6 +479,10 @@ NODE_RULES = (
 ALL_RULES = {rule.name: rule for rule in (*CLUSTER_INVARIANTS, *NODE_RULES)}
 """The records of both kinds, by name."""
 
+INVARIANTS: dict[str, str] = {invariant.name: invariant.statement for invariant in CLUSTER_INVARIANTS}
+"""The statement of each invariant of the cluster."""
+LIMITS: dict[str, str] = {invariant.name: invariant.unseen for invariant in CLUSTER_INVARIANTS}
+"""What the check of each invariant cannot detect."""
 RULES: dict[str, str] = {rule.name: rule.statement for rule in NODE_RULES}
 """Each rule on single nodes, with its section."""
 UNSEEN: dict[str, str] = {rule.name: rule.unseen for rule in NODE_RULES}
