@@ -9,8 +9,9 @@ from raftmon.driver.analysis.messages.omissions import describe_omissions
 from raftmon.driver.quantities import counted
 from raftmon.driver.wrapping import print_columns, print_wrapped
 from raftmon.monitor.raft.checks import list_never_at_stake
-from raftmon.monitor.raft.conformance.rules import LIMITS, UNSEEN
+from raftmon.monitor.raft.conformance.rules import UNSEEN
 from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
+from raftmon.monitor.raft.violations import LIMITS
 
 T = TypeVar("T")
 

@@ -8,7 +8,7 @@ from types import MappingProxyType
 from typing import Any
 
 from raftmon.monitor.raft.conformance.checker import ConformanceChecker
-from raftmon.monitor.raft.conformance.rules import LIMITS, RULES, UNSEEN, WHOLE_RECORD
+from raftmon.monitor.raft.conformance.rules import RULES, UNSEEN, WHOLE_RECORD
 from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.inferences import describe_doubts, list_doubted
 from raftmon.monitor.raft.message import RaftMessage
@@ -16,7 +16,7 @@ from raftmon.monitor.raft.steady import SteadyTraffic
 from raftmon.monitor.raft.tracker import ClusterChange, Tracker
 from raftmon.monitor.raft.treatment import Treatment
 from raftmon.monitor.raft.variant import Variant
-from raftmon.monitor.raft.violations import Violation
+from raftmon.monitor.raft.violations import LIMITS, Violation
 from raftmon.setup.speedups.loader import fastest
 
 _MIN_REPORTED_S = 0.1

@@ -1,11 +1,15 @@
-"""A violation of Raft's safety properties, and the messages that are its evidence."""
+"""Lists Raft's safety properties by name, what cannot be observed of them, and how a violation is reported."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from raftmon.monitor.raft.cluster_invariants import CLUSTER_INVARIANTS
 from raftmon.monitor.raft.message import RaftMessage
+
+INVARIANTS: dict[str, str] = {invariant.name: invariant.statement for invariant in CLUSTER_INVARIANTS}
+LIMITS: dict[str, str] = {invariant.name: invariant.unseen for invariant in CLUSTER_INVARIANTS}
 
 
 class Witness(NamedTuple):

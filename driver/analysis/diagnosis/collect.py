@@ -34,9 +34,10 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation
 from raftmon.driver.storage.older_runs import read_lost_data, read_sender_and_term
 from raftmon.driver.storage.run_folder import NODE_ENDS
-from raftmon.monitor.raft.conformance.rules import INVARIANTS, RULES, SENT_ALL
+from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
 from raftmon.monitor.raft.database.query import list_violations_by_time, read_meta
 from raftmon.monitor.raft.inferences import list_doubted
+from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.setup.util.eventlog import OTHER_DATA
 
 MOST_OPERATIONS = 12

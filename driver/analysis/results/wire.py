@@ -35,11 +35,12 @@ from raftmon.driver.workloads.values import UniformWorkload
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 from raftmon.monitor.raft.checks import count_occasions, describe_coverage, list_never_at_stake, said_of_rules_not_asked
 from raftmon.monitor.raft.codecs.table import BUILT_IN
-from raftmon.monitor.raft.conformance.rules import INVARIANTS, RULES, WHOLE_RECORD
+from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
 from raftmon.monitor.raft.database.query import list_violations_by_time, read_meta
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.inferences import describe_doubts, describe_inferred, list_doubted
 from raftmon.monitor.raft.message import CONDITIONAL, WRITE, effect_of
+from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError
 

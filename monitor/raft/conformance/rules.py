@@ -1,227 +1,23 @@
-"""Each invariant and each rule of Raft as one record. Sections are those of Ongaro's thesis (2014)."""
+"""Each rule that a single node must keep, as one record. Sections are those of Ongaro's thesis (2014)."""
 
 from __future__ import annotations
 
-import enum
-from collections.abc import Callable
-from dataclasses import dataclass
-
-from raftmon.monitor.raft.message import Channel
+from raftmon.monitor.raft.cluster_invariants import CLUSTER_INVARIANTS
+from raftmon.monitor.raft.rule_record import ANY_KIND, APPENDS, Part, Rule, always
 from raftmon.monitor.raft.variant import Variant
 
-__all__ = [
-    "ALL_RULES",
-    "INVARIANTS",
-    "LIMITS",
-    "RULES",
-    "SENT_ALL",
-    "UNSEEN",
-    "WHOLE_RECORD",
-    "Part",
-    "Rule",
-    "Variant",
-]
+__all__ = ["ALL_RULES", "RULES", "SENT_ALL", "UNSEEN", "WHOLE_RECORD", "Part", "Rule", "Variant"]
 
 SENT_ALL = "sent_all"
 """The rule that is asked of a complete record (``raftmon.monitor.raft.database.unsent``)."""
-ANY_KIND = "any"
-"""Stands for all kinds of messages in ``Rule.relies_on_content``."""
 
-_APPENDS = ("MsgApp", "MsgSnap", "MsgHeartbeat")
-
-
-class Part(enum.Enum):
-    """A part of the messages that a codec may be unsure of."""
-
-    VOTES = "the requests for votes, and their responses"
-    LOG_ENDS = "the last entry in a request for a vote"
-    ENTRIES = "the entries of an append, and their position"
-    ACKS = "the index that a response acknowledges"
-    COMMITS = "the commit index"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Rule:
-    """All that raftmon knows about an invariant or a rule, except its check. No field has a default.
-
-    - ``statement``: what must hold.
-    - ``unseen``: what the check cannot detect.
-    - ``applies``: whether a system has the features that the check needs.
-    - ``occasion``: when the rule is at stake, which ``Stakes`` must count. None if that is whenever it is checked.
-    - ``needs_whole_record``: the check concludes from a message that was *not* sent, so a gap in the recording ends it.
-    - ``relies_on_parts``: the rule is not checked if the codec is unsure of one of these.
-    - ``relies_on_content``: kinds of messages. After a forged or rewritten one, a correct node may seem to break it.
-    - ``relies_on_loss``: the same for a message that was recorded as dropped, and delivered later.
-    """
-
-    name: str
-    statement: str
-    unseen: str
-    applies: Callable[[Variant, Channel], bool]
-    occasion: str | None
-    needs_whole_record: bool
-    relies_on_parts: tuple[Part, ...]
-    relies_on_content: tuple[str, ...]
-    relies_on_loss: tuple[str, ...]
-
-
-def _always(_variant: Variant, _channel: Channel) -> bool:
-    return True
-
-
-CLUSTER_INVARIANTS = (
-    Rule(
-        name="election_safety",
-        statement="at most one leader a term",
-        unseen="a leader that sent nothing is not seen",
-        applies=_always,
-        occasion="a term had a second candidate",
-        needs_whole_record=False,
-        relies_on_parts=(),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="one_vote",
-        statement="at most one vote a node and term",
-        unseen="a candidate's vote for itself is not sent; votes that do not carry the request's term",
-        applies=_always,
-        occasion="a node that had voted responded to another candidate of that term",
-        needs_whole_record=False,
-        relies_on_parts=(Part.VOTES,),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="leader_append_only",
-        statement="a leader never changes an entry of its own log",
-        unseen="only entries that were sent",
-        applies=_always,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(Part.LOG_ENDS, Part.ENTRIES),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="log_matching",
-        statement="index and term determine an entry and the one before it",
-        unseen="only entries that were sent; entries that a snapshot replaced are not compared",
-        applies=_always,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(Part.ENTRIES,),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="leader_completeness",
-        statement="a committed entry is in the log of every later leader",
-        unseen="only places of the log that a later leader sent or named as the previous entry",
-        applies=_always,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(Part.COMMITS,),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="state_machine_safety",
-        statement="a committed entry never changes",
-        unseen="what a node applies is not sent: the leaders' commit index stands for it",
-        applies=_always,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(Part.COMMITS,),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="terms_monotonic",
-        statement="the term of a node's messages on one stream never goes back",
-        unseen="messages on different connections may overtake each other, so only those of one are compared",
-        applies=_always,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="commit_monotonic",
-        statement="the commit index of a leader's appends on one stream never goes back",
-        unseen="only appends of one connection are compared; heartbeats carry the smaller of commit and match",
-        applies=_always,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="no_stale_append",
-        statement="a node accepts appends only from the leader of its term",
-        unseen="an answer names its receiver, not the append it answers",
-        applies=lambda _variant, channel: channel.answers_bear_own_term,
-        occasion="a node responded to the leader of an earlier term",
-        needs_whole_record=False,
-        relies_on_parts=(),
-        relies_on_content=_APPENDS,
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="named_leader",
-        statement="a partition is led by the node that the cluster's metadata name",
-        unseen="only Kafka's partitions, whose leader is named in entries that were sent",
-        applies=lambda variant, _channel: variant.in_sync,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="in_sync_leader",
-        statement="a partition's new leader was in sync with the one before, or eligible",
-        unseen="as above; a leader that was chosen at the price of losing records is not asked",
-        applies=lambda variant, _channel: variant.in_sync,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="in_sync_complete",
-        statement="every node in sync has what is committed",
-        unseen="only Kafka's followers that are sent what they lack",
-        applies=lambda variant, _channel: variant.in_sync,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-    Rule(
-        name="no_cut_below_commit",
-        statement="no follower is told to cut committed entries from its log",
-        unseen="only Kafka's leaders say where to cut, and only entries that were sent are known",
-        applies=lambda variant, _channel: variant.in_sync,
-        occasion=None,
-        needs_whole_record=False,
-        relies_on_parts=(),
-        relies_on_content=(),
-        relies_on_loss=(),
-    ),
-)
-"""The safety properties of a whole cluster, which ``InvariantChecker`` checks."""
 
 NODE_RULES = (
     Rule(
         name="vote_asked",
         statement="a vote is granted only to a candidate that asked for it in that term (3.4)",
         unseen="votes whose request may have been sent before the record began",
-        applies=_always,
+        applies=always,
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(Part.VOTES,),
@@ -232,7 +28,7 @@ NODE_RULES = (
         name="vote_own",
         statement="a candidate votes for nobody else in its term (3.4)",
         unseen="candidates whose requests were not sent; those that may have restarted, and did not win",
-        applies=_always,
+        applies=always,
         occasion="a candidate responded to another candidate of its term",
         needs_whole_record=False,
         relies_on_parts=(Part.VOTES,),
@@ -247,14 +43,14 @@ NODE_RULES = (
         occasion="a node that was free to vote responded to a candidate with a worse log",
         needs_whole_record=False,
         relies_on_parts=(Part.LOG_ENDS, Part.ACKS),
-        relies_on_content=(*_APPENDS, "MsgVote"),
+        relies_on_content=(*APPENDS, "MsgVote"),
         relies_on_loss=(),
     ),
     Rule(
         name="leader_majority",
         statement="a candidate becomes the leader only with the votes of a majority of the voters (3.4)",
         unseen="elections whose requests are not in the record; voters that were not asked",
-        applies=_always,
+        applies=always,
         occasion="a candidate did not become the leader",
         needs_whole_record=True,
         relies_on_parts=(Part.VOTES,),
@@ -269,7 +65,7 @@ NODE_RULES = (
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(Part.ACKS, Part.COMMITS),
-        relies_on_content=(*_APPENDS, "MsgAppResp"),
+        relies_on_content=(*APPENDS, "MsgAppResp"),
         relies_on_loss=(),
     ),
     Rule(
@@ -280,7 +76,7 @@ NODE_RULES = (
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(),
-        relies_on_content=(*_APPENDS, "MsgAppResp"),
+        relies_on_content=(*APPENDS, "MsgAppResp"),
         relies_on_loss=(),
     ),
     Rule(
@@ -291,8 +87,8 @@ NODE_RULES = (
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(Part.LOG_ENDS, Part.ACKS),
-        relies_on_content=_APPENDS,
-        relies_on_loss=_APPENDS,
+        relies_on_content=APPENDS,
+        relies_on_loss=APPENDS,
     ),
     Rule(
         name="log_kept",
@@ -302,7 +98,7 @@ NODE_RULES = (
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(Part.LOG_ENDS, Part.ACKS),
-        relies_on_content=_APPENDS,
+        relies_on_content=APPENDS,
         relies_on_loss=(),
     ),
     Rule(
@@ -313,7 +109,7 @@ NODE_RULES = (
         occasion="an election took place while there was a learner",
         needs_whole_record=True,
         relies_on_parts=(),
-        relies_on_content=_APPENDS,
+        relies_on_content=APPENDS,
         relies_on_loss=(),
     ),
     Rule(
@@ -345,11 +141,11 @@ NODE_RULES = (
         name="commit_own_term",
         statement="a leader commits by counting only entries of its own term (3.6.2)",
         unseen="entries of a term whose election is not in the record",
-        applies=_always,
+        applies=always,
         occasion="a majority acknowledged an uncommitted entry of an earlier term, and none of the leader's",
         needs_whole_record=True,
         relies_on_parts=(Part.LOG_ENDS, Part.ACKS, Part.COMMITS),
-        relies_on_content=(*_APPENDS, "MsgAppResp"),
+        relies_on_content=(*APPENDS, "MsgAppResp"),
         relies_on_loss=("MsgAppResp",),
     ),
     Rule(
@@ -360,7 +156,7 @@ NODE_RULES = (
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(Part.ACKS,),
-        relies_on_content=_APPENDS,
+        relies_on_content=APPENDS,
         relies_on_loss=(),
     ),
     Rule(
@@ -371,18 +167,18 @@ NODE_RULES = (
         occasion="a follower connected again to the leader whose entries it had acknowledged",
         needs_whole_record=False,
         relies_on_parts=(),
-        relies_on_content=_APPENDS,
+        relies_on_content=APPENDS,
         relies_on_loss=(),
     ),
     Rule(
         name="one_role",
         statement="who follows in a term does not lead in it (3.3)",
         unseen="followers that acknowledged nothing",
-        applies=_always,
+        applies=always,
         occasion=None,
         needs_whole_record=False,
         relies_on_parts=(),
-        relies_on_content=_APPENDS,
+        relies_on_content=APPENDS,
         relies_on_loss=(),
     ),
     Rule(
@@ -400,7 +196,7 @@ NODE_RULES = (
         name="transfer",
         statement="only who acted as the leader of its term tells a node to stand at once (3.10)",
         unseen="messages before the record began",
-        applies=_always,
+        applies=always,
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(),
@@ -422,11 +218,11 @@ NODE_RULES = (
         name="snapshot",
         statement="a snapshot covers only what may be committed (5.1)",
         unseen="acknowledgements before the record began",
-        applies=_always,
+        applies=always,
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(Part.ACKS,),
-        relies_on_content=(*_APPENDS, "MsgAppResp"),
+        relies_on_content=(*APPENDS, "MsgAppResp"),
         relies_on_loss=("MsgAppResp",),
     ),
     Rule(
@@ -437,7 +233,7 @@ NODE_RULES = (
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(),
-        relies_on_content=(*_APPENDS, "MsgAppResp"),
+        relies_on_content=(*APPENDS, "MsgAppResp"),
         relies_on_loss=("MsgAppResp",),
     ),
     Rule(
@@ -459,18 +255,18 @@ NODE_RULES = (
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(),
-        relies_on_content=(*_APPENDS, "MsgAppResp", "MsgHeartbeatResp", "MsgReadIndex"),
+        relies_on_content=(*APPENDS, "MsgAppResp", "MsgHeartbeatResp", "MsgReadIndex"),
         relies_on_loss=(),
     ),
     Rule(
         name=SENT_ALL,
         statement="a follower is sent each committed entry, or a snapshot that covers it (3.5)",
         unseen="entries from before the record began, and the last ones; asked when the record is complete",
-        applies=_always,
+        applies=always,
         occasion=None,
         needs_whole_record=True,
         relies_on_parts=(Part.ACKS, Part.COMMITS),
-        relies_on_content=(*_APPENDS, "MsgAppResp"),
+        relies_on_content=(*APPENDS, "MsgAppResp"),
         relies_on_loss=(),
     ),
 )
@@ -479,10 +275,6 @@ NODE_RULES = (
 ALL_RULES = {rule.name: rule for rule in (*CLUSTER_INVARIANTS, *NODE_RULES)}
 """The records of both kinds, by name."""
 
-INVARIANTS: dict[str, str] = {invariant.name: invariant.statement for invariant in CLUSTER_INVARIANTS}
-"""The statement of each invariant of the cluster."""
-LIMITS: dict[str, str] = {invariant.name: invariant.unseen for invariant in CLUSTER_INVARIANTS}
-"""What the check of each invariant cannot detect."""
 RULES: dict[str, str] = {rule.name: rule.statement for rule in NODE_RULES}
 """Each rule on single nodes, with its section."""
 UNSEEN: dict[str, str] = {rule.name: rule.unseen for rule in NODE_RULES}

@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from raftmon.monitor.raft.conformance.rules import ALL_RULES, ANY_KIND
+from raftmon.monitor.raft.conformance.rules import ALL_RULES
+from raftmon.monitor.raft.rule_record import ANY_KIND
 from raftmon.monitor.raft.treatment import Effect, Treatment
 
 FORGED = "forged"
