@@ -26,8 +26,8 @@ from raftmon.driver.testing.consequences import cuts_links, possible_leaders, un
 from raftmon.driver.testing.features import use_features
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
-from raftmon.driver.testing.progress.under_load import LoadProgress
-from raftmon.driver.testing.progress.watch import NoProgress
+from raftmon.driver.testing.steering.progress.under_load import LoadProgress
+from raftmon.driver.testing.steering.progress.watch import NoProgress
 from raftmon.driver.testing.writers import Writers
 from raftmon.setup.process.limits import start_limit_s
 from raftmon.setup.util.waiting import NotInTime, until

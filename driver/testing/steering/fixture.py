@@ -17,13 +17,13 @@ from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import BadVerdict, Ending, NotSetUp, RuleBroken, not_applicable
-from raftmon.driver.testing.progress.watch import ProgressWatch
 from raftmon.driver.testing.steering.clients import NodeClient, is_connection_failure
 from raftmon.driver.testing.steering.conditions import ASKS, LEADS, accepted, delivered, exchange, pre_votes, votes
 from raftmon.driver.testing.steering.healing import Recovery
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, SteeredNetwork
 from raftmon.driver.testing.steering.pending import Pending, Proposal
+from raftmon.driver.testing.steering.progress.watch import ProgressWatch
 from raftmon.setup.disks.disk import Behaviour
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import InputError, RaftmonError
@@ -128,7 +128,7 @@ class TestRaft(SteeredNetwork):
             return "fewer than two members remain"
 
         watch = ProgressWatch(inner, self._log, nodes, leaving=self.may_exit)
-        reign = Recovery(self, watch, self._require_alive).await_end()
+        reign = Recovery(self, watch, self._require_alive, self.new_key).await_end()
         self.nodes = [reign.leader, *(node for node in nodes if node != reign.leader and node not in self.may_exit)]
         self.term = reign.term
         self.index = reign.last_index

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.driver.testing.progress.period import FailedWrite
-from raftmon.driver.testing.progress.replication import Reign, find_reign
-from raftmon.driver.testing.progress.watch import NoProgress, ProgressWatch
 from raftmon.driver.testing.steering.clients import NodeClient, is_connection_failure
-
-if TYPE_CHECKING:
-    from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.network import SteeredNetwork
+from raftmon.driver.testing.steering.progress.period import FailedWrite
+from raftmon.driver.testing.steering.progress.replication import Reign, find_reign
+from raftmon.driver.testing.steering.progress.watch import NoProgress, ProgressWatch
 
 _POLL_S = 0.05
 _WRITE_S = 3.0
@@ -23,13 +20,16 @@ _RETRY_S = 0.2
 class Recovery:
     """The way of a steered cluster from a heal to a leader whose write all of the watched nodes have.
 
-    ``require_alive`` raises if a node has ended by itself.
+    ``require_alive`` raises if a node has ended by itself. ``new_key`` returns a key that was never written.
     """
 
-    def __init__(self, raft: TestRaft, watch: ProgressWatch, require_alive: Callable[[], None]) -> None:
+    def __init__(
+        self, raft: SteeredNetwork, watch: ProgressWatch, require_alive: Callable[[], None], new_key: Callable[[], str]
+    ) -> None:
         self._raft = raft
         self._watch = watch
         self._require_alive = require_alive
+        self._new_key = new_key
         self._missing = ""
         self._written: tuple[int, int] | None = None  # the term and the index of an acknowledged write
 
@@ -76,7 +76,7 @@ class Recovery:
         raft = self._raft
         began_ns = raft.now()
         try:
-            NodeClient(raft.cluster, reign.leader, _WRITE_S).write(raft.new_key(), 0)
+            NodeClient(raft.cluster, reign.leader, _WRITE_S).write(self._new_key(), 0)
         except (Definite, Indefinite) as error:
             self._missing = f"{reign.leader} acknowledged no write ({error})"
             if not is_connection_failure(error):

@@ -9,11 +9,11 @@ import pytest
 
 from raftmon.adapters.etcd.codec import CODEC
 from raftmon.adapters.raft_traits import RaftTraits
-from raftmon.driver.testing.progress.elections import MOST_LAPSES, MOST_ROUNDS
-from raftmon.driver.testing.progress.oracle import find_stall
-from raftmon.driver.testing.progress.period import Cause, FailedWrite, Period
-from raftmon.driver.testing.progress.replication import MOST_BEATS
 from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.progress.elections import MOST_LAPSES, MOST_ROUNDS
+from raftmon.driver.testing.steering.progress.oracle import find_stall
+from raftmon.driver.testing.steering.progress.period import Cause, FailedWrite, Period
+from raftmon.driver.testing.steering.progress.replication import MOST_BEATS
 
 PERIOD = Period(
     nodes=frozenset({"n1", "n2"}),

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from raftmon.driver.testing.outcomes import BadVerdict, Ending
-from raftmon.driver.testing.progress import replication, watch
-from raftmon.driver.testing.progress.under_load import LoadProgress
+from raftmon.driver.testing.steering.progress import replication, watch
+from raftmon.driver.testing.steering.progress.under_load import LoadProgress
 from raftmon.setup.errors import InputError
 from raftmon.testing import RuleBroken
 from raftmon.testing import replication as replicating

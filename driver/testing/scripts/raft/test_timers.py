@@ -9,9 +9,6 @@ import time
 import pytest
 
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
-from raftmon.driver.testing.progress.elections import MOST_LAPSES, ROUND_GAP, Elections
-from raftmon.driver.testing.progress.period import Period, thin_out
-from raftmon.driver.testing.progress.rounds import Exchange, pair_exchanges
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
     heard_leader_until,
@@ -31,6 +28,9 @@ from raftmon.driver.testing.steering.conditions import (
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.network import ANY
+from raftmon.driver.testing.steering.progress.elections import MOST_LAPSES, ROUND_GAP, Elections
+from raftmon.driver.testing.steering.progress.period import Period, thin_out
+from raftmon.driver.testing.steering.progress.rounds import Exchange, pair_exchanges
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 

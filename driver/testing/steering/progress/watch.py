@@ -10,10 +10,10 @@ from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.testing.outcomes import BadVerdict, Ending, RuleBroken
-from raftmon.driver.testing.progress.elections import MOST_ROUNDS
-from raftmon.driver.testing.progress.oracle import find_stall
-from raftmon.driver.testing.progress.period import FailedWrite, Period
 from raftmon.driver.testing.steering.messages import Message, MessageLog
+from raftmon.driver.testing.steering.progress.elections import MOST_ROUNDS
+from raftmon.driver.testing.steering.progress.oracle import find_stall
+from raftmon.driver.testing.steering.progress.period import FailedWrite, Period
 from raftmon.monitor.raft.variant import Variant
 from raftmon.setup.process.limits import start_limit_s
 

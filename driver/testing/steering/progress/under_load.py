@@ -10,8 +10,8 @@ from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.run.faults.base import Effect
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.consequences import cuts_links, undisturbed_majority
-from raftmon.driver.testing.progress.watch import ProgressWatch
 from raftmon.driver.testing.steering.messages import MessageLog
+from raftmon.driver.testing.steering.progress.watch import ProgressWatch
 from raftmon.setup.topology import Link
 
 _STOP_NODES = ("kill-", "pause-", "power-cut")

@@ -9,10 +9,10 @@ from __future__ import annotations
 import itertools
 from collections.abc import Sequence
 
-from raftmon.driver.testing.progress.elections import Elections
-from raftmon.driver.testing.progress.period import Period, Stall
-from raftmon.driver.testing.progress.replication import find_reign
 from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.progress.elections import Elections
+from raftmon.driver.testing.steering.progress.period import Period, Stall
+from raftmon.driver.testing.steering.progress.replication import find_reign
 
 
 def find_stall(recording: Sequence[Message], period: Period) -> Stall | None:

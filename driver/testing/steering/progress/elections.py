@@ -6,9 +6,9 @@ import itertools
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from raftmon.driver.testing.progress.period import NS_PER_S, RESPONSE_KINDS, Cause, Period, Stall, thin_out
-from raftmon.driver.testing.progress.rounds import REQUEST_KINDS, Exchange, Round, group_rounds, pair_exchanges
 from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.progress.period import NS_PER_S, RESPONSE_KINDS, Cause, Period, Stall, thin_out
+from raftmon.driver.testing.steering.progress.rounds import REQUEST_KINDS, Exchange, Round, group_rounds, pair_exchanges
 from raftmon.monitor.raft.message import LEADER_KINDS
 
 MOST_LAPSES = 3

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from raftmon.driver.testing.progress.period import RESPONSE_KINDS, Cause, Period, Stall, thin_out
-from raftmon.driver.testing.progress.rounds import REQUEST_KINDS
 from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.progress.period import RESPONSE_KINDS, Cause, Period, Stall, thin_out
+from raftmon.driver.testing.steering.progress.rounds import REQUEST_KINDS
 from raftmon.monitor.raft.message import LEADER_KINDS
 
 MOST_BEATS = 60
