@@ -13,7 +13,7 @@ from raftmon.setup.network.firewall import Firewall, FirewallRule, plan
 from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.network.nfqueue import NetfilterQueue
 from raftmon.setup.topology import Topology
-from tests.machine import needs_compiler
+from tests.machine import is_in_user_namespace, needs_compiler
 
 PRESENTED = Topology.star(2, client_hosts=1)
 TRANSPARENT = Topology.star(2, client_hosts=1, transparent=True)
@@ -34,6 +34,8 @@ def present(data):
 @contextlib.contextmanager
 def monitored(backend, topology=PRESENTED, **options):
     """A network, its firewall and a monitor; ``exchange`` tells how many packets of one exchange were queued."""
+    if is_in_user_namespace():
+        pytest.skip("needs the host's root: some kernels drop a queued packet that anybody else has changed")
     queued = []
 
     def judge(packet):
@@ -85,6 +87,7 @@ def _ask(source, target, address, queue, descriptor):
 
 @pytest.mark.net
 @BACKENDS
+@pytest.mark.extended  # needs root
 def test_presented_traffic_passes_only_through_the_queue(backend):
     with monitored(backend) as exchange:
         assert exchange("n1", "n2", "10.78.2.2") == (b"ask answer", 2)
@@ -93,6 +96,7 @@ def test_presented_traffic_passes_only_through_the_queue(backend):
 
 @pytest.mark.net
 @BACKENDS
+@pytest.mark.extended  # needs root
 def test_clients_and_the_driver_are_left_alone_unless_asked(backend):
     with monitored(backend) as exchange:
         assert exchange("c1", "n2", "10.77.2.2") == (b"ask answer", 0)
@@ -104,6 +108,7 @@ def test_clients_and_the_driver_are_left_alone_unless_asked(backend):
 
 @pytest.mark.net
 @BACKENDS
+@pytest.mark.extended  # needs root
 def test_transparent_traffic_is_queued_under_real_addresses(backend):
     with monitored(backend, TRANSPARENT) as exchange:
         assert exchange("n1", "n2", "10.77.2.2") == (b"ask answer", 2)
@@ -112,6 +117,7 @@ def test_transparent_traffic_is_queued_under_real_addresses(backend):
 
 @pytest.mark.net
 @BACKENDS
+@pytest.mark.extended  # needs root
 def test_ipv6_gets_the_same_rules_when_asked(backend):
     with monitored(backend, ipv6=True) as exchange:
         assert exchange("n1", "n2", "fd78:0:0:2::2") == (b"ask answer", 2)
