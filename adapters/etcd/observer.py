@@ -117,14 +117,15 @@ class MemberWatch:
 
     def _record_events(self, response: Any) -> None:
         """Record the events of a response. All events of one revision come in the same response."""
+        following = self.next
         for index, event in enumerate(response.events):
             revision = event.kv.mod_revision
             # Only the first event of a response has to begin a new revision.
-            lowest_allowed = self.next if index == 0 else self.next - 1
+            lowest_allowed = following if index == 0 else following - 1
             if revision < lowest_allowed:
                 self.wrong.append(
                     f"{self.host.name} sent an event of revision {revision} to a watch that had got one of revision "
-                    f"{self.next - 1}"
+                    f"{following - 1}"
                 )
             pair = event.kv
             key, value = pair.key.decode(errors="replace"), pair.value.decode(errors="replace")
@@ -132,7 +133,8 @@ class MemberWatch:
             change = Change(revision, bool(event.type), key, value, pair.create_revision, pair.version, pair.lease)
             self.previous[change] = event.prev_kv.mod_revision
             self.changes.append(change)
-            self.next = max(self.next, revision + 1)
+            following = max(following, revision + 1)
+        self.next = following  # last, because other threads take the revisions below it for complete
 
 
 class EtcdObserver:
