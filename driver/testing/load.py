@@ -101,19 +101,20 @@ def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
         log_statuses(inner.statuses, inner.log),
         contextlib.closing(Writers(inner, _OPERATION_S)) as writers,
         use_features(cluster) as traffic,
+        contextlib.closing(Load(cluster, writers)) as load,
     ):
         with clients.working(clients=client_count, rate=_RATE, op_timeout_s=_OPERATION_S, **options):
-            with contextlib.closing(Load(cluster, writers)) as load:
-                for node in cluster.nodes:
-                    writers.add(node)
-                load.await_writes()
-                if traffic is not None:
-                    load.wait(traffic.has_begun, "the traffic of the server's features did not begin")
+            for node in cluster.nodes:
+                writers.add(node)
+            load.await_writes()
+            if traffic is not None:
+                load.wait(traffic.has_begun, "the traffic of the server's features did not begin")
 
-                yield load
+            yield load
 
-                load.await_recovery()
+            load.await_recovery()
             writers.stop()
+        load.check_progress()
 
         # The clients have stopped, so that a slow follower can catch up.
         require_settled(cluster)
@@ -155,6 +156,10 @@ class Load:
     def close(self) -> None:
         """Close the record of messages."""
         self._progress.close()
+
+    def check_progress(self) -> None:
+        """In a thorough test, raise RuleBroken if a connected majority was stuck during one of the faults."""
+        self._progress.check_ended()
 
     @property
     def has_leader(self) -> bool:

@@ -16,6 +16,8 @@ from raftmon.setup.topology import Link
 
 _STOP_NODES = ("kill-", "pause-", "power-cut")
 """How the names of the faults begin that only stop nodes."""
+_USUAL_WAIT_S = 10.0
+"""Shorter waits are not worth reading the many messages of a cluster under load."""
 
 
 class LoadProgress:
@@ -29,6 +31,7 @@ class LoadProgress:
         self._has_messages = is_raft and inner.monitor is not None
         self._log: MessageLog | None = None
         self._fault_watch: ProgressWatch | None = None
+        self._ended: list[ProgressWatch] = []
         self.is_owed = False  # whether the fault in force leaves a majority that must make progress
 
     def close(self) -> None:
@@ -44,7 +47,7 @@ class LoadProgress:
 
     @contextlib.contextmanager
     def during(self, fault: str, effect: Effect) -> Iterator[None]:
-        """Watch the majority that a fault leaves. Raises Stuck if it was stuck at some time, even if it recovered."""
+        """Watch the majority that a fault leaves, for ``check_ended``."""
         majority: Collection[str] = ()
         if self._cluster.fault_count == 1 and cuts_links(fault):
             majority = self._find_majority((), effect.links)
@@ -59,7 +62,16 @@ class LoadProgress:
             self._fault_watch = None
             self.is_owed = False
         if watch is not None:
-            watch.check()
+            watch.end()
+            self._ended.append(watch)
+
+    def check_ended(self) -> None:
+        """Raise Stuck if the majority was stuck at some time during a fault, even if it recovered.
+
+        Call this after the clients have stopped, as reading the messages competes with their threads.
+        """
+        while self._ended:
+            self._ended.pop(0).check()
 
     def _find_majority(self, stopping: Collection[str], cut: Collection[Link]) -> Collection[str]:
         """Return the nodes that must make progress. There are none while a rule of the user is in force."""
@@ -77,4 +89,6 @@ class LoadProgress:
         if len(majority) < 2 or not self._has_messages:
             return None
         self._log = self._log or MessageLog(inner.folder.path, [host.name for host in inner.topology.hosts()])
-        return ProgressWatch(inner, self._log, majority)
+        watch = ProgressWatch(inner, self._log, majority)
+        watch.postpone(_USUAL_WAIT_S)
+        return watch

@@ -57,7 +57,18 @@ class ProgressWatch:
         self._cluster = cluster
         self._log = log
         self._conditions = self._read_conditions()
-        self._checked_s = time.monotonic()
+        self._next_check_s = time.monotonic() + _CHECK_EVERY_S
+        self._ended_ns: int | None = None
+        self._was_intact = False
+
+    def postpone(self, seconds: float) -> None:
+        """Let ``poll`` check nothing for this time."""
+        self._next_check_s = time.monotonic() + seconds
+
+    def end(self) -> None:
+        """End the period. A later ``check`` considers only the messages up to this moment."""
+        self._was_intact = self._is_intact()
+        self._ended_ns = time.monotonic_ns()
 
     def add_failed_write(self, write: FailedWrite) -> None:
         """Record that a node got a write and did not acknowledge it."""
@@ -65,7 +76,7 @@ class ProgressWatch:
 
     def poll(self, group: str | None = None) -> None:
         """Call ``check`` from time to time during a wait, and learn which nodes are responsive."""
-        if time.monotonic() < self._checked_s + _CHECK_EVERY_S:
+        if time.monotonic() < self._next_check_s:
             return
         known_ns = self.period.responsive_ns
         answering = [node for node, status in self._cluster.statuses(_STATUS_S).items() if status is not None]
@@ -75,8 +86,11 @@ class ProgressWatch:
 
     def check(self, group: str | None = None) -> None:
         """Raise Stuck if the messages so far prove it for a Raft group. Default: any whose majority is connected."""
+        began_s = time.monotonic()
         groups: dict[str, list[Message]] = {}
         for message in self._log.list_all():
+            if self._ended_ns is not None and message.time_ns > self._ended_ns:
+                break
             groups.setdefault(message.group, []).append(message)
 
         for name, recording in groups.items():
@@ -87,10 +101,13 @@ class ProgressWatch:
             stall = find_stall(recording, replace(self.period, nodes=nodes))
             if stall is not None and self._is_intact():
                 raise Stuck(str(stall))
-        self._checked_s = time.monotonic()
+        # On a busy machine, the checks must not slow down the test, which would then produce more messages to check.
+        self.postpone(max(_CHECK_EVERY_S, 3 * (time.monotonic() - began_s)))
 
     def _is_intact(self) -> bool:
         """Whether the period still lasts, and its messages were understood."""
+        if self._ended_ns is not None:
+            return self._was_intact and not self._log.list_doubts()
         return self._read_conditions() == self._conditions and not self._log.list_doubts()
 
     def _read_conditions(self) -> tuple[object, ...]:
