@@ -25,7 +25,9 @@ def main(scripts: list[str]) -> int:
         return 0
 
     for script in scripts:
-        if status := subprocess.call([sys.executable, "-m", "raftmon", "test", script, "--store", ".cache/test-store"]):
+        # On a busy machine, a step may miss its moment. Only undecided tests are repeated, and the output says so.
+        options = ["--attempts", "6", "--store", ".cache/test-store"]
+        if status := subprocess.call([sys.executable, "-m", "raftmon", "test", script, *options]):
             return status
     return 0
 
