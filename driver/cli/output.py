@@ -76,13 +76,14 @@ class NeutralStream:
 
     @contextmanager
     def redirected(self, stream: TextIO) -> Iterator[None]:
-        """Write to another stream inside the block."""
+        """Write to another stream inside the block. A line that an exception leaves unfinished is discarded."""
         original = self.rich_proxied_file
         self.rich_proxied_file = stream
         try:
             yield
             self._write_wrapped()
         finally:
+            self._unfinished.text = ""
             self.rich_proxied_file = original
 
     def writelines(self, lines: Iterator[str]) -> None:

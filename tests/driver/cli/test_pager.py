@@ -142,3 +142,23 @@ def test_output_streams_and_after_the_user_quits_it_is_discarded_or_stopped():
     with Terminal([sys.executable, "-c", _PRINT_ENDLESSLY], env={"PAGER": "head -n 2"}) as terminal:
         assert terminal.wait() == 0
     assert terminal.lines == ["line", "line", "0", "1", "stopped"]
+
+
+_INTERRUPT_A_LINE = """
+from raftmon.driver.cli.output import neutral_output
+from raftmon.driver.cli.pager import paged
+with neutral_output():
+    try:
+        with paged():
+            print("line\\n" * 100)
+            print("half a line", end="")
+            raise KeyboardInterrupt
+    except KeyboardInterrupt:
+        print("interrupted")
+"""
+
+
+def test_an_interrupted_line_for_the_pager_does_not_reach_the_terminal():
+    with Terminal([sys.executable, "-c", _INTERRUPT_A_LINE], env={"PAGER": "sleep 100"}) as terminal:
+        assert terminal.wait() == 0
+    assert terminal.lines == ["interrupted"]
