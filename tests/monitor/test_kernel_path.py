@@ -113,6 +113,8 @@ def test_steps_of_the_wall_clock_disturb_neither_the_order_nor_the_verdict(tmp_p
             if number % 100 == 50:  # the kernel still holds the copies of the last exchanges
                 step_times.write(struct.pack("q", time.monotonic_ns()))
             exchange(dialled, b"%d" % number)
+            if number % 100 == 99:  # two steps between two readings of the clock would look like one
+                until(lambda made=number // 100 + 1: live.client.stats()["clock_sets"] == made)
         counters = live.finish()
         rows = live.packets("frame.interface_name", "frame.time_epoch", where="tcp.len > 0")
 
