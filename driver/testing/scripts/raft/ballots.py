@@ -125,6 +125,7 @@ class Rivals:
         self._voter = voter
         self._holds: dict[str, str] = {}
         self._pauses: dict[str, str] = {}
+        self._restarted: set[str] = set()
 
         raft.stand(*raft.nodes)
         if raft.has_pre_vote:
@@ -189,6 +190,8 @@ class Rivals:
         if not self._holds:
             raft.only(request, pre_votes(candidate, self._voter), *also)
             raft.cluster.resume(candidate)
+            if candidate in self._restarted and raft.expect(f"source {candidate} MsgVote").term < self.term:
+                self._give_head_start(candidate)
             asked = raft.expect(request, delivered)
             return await_response(raft, asked, asked)
 
@@ -198,12 +201,24 @@ class Rivals:
         raft.release(self._holds[candidate])
         return await_response(raft, raft.expect(request, after=0), released_ns)
 
+    def _give_head_start(self, candidate: str) -> None:
+        """Let a candidate's timer expire and restart the voter, so that it is asked before its own timer expires."""
+        raft = self._raft
+        raft.cluster.pause(self._voter)
+        raft.cluster.pause(candidate)
+        time.sleep(raft.traits.election_timeout_s[1])
+
+        raft.crash(self._voter)
+        raft.wait_started(self._voter)
+        raft.cluster.resume(candidate)
+
     def forget_connections(self, candidate: str) -> None:
         """Restart a paused candidate, which would otherwise send its only request on a connection that is dead."""
         raft = self._raft
         if not self._holds and not raft.has_pre_vote:
             # It may not have stored the term in which it was paused, and then stands in that term again.
             raft.monitor.remove(self._pauses[candidate])
+            self._restarted.add(candidate)
             raft.crash(candidate)
             raft.wait_started(candidate)
             raft.cluster.pause(candidate)
