@@ -14,7 +14,7 @@ from typing import Any
 from raftmon.driver.analysis.messages.source import codecs_of_run, names_of_run
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
-from raftmon.driver.cli.message_source import add_capture_options
+from raftmon.driver.cli.message_source import add_capture_options, parse_node_names
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.checks import describe_coverage, list_never_at_stake
@@ -63,7 +63,7 @@ def main(arguments: argparse.Namespace) -> int:
     begin = time.perf_counter()
     notes = CaptureNotes()
     with spooled_input(arguments.file) as path, progress(f"decoding {name_of_input(arguments.file)}", notes.share):
-        names = names_of_run(path.parent)
+        names = names_of_run(path.parent) | parse_node_names(arguments.node)
         codecs = codecs_of_run(path.parent, arguments.codec)
         result = decode_capture(path, target, names, ports=arguments.port, codecs=codecs, notes=notes)
     seconds = time.perf_counter() - begin

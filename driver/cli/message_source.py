@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import ipaddress
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -22,6 +23,7 @@ from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.directory import is_loopback
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.setup.errors import InputError
@@ -43,7 +45,12 @@ def print_omissions(command: str, source: MessageSource) -> None:
 
 
 def add_capture_options(parser: CommandParser) -> None:
-    """``--port`` and ``--codec``: what is read of a capture."""
+    """``--node``, ``--port`` and ``--codec``: how a capture is read."""
+    parser.add(
+        "--node NAME=ADDRESS[:PORT]",
+        "names a node of a capture; repeatable (default: the name in its messages, or else its address)",
+        many=True,
+    )
     parser.add(
         "--port PORT[,PORT]", "of a capture, only connections to these server ports (default: all)", _parse_ports
     )
@@ -52,6 +59,26 @@ def add_capture_options(parser: CommandParser) -> None:
         "reads the connections of a capture: a codec by name, or your own FILE.py (docs/raft.md); repeatable",
         many=True,
     )
+
+
+def parse_node_names(nodes: Sequence[str]) -> dict[str, str]:
+    """Return the name at each ``IP`` or ``IP:port``, from the values of ``--node``. Raises InputError."""
+    if not nodes:
+        return {}
+    from raftmon.monitor.attach.chains import parse_hosts  # pyroute2 is slow to import
+
+    hosts = parse_hosts(nodes, needs_link=False)
+    names = {}
+    for host in hosts:
+        address = str(ipaddress.ip_address(host.address))  # as packets spell it
+        if host.port is None and is_loopback(address):
+            raise InputError(f"--node {host.name}={address}: nodes on loopback differ only by port, so add its port")
+        names[address if host.port is None else f"{address}:{host.port}"] = host.name
+
+    # If each node has a host of its own, the connections that it opens from other ports are its own too.
+    if 1 < len(hosts) == len({host.address for host in hosts}):
+        names |= {str(ipaddress.ip_address(host.address)): host.name for host in hosts if not is_loopback(host.address)}
+    return names
 
 
 def _parse_ports(text: str) -> frozenset[int]:
@@ -85,6 +112,7 @@ def message_source(arguments: argparse.Namespace) -> Iterator[MessageSource]:
     """
     given = arguments.source
     ports = arguments.port
+    names = parse_node_names(arguments.node)
     with contextlib.ExitStack() as stack:
         path = None if given is None else stack.enter_context(spooled_input(given))
         if path is not None and path.is_file():
@@ -95,6 +123,8 @@ def message_source(arguments: argparse.Namespace) -> Iterator[MessageSource]:
             capture = run / _PACKETS
             record = run / _RECORD
         codecs = codecs_of_run(capture.parent, arguments.codec)  # says what is wrong with --codec in any case
+        if names and (run is not None or not is_capture(record)):
+            raise InputError(f"--node names the nodes of a capture, and {run or path} is not one: give a pcap file")
 
         if run is None and not is_capture(record):
             # The user named a message database.
@@ -111,10 +141,10 @@ def message_source(arguments: argparse.Namespace) -> Iterator[MessageSource]:
         elif capture.exists():
             # Decode the packets into a temporary database.
             target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / _RECORD
-            names = None if run is None else names_of_run(run)
+            names = names if run is None else names_of_run(run)
             for note in decode_capture(capture, target, names, ports=ports, codecs=codecs)["notes"]:
                 print(f"raftmon: {capture}: {note}", file=sys.stderr)
-            yield MessageSource(open_store(target), run, capture)
+            yield MessageSource(open_store(target), run, capture, names)
         elif run is not None and not record.exists() and RunFolder(run).is_held:
             raise InputError(f"{run} has recorded nothing yet: try again when its nodes run, unless it has --no-record")
         else:

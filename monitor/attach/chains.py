@@ -19,7 +19,9 @@ from raftmon.setup.process.commands import try_command
 _HOST = re.compile(r"(?P<name>[^=\s]+)=(?:\[(?P<bracketed>[^]]+)\]|(?P<plain>[^:]+|[^:]*:[^:]*:.*))(?::(?P<port>\d+))?")
 
 
-def parse_hosts(nodes: Sequence[str], presented: Sequence[str] = ()) -> tuple[MonitoredHost, ...]:
+def parse_hosts(
+    nodes: Sequence[str], presented: Sequence[str] = (), *, needs_link: bool = True
+) -> tuple[MonitoredHost, ...]:
     """Return the hosts for ``n1=10.0.0.1``, ``n2=10.0.0.2:2380``, ``n3=[fd00::3]:2380``, and ``presented`` addresses.
 
     Raises InputError that names the invalid text.
@@ -30,7 +32,7 @@ def parse_hosts(nodes: Sequence[str], presented: Sequence[str] = ()) -> tuple[Mo
         if name in hosts:
             raise InputError(f"--node {text}: there is already a node {name}")
         hosts[name] = MonitoredHost(name, address, port=port)
-    if len(hosts) < 2:
+    if needs_link and len(hosts) < 2:
         raise InputError("two nodes or more make a link: give --node NAME=ADDRESS[:PORT] for each")
 
     for text in presented:

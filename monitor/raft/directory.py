@@ -10,9 +10,14 @@ forgotten something, ``Incarnations`` is asked whether it was still the same nod
 
 from __future__ import annotations
 
+import re
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 
 from raftmon.monitor.raft.message import Channel, Entry
+
+MEMBER_ID = re.compile(r"[0-9a-f]{12,16}")
+"""The label of an unnamed member of etcd. It is too long to occur in a text by chance."""
 
 _MAX_NAMES = 4096
 _MAX_TIMES = 1000
@@ -22,6 +27,11 @@ def same_host(first: str | None, second: str | None) -> bool:
     """Whether two nodes are known only as ``IP:port``, with the same IP address."""
     host = (first or "").rpartition(":")[0]
     return bool(host) and host == (second or "").rpartition(":")[0]
+
+
+def is_loopback(address: str) -> bool:
+    """Whether an IP address is one that all nodes of a host may use."""
+    return address.startswith("127.") or address == "::1"
 
 
 class Incarnations:
@@ -106,6 +116,7 @@ class Directory:
         self.learnt_from: tuple[Entry, ...] = ()  # the entries that were last searched for names
         self.addresses: dict[str, int] = {}  # listening IP:port -> node id
         self._id_by_host: dict[str, int] = {}
+        self._places: dict[int, tuple[str, int | None]] = {}  # node id -> its IP, and its listening port if known
         self._claims: dict[str, str | None] = {}  # IP in packets -> the IP that the node states; None if ambiguous
         self._names = dict(names or {})  # address -> name, from the topology
         self._named_by_topology: set[int] = set()
@@ -136,9 +147,24 @@ class Directory:
 
         if port is not None:
             self.addresses[endpoint] = ident
-        if not address.startswith("127.") and address != "::1":
+        _, known_port = self._places.get(ident, ("", None))
+        if known_port is None and len(self._places) < _MAX_NODES:
+            self._places[ident] = address, port
+        if not is_loopback(address):
             # An address that several nodes share identifies none of them, which id 0 expresses.
             self._id_by_host[address] = ident if self._id_by_host.get(address, ident) == ident else 0
+
+    def name_by_addresses(self) -> None:
+        """Name the nodes that are still known only by an id after their addresses. Call this after the last packet.
+
+        The name is the IP address, with the port (or else the id) if several nodes share the address.
+        """
+        listeners = Counter(address for address, port in set(self._places.values()) if port is not None)
+        for ident, (address, port) in self._places.items():
+            name = address
+            if listeners[address] > 1 or is_loopback(address):
+                name = f"{address}/{ident:x}" if port is None else f"{address}:{port}"
+            self.renamed.setdefault(f"{ident:x}", name)
 
     def place(self, channel: Channel) -> None:
         """Set source and target of a channel from its addresses, as far as they are certain."""

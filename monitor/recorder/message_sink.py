@@ -305,6 +305,7 @@ class MessageRecord:
                 **self.decoder.taps.inferences.to_meta(),
             }
         )
+        self.decoder.directory.name_by_addresses()
         self.flush()
         self.store.finish(self.checks.tracker.elections, self.decoder.directory.renamed, self._channels.values())
         return result

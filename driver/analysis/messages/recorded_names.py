@@ -7,6 +7,7 @@ from functools import cached_property
 
 from raftmon.driver.analysis.messages.source import MessageSource, names_of_run
 from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.directory import MEMBER_ID
 from raftmon.setup.errors import InputError
 
 _QUERIES = {
@@ -53,6 +54,8 @@ class RecordedNames:
 
     def _check_node(self, name: str) -> None:
         if name in self._connected_nodes or name in self._configured_hosts:
+            return
+        if MEMBER_ID.fullmatch(name) and name in read_meta(self._source.connection).get("names", {}):
             return
         # Messages can name nodes that their connections do not identify.
         nodes = self._select("SELECT source FROM messages UNION SELECT target FROM messages")

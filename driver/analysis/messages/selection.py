@@ -147,7 +147,9 @@ def _make_filter(query: MessageQuery, source: MessageSource) -> Filter:
         since_ns = max(operation.call_ns - _AROUND_NS, since_ns or 0)
         until_ns = min(end_ns + _AROUND_NS, until_ns if until_ns is not None else end_ns + _AROUND_NS)
     kinds = kinds_asked(query.kinds)
-    return Filter(query.where, kinds, query.sender, query.receiver, query.term, since_ns, until_ns)
+    names_by_id = read_meta(source.connection).get("names", {})
+    sender, receiver = (names_by_id.get(node, node) for node in (query.sender, query.receiver))
+    return Filter(query.where, kinds, sender, receiver, query.term, since_ns, until_ns)
 
 
 def _make_reader(query: MessageQuery, source: MessageSource) -> MessageReader:

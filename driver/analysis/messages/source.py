@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -21,12 +21,20 @@ class MessageSource:
     ``run_offset_ns`` leads from the run's times (CLOCK_MONOTONIC) to those of the database, which are UTC if it was
     decoded from packets.pcapng. Seconds count from ``zero_ns``: from ``began_ns``, when the run's clients began, or if
     they have not, or if there is no run, from the first message. ``zero`` describes that.
+    ``names`` maps ``IP`` or ``IP:port`` to the name that the run or the user gave the node.
     """
 
-    def __init__(self, connection: sqlite3.Connection, folder: Path | None = None, capture: Path | None = None) -> None:
+    def __init__(
+        self,
+        connection: sqlite3.Connection,
+        folder: Path | None = None,
+        capture: Path | None = None,
+        names: Mapping[str, str] | None = None,
+    ) -> None:
         self.connection = connection
         self.folder = folder
         self.capture = capture
+        self.names = {**({} if folder is None else names_of_run(folder)), **(names or {})}
 
         # A run's times are CLOCK_MONOTONIC, but a database that was decoded from a capture has UTC.
         self.run_offset_ns = 0

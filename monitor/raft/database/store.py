@@ -23,6 +23,7 @@ from raftmon.monitor.raft.database.reading import (
     TABLES,
     open_store,
 )
+from raftmon.monitor.raft.directory import MEMBER_ID
 from raftmon.monitor.raft.message import merge_effect, text_of
 from raftmon.monitor.raft.treatment import Treatment, parse_treatment
 from raftmon.setup.errors import InputError, RaftmonError
@@ -318,6 +319,21 @@ class MessageStore:
     def _failure(self, error: sqlite3.Error) -> RaftmonError:
         return RaftmonError(f"cannot write {self.path}: {error}")
 
+    def _rename_node(self, old: str, new: str) -> None:
+        """Replace a node's label in all tables. A node whose connections were refused has only channels."""
+        columns = [("channels", "source"), ("channels", "target")]
+        if old in self._labels:
+            columns += [("messages", "source"), ("messages", "target")]
+            columns += [("states", "node"), ("states", "leader"), ("changes", "node")]
+        for table, column in columns:
+            self._connection.execute(f"UPDATE {table} SET {column} = ? WHERE {column} = ?", (new, old))
+
+        if MEMBER_ID.fullmatch(old):
+            self._connection.execute(
+                "UPDATE violations SET sentence = REPLACE(sentence, ?, ?), witnesses = REPLACE(witnesses, ?, ?)",
+                (old, new, old, orjson.dumps(new).decode()[1:-1]),  # the witnesses are JSON
+            )
+
     def finish(self, elections: Iterable[Election], renamed: Mapping[str, str], channels: Iterable[Channel]) -> None:
         """Write the remaining rows, replace the names of nodes that were identified late, and close the file."""
         for election in elections:
@@ -340,13 +356,8 @@ class MessageStore:
             self._connection.script(self._final_indexes)
             self._connection.execute("BEGIN")
             for old, new in renamed.items():
-                if old not in self._labels or old == new:
-                    continue
-                for table in ("messages", "channels"):
-                    for side in ("source", "target"):
-                        self._connection.execute(f"UPDATE {table} SET {side} = ? WHERE {side} = ?", (new, old))
-                for table in ("states", "changes"):
-                    self._connection.execute(f"UPDATE {table} SET node = ? WHERE node = ?", (new, old))
+                if old != new:
+                    self._rename_node(old, new)
 
             # A message that was written before its sender or receiver was known gets that of its channel.
             for side in ("source", "target") if None in self._labels else ():  # this reads every message

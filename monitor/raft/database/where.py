@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftmon.monitor.raft.database.reading import TABLES
+from raftmon.monitor.raft.directory import MEMBER_ID
 from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS, FilterField, expand_values
 from raftmon.monitor.raft.filters.parser import ROLES, FieldComparison, FilterParser, Hosts, decode_values
 from raftmon.monitor.raft.filters.tokens import Token
@@ -97,6 +98,9 @@ class _SqlTranslator(FilterParser[str]):
             self.fail(f"expected and, or, a condition on {', '.join(self.fields)}, or the end, not {self.here}")
         return Condition(sql, self._parameters)
 
+    def _starts_host(self) -> bool:
+        return self.here.kind == "address" or super()._starts_host()
+
     def _check_host(self, token: Token) -> None:
         if token.text not in ROLES:
             self._check_name("from", token.text, token)
@@ -117,6 +121,9 @@ class _SqlTranslator(FilterParser[str]):
         if hosts is None:
             return "1"
         tests = [f"{column} IN ({self._bind(sorted(hosts))})"]
+        for member_id in filter(MEMBER_ID.fullmatch, sorted(hosts)):
+            path = self._bind([f'$."{member_id}"'])
+            tests.append(f"{column} IN (SELECT json_extract(value, {path}) FROM meta WHERE key = 'names')")
         # "leader" and "follower" mean roles at the time of the message, unless a host has that name.
         for role in sorted(hosts & ROLES):
             is_no_host = f"NOT EXISTS (SELECT 1 FROM channels WHERE source = {self._bind([role])})"

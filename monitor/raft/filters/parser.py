@@ -95,6 +95,10 @@ class FilterParser(ExpressionReader[T]):
     def _starts_kind(self) -> bool:
         return self.here.kind == "name" and self.here.text not in self.names and bool(kinds_named(self.here.text))
 
+    def _starts_host(self) -> bool:
+        """Whether the next token can name a host. The nodes of a capture may be named after their addresses."""
+        return self.here.kind in ("name", "string") or (self.here.kind == "address" and self.here.text in self.names)
+
     def _starts_link(self) -> bool:
         """Whether a link such as ``n1->n2`` or ``n1,n2<->*`` begins at the next token."""
         if self.at("*") or self.here.kind == "string":
@@ -102,7 +106,7 @@ class FilterParser(ExpressionReader[T]):
         if self._starts_kind() and self.here.text[0].isupper():  # as in MsgSnap -> n3
             return False
         following = self.tokens[min(self.position + 1, len(self.tokens) - 1)]
-        return self.here.kind == "name" and following.kind == "sign" and following.text in ("->", "<->", ",")
+        return self._starts_host() and following.kind == "sign" and following.text in ("->", "<->", ",")
 
     def _single(self) -> T:
         """Parse one condition without and, or, not: a link, a kind of message, ``all``, or a comparison."""
@@ -127,7 +131,7 @@ class FilterParser(ExpressionReader[T]):
             return None
         names = []
         while True:
-            if self.here.kind not in ("name", "string"):
+            if not self._starts_host():
                 self.fail(f"expected a host's name or *, not {self.here}")
             self._check_host(self.here)
             names.append(self.take().text)
