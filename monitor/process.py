@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from pathlib import Path
@@ -18,6 +18,8 @@ from raftmon.monitor.control.operations import Control
 from raftmon.monitor.control.server import ControlServer
 from raftmon.monitor.cpu import quiet_processor
 from raftmon.monitor.fidelity import DRIVER, MONITOR, RECORDER, Heartbeats, MonitorCounters, Pulse, disturbances
+from raftmon.monitor.message_rules.calls import CallRules
+from raftmon.monitor.message_rules.recognition import RecognizingStage
 from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.packets.addresses import AddressBook
@@ -27,6 +29,7 @@ from raftmon.monitor.queue.dialers import Dialers, PortOwners
 from raftmon.monitor.queue.handler import PacketHandler
 from raftmon.monitor.queue.kernel_path import ClientLinks, KernelPath
 from raftmon.monitor.queue.loop import QueueCounters, QueueLoop
+from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
 from raftmon.monitor.raft.conformance.tampering import FORGED
 from raftmon.monitor.raft.database.reading import find_recorded
@@ -41,6 +44,7 @@ from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import Scripts, Watchdog
 from raftmon.monitor.rules.verdict import Task
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.plugins.raft_wire import parse_settings
 from raftmon.setup.speedups import loader
 from raftmon.setup.util.eventlog import UNRECORDED, open_event_log
 
@@ -83,9 +87,8 @@ class Monitor:
         )
         self._raw_sender = RawSender()
         clients = find_client_hosts(config)
-        self.messages = self._make_message_stage(clients)
-        self.messages.on_first_forge = lambda kind: self._log.info(UNRECORDED, how=FORGED, kind=kind)
-        self.nodes.keeper = self.messages.table
+        self.messages: MessageRules
+        self._stage = self._choose_message_stage()
 
         self._watchdog = Watchdog()
         self.engine = Engine(
@@ -95,12 +98,11 @@ class Monitor:
             listening=node_by_port.keys(),
             on_error=self._user_error,
             strict=config.strict,
-            message_stage=self.messages,
+            message_stage=self._stage,
             watchdog=self._watchdog,
             present=self._book.present,
             nodes=self.nodes,
         )
-        self.messages.failed = self.engine.unread
         if config.mode == "attach":  # no workload will begin here
             self.engine.clock.zero_ns = started_ns
 
@@ -163,7 +165,7 @@ class Monitor:
             recorder.begin()
             self.loop.backlog = recorder.backlog
 
-        self.loop.timers = self.messages
+        self.loop.timers = self._stage
         self.loop.on_pass = Pulse(self._heartbeats, MONITOR, (RECORDER, DRIVER))
         self.loop.on_last_packet = lambda: self._heartbeats.rest(MONITOR)
         self._queue_counters = QueueCounters(config.queue, self.loop.descriptor)
@@ -182,19 +184,38 @@ class Monitor:
             kill=self.nodes.kill,
         )
 
-    def _make_message_stage(self, clients: Iterable[str]) -> MessageRules:
+    def _choose_message_stage(self) -> MessageRules | RecognizingStage:
+        """Return the engine's stage for messages. If no codec was given, it may still recognize a library."""
+        codecs = all_codecs(self._config.codecs)
+        codec = codec_of(self._config.decode, codecs)
+        stage = self._use_codec(codec)
+        if isinstance(stage, CallRules) and stage.codec.settings and not parse_settings(stage.codec.settings).codec:
+            return RecognizingStage(stage, codecs, self._use_codec)
+        return stage
+
+    def _use_codec(self, codec: Codec | None) -> MessageRules:
+        """Create and return ``messages``, the rules on the messages of this codec."""
         config = self._config
         if config.tls:
-            return MessageRules(why_not=ENCRYPTED)
+            self.messages = MessageRules(why_not=ENCRYPTED)
+        else:
+            self.messages = message_rules(
+                codec,
+                present=self._book.present,
+                send=self._raw_sender.send,
+                peers={host.name: (host.address, host.port) for host in config.hosts},
+                nodes=self.nodes,
+                clients=find_client_hosts(config),
+            )
 
-        return message_rules(
-            codec_of(config.decode, all_codecs(config.codecs)),
-            present=self._book.present,
-            send=self._raw_sender.send,
-            peers={host.name: (host.address, host.port) for host in config.hosts},
-            nodes=self.nodes,
-            clients=clients,
-        )
+        self.messages.use_capture(Path(config.folder) / "packets.pcapng")
+        self.messages.on_first_forge = lambda kind: self._log.info(UNRECORDED, how=FORGED, kind=kind)
+        self.messages.failed = self._report_codec_failure
+        self.nodes.keeper = self.messages.table
+        return self.messages
+
+    def _report_codec_failure(self, error: Exception) -> None:
+        self.engine.unread(error)
 
     @property
     def sees_tls(self) -> bool:
@@ -275,6 +296,7 @@ class Monitor:
             "rules": self.engine.stats(),
             "message_rules": self.engine.tallies.list_message_rules(),
             "messages": {**self.messages.stats(), **self.engine.codec_failures},
+            "library": self._stage.library if isinstance(self._stage, RecognizingStage) else "",
             "node_acts": [asdict(act) for act in list(self.nodes.acts)[-_MAX_REPORTED_ACTS:]],
             "rules_waiting": dict(self.rules_waiting),
             "rules_refused": dict(self.rules_refused),

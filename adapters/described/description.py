@@ -13,7 +13,8 @@ from raftmon.adapters.described import templates
 from raftmon.adapters.hooks import SURVIVES
 from raftmon.adapters.raft_traits import READS, RaftTraits
 from raftmon.setup.errors import InputError, suggestion
-from raftmon.setup.plugins.raft_wire import raft_by_names
+from raftmon.setup.plugins.raft_wire import NAME, raft_by_names
+from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.util.notices import notify_once
 from raftmon.setup.util.pasted_text import SPACE, describe_character
 from raftmon.setup.util.proto_files import compile_proto
@@ -38,6 +39,7 @@ KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
     "survives": (list, '["crash"]'),
     "election_timeout_ms": (list, "[150, 300]"),
     "traits": (dict, "{check_quorum = true}"),
+    "codec": (str, '"hashicorp-raft"'),
     "peers_speak": (str, '"http"'),
     "proto": ((str, list), '"raft.proto"'),
     "descriptor": (str, '"raft.binpb"'),
@@ -109,8 +111,9 @@ class Description:
 
         self.patterns = {key: self._compile_pattern(key) for key in _DEFAULT_PATTERNS}
         self.descriptor = self._read_descriptor()
+        self.codec = self._find_codec()
         corrections = {key: self.values.get(key) for key in ("fields", "messages", "first_index")}
-        self.speaks = raft_by_names(descriptor=self.descriptor, **corrections)
+        self.speaks = raft_by_names(descriptor=self.descriptor, codec=self.codec, **corrections)
 
     @contextlib.contextmanager
     def locating(self, key: str) -> Iterator[None]:
@@ -201,6 +204,20 @@ class Description:
             raise InputError(f"{name!r} is not the name of a file: remove the null character")
         here = self.path.parent
         return here / templates.fill(templates.expand_variables(name), {"here": here})
+
+    def _find_codec(self) -> str:
+        """Return the name or the absolute path that the key ``codec`` gives. Empty without the key."""
+        codec: str = self.values.get("codec", "")
+        if not codec:
+            return ""
+
+        with self.locating("codec"):
+            if is_file(codec):
+                codec = str(self._resolve(codec))
+            unused = [key for key in ("fields", "messages", "first_index") if key in self.values]
+            if unused and codec != NAME:
+                raise InputError(f"{unused[0]} has no effect on this codec: remove one of the two keys")
+        return codec
 
     def _read_descriptor(self) -> bytes:
         """Return the protobuf descriptor set that the key ``proto`` or ``descriptor`` names. Empty without either."""

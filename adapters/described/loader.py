@@ -14,6 +14,7 @@ from raftmon.adapters.described.description import Description
 from raftmon.adapters.described.templates import parse_command
 from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.adapters.maelstrom.adapter import MaelstromAdapter
+from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.toml_files import read_typed_text
 
@@ -50,6 +51,10 @@ def load_system(name: str) -> SystemKind:
 def _make_system(path: Path, text: str) -> SystemKind:
     """Return the system of a TOML file. Its adapter is a new subclass with the description as class attributes."""
     description = Description(path, text)
+    if description.codec:
+        with description.locating("codec"):
+            all_codecs([description.codec])  # raises InputError if it is unknown or cannot be loaded
+
     base = DescribedMaelstromAdapter if "maelstrom" in description.values else DescribedAdapter
     traits = description.apply_traits(base.raft_traits)
 

@@ -488,6 +488,7 @@ CODEC = Codec(
     begins,
     _taps,
     systems=("nats",),
+    signature=rb"\ACONNECT \{",
     why_not="nats-server's messages are cut out of their streams, not changed in place",
     unit=unit,
     rewriter=UnitRewriter(_WRITABLE, _write_fields),

@@ -354,6 +354,7 @@ CODEC = Codec(
     joins=lambda segment: _BEGIN.search(segment) is not None and _METHOD.search(segment) is not None,
     taps=_taps,
     systems=("ovsdb",),
+    signature=rb'"method":"(hello|add_server)_request"',
     why_not="its messages are read from the record only, not in the packets' path",
     ordered=frozenset({"peer"}),
     unit=unit_of(OvsdbTap),

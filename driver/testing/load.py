@@ -144,7 +144,7 @@ class Load:
         self.patience_s = start_limit_s(inner.options.start_timeout_s)
         self._cluster = cluster
         self._random = Random(inner.options.seed)
-        self._planned = PlannedCluster(inner.topology, inner.adapter, spoken_codec(inner.adapter, inner.options.codecs))
+        self._planned = PlannedCluster(inner.topology, inner.adapter, spoken_codec(inner.adapter, inner.codecs))
         self._needs_majority = hooks(inner.adapter).needs_majority
         self._hold_s = max(_SHORTEST_HOLD_S, _HELD_TIMEOUTS * traits_of(inner.adapter).election_timeout_s[1])
         # Rules that the test adds are its own business. Those that the cluster was started with may be lifted.

@@ -9,7 +9,7 @@ from typing import Protocol
 
 from raftmon.monitor.message_rules.spliced_connection import UnitReader
 from raftmon.monitor.packets.tcp_table import Flow
-from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec
+from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, MIN_SNIFFED, Codec
 from raftmon.monitor.raft.codecs.call_editor import CallEditor, ChooseEditor, Piece
 from raftmon.monitor.raft.codecs.framings import UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
@@ -20,7 +20,6 @@ from raftmon.setup.topology import Link
 
 _MAX_UNIT = 64 << 20
 _MAX_LOST_LANES = 1024
-_MIN_PREFIX_BYTES = 8  # bytes that identify a transport
 
 
 @dataclass(slots=True, eq=False)
@@ -38,10 +37,14 @@ class CallStage(Protocol):
     codec: Codec
     reader: UnitReader
     choose_editor: ChooseEditor
+    has_read: bool
     failed: Callable[[Exception], None]
 
     def is_wanted(self, link: Link) -> bool:
         """Whether anything may act on the messages of a link."""
+
+    def limit_wait(self, direction: CallDirection) -> None:
+        """Give up a connection unless the unit that a direction withholds ends soon."""
 
     def decide(self, waiting: WaitingPiece, messages: list[RaftMessage]) -> None:
         """Evaluate the rules for the messages that a piece completes."""
@@ -66,6 +69,8 @@ class CallDirection:
         self.carries = False  # whether messages were read
         self.unread = 0  # bytes that passed without being decoded
         self.began_unit = False  # whether the last bytes may belong to a message that is not complete
+        self.units = 0  # complete units so far
+        self._is_wait_limited = False  # for the current unit
         self._owner = owner
         self._buffer = bytearray()  # the beginning of an incomplete unit
         self._progress = UnitProgress()
@@ -86,6 +91,21 @@ class CallDirection:
     def between_units(self) -> bool:
         """Whether the receiver has no part of a unit, so that bytes can be inserted."""
         return self._is_editing or not self._buffer
+
+    @property
+    def may_never_end(self) -> bool:
+        """Whether the withheld bytes may be a greeting that awaits a response, or a body that is an endless stream."""
+        if not self._is_editing or not self._buffer or self.carries:
+            return False
+        editor = self.connection.editor
+        return editor is None or editor.may_be_endless(self._buffer)
+
+    def pass_withheld(self) -> int:
+        """Move the beginning of a unit to the outbox, and return its size."""
+        withheld = bytes(self._buffer) if self._is_editing else b""
+        self.outbox += withheld
+        self._buffer.clear()
+        return len(withheld)
 
     def feed(self, data: bytes) -> list[Edit]:
         """Take the stream's next bytes, and return the edits that turn them into what the receiver gets now."""
@@ -110,6 +130,9 @@ class CallDirection:
             self.unread += len(self._buffer) if self._is_editing else 0
             passing += self._buffer
             self._buffer.clear()
+        elif not self._is_wait_limited and self.may_never_end:
+            self._is_wait_limited = True
+            self._owner.limit_wait(self)
         self.began_unit = self._is_editing and (self.began_unit or bool(self._buffer))
         return _replace_bytes(data, passing) if self._is_editing else [Keep(len(data))]
 
@@ -138,12 +161,15 @@ class CallDirection:
             messages = self.connection.read(self.forth, unit)
             piece = editor.detach(self.forth, unit, editable=self._is_editing, is_message=bool(messages))
             self.carries |= bool(messages)
+            self._owner.has_read |= self.carries
             self.began_unit |= piece.is_partial
             if self._is_editing:
                 # Later units rely on the shared bytes, so these pass whatever the rules decide.
                 passing += piece.shared + self._route(piece, messages)
             del self._buffer[:size]
             self._progress.resume = None
+            self.units += 1
+            self._is_wait_limited = False
 
         if len(self._buffer) > (MAX_SNIFFED if editor is None else _MAX_UNIT):
             raise Malformed("a unit is too large")
@@ -226,7 +252,7 @@ class CallConnection:
         """Choose the editor by the opener's first bytes, unless that was done."""
         if self.editor is not None or self.is_foreign:
             return
-        if len(start) < _MIN_PREFIX_BYTES and not start.endswith(b"\n"):
+        if len(start) < MIN_SNIFFED and not start.endswith(b"\n"):
             return
 
         self.editor = self._owner.choose_editor(bytes(start[:MAX_SNIFFED]))

@@ -33,6 +33,8 @@ _MAX_CONNECTIONS = 4096
 _FAILURE_NS = 20_000_000  # until the call of a dropped message fails; some callers try again without a pause
 _RETRY_NS = 20_000_000
 _REDIAL_NS = 10_000_000_000  # how long a one-way message waits for its link's next connection
+_PATIENCE_NS = 2_000_000_000  # for a unit that may never end
+_FIRST_PATIENCE_NS = 250_000_000  # the same while no message was read, so that the protocol is probably another one
 NO_COPIES = "a call has exactly one request and one response"
 
 
@@ -45,6 +47,7 @@ class CallRules(SplicingRules):
         self.choose_editor = codec.calls()
         self.table.on_lost = self._lose_taken
         self.send = send
+        self.has_read = False  # whether any connection had a message
         self._connections: OrderedDict[Connection, CallConnection] = OrderedDict()
         self._active_connections: set[CallConnection] = set()  # these may have bytes to insert, or to send again
         self._timers: list[tuple[int, int, Callable[[], None]]] = []  # a heap of (due_ns, serial number, callback)
@@ -57,6 +60,30 @@ class CallRules(SplicingRules):
     def is_wanted(self, link: Link) -> bool:
         """Whether a rule, a trigger or a program may act on the messages of a link."""
         return bool(self._rules.get(link) or self.watch.waiting or self.table.open)
+
+    def list_edited(self) -> set[Connection]:
+        """Return the connections whose transport was recognized."""
+        return {key for key, connection in self._connections.items() if connection.editor is not None}
+
+    def leave_unedited(self, key: Connection) -> None:
+        """Let the bytes of a new connection pass unread."""
+        if key in self._connections:
+            self._connections[key].is_foreign = True
+
+    def limit_wait(self, direction: CallDirection) -> None:
+        """Give up a connection unless the unit that a direction withholds ends soon."""
+        patience_ns = _PATIENCE_NS if self.has_read else _FIRST_PATIENCE_NS
+        self._schedule(self._packet.now_ns + patience_ns, partial(self._give_up, direction, direction.units))
+
+    def _give_up(self, stalled: CallDirection, units: int) -> None:
+        if stalled.units != units or stalled.ended or not stalled.may_never_end:
+            return
+
+        stalled.connection.is_foreign = True
+        for direction in stalled.connection.directions:
+            if size := direction.pass_withheld():
+                self.reach[direction.link].passed(size, known=direction.carries)
+        self._active_connections.add(stalled.connection)
 
     def check_taking(self, *, in_order: bool) -> None:
         """Do nothing, because calls may arrive in any order."""

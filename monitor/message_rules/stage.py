@@ -14,6 +14,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from raftmon.monitor.message_rules.bound_rule import (
@@ -203,7 +204,6 @@ class MessageRules:
     ) -> None:
         self.nodes = nodes
         self.failed = _reraise
-        self.watch = TriggerWatch()
         self.table = MessageTable(self.deliver_kept)  # the messages that a user's program has taken
         self.reach: defaultdict[Link, Reach] = defaultdict(Reach)  # how much of each link could be read
         self.undeliverable = 0
@@ -211,8 +211,8 @@ class MessageRules:
         self._why_not = why_not  # why rules on messages are impossible, if they are
         self._present = present or (lambda packet: packet)  # gives a packet the addresses for its delivery
         self._clients = frozenset(clients)
-        self._replays = Replays(self.watch, self.deliver_kept)
-        self._elections = ForgedElections(self.watch, at_once=forges_at_once)
+        self._forges_at_once = forges_at_once
+        self.adopt_watch(TriggerWatch())
         self._rules: dict[Link, tuple[BoundRule, ...]] = {}
         self._packet = PacketAtHand(0)
         self._acting: RuleGate | None = None  # the rule whose action is being carried out
@@ -221,6 +221,19 @@ class MessageRules:
         self.on_first_forge: Callable[[str], None] = lambda _kind: None
         self._forged_kinds: set[str] = set()
         self._to_forge: list[tuple[Link, BoundRule]] = []  # until it is possible, and their rules' windows are open
+
+    def adopt_watch(self, watch: TriggerWatch) -> None:
+        """Use these triggers, which may be those of another stage. Call it before ``load``."""
+        self.watch = watch
+        self._replays = Replays(watch, self.deliver_kept)
+        self._elections = ForgedElections(watch, at_once=self._forges_at_once)
+
+    def use_capture(self, capture: Path) -> None:
+        """Learn where the packets are recorded, for a delivery that depends on the beginning of a connection."""
+
+    def is_between_nodes(self, link: Link) -> bool:
+        """Whether neither end of a link is a client."""
+        return link.source not in self._clients and link.target not in self._clients
 
     # These methods depend on how messages are edited. Without a rule on messages, none but the first four is called.
 
@@ -340,7 +353,7 @@ class MessageRules:
         ``gates`` are the rules with their state on this link. The function returns whether any rule acted. It also
         gets the packets that a packet rule has accepted.
         """
-        if link.source in self._clients or link.target in self._clients:
+        if not self.is_between_nodes(link):
             return None
 
         # An unchanged rule has the same gate as before, and keeps the messages that it holds.

@@ -17,6 +17,7 @@ from typing import Any
 
 from raftmon.monitor import cpu
 from raftmon.monitor.config import MonitorConfig
+from raftmon.monitor.message_rules.recognition import RecognizingStage
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.queue.delivery import Delivery
 from raftmon.monitor.queue.handler import PacketHandler
@@ -64,7 +65,7 @@ class QueueLoop:
         self.on_second: Callable[[], None] = lambda: None
         self.on_pass: Callable[[int], None] = lambda _now_ns: None
         self.on_last_packet: Callable[[], None] = lambda: None  # slow work delays no packet from then on
-        self.timers: MessageRules | None = None
+        self.timers: MessageRules | RecognizingStage | None = None
         self.backlog: Backlog | None = None  # where packets go to be recorded; to be set before ``run``
 
         handle = handler.callback(self._flush, self._periodic_work, self._posted, delivery)

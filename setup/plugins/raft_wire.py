@@ -8,7 +8,7 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 
 from raftmon.setup.errors import InputError, suggestion
 
@@ -53,6 +53,7 @@ class WireSettings:
     fields: Mapping[str, str] = field(default_factory=dict)
     messages: Mapping[str, str] = field(default_factory=dict)
     first_index: int | None = None
+    codec: str = ""
 
     def __post_init__(self) -> None:
         if not isinstance(self.descriptor, bytes):
@@ -80,21 +81,29 @@ def raft_by_names(
     fields: Mapping[str, str] | None = None,
     messages: Mapping[str, str] | None = None,
     first_index: int | None = None,
+    codec: str = "",
 ) -> str:
     """Return the value of an adapter's ``speaks`` for the codec ``raft`` with these settings.
 
     ``descriptor`` is the compiled .proto of nodes that use gRPC. The others correct what the codec infers: ``fields``
     maps names of fields to ``FIELD_ROLES``, ``messages`` maps methods, paths or types to ``MESSAGE_ROLES``, and
-    ``first_index`` is the index of a log's first entry. Raises InputError for a wrong setting.
+    ``first_index`` is the index of a log's first entry. ``codec`` is the name or the file of the codec that reads the
+    messages. By default, a known library is recognized by its first bytes. Raises InputError for a wrong setting.
     """
-    settings = WireSettings(descriptor, fields or {}, messages or {}, first_index)
+    settings = WireSettings(descriptor, fields or {}, messages or {}, first_index, codec)
     content = {
         "descriptor": base64.b64encode(settings.descriptor).decode(),
         "fields": dict(settings.fields),
         "messages": dict(settings.messages),
         "first_index": settings.first_index,
+        "codec": settings.codec,
     }
     return f"{NAME}:{json.dumps(content)}"
+
+
+def with_codec(text: str, codec: str) -> str:
+    """Return the settings in ``text`` with another ``codec``."""
+    return raft_by_names(**{**asdict(parse_settings(text)), "codec": codec})
 
 
 def names_raft_codec(text: object) -> bool:
@@ -105,7 +114,7 @@ def names_raft_codec(text: object) -> bool:
 def parse_settings(text: str) -> WireSettings:
     """Return the settings in ``raft`` or in a result of ``raft_by_names``. Raises InputError if they are invalid."""
     if text == NAME:
-        return WireSettings()
+        return WireSettings(codec=NAME)
     try:
         content = json.loads(text.partition(":")[2])
         descriptor = base64.b64decode(content.pop("descriptor", ""))

@@ -286,6 +286,7 @@ CODEC = Codec(
     joins=_joins,
     systems=("etcd*",),
     editable=True,
+    signature=rb"\AGET /raft/(probing |stream/(msgapp|message)/)|(?i:\r\nX-Etcd-Cluster-Id:)",
     ordered=frozenset({"message", "msgapp"}),
     answers_last=True,  # from 3.6 on
     packets="raftmon.adapters.etcd.codec._packets",

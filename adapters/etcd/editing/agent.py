@@ -17,12 +17,14 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 import orjson
 
 from raftmon.adapters.etcd.codec.raftpb import encode_message
+from raftmon.adapters.etcd.editing.handshakes import Handshakes, read_handshakes
 from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor import cpu
 from raftmon.monitor.raft.message import KINDS, RaftMessage
@@ -32,6 +34,7 @@ from raftmon.setup.topology import Link
 ETCD_PEER_PORT = 2380
 _MAX_WAITING = 10_000
 _END_S = 3.0
+_REREAD_S = 2.0  # between two readings of a capture that lacks a node
 _TIMEOUT_S = 2.0
 _SNAPSHOT_TIMEOUT_S = 60.0  # the node responds when the database is on its disk
 _RESPONSE_BYTES = 65536
@@ -53,10 +56,20 @@ class UnknownMemberError(OSError):
     """The id of a message's sender or receiver is unknown."""
 
 
-class EtcdPeers:
-    """Posts messages to nodes, by name -> (address, port), on one connection each. It is for a single thread."""
+class NoMemberListError(OSError):
+    """The server does not list its members, as etcd does."""
 
-    def __init__(self, peers: Mapping[str, tuple[str, int]]) -> None:
+
+class EtcdPeers:
+    """Posts messages to nodes, by name -> (address, port), on one connection each. It is for a single thread.
+
+    ``capture`` is the recording of the nodes' packets, which shows the ports and ids of servers other than etcd.
+    """
+
+    def __init__(self, peers: Mapping[str, tuple[str, int]], capture: Path | None = None) -> None:
+        self._capture = capture
+        self._handshakes = Handshakes()
+        self._next_reading_s = 0.0
         self._peers = dict(peers)
         self._sockets: dict[str, socket.socket] = {}
         self._proposals: deque[socket.socket] = deque()
@@ -88,6 +101,25 @@ class EtcdPeers:
         if self._knows_all_ids:
             return
 
+        try:
+            self._request_members(target)
+        except (ConnectionError, NoMemberListError) as error:
+            recorded = self._find_handshakes()
+            address, presumed_port = self._peers[target]
+            port = recorded.ports.get(target)
+            if port is None or (port == presumed_port and isinstance(error, ConnectionError)):
+                raise
+            self._peers[target] = (address, port)
+            self._adopt(recorded.ids, recorded.cluster, recorded.version)
+
+    def _find_handshakes(self) -> Handshakes:
+        is_complete = len(self._handshakes.ids) == len(self._peers)
+        if self._capture is not None and not is_complete and time.monotonic() >= self._next_reading_s:
+            self._handshakes = read_handshakes(self._capture, self._peers)
+            self._next_reading_s = time.monotonic() + _REREAD_S
+        return self._handshakes
+
+    def _request_members(self, target: str) -> None:
         connection = http.client.HTTPConnection(*self._peers[target], timeout=_TIMEOUT_S)
         try:
             connection.request("GET", "/members")
@@ -96,12 +128,15 @@ class EtcdPeers:
             cluster = response.headers["X-Etcd-Cluster-Id"]
             connection.request("GET", "/version")
             version = orjson.loads(connection.getresponse().read())["etcdserver"]
-        except (http.client.HTTPException, ValueError, KeyError) as error:
-            raise OSError(f"it does not speak as etcd does: {error!r}") from error
+        except (http.client.HTTPException, ValueError, KeyError, TypeError) as error:
+            raise NoMemberListError(f"it does not speak as etcd does: {error!r}") from error
         finally:
             connection.close()
 
         ids = {name: member["id"] for member in members if (name := self._find_node(member))}
+        self._adopt(ids, cluster, version)
+
+    def _adopt(self, ids: Mapping[str, int], cluster: str, version: str) -> None:
         self._knows_all_ids = len(ids) >= len(self._peers)
         self.ids.update(ids)  # a node that has just started may not have read every name from its log yet
         self._headers = (
@@ -259,7 +294,7 @@ class PostAgent:
     """Delivers messages to nodes. ``peers`` maps node names to (address, port) of their peer ports.
 
     ``post`` may be called on any thread. ``down`` returns whether a node's process has ended. Messages to such a node
-    are lost like those of its peers, and do not count as failures.
+    are lost like those of its peers, and do not count as failures. ``capture`` is that of ``EtcdPeers``.
     """
 
     def __init__(
@@ -270,6 +305,7 @@ class PostAgent:
         down: Callable[[str], bool] = lambda _node: False,
     ) -> None:
         self._peers = dict(peers)
+        self.capture: Path | None = None
         self._is_down = down
         self._clock_ns = clock_ns
         self._senders: dict[str, _Sender] = {}
@@ -291,7 +327,8 @@ class PostAgent:
         """
         with self._senders_lock:
             if target not in self._senders:
-                self._senders[target] = _Sender(target, EtcdPeers(self._peers), self._clock_ns, self._is_down)
+                peers = EtcdPeers(self._peers, self.capture)
+                self._senders[target] = _Sender(target, peers, self._clock_ns, self._is_down)
         self._senders[target].post(_Job(due_ns, 0, make, database, on_failure))
 
     def stats(self) -> dict[str, object]:

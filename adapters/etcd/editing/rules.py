@@ -14,6 +14,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, PostAgent, copy_message, forged_message
@@ -62,7 +63,9 @@ def edited_rules(
     clients: Collection[str],
 ) -> EditedRules:
     """Return the rules of a monitor whose nodes are ``peers`` (see ``message_rules``)."""
-    peer_addresses = {name: (address, port or ETCD_PEER_PORT) for name, (address, port) in peers.items()}
+    peer_addresses = {
+        name: (address, port or ETCD_PEER_PORT) for name, (address, port) in peers.items() if name not in clients
+    }
     agent = PostAgent(peer_addresses, down=nodes.ended if nodes is not None else lambda _node: False)
     return EditedRules(agent, present=present, nodes=nodes, clients=clients)
 
@@ -91,6 +94,9 @@ class EditedRules(MessageRules):
         self._streams: defaultdict[Link, dict[bytes, StreamEditor]] = defaultdict(dict)
         self._occurrences: Counter[tuple[str, int | None, int | None]] = Counter()  # messages decided with this packet
         self._loaded_ns = self._last_tick_ns = 0
+
+    def use_capture(self, capture: Path) -> None:
+        self._agent.capture = capture
 
     def refuse(self, action: Action, whose: str, *, snapshot: bool) -> None:
         """See ``MessageRules.refuse``. Every action is possible on every message."""

@@ -43,6 +43,7 @@ from raftmon.monitor.raft.message import CONDITIONAL, WRITE, effect_of
 from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.raft_wire import NAME
 
 CLIENTS_CAPTURE = "clients.pcapng"
 """The traffic of a user's program, which was the clients of the run."""
@@ -242,6 +243,8 @@ def _effective_writes(history: History) -> tuple[set[tuple[Any, Any]], set[tuple
 
 
 _SHOWN = 5
+_SILENT_BYTES = 10_000  # a capture of this size may have only its header and failed handshakes
+_COMPARED_WORKLOADS = ("register", "uniform", "reads")
 _MISSED = ("unparsed_bytes", "hole_bytes", "lost_at_join")
 _UNREAD = ("unparsed_bytes", "skipped_bytes", "foreign_bytes")
 
@@ -286,15 +289,23 @@ class Invariants:
     - ``unread_bytes``: the number of bytes that were not decoded or not recorded
     - ``lossy``: whether packets are missing or out of order, so that a missing message may have been sent
     - ``raised``: the codec's first exception, with its source location
+    - ``caveat``: what else was not checked in the messages
     """
 
     name = "invariants"
 
     def __init__(
-        self, connection: sqlite3.Connection, *, unread_bytes: int = 0, lossy: bool = False, raised: str = ""
+        self,
+        connection: sqlite3.Connection,
+        *,
+        unread_bytes: int = 0,
+        lossy: bool = False,
+        raised: str = "",
+        caveat: str = "",
     ) -> None:
         self._connection = connection
         self._raised = raised
+        self._caveat = caveat
         self._unread_bytes = unread_bytes
         self._lossy = lossy
 
@@ -313,7 +324,7 @@ class Invariants:
             for row in rows[:_SHOWN]
         ]
         unexercised = list_never_at_stake(meta)
-        caveats = [*filter(None, [not_asked]), *describe_coverage(meta)]
+        caveats = [*filter(None, [not_asked, *describe_coverage(meta), self._caveat])]
         details = {
             "messages": messages,
             "violations": examples,
@@ -411,7 +422,12 @@ def unread_wire(counters: Mapping[str, Any] | None, system: str) -> str | None:
             f"this version or configuration of {system} may use a protocol that raftmon cannot read"
         )
     if not unread:
-        return None
+        if not _is_described(system) and recorder.get("bytes", 0) < _SILENT_BYTES:
+            return None
+        return (
+            f"0 Raft messages read in {recorder.get('packets', 0):,} packets between nodes, so Raft's rules and the "
+            "log were not checked (docs/raft-by-names.md)"
+        )
     return (
         f"0 Raft messages read in {decimal(unread, precision=0)} between nodes: no codec knows what they speak, so "
         "Raft's rules were not checked (--codec FILE.py teaches it: docs/raft.md)"
@@ -437,11 +453,12 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
             disturbance.spoils is Spoils.RECORD for disturbance in find_disturbances(counters, math.inf)
         )
         codec_error = str(decoder_counts.get("unparsed_first") or "")
-        invariants = Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=codec_error)
+        obstacle = _why_log_is_not_comparable(connection) if workload in _COMPARED_WORKLOADS else ""
+        has_writes = obstacle and any(operation.f == "write" and operation.ok for operation in history)
+        caveat = f"the log was not compared with the clients: {obstacle}" if has_writes else ""
+        invariants = Invariants(connection, unread_bytes=unread_bytes, lossy=lossy, raised=codec_error, caveat=caveat)
 
-        has_puts = WRITE in operation_effects(connection).values()
-        knows_commits = "state_machine_safety" not in list_doubted(read_meta(connection))
-        if workload in ("register", "uniform", "reads") and has_puts and knows_commits:
+        if workload in _COMPARED_WORKLOADS and not obstacle:
             complete = not (live or lossy or any(decoder_counts.get(name) for name in _MISSED))
             return [
                 check_safely(invariants, history),
@@ -450,6 +467,15 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
         return [check_safely(invariants, history)]
     finally:
         connection.close()
+
+
+def _why_log_is_not_comparable(connection: sqlite3.Connection) -> str:
+    """Return why the recorded log cannot be compared with the clients' writes. Empty if it can."""
+    if "state_machine_safety" in list_doubted(read_meta(connection)):
+        return "the messages do not show which entries are committed"
+    if WRITE not in operation_effects(connection).values():
+        return "no entry was recognized as a plain write"
+    return ""
 
 
 def _compare_with_log(
@@ -472,11 +498,13 @@ def _compare_with_log(
         history = long_values.rename(history)
     puts = list(committed_puts(connection, history, unpack, captured=captured, long_values=long_values))
 
-    unsaid = unsaid_operations(connection, any_client=captured)
+    # The clients of a TOML file mark their values, so no other entry changes their keys.
+    is_marked = not captured and _is_described(str(folder.config.get("system")))
+    unsaid = [] if is_marked else unsaid_operations(connection, any_client=captured)
     if (captured and _has_refused_copy(history)) or (long_values is not None and long_values.has_indistinct_failure):
         unsaid.append("refused put")
     # A user's codec may ignore connections that have entries. Built-in codecs ignore only others.
-    foreign = bool(history.meta.config.get("codecs") and decoder_counts.get("foreign_bytes"))
+    foreign = bool(decoder_counts.get("foreign_bytes")) and _has_own_codec(connection)
     codec_error = str(decoder_counts.get("unparsed_first") or "")
     wire = Wire(puts, complete=complete, foreign=foreign, unsaid=unsaid, not_understood=codec_error)
     results = [check_safely(wire, history)]
@@ -490,6 +518,16 @@ def _compare_with_log(
         )
         return [Result(Valid.UNKNOWN, Wire.name, f"unknown: {why}").with_advice("write shorter values, or plain texts")]
     return results
+
+
+def _is_described(system: str) -> bool:
+    return Path(system).suffix == ".toml"
+
+
+def _has_own_codec(connection: sqlite3.Connection) -> bool:
+    """Whether a user's codec has read a connection."""
+    known = {NAME, *(codec.name for codec in BUILT_IN)}
+    return any(system not in known for (system,) in connection.execute("SELECT DISTINCT system FROM channels"))
 
 
 def _find_packing(workload: str, config: Mapping[str, Any]) -> Callable[[Any], Any]:

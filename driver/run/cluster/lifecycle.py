@@ -30,7 +30,7 @@ from raftmon.driver.checkers.peers import apart, apart_sentence
 from raftmon.driver.run.applications.group import ApplicationGroup
 from raftmon.driver.run.cluster.leadership import LeaderFinder
 from raftmon.driver.run.cluster.monitor_process import QUEUE_NUM, MonitorProcess
-from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, spoken_codec
+from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, list_codecs, spoken_codec
 from raftmon.driver.run.cluster.user_rules import OVERDUE_S, RuleWatch
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient
@@ -38,6 +38,7 @@ from raftmon.monitor.rules.node_signals import start_ticks
 from raftmon.setup.disks.disk import NodeDisk
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.network.firewall import Firewall
+from raftmon.setup.plugins.raft_wire import names_raft_codec
 from raftmon.setup.process.limits import start_limit_s
 from raftmon.setup.process.node import NodeProcess
 from raftmon.setup.topology import Host, Topology
@@ -148,10 +149,10 @@ class StartedCluster(LeaderFinder):
         if self.options.monitored:
             codec = spoken_codec(self.adapter, self.options.codecs)
             codec_name = self.adapter.name if codec is None else codec.name
-            settings = "" if codec is None else codec.settings
+            codecs = list_codecs(self.adapter, self.options.codecs)
             # The monitor starts in parallel with the network, which takes as long.
             self._monitor_process.launch(
-                self.topology, codec_name, tls=hooks(self.adapter).peers_use_tls, settings=settings
+                self.topology, codec_name, tls=hooks(self.adapter).peers_use_tls, codecs=codecs
             )
 
         try:
@@ -337,6 +338,14 @@ class StartedCluster(LeaderFinder):
     def system(self) -> str:
         """Return the adapter's name, or the path of its file."""
         return self.options.system or self.adapter.name
+
+    @property
+    def codecs(self) -> tuple[str, ...]:
+        """The names and files of the codecs that were given, or else the library that the monitor has recognized."""
+        if self.options.codecs or self.monitor is None or not names_raft_codec(hooks(self.adapter).speaks):
+            return self.options.codecs
+        library = self.monitor.stats()["library"]
+        return (library,) if library else ()
 
     @property
     def monitor_pid(self) -> int | None:

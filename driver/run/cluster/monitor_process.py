@@ -57,15 +57,13 @@ class MonitorProcess:
         self._ended = threading.Event()
         self._heartbeat_thread = threading.Thread(target=self._exchange_heartbeats, name="heartbeat", daemon=True)
 
-    def launch(self, topology: Topology, system: str, *, tls: bool = False, settings: str = "") -> None:
+    def launch(self, topology: Topology, system: str, *, tls: bool = False, codecs: tuple[str, ...] = ()) -> None:
         """Start the process, which needs no network yet. ``system`` is the system or codec that it decodes.
 
-        ``settings`` are those of the codec (``Codec.settings``).
+        ``codecs`` replace those of the options, to add the adapter's settings.
         """
         path = self._folder.path / "monitor-config.json"
-        config = replace(self._config(topology, system), tls=tls)
-        if settings:
-            config = replace(config, codecs=(settings, *config.codecs))
+        config = replace(self._config(topology, system), tls=tls, codecs=codecs or self._options.codecs)
         path.write_bytes(config.to_json())
 
         self._heartbeats = Heartbeats.new()

@@ -9,9 +9,12 @@ from typing import Any
 from raftmon.adapters.capabilities import MoveLeader
 from raftmon.adapters.hooks import hooks
 from raftmon.monitor.raft.codecs.base import Codec
-from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
+from raftmon.monitor.raft.codecs.table import BUILT_IN, all_codecs, codec_of
 from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.raft_wire import NAME, names_raft_codec, parse_settings, with_codec
+from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.process.limits import START_S
+from raftmon.setup.util.notices import notify_once
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,5 +77,35 @@ def spoken_codec(adapter: object, codecs: Iterable[str] = ()) -> Codec | None:
     ``adapter`` may be its class. ``codecs`` are the names and paths from ``--codec``. Raises InputError if one of them
     does not exist or cannot be loaded.
     """
-    codec = codec_of(getattr(adapter, "name", None), all_codecs(codecs), hooks(adapter).speaks)
+    codecs = tuple(codecs)
+    available = all_codecs(list_codecs(adapter, codecs))
+    speaks = hooks(adapter).speaks
+    codec = available[0] if names_raft_codec(speaks) else codec_of(getattr(adapter, "name", None), available, speaks)
+    if codec is None and codecs:  # a file whose ``systems`` do not name the adapter
+        codec = available[0]
     return None if hooks(adapter).peers_use_tls else codec
+
+
+def list_codecs(adapter: object, given: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the argument of ``all_codecs`` for an adapter's nodes: its settings, if it has any, and ``given``.
+
+    A codec that the settings name wins over ``given``, and that wins over the reader by names.
+    """
+    speaks = hooks(adapter).speaks
+    if not names_raft_codec(speaks):
+        return given
+
+    declared = "" if speaks == NAME else parse_settings(speaks).codec
+    if not declared and not given:
+        return (speaks,)
+
+    candidates = all_codecs([declared] if declared else given)
+    # Of several files, prefer the codec that names the adapter.
+    fitting = codec_of(getattr(adapter, "name", None), candidates)
+    chosen = candidates[0] if fitting is None or fitting in BUILT_IN else fitting
+    if declared and given and declared not in given:
+        notify_once(f"the system names the codec {chosen.name}, so --codec {given[0]} reads only other connections")
+
+    files = [declared] if is_file(declared) and declared not in given else []
+    settings = chosen.settings if chosen.settings not in ("", NAME) else speaks
+    return (with_codec(settings, chosen.name), *files, *given)

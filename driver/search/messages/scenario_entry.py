@@ -29,7 +29,7 @@ def play_steps(stage: Stage, steps: str | Iterable[str]) -> str | None:
 
 def repeat_steps(stage: Stage, steps: str | Iterable[str], times: int) -> Iterable[ScheduleResult]:
     """Run the steps ``times`` times, each on its own key, and yield the results. Operations enter the history."""
-    system = searched_system(stage.inner.system, stage.inner.options.codecs)
+    system = searched_system(stage.inner.system, stage.inner.codecs)
     parsed_steps = parse_steps(steps, stage.nodes)
     network = system.take(stage.inner)
     executor = ScheduleExecutor(network, local_reads=has_local_reads(stage.inner.adapter))

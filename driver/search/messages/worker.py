@@ -8,6 +8,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import CancelledError
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -145,7 +146,8 @@ def _serve(options: ClusterOptions, path: Path, requests: Iterator[ClusterReques
     folder = RunFolder(path)
     server = str(options.system_options.get("server", ""))
 
-    with _start_cluster(options, folder, request.seed) as executor:
+    with _start_cluster(options, folder, request.seed) as (executor, codecs):
+        request = replace(request, subject=replace(request.subject, codecs=request.subject.codecs or codecs))
         search = MessageSearch(executor, request, tell, new_violations(path), server)
         result = search.run() if request.replay is None else _replay(search, request.replay, executor.nodes)
         if result.stopped is not None:
@@ -154,8 +156,10 @@ def _serve(options: ClusterOptions, path: Path, requests: Iterator[ClusterReques
 
 
 @contextlib.contextmanager
-def _start_cluster(options: ClusterOptions, folder: RunFolder, seed: int) -> Iterator[ScheduleExecutor]:
-    """Start a cluster, take control of its messages, and yield the executor of its schedules."""
+def _start_cluster(
+    options: ClusterOptions, folder: RunFolder, seed: int
+) -> Iterator[tuple[ScheduleExecutor, tuple[str, ...]]]:
+    """Start a cluster, take control of its messages, and yield the executor of its schedules and its codecs."""
     system = searched_system(options.system, options.codecs)
     began_s = time.monotonic()
 
@@ -166,11 +170,13 @@ def _start_cluster(options: ClusterOptions, folder: RunFolder, seed: int) -> Ite
 
     with Cluster.star(folder, options, _NODES) as cluster:
         tell(f"three nodes of {Path(options.system).stem} after {time.monotonic() - began_s:.0f} s")
+        codecs = cluster.codecs  # with a library that was recognized
+        system = searched_system(options.system, codecs)
         with (
             contextlib.closing(system.take(cluster)) as network,
             contextlib.closing(ScheduleExecutor(network, local_reads=has_local_reads(cluster.adapter))) as executor,
         ):
-            yield executor
+            yield executor, codecs
 
 
 def _replay(search: MessageSearch, replay: Replay, nodes: tuple[str, ...]) -> ClusterResult:

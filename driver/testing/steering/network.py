@@ -60,7 +60,7 @@ class SteeredNetwork:
 
     def __init__(self, cluster: TestCluster, monitor: TestMonitor) -> None:
         inner = cluster.inner
-        codec = spoken_codec(inner.adapter, inner.options.codecs)
+        codec = spoken_codec(inner.adapter, inner.codecs)
         if reason := why_not_steerable(codec):
             not_applicable(reason)
         assert codec is not None

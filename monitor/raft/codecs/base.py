@@ -18,8 +18,11 @@ from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.inferences import Inferences
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.variant import Variant
+from raftmon.setup.plugins.names import by_name, declared
 from raftmon.setup.plugins.user_code import short_place
 
+MIN_SNIFFED = 8
+"""The number of first bytes of a direction that a codec gets at least."""
 MAX_SNIFFED = 4 << 10
 """The number of first bytes of a direction after which a codec must have accepted or rejected the connection."""
 _MAX_REASON_CHARS = 200
@@ -147,6 +150,9 @@ class Codec:
     called once per monitor, and returns the function that chooses the ``CallEditor`` of each connection.
 
     ``settings`` is the text from which other processes create the codec ``raft``. It is empty for all others.
+
+    ``signature`` is a regular expression for a protocol that begins like HTTP or JSON. If the first bytes of a
+    connection contain it, the codec ``raft`` leaves that connection to this built-in codec.
     """
 
     name: str
@@ -179,6 +185,7 @@ class Codec:
     settings: str = ""
     calls: Callable[[], ChooseEditor] | None = None
     without_pre_vote: str = ""
+    signature: bytes = b""
 
     @property
     def takes_rules(self) -> bool:
@@ -192,6 +199,11 @@ class Codec:
     def speaks(self, system: str) -> bool:
         """Whether the nodes of the adapter with this name use the protocol."""
         return system == self.name or any(fnmatchcase(system, pattern) for pattern in self.systems)
+
+
+def load_built_in() -> tuple[Codec, ...]:
+    """Return the codecs that the folders of ``adapters`` declare."""
+    return tuple(by_name(place) for places in declared("CODECS") for place in places)
 
 
 def is_tls(start: bytes) -> bool:

@@ -45,6 +45,10 @@ class CallEditor:
         """Return the size of the first unit, or None if more bytes are needed. Raises Malformed."""
         raise NotImplementedError
 
+    def may_be_endless(self, start: bytearray) -> bool:
+        """Whether the incomplete unit that begins with these bytes may be a stream, which must not be withheld."""
+        return False
+
     def detach(self, forth: bool, unit: bytes, *, editable: bool, is_message: bool) -> Piece:
         """Return the next unit as a piece. Unless it is ``editable``, the unit passes unchanged. Raises Malformed."""
         raise NotImplementedError

@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from raftmon.monitor.packets.tcp_table import Flow
-from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
+from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps, load_built_in
+from raftmon.monitor.raft.codecs.by_names.entries import EntryReader
 from raftmon.monitor.raft.message import Channel, LoggedOperation, RaftMessage
 from raftmon.setup.plugins.registry import unknown
 
@@ -25,14 +26,22 @@ def with_entries(
     whose nodes use it (default: ``name``). Raises InputError for an unknown codec.
     """
     if isinstance(codec, str):
-        from raftmon.monitor.raft.codecs.table import BUILT_IN, codec_of
-
-        if (built_in := codec_of(codec)) is None:
-            raise unknown("codec", codec, [known.name for known in BUILT_IN])
+        codecs = load_built_in()
+        if (built_in := next((known for known in codecs if known.speaks(codec)), None)) is None:
+            raise unknown("codec", codec, [known.name for known in codecs])
         codec = built_in
     summary = summary or f"{codec.summary}, with the entries of {name}"
     taps = OwnEntries(codec, read, name)
     return replace(codec, name=name, summary=summary, systems=tuple(systems) or (name,), taps=taps)
+
+
+def with_marked_values(codec: Codec) -> Codec:
+    """Return a copy of ``codec`` that finds the writes of a described system's clients in entries of any format."""
+
+    def create_taps(output: Output) -> PairTaps:
+        return OwnEntries(codec, EntryReader().read_marked, codec.name)(output)
+
+    return replace(codec, taps=create_taps, packets="")  # the compiled decoder has its own reader of entries
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ class LoadProgress:
 
     def __init__(self, cluster: TestCluster) -> None:
         inner = cluster.inner
-        codec = spoken_codec(inner.adapter, inner.options.codecs)
+        codec = spoken_codec(inner.adapter, inner.codecs)
         is_raft = codec is not None and (codec.variant is None or (codec.variant.is_raft and not codec.variant.in_sync))
         self._cluster = cluster
         self._has_messages = is_raft and inner.monitor is not None

@@ -42,7 +42,7 @@ class ProgressWatch:
     def __init__(
         self, cluster: Cluster, log: MessageLog, nodes: Collection[str], leaving: Collection[str] = ()
     ) -> None:
-        codec = spoken_codec(cluster.adapter, cluster.options.codecs)
+        codec = spoken_codec(cluster.adapter, cluster.codecs)
         traits = traits_of(cluster.adapter)
         self.period = Period(
             nodes=frozenset(nodes),

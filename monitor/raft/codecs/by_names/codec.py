@@ -38,14 +38,17 @@ def find_transport(start: bytes) -> str | None:
 
 
 @lru_cache(maxsize=16)
-def named_codec(text: str) -> Codec:
-    """Return the codec for ``raft``, or for a result of ``raft_by_names``. Raises InputError for wrong settings."""
+def named_codec(text: str, signatures: tuple[bytes, ...] = ()) -> Codec:
+    """Return the codec for ``raft``, or for a result of ``raft_by_names``. Raises InputError for wrong settings.
+
+    ``signatures`` are those of the built-in codecs (``Codec.signature``).
+    """
     settings = parse_settings(text)
     grpc_taps_of(_configure(transports.NamedGrpc, descriptor=settings.descriptor))  # checks the descriptor
     return Codec(
         name=NAME,
         summary="any Raft, by the names of its fields: over gRPC, net/rpc, HTTP with JSON, or JSON lines",
-        begins=lambda start, from_start: from_start and find_transport(start) is not None,
+        begins=partial(_begins, () if settings.codec else signatures),
         taps=partial(_create_taps, settings),
         why_not="its messages are cut out of their streams, not changed in place",
         # No channel is ``ordered``: servers handle calls concurrently, so their order on a connection proves nothing.
@@ -59,6 +62,13 @@ def named_codec(text: str) -> Codec:
         settings=text,
         calls=lambda: partial(_choose_editor, Habits()),
     )
+
+
+def _begins(signatures: tuple[bytes, ...], start: bytes, from_start: bool) -> bool:
+    """Whether a connection has a known transport, and none of the libraries' ``signatures``."""
+    if not from_start or find_transport(start) is None:
+        return False
+    return not any(re.search(signature, start) for signature in signatures)
 
 
 def _choose_editor(habits: Habits, start: bytes) -> CallEditor | None:

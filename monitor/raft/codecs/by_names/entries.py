@@ -35,15 +35,18 @@ class EntryReader:
         self.read = lru_cache(maxsize=_CACHED_ENTRIES)(self._read)
 
     def _read(self, _type: int, data: bytes) -> tuple[LoggedOperation, ...]:
-        """Return an entry's operations, by the values in it. Those of raftmon's clients name their key."""
+        try:
+            return self.read_marked(_type, data) or (_read_unmarked(data),)
+        except RecursionError:  # entries are read after their message, where the stack may be deeper
+            return (LoggedOperation("opaque", value=data),)
+
+    def read_marked(self, _type: int, data: bytes) -> tuple[LoggedOperation, ...] | None:
+        """Return the operations of an entry in any format by its marked values, or None if it has none."""
         # Remove the values in fields such as "expect" or "old", which a compare-and-set does not write.
         without_expected, expected_count = _EXPECTED.subn(b"", data)
         values = list(dict.fromkeys(find_marked(without_expected)))  # distinct (key, value) pairs
         if not values:
-            try:
-                return (_read_unmarked(data),)
-            except RecursionError:  # entries are read after their message, where the stack may be deeper
-                return (LoggedOperation("opaque", value=data),)
+            return None
 
         # The value that a compare-and-set expects was written by an earlier entry.
         entry_hash = hash(data)

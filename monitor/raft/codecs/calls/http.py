@@ -48,6 +48,11 @@ class HttpEditor(CallEditor):
             return body_start
         return _measure_body(head, data, body_start, progress)
 
+    def may_be_endless(self, start: bytearray) -> bool:
+        """Whether the unit states no length."""
+        head = self._header_awaiting_body or bytes(start[:_MAX_HEAD]).partition(b"\r\n\r\n")[0].lower()
+        return _LENGTH.search(head) is None
+
     def detach(self, forth: bool, unit: bytes, *, editable: bool, is_message: bool) -> Piece:
         """Return the unit unchanged. Of a request (``forth``), remember what decides the size of the next units."""
         if forth:
