@@ -45,6 +45,7 @@ KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
     "descriptor": (str, '"raft.binpb"'),
     "fields": (dict, '{prevIdx = "prevLogIndex"}'),
     "messages": (dict, '{Replicate = "AppendEntries"}'),
+    "outcomes": (dict, '{Stored = "success"}'),
     "first_index": (int, "1"),
 }
 """The type of each key, and an example."""
@@ -60,6 +61,7 @@ _REQUIRED = ("node", "put", "get")
 _NOT_WITH_MAELSTROM = (*_REQUIRED, *_DEFAULT_PATTERNS, "cas", "peer", "separator", "files", "headers")
 _USED_AS_WRITTEN = ("put", "get", "cas", "peer", "separator", *_DEFAULT_PATTERNS)
 """Keys in which a pasted space gets a warning. In a command, it is refused when the command is split."""
+_CORRECTIONS = ("fields", "messages", "outcomes", "first_index")
 _TRANSPORTS = ("grpc", "net/rpc", "http", "lines")
 _PLACEHOLDERS = {
     "node": (templates.NODE_WORDS, ()),
@@ -112,7 +114,7 @@ class Description:
         self.patterns = {key: self._compile_pattern(key) for key in _DEFAULT_PATTERNS}
         self.descriptor = self._read_descriptor()
         self.codec = self._find_codec()
-        corrections = {key: self.values.get(key) for key in ("fields", "messages", "first_index")}
+        corrections = {key: self.values.get(key) for key in _CORRECTIONS}
         self.speaks = raft_by_names(descriptor=self.descriptor, codec=self.codec, **corrections)
 
     @contextlib.contextmanager
@@ -160,7 +162,7 @@ class Description:
         """Raise InputError if a key's value, which has the right type, is invalid."""
         if key in _PLACEHOLDERS:
             templates.check_placeholders(value, *_PLACEHOLDERS[key])
-        elif key in ("fields", "messages", "first_index"):
+        elif key in _CORRECTIONS:
             raft_by_names(**{key: value})  # the codec checks its own options
         elif key == "reads":
             _check_choice(value, READS)
@@ -214,7 +216,7 @@ class Description:
         with self.locating("codec"):
             if is_file(codec):
                 codec = str(self._resolve(codec))
-            unused = [key for key in ("fields", "messages", "first_index") if key in self.values]
+            unused = [key for key in _CORRECTIONS if key in self.values]
             if unused and codec != NAME:
                 raise InputError(f"{unused[0]} has no effect on this codec: remove one of the two keys")
         return codec

@@ -6,6 +6,9 @@ from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+RANKED_TERMS = "terms"
+"""The topic that exists if each term contains its candidate's id, so that no two candidates share a term."""
+
 _MAX_FACTS = 24  # of one topic
 _MAX_DOUBTS = 64
 _MAX_TEXT = 240

@@ -9,6 +9,7 @@ import base64
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from typing import Any
 
 from raftmon.setup.errors import InputError, suggestion
 
@@ -24,6 +25,7 @@ FIELD_ROLES = (
     "prevLogIndex",
     "prevLogTerm",
     "entries",
+    "index",
     "leaderCommit",
     "success",
     "reject",
@@ -54,12 +56,14 @@ class WireSettings:
     messages: Mapping[str, str] = field(default_factory=dict)
     first_index: int | None = None
     codec: str = ""
+    outcomes: Mapping[str, str] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         if not isinstance(self.descriptor, bytes):
             raise InputError(f"descriptor is {self.descriptor!r}: give the bytes that compile_proto returns")
         _check_roles("fields", self.fields, FIELD_ROLES)
         _check_roles("messages", self.messages, MESSAGE_ROLES)
+        _check_roles("outcomes", self.outcomes, ("success", "reject"))
         if self.first_index is not None and (type(self.first_index) is not int or self.first_index < 0):
             raise InputError(f"first_index is {self.first_index!r}: give the index of a log's first entry, such as 1")
 
@@ -75,6 +79,20 @@ def _check_roles(table: str, corrections: Mapping[str, str], roles: Sequence[str
             )
 
 
+def _join_paths(table: Any) -> Any:
+    """Return a table whose nested keys are joined by dots, because TOML reads ``fields.a.b`` as a table in a table."""
+    if not isinstance(table, Mapping):
+        return table
+
+    joined: dict[str, Any] = {}
+    for name, value in table.items():
+        if value and isinstance(value, Mapping):
+            joined.update((f"{name}.{rest}", role) for rest, role in _join_paths(value).items())
+        else:
+            joined[name] = value
+    return joined
+
+
 def raft_by_names(
     *,
     descriptor: bytes = b"",
@@ -82,21 +100,26 @@ def raft_by_names(
     messages: Mapping[str, str] | None = None,
     first_index: int | None = None,
     codec: str = "",
+    outcomes: Mapping[str, str] | None = None,
 ) -> str:
     """Return the value of an adapter's ``speaks`` for the codec ``raft`` with these settings.
 
     ``descriptor`` is the compiled .proto of nodes that use gRPC. The others correct what the codec infers: ``fields``
     maps names of fields to ``FIELD_ROLES``, ``messages`` maps methods, paths or types to ``MESSAGE_ROLES``, and
     ``first_index`` is the index of a log's first entry. ``codec`` is the name or the file of the codec that reads the
-    messages. By default, a known library is recognized by its first bytes. Raises InputError for a wrong setting.
+    messages. By default, a known library is recognized by its first bytes.
+    ``outcomes`` maps words or codes in responses to ``success`` or ``reject``. Raises InputError for a wrong setting.
     """
-    settings = WireSettings(descriptor, fields or {}, messages or {}, first_index, codec)
+    settings = WireSettings(
+        descriptor, _join_paths(fields or {}), _join_paths(messages or {}), first_index, codec, outcomes or {}
+    )
     content = {
         "descriptor": base64.b64encode(settings.descriptor).decode(),
         "fields": dict(settings.fields),
         "messages": dict(settings.messages),
         "first_index": settings.first_index,
         "codec": settings.codec,
+        "outcomes": dict(settings.outcomes),
     }
     return f"{NAME}:{json.dumps(content)}"
 

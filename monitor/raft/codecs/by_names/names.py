@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any
 
 import orjson
 
+from raftmon.monitor.raft.codecs.by_names.nesting import MAX_DEPTH, FieldPath, is_ballot, list_leaves
 from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
 
 VOTE = "RequestVote"
@@ -84,7 +85,7 @@ _LABELS = (
 _RESPONSE_LABEL = re.compile(r"reply|respon|(res|resp|rsp|results?|ok|ack|voted|appended)$")
 _ENVELOPES = frozenset({"payload", "body", "data", "args", "params", "msg", "message"})
 _CONTENTS = frozenset({"data", "state", "store", "kv", "command"})
-_MAX_DEPTH = 4
+_LOG_ID = re.compile(r"(prev|last)(log|entry)(id)?")
 _CACHED = 4096
 
 
@@ -95,6 +96,13 @@ def normalise(name: str) -> str:
     for other, usual in _SPELLINGS:
         name = name.replace(other, usual)
     return name
+
+
+@lru_cache(maxsize=_CACHED)
+def _shorten_path(name: str) -> str:
+    """Return the normalised ends of a path: ``prev_log_id.leader_id.term`` gives ``prevlogterm``."""
+    first, *rest = map(normalise, name.split("."))
+    return first.removesuffix("id") + rest[-1] if rest else first
 
 
 @lru_cache(maxsize=_CACHED)
@@ -129,6 +137,12 @@ class Vocabulary:
     def __init__(self, settings: WireSettings) -> None:
         self._fields = {normalise(name): role for name, role in settings.fields.items()}
         self._messages = {normalise(last_part(name)): rpc for name, rpc in settings.messages.items()}
+        self.outcomes = {word.lower(): outcome == "success" for word, outcome in settings.outcomes.items()}
+        self._paths_below: dict[str, list[FieldPath]] = {}  # the rest of the user's paths, by each object in them
+        for name in settings.fields:
+            path = tuple(name.split("."))
+            for depth, parent in enumerate(path[:-1], 1):
+                self._paths_below.setdefault(normalise(parent), []).append(path[depth:])
 
     def is_corrected(self, name: str) -> bool:
         """Whether the user gave the meaning of a field."""
@@ -136,8 +150,8 @@ class Vocabulary:
 
     def role_of(self, rpc: str, name: str) -> str | None:
         """Return what a field means in a kind of message, or None."""
-        name = normalise(name)
-        role = self._fields.get(name)  # from the user's corrections
+        role = self._fields.get(normalise(name))  # from the user's corrections
+        name = _shorten_path(name)
         if role is None:
             return _usual_role(rpc, name)
         if role == IGNORE or role in _COMMON or role in _PATTERNS.get(rpc, ()):
@@ -174,33 +188,74 @@ class Vocabulary:
                 fields.unknown.update((name, content[name]) for name in best)
         return fields
 
-    def flatten(self, content: Mapping[Any, Any], labels: list[str], depth: int = 0) -> dict[str, Any]:
+    def flatten(self, content: Mapping[Any, Any], labels: list[str]) -> dict[str, Any]:
         """Return a message's fields with those of its envelopes. Names that may state its kind are added to labels.
 
-        ``{"Vote": {"term": 3}}`` becomes ``{"term": 3}``, with the label ``Vote``. Outer fields replace inner ones.
+        ``{"Vote": {"term": 3}}`` becomes ``{"term": 3}``, with the label ``Vote``. A field has a path as its name, such
+        as ``prev.index``, if it is part of a position in the log, if the user gave that path, or if its name is taken.
         """
-        outer: dict[str, Any] = {}
-        inner: dict[str, Any] = {}
+        found = list(self._walk(content, (), labels))
+        if all(len(path) == 1 for _, path, _ in found):
+            return {name: value for name, _, value in found}
+
+        # The outermost field keeps the name. A term beside an index is probably not the message's own.
+        positions = {path[:-1] for _, path, _ in found if len(path) > 1 and normalise(path[-1]) == "index"}
+        flat: dict[str, Any] = {}
+        for short, path, value in sorted(found, key=lambda item: (item[1][:-1] in positions, len(item[1]))):
+            name = self._find_described(path) or short
+            flat[".".join(path) if name in flat else name] = value
+        return flat
+
+    def flatten_entry(self, content: Mapping[Any, Any]) -> Mapping[str, Any]:
+        """Return an entry's fields. Nested fields are included if its term is not among the outermost."""
+        if any(self.role_of(ENTRY, str(name)) == "term" for name in content):
+            return content
+        leaves = (leaf for name, value in content.items() for leaf in list_leaves((str(name),), value))
+        return {self._find_described(path) or ".".join(path): value for path, value in leaves}
+
+    def _find_described(self, path: FieldPath) -> str | None:
+        """Return the longest end of a path whose meaning the user gave, if it has at least two parts."""
+        ends = (".".join(path[start:]) for start in range(len(path) - 1))
+        return next(filter(self.is_corrected, ends), None)
+
+    def _walk(
+        self, content: Mapping[Any, Any], parents: FieldPath, labels: list[str]
+    ) -> Iterator[tuple[str, FieldPath, Any]]:
+        """Yield the usual name, the path and the value of each field in an object."""
+        if is_ballot(content):
+            leaves = list_leaves((*parents, "leader_id"), content["leader_id"])
+            yield from (("term", path, value) for path, value in leaves if path[-1] == "term")
+            return
+
         has_term = any(self.role_of("", str(name)) == "term" for name in content)
         for key, value in content.items():
             name = str(key)
+            path = (*parents, name)
             plain = normalise(name)
             role = self.role_of(APPEND, name)
             nested = _open_envelope(value) if plain in _ENVELOPES and not has_term else value
+            described = self._paths_below.get(plain, ())
             # The application's data stays nested.
-            is_content = role == "entries" or (has_term and plain in _CONTENTS)
+            is_content = not described and (role == "entries" or (has_term and plain in _CONTENTS))
 
-            if not isinstance(nested, dict) or is_content or depth >= _MAX_DEPTH:
-                outer[name] = value
+            if value is None and (described or _LOG_ID.fullmatch(plain)):  # the position of an empty log
+                for rest in described or [("index",), ("term",)]:
+                    yield ".".join((name, *rest)), (*path, *rest), None
+            elif not isinstance(nested, dict) or is_content or len(path) >= MAX_DEPTH:
+                yield name, path, value
                 if role == "type" and isinstance(value, str | int):
                     labels.append(str(value))
-            elif plain.startswith(("prev", "last")):
-                # A position in the log: {"prev": {"index": 7}} becomes {"prev.index": 7}.
-                inner.update((f"{name}.{part}", number) for part, number in nested.items())
-            else:
-                labels.append(name)
-                inner.update(self.flatten(nested, labels, depth + 1))
-        return inner | outer
+            elif plain.startswith(("prev", "last")) or role == "leaderCommit":
+                for leaf, number in list_leaves((name,), nested):
+                    yield ".".join(leaf), (*parents, *leaf), number
+            elif role != IGNORE or not self.is_corrected(name):
+                if not is_ballot(nested):
+                    labels.append(name)
+                yield from self._walk(nested, path, labels)
+
+    def find_outcome(self, word: object) -> bool | None:
+        """Return whether a word or a code in a response accepts its request, according to the user. None if unknown."""
+        return self.outcomes.get(str(word).lower())
 
     def recognise(self, labels: Iterable[str], content: Mapping[str, Any]) -> str | None:
         """Return the kind of a flattened message (one of ``MESSAGE_ROLES``), or None.
@@ -233,7 +288,7 @@ class Vocabulary:
 
     def _recognise_fields(self, content: Mapping[str, Any]) -> str | None:
         """Return the kind of a message that has a term and the typical fields of exactly one kind, else None."""
-        names = {normalise(self._fields.get(normalise(name), name)) for name in content}  # with corrections
+        names = {_shorten_path(self._fields.get(normalise(name), name)) for name in content}  # with corrections
         typical_fields = {
             APPEND: {"prevlogindex", "leadercommit"},
             SNAPSHOT: {"lastincludedindex"},
@@ -243,6 +298,21 @@ class Vocabulary:
         }
         fitting = [rpc for rpc, typical in typical_fields.items() if typical & names]
         return fitting[0] if len(fitting) == 1 and "term" in self.assign("", content).names else None
+
+
+def split_variant(message: object) -> tuple[str, object]:
+    """Return the word by which a result states its outcome, or an empty text, and its other fields.
+
+    That is a bare text, or the only key of an object, as an enum is written in Rust: ``{"Conflict": {"term": 3}}``.
+    """
+    if isinstance(message, str | int):
+        return str(message), {}
+    if isinstance(message, dict) and len(message) == 1:
+        ((name, content),) = message.items()
+        is_envelope = normalise(str(name)) in _ENVELOPES or _RESPONSE_LABEL.search(normalise(str(name)))
+        if isinstance(content, dict) and str(name)[:1].isupper() and not is_envelope:
+            return str(name), content
+    return "", message
 
 
 def last_part(label: str) -> str:

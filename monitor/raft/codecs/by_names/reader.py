@@ -8,11 +8,12 @@ from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.monitor.raft.codecs.by_names import doubts, names
+from raftmon.monitor.raft.codecs.by_names import advice, doubts, names
 from raftmon.monitor.raft.codecs.by_names.entries import EntryReader, encode_entry
 from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, Fields, Vocabulary
+from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM, RankedTerm
 from raftmon.monitor.raft.codecs.by_names.numbering import Numbering
-from raftmon.monitor.raft.inferences import Inferences
+from raftmon.monitor.raft.inferences import RANKED_TERMS, Inferences
 from raftmon.monitor.raft.message import APPEND_END, Entry
 from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
 
@@ -28,7 +29,9 @@ _TRUTHS: dict[object, bool] = {
     None: False,
     **dict.fromkeys(("true", "ok", "success", "granted", "accepted", "yes"), True),
     **dict.fromkeys(("false", "fail", "failed", "failure", "denied", "rejected", "no"), False),
+    **dict.fromkeys(("conflict", "highervote", "higherterm", "staleterm", "mismatch"), False),
 }
+_MAX_WORD = 40
 _VOTES = (names.VOTE, names.PRE_VOTE)
 
 
@@ -75,6 +78,7 @@ class NamedReader:
     def __init__(self, settings: WireSettings, inferences: Inferences) -> None:
         self._vocabulary = Vocabulary(settings)
         self._numbering = Numbering(settings.first_index)
+        self._adviser = advice.FieldAdviser()
         self._entries = EntryReader()
         self._inferences = inferences
         # By the keys that responses look up.
@@ -86,9 +90,14 @@ class NamedReader:
         self._rpcs_seen: set[str] = set()
         self._responds_separately = False  # whether a response came as a call of its own
         self._has_termless_results = False  # whether a call's result without a term was taken as a response
+        self._unread_words: dict[str, str] = {}  # the latest result that was a bare word, by the kind of its request
 
     def read(self, envelope: Envelope, message: object) -> Reading | None:
         """Return a message's reading, or None if it is not one of Raft. Raises ValueError for a wrong value."""
+        if envelope.answers:
+            message = self._open_result(envelope, message)
+        elif isinstance(message, list):  # a tuple of arguments
+            message = {str(place): part for place, part in enumerate(message) if isinstance(part, dict)}
         if not isinstance(message, dict):
             return None
 
@@ -105,7 +114,7 @@ class NamedReader:
         if rpc == IGNORE:
             return None
         # The result of a call has no label, so its request decides its kind.
-        is_call_result = envelope.answers and not labels
+        is_call_result = envelope.answers and (not labels or (rpc is None and "type" not in common.names))
         if rpc is not None and not rpc.endswith(RESPONSE) and not is_call_result:
             return self._read_request(rpc, envelope, content, common)
 
@@ -117,14 +126,41 @@ class NamedReader:
             self._doubt_message(labels, content)
         return None
 
+    def _open_result(self, envelope: Envelope, message: object) -> object:
+        """Return a result without Rust's ``Ok``, and with a field for an outcome that is a word. None for ``Err``."""
+        is_wrapped = False
+        if isinstance(message, dict) and len(message) == 1:
+            if "Err" in message:
+                return None
+            if isinstance(message.get("Ok"), dict | str):
+                message = message["Ok"]
+                is_wrapped = True
+
+        word, content = names.split_variant(message)
+        requests = self._requests.get(("call", envelope.call))
+        if not word or len(word) > _MAX_WORD or not requests or not isinstance(content, dict):
+            return message
+
+        rpc = requests[-1].rpc
+        flat = self._vocabulary.flatten(content, [])
+        is_described = self._vocabulary.find_outcome(word) is not None
+        if self._vocabulary.assign(rpc + RESPONSE, flat).names.keys() & {"voteGranted", "success", "reject"}:
+            return message
+        if not is_described and word.lower() not in _TRUTHS and self._vocabulary.recognise([word], flat):
+            return message  # the word is its kind
+        if not content and not is_wrapped and not self._vocabulary.outcomes:  # it may only confirm the delivery
+            self._unread_words[rpc] = word
+            return None
+        return {**flat, "success": word}
+
     def _doubt_message(self, labels: list[str], content: Mapping[str, Any]) -> None:
         """Exclude the rules that an unrecognised message may affect from the checks, with advice for the user."""
-        label = names.last_part(labels[-1]) if labels else "NAME"
-        self._inferences.doubt(
-            doubts.OF_UNKNOWN_MESSAGES,
-            f"the message {label} with the fields {', '.join(content)} is not understood",
-            f'give its meaning, such as messages."{label}" = "AppendEntries" or "ignore"',
-        )
+        stated = self._vocabulary.assign("", content).values.get("type")
+        label = names.last_part(str(labels[0] if stated is None else stated)) if labels else ""
+        subject = f"the message {label}" if label else "a message"
+        reason = f"{subject} with the fields {', '.join(content)} is not understood"
+        unknown = self._vocabulary.assign("", content).unknown
+        self._inferences.doubt(doubts.OF_UNKNOWN_MESSAGES, reason, advice.name_message(label, unknown))
 
     # Requests.
 
@@ -181,7 +217,7 @@ class NamedReader:
                 self._inferences.doubt(
                     doubts.OF_LOG_ENDS,
                     f"the field {name} of {request.rpc} may be an index or a length",
-                    f'give fields.{name} = "lastLogIndex" or "logLength"',
+                    advice.name_field(name, "logLength", '"lastLogIndex" if it is an index'),
                 )
 
         kind = "MsgVote" if request.rpc == names.VOTE else "MsgPreVote"
@@ -206,6 +242,10 @@ class NamedReader:
         contents = fields.values.get("entries") or []
         if not isinstance(contents, list):
             contents = [contents]
+
+        if contents and isinstance(contents[0], dict) and fields.values.get("prevLogIndex", 0) is None:
+            first = self._vocabulary.assign(names.ENTRY, self._vocabulary.flatten_entry(contents[0]))
+            previous = first.number("index") - 1 if "index" in first.names else 0  # null precedes the first entry
 
         if previous < -1 and not contents:  # such an index marks a heartbeat that says nothing about the log
             request.rpc = names.HEARTBEAT
@@ -234,13 +274,14 @@ class NamedReader:
 
     def _renumber(self, entries: list[Entry]) -> None:
         """Convert the entries' indexes from the server's numbering to the Raft paper's, which begins at 1."""
+        lowest = entries[0].index
         for entry in entries:
             entry.index = self._numbering.convert(entry.index)
 
         self._inferences.note("first index", str(self._numbering.first_index))
         if entries[0].index == 0:
             reason = "an append has entries before the first index"
-            self._inferences.doubt(doubts.OF_LOGS, reason, "give first_index = 0 or 1")
+            self._inferences.doubt(doubts.OF_LOGS, reason, f"add `first_index = {max(0, lowest)}`")
 
     def _read_entry(self, content: object, index: int) -> Entry:
         """Return an entry with the server's own index."""
@@ -264,15 +305,15 @@ class NamedReader:
             self._inferences.doubt(doubts.OF_LOGS, "entries have no named fields")
             return Entry(0, index, encode_entry(content), 0, self._entries.read)
 
-        fields = self._vocabulary.assign(names.ENTRY, content)
+        fields = self._vocabulary.assign(names.ENTRY, self._vocabulary.flatten_entry(content))
         if index > 1:  # a dummy entry may have no term
             self._doubt_if_missing("an entry", fields, ["term"], is_certain=True, rules=doubts.OF_LOGS)
 
         # If entries state an index, it must always have the same distance from their position.
         if own_index := fields.number("index"):
             if self._entry_offset not in (None, own_index - index):
-                advice = f'if it is not their position in the log, give fields.{fields.names["index"]} = "ignore"'
-                self._inferences.doubt(doubts.OF_LOGS, "the indexes of entries do not follow prevLogIndex", advice)
+                remedy = f"if it is not their position in the log, {advice.name_field(fields.names['index'], IGNORE)}"
+                self._inferences.doubt(doubts.OF_LOGS, "the indexes of entries do not follow prevLogIndex", remedy)
             self._entry_offset = own_index - index
 
         # Leave out fields such as "applied", which differ between the nodes' copies of one entry.
@@ -376,6 +417,8 @@ class NamedReader:
 
         # A bare "ok" is a receipt. A flag with another name may be the outcome of the request.
         name = fields.names.get("voteGranted") or fields.names.get("success") or ""
+        if self._vocabulary.find_outcome(fields.values.get("voteGranted", fields.values.get("success"))) is not None:
+            return False
         has_unknown_flag = any(isinstance(value, bool) for value in fields.unknown.values())
         is_bare_ok = names.normalise(name) in ("", "ok", "status") and not has_unknown_flag
         if self._responds_separately or is_bare_ok:
@@ -397,13 +440,16 @@ class NamedReader:
         self._doubt_if_missing(asked + RESPONSE, fields, [role], is_certain=typed)
 
         value = fields.values.get(role)
+        if (outcome := self._vocabulary.find_outcome(value)) is not None:
+            return outcome
+
         # "VOTE_OK" is "ok".
         truth = _TRUTHS.get(value.lower().rpartition("_")[2] if isinstance(value, str) else value)
         # In a numeric status, 0 may mean success as well as failure.
         is_code = type(value) is int and names.normalise(fields.names[role]) in ("status", "result")
         if truth is None or (is_code and not self._vocabulary.is_corrected(fields.names[role])):
             reason = f"the field {fields.names[role]} of {asked}{RESPONSE} is {value!r}, neither true nor false"
-            self._inferences.doubt(doubts.BY_ROLE[role], reason)
+            self._inferences.doubt(doubts.BY_ROLE[role], reason, advice.name_outcome(value))
         return bool(truth)
 
     def _find_acknowledged(self, fields: Fields, waiting: list[_Request], *, is_paired: bool) -> dict[str, Any]:
@@ -462,11 +508,10 @@ class NamedReader:
                 continue  # an earlier message had the field, so here it is zero
 
             affected = rules or doubts.BY_ROLE[role]
-            suspects = [name for name, value in fields.unknown.items() if _may_have_role(value, role)]
+            suspects = advice.rank_suspects(fields.unknown, role)
             if suspects:
                 reason = f"{rpc} has no field known as {role}, and {', '.join(suspects)} is not understood"
-                advice = f'give its meaning, such as fields.{suspects[0]} = "{role}" or "ignore"'
-                self._inferences.doubt(affected, reason, advice, subject=(rpc, role))
+                self._inferences.doubt(affected, reason, self._adviser.offer(suspects, role), subject=(rpc, role))
             elif is_certain:
                 self._inferences.doubt(affected, f"{rpc} has no {role}", subject=(rpc, role))
 
@@ -474,10 +519,10 @@ class NamedReader:
         """Doubt rules because requests have had their effect, and no response to any of them was recognised."""
         response = rpc + RESPONSE
         if rpc in self._rpcs_seen and response not in self._rpcs_seen:
-            advice = (
-                f'a response needs a term and a flag; if it has a type of its own, give messages.TYPE = "{response}"'
-            )
-            self._inferences.doubt(rules, f"no response to {rpc} was recognised", advice, subject=response)
+            remedy = f"a response needs a term and a flag; if it has a type, name that as {response} in messages"
+            if rpc in self._unread_words:
+                remedy = advice.name_outcome(self._unread_words[rpc])
+            self._inferences.doubt(rules, f"no response to {rpc} was recognised", remedy, subject=response)
 
     def _report_reading(self, rpc: str, envelope: Envelope, fields: Fields) -> None:
         """Report how a message was read, and doubt what an unknown field of it may change."""
@@ -486,6 +531,8 @@ class NamedReader:
 
         note = self._inferences.note
         note("transport", envelope.transport)
+        if isinstance(fields.values.get("term"), RankedTerm):
+            note(RANKED_TERMS, f"{IDS_PER_TERM} * term + node_id")
         if not rpc.endswith(RESPONSE):
             label = names.last_part(str(fields.values.get("type") or envelope.label or rpc))
             note("messages", rpc if names.normalise(label) == names.normalise(rpc) else f"{label} as {rpc}")
@@ -498,17 +545,8 @@ class NamedReader:
         for name, value in fields.unknown.items():
             note("not used", name)
             if value and (affected := _find_affected(rpc, names.normalise(name), value)):
-                advice = f'give fields.{name} = "ignore" if it does not change what the message means, or its meaning'
-                self._inferences.doubt(affected, f"the field {name} of {rpc} is not understood", advice)
-
-
-def _may_have_role(value: object, role: str) -> bool:
-    """Whether a field with this value could have this meaning, judged by its type."""
-    if role == "entries":
-        return isinstance(value, list | bytes)
-    if role in ("voteGranted", "success"):
-        return isinstance(value, int | str)
-    return type(value) is int or (isinstance(value, str) and value.isdecimal())
+                remedy = advice.name_field(name, IGNORE, "its meaning, if it changes what the message means")
+                self._inferences.doubt(affected, f"the field {name} of {rpc} is not understood", remedy)
 
 
 def _find_affected(rpc: str, name: str, value: object) -> tuple[str, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Hashable
 from typing import Any
 from urllib.parse import parse_qsl
@@ -27,6 +28,7 @@ RESULTS = "results"
 """The channel of the results of calls. A node creates them while it is connected, so they show its current term."""
 
 _FIRST_ERROR_STATUS = 300
+_WORD = re.compile(rb'"?([\w-]{1,40})"?')
 
 
 class _NamedMessages:
@@ -110,18 +112,27 @@ class NamedHttp(_NamedMessages, HttpCalls):
         """Pass a request's or response's fields to the reader. ``first`` and ``mark`` are its first and last packet."""
         if head.headers.get("content-encoding") == "gzip":
             body = unpacked(body, self.max_message)
-        content = orjson.loads(body) if body.lstrip().startswith(b"{") else {}
+        content = _parse_body(body)
 
         path = ""
         if isinstance(head, Request):
             self._calls += 1
             path, _, query = head.path.partition("?")
-            content = content or dict(parse_qsl(query))
+            content = content if content and isinstance(content, dict | list) else dict(parse_qsl(query))
         elif head.status >= _FIRST_ERROR_STATUS and b"term" not in body.lower():
             return  # an error page, not a refusal of Raft
 
         envelope = self._wrap(channel, path, (self.requests.stream, self._calls), answers=isinstance(head, Response))
         self._pass_on(envelope, content, channel, body, first, mark)
+
+
+def _parse_body(body: bytes) -> object:
+    """Return a body's JSON, or the word of which it consists. Any other body has no fields."""
+    body = body.strip()
+    if body.startswith((b"{", b"[{")):
+        return orjson.loads(body)
+    word = _WORD.fullmatch(body)
+    return word[1].decode() if word else {}
 
 
 class NamedNetRpc(_NamedMessages, NetRpcTap):
