@@ -11,7 +11,7 @@ import shutil
 import time
 from collections.abc import Iterator
 
-from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.etcd.api import EtcdRefused
 from raftmon.setup.disks.disk import Behaviour
 from tests.bench.diagnosis.lab import TIMEOUT_S, Lab, require
 
@@ -205,7 +205,7 @@ def fail_transfer(lab: Lab, rule: str) -> Steps:
     yield None
     lab.add_rules(rule)
     time.sleep(0.5)
-    with contextlib.suppress(Definite, Indefinite):
+    with contextlib.suppress(EtcdRefused):
         lab.etcd.move_leader(lab.host(lab.leader), lab.host(lab.member), TIMEOUT_S)
     yield None
     leader = lab.cluster.leader()
