@@ -31,6 +31,7 @@ from raftmon.monitor.raft.database.unsent import continuous, unsent
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.treatment import Effect, Treatment, parse_treatment
+from raftmon.monitor.recorder.dropped_segments import DroppedSegments
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.speedups.loader import fastest
@@ -122,7 +123,7 @@ def notes_beside(capture: Path) -> dict[str, list[int]]:
 
 
 _RUN_BEGAN = "clock-began"
-_RESTART_EVENTS = ("node killed", "node stopped", "node died", "node started")
+_RESTART_EVENTS = ("node killed", "node killed by rule", "node stopped", "node died", "node started")
 _FLUSH_MESSAGES = 2000
 _FLUSH_NS = 50_000_000
 _FREEZE_EVERY = 50
@@ -162,6 +163,7 @@ class MessageRecord:
         self.checks.conformance.tampering.logged = interventions
         self.store = fastest(MessageStore)(path, meta, live=live)
         self._edits = EditLog()  # what rules did to single messages, from the packets' comments
+        self._dropped = DroppedSegments()
         # Bound once, because they are called for each packet.
         self._decode = self.decoder.packet
         self._store_message = self.store.add
@@ -186,6 +188,8 @@ class MessageRecord:
             of_packet = self._edits.note(number, recorded)
             if of_packet is not None and of_packet.has(Effect.HOLD_PACKET):
                 delivered = True  # the packet is sent with the next segment
+            if of_packet is not None and of_packet.has(Effect.DROP_PACKET):
+                self._dropped.add(number, data, of_packet)
         if not messages:
             return 0
 
@@ -198,6 +202,8 @@ class MessageRecord:
             else:
                 treatment = of_packet
                 arrived = delivered
+            if message.first_packet <= self._dropped.newest_packet:
+                treatment, arrived = self._dropped.mark(message.first_packet, data, treatment, arrived)
             store_message(message, treatment, arrived)
             if not check_fast(message, treatment, arrived):  # the fast path takes only routine messages
                 self._check(message, treatment, arrived)

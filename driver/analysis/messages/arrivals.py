@@ -107,7 +107,7 @@ class Arrivals:
 
     @cached_property
     def _dropped(self) -> frozenset[int]:
-        """The numbers of the dropped packets that completed a message, except on connections known to be spliced."""
+        """The last packets of the messages with a dropped segment, except on connections known to be spliced."""
         rows = self._connection.execute(
             "SELECT m.last_packet, m.action, m.delivered, m.channel, c.system FROM messages m "
             "JOIN channels c ON c.id = m.channel WHERE m.delivered = 0 OR m.action IS NOT NULL"
