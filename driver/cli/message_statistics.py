@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from operator import itemgetter
 from typing import Any, TypeVar
 
 from raftmon.driver.analysis.messages.omissions import describe_omissions
@@ -17,6 +18,7 @@ T = TypeVar("T")
 
 _SHOWN_ROWS = 6  # of a table in the summary
 _SHOWN_VIOLATIONS = 3
+_SHOWN_SILENCES = 2
 _SHOWN_STATES = 8
 _LABEL_WIDTH = 11
 _RANKS = ("p50", "p99", "max")
@@ -34,6 +36,8 @@ def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
     _print_round_trips(stats, limit)
     _print_lag(stats["lag"], limit)
     print()
+    for silence in _keep_worst(stats["unanswered"], None if verbose else _SHOWN_SILENCES, itemgetter("seconds")):
+        _print_labelled("silent", _describe_silence(silence))
     _print_labelled("losses", _describe_losses(stats["losses"]))
     if omissions := describe_omissions(stats["counters"]):
         _print_labelled("missing", "; ".join(omissions))
@@ -102,6 +106,15 @@ def _print_lag(followers: list[dict[str, Any]], limit: int | None) -> None:
         for follower in shown
     ]
     print_columns([["node", *_RANKS, "max at", "at the end", "longest behind"], *rows], "<>>>>>>", margin=2)
+
+
+def _describe_silence(silence: Mapping[str, Any]) -> str:
+    follower = f"{silence['to']} {silence['group']}".strip()
+    end = "" if silence["answered_again"] else ", and did not answer again in that term"
+    return (
+        f"{follower} answered none of {silence['heartbeats']:,} heartbeats from {silence['from']} "
+        f"for {silence['seconds']:.1f} s, starting at {silence['at_s']:.1f} s{end}"
+    )
 
 
 def _describe_losses(losses: Mapping[str, Any] | None) -> str:

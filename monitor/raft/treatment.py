@@ -61,7 +61,9 @@ _PACKET_STEPS = {
     Effect.INJECT_PACKET: re.compile(r"inject \d+ B"),
     Effect.DUPLICATE_PACKET: re.compile(r"duplicate x\d+"),
     Effect.HOLD_PACKET: re.compile(re.escape(HELD)),
-    Effect.DELAY_PACKET: re.compile(r"(?:delay|rate: held|held) [\d.e+]+ ms|reorder|waits its turn"),
+    Effect.DELAY_PACKET: re.compile(
+        r"(?:delay|rate: held|held) (?P<ms>\d+(?:\.\d+)?(?:e\+\d+)?) ms|reorder|waits its turn"
+    ),
 }
 _EXPORTED_MESSAGES = re.compile(r"; Msg\w+ \S+->\S+ term .*")  # `raftmon export` appends them to a comment
 
@@ -72,6 +74,7 @@ class Step:
 
     The step of a message rule names its message by ``kind``, ``term`` and ``index`` (None: not in its header).
     ``ordinal`` counts the messages of the packet that have all three in common. A step on the packet has no ``kind``.
+    ``delay_ms`` is the time for which the step delayed the packet.
     """
 
     effect: Effect
@@ -80,6 +83,7 @@ class Step:
     term: int | None = None
     index: int | None = None
     ordinal: int = 1
+    delay_ms: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +131,6 @@ def _parse_step(part: str) -> Step:
         return Step(Effect(edit["effect"]), edit["text"], edit["kind"], term, index, int(edit["ordinal"] or 1))
 
     for effect, pattern in _PACKET_STEPS.items():
-        if pattern.fullmatch(words):
-            return Step(effect, part)
+        if step := pattern.fullmatch(words):
+            return Step(effect, part, delay_ms=float(step.groupdict().get("ms") or 0))
     return Step(Effect.OTHER, part)

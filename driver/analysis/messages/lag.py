@@ -27,9 +27,10 @@ class _Follower:
 
 
 class _GroupLag:
-    """Follows the commits and acknowledgements of one Raft group."""
+    """Follows the commits and acknowledgements of one Raft group. ``links`` are the recorded links; None means all."""
 
-    def __init__(self) -> None:
+    def __init__(self, links: set[frozenset[str]] | None) -> None:
+        self._links = links
         self.followers: dict[str, _Follower] = {}
         self.removed: set[str] = set()
         self.member_changes: deque[tuple[int, str, str]] = deque()  # (index, node, change)
@@ -54,6 +55,9 @@ class _GroupLag:
 
         for node, follower in self.followers.items():
             if node == leader or node in self.removed:
+                continue
+            if self._links is not None and frozenset((leader, node)) not in self._links:
+                follower.match = commit  # its acknowledgements are not recorded
                 continue
             lag = self.count_missing(follower)
             follower.lags.append(lag)
@@ -92,12 +96,21 @@ class _GroupLag:
                 self.followers.setdefault(node, _Follower(commit)).match = commit
 
 
+def _list_captured_links(connection: sqlite3.Connection) -> set[frozenset[str]] | None:
+    """Return the connected pairs of nodes in a capture, which lacks links if it is from one host. None for a run."""
+    if not read_meta(connection).get("capture"):
+        return None
+    pairs = connection.execute("SELECT source, target FROM channels UNION SELECT source, target FROM messages")
+    return set(map(frozenset, pairs))
+
+
 def measure_lag(connection: sqlite3.Connection, zero_ns: int) -> list[dict[str, Any]]:
     """Return an object per follower and group, with the fields that docs/messages-reference.md lists for ``lag``.
 
     A group whose responses carry no index is left out.
     """
-    groups: dict[str, _GroupLag] = defaultdict(_GroupLag)
+    links = _list_captured_links(connection)
+    groups: dict[str, _GroupLag] = defaultdict(lambda: _GroupLag(links))
     names = read_meta(connection).get("names", {})
     for entry in select_new_entries(connection, "conf_change"):
         node = names.get(entry["key"], entry["key"])

@@ -19,6 +19,7 @@ from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.rule_preview import PreviewConfig, RulePreview
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import WriteTrace
+from raftmon.driver.analysis.messages.unanswered import find_unanswered
 from raftmon.monitor.raft.database.query import Filter, read_meta, select_messages, statistics
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import kinds_asked
@@ -107,6 +108,7 @@ def compute_statistics(source: MessageSource) -> dict[str, Any]:
     """Return the statistics of the complete recording, as ``--stats --format json`` prints them."""
     return statistics(source.connection, source.began_ns) | {
         "lag": measure_lag(source.connection, source.zero_ns),
+        "unanswered": find_unanswered(source.connection, source.zero_ns),
         "losses": _count_losses(source),
         "doubts": read_meta(source.connection).get("doubts", []),
         "systems": [name for (name,) in source.connection.execute("SELECT DISTINCT system FROM channels ORDER BY 1")],

@@ -12,9 +12,11 @@ import orjson
 
 from raftmon.monitor.raft.database.where import Condition, parse_where
 from raftmon.monitor.raft.message import CONDITIONAL, LEADER_KINDS, WRITE
+from raftmon.monitor.raft.treatment import Effect, parse_treatment
 from raftmon.setup.errors import InputError
 
 _MAX_UNANSWERED = 10_000
+_IF_DELAYED = f"CASE action WHEN '{Effect.DELAY_PACKET}' THEN verdict END"
 _COLUMNS = (
     "m.id, m.time_ns, m.kind, m.source, m.target, m.term, m.log_term, m.log_index, m.commit_index, m.entries, "
     "m.first_index, m.last_index, m.reject, m.reject_hint, m.context, m.snapshot_index, m.snapshot_term, m.grp, "
@@ -239,6 +241,11 @@ def _heartbeat_intervals(connection: sqlite3.Connection) -> dict[str, Any]:
     )
 
 
+def _read_delay_ms(verdict: str | None) -> float:
+    """Return for how long rules delayed a message's packet after it was recorded."""
+    return sum(step.delay_ms for step in parse_treatment(verdict).steps) if verdict else 0.0
+
+
 def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
     """Return the time from an append with entries to the first response that covers its last entry, per link, in ms.
 
@@ -247,8 +254,8 @@ def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
     # (leader, follower, group) -> the channel, and the last index and time of each unanswered append
     waiting: dict[tuple[Any, ...], tuple[int, list[tuple[int, int]]]] = {}
     times: list[tuple[str, float]] = []
-    for time_ns, kind, source, target, index, last_index, group, channel in connection.execute(
-        "SELECT time_ns, kind, source, target, log_index, last_index, grp, channel FROM messages WHERE "
+    for time_ns, kind, source, target, index, last_index, group, channel, verdict in connection.execute(
+        f"SELECT time_ns, kind, source, target, log_index, last_index, grp, channel, {_IF_DELAYED} FROM messages WHERE "
         "(kind = 'MsgApp' AND entries > 0) OR (kind = 'MsgAppResp' AND reject = 0) OR kind = 'MsgSnap' ORDER BY id"
     ):
         if kind == "MsgSnap":  # earlier appends are not needed any more
@@ -265,7 +272,7 @@ def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
             still_open = []
             for sent_index, sent_ns in unanswered:
                 if sent_index <= index:
-                    times.append((_name_link(target, source), (time_ns - sent_ns) / 1e6))
+                    times.append((_name_link(target, source), (time_ns - sent_ns) / 1e6 + _read_delay_ms(verdict)))
                 else:
                     still_open.append((sent_index, sent_ns))
             waiting[target, source, group] = (append_channel, still_open)
@@ -276,8 +283,8 @@ def _heartbeat_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
     """Return the time from the oldest unanswered heartbeat to the response with its context, per link, in ms."""
     sent_ns: dict[tuple[Any, ...], int] = {}  # by (leader, follower, context, group)
     times: list[tuple[str, float]] = []
-    for time_ns, kind, source, target, context, group in connection.execute(
-        "SELECT time_ns, kind, source, target, context, grp FROM messages "
+    for time_ns, kind, source, target, context, group, verdict in connection.execute(
+        f"SELECT time_ns, kind, source, target, context, grp, {_IF_DELAYED} FROM messages "
         "WHERE kind IN ('MsgHeartbeat', 'MsgHeartbeatResp') ORDER BY id"
     ):
         if kind == "MsgHeartbeat":
@@ -285,7 +292,7 @@ def _heartbeat_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
         else:
             start_ns = sent_ns.pop((target, source, context, group), None)
             if start_ns is not None:
-                times.append((_name_link(target, source), (time_ns - start_ns) / 1e6))
+                times.append((_name_link(target, source), (time_ns - start_ns) / 1e6 + _read_delay_ms(verdict)))
     return _summarise_by_link(times)
 
 

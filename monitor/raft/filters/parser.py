@@ -239,7 +239,7 @@ class FilterParser(ExpressionReader[T]):
         return text
 
     def _parse_text(self, name: str) -> bytes:
-        if self.here.kind not in ("string", "name", "number", "hex") or self.at("and", "or", "not", "in"):
+        if self.here.kind not in ("string", "name", "number", "hex", "address") or self.at("and", "or", "not", "in"):
             self.fail(f"{name} is compared with a text, in quotes, not with {self.here}")
         token = self.take()
         return unescape(token.text + token.unit)

@@ -29,3 +29,8 @@ def test_a_new_epoch_in_the_index_is_not_a_lag_of_billions(tmp_path):
 def test_responses_without_an_index_give_no_lag(tmp_path):
     connection = record(tmp_path, announce("n1", "n2", 2, 1), acknowledge("n2", "n1", 2, 0), announce("n1", "n2", 2, 9))
     assert measure_lag(connection, 0) == []
+
+
+def test_a_follower_whose_link_is_not_in_the_capture_is_not_behind(tmp_path):
+    seen_by_n3 = (announce("n2", "n3", 2, 5), acknowledge("n3", "n1", 3, 9), announce("n1", "n3", 3, 9))
+    assert [row["node"] for row in measure_lag(record(tmp_path, *seen_by_n3, capture="n3.pcap"), 0)] == ["n3"]

@@ -1,0 +1,64 @@
+"""Finds the heartbeats that no round trip counts, because the follower did not answer."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import defaultdict
+from dataclasses import dataclass
+from typing import Any
+
+_LEAST_NS = 1_000_000_000
+_LEAST_HEARTBEATS = 3
+
+
+@dataclass(slots=True)
+class _Silence:
+    """Consecutive heartbeats of one term without a response."""
+
+    term: int
+    first_ns: int
+    last_ns: int = 0
+    heartbeats: int = 0
+    is_over: bool = False
+
+    @property
+    def duration_ns(self) -> int:
+        return self.last_ns - self.first_ns
+
+
+def find_unanswered(connection: sqlite3.Connection, zero_ns: int) -> list[dict[str, Any]]:
+    """Return each link's longest series of unanswered heartbeats, if it lasts a second (docs/messages-reference.md)."""
+    current: dict[tuple[str, str, str], _Silence] = {}  # by (group, leader, follower)
+    series: dict[tuple[str, str, str], list[_Silence]] = defaultdict(list)
+    for time_ns, group, kind, source, target, term in connection.execute(
+        "SELECT time_ns, grp, kind, source, target, term FROM messages WHERE source <> target "
+        "AND kind IN ('MsgHeartbeat', 'MsgHeartbeatResp', 'MsgAppResp') ORDER BY id"
+    ):
+        if kind != "MsgHeartbeat":
+            if answered := current.pop((group, target, source), None):
+                answered.is_over = True
+            continue
+
+        link = (group, source, target)
+        silence = current.get(link)
+        if silence is None or silence.term != term:
+            silence = current[link] = _Silence(term, time_ns)
+        silence.last_ns = time_ns
+        silence.heartbeats += 1
+        if silence.heartbeats == _LEAST_HEARTBEATS:
+            series[link].append(silence)
+
+    longest = {link: max(silences, key=lambda silence: silence.duration_ns) for link, silences in series.items()}
+    return [
+        {
+            "from": leader,
+            "to": follower,
+            "group": group,
+            "heartbeats": silence.heartbeats,
+            "at_s": round((silence.first_ns - zero_ns) / 1e9, 6),
+            "seconds": round(silence.duration_ns / 1e9, 6),
+            "answered_again": silence.is_over,
+        }
+        for (group, leader, follower), silence in sorted(longest.items())
+        if silence.duration_ns >= _LEAST_NS
+    ]
