@@ -22,10 +22,12 @@ local function number(text, word)
 end
 
 function raft.dissector(buffer, pinfo, tree)
+  local messages = {}
   for _, found in ipairs({ comment() }) do
     for text in (tostring(found.value) .. "; "):gmatch("(.-); ") do
       local kind, source, target = text:match("^(Msg%a+) (%S+)%->(%S+) term ")
       if kind then
+        table.insert(messages, text)
         local item = tree:add(raft, buffer(0, 0), "Raft " .. text)
         item:add(fields.kind, kind)
         item:add(fields.source, source)
@@ -41,6 +43,13 @@ function raft.dissector(buffer, pinfo, tree)
         if group then item:add(fields.group, group) end
       end
     end
+  end
+
+  -- Wireshark would describe every packet of a stream by the HTTP response that opened it.
+  if #messages > 0 then
+    pinfo.cols.protocol:set("Raft")
+    pinfo.cols.info:clear_fence()
+    pinfo.cols.info:set(table.concat(messages, "; "))
   end
 end
 

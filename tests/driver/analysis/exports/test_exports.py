@@ -218,7 +218,7 @@ def test_wireshark_filters_by_the_fields_of_the_comments(tmp_path: Path) -> None
     (tmp_path / "x.pcapng").write_bytes(b"".join(blocks))
     assert main(["export", "--lua", str(tmp_path / "raft.lua")]) == 0
 
-    def asked(what: str) -> str:
+    def asked(what: str, fields: tuple[str, ...] = ("raft.kind", "raft.term", "raft.entries")) -> str:
         command = [
             *tshark_command(),
             "-X",
@@ -228,11 +228,12 @@ def test_wireshark_filters_by_the_fields_of_the_comments(tmp_path: Path) -> None
             "-Y",
             what,
         ]
-        options = ["-T", "fields", "-e", "raft.kind", "-e", "raft.term", "-e", "raft.entries"]
+        options = ["-T", "fields", *(word for field in fields for word in ("-e", field))]
         return subprocess.run([*command, *options], capture_output=True, text=True, check=True).stdout
 
     assert asked("raft.kind == MsgVote && raft.index == 7") == "MsgVote\t3\t\n"
     assert asked("raft.term > 3") == "MsgApp,MsgSnap\t3,4\t8..9\n"
+    assert asked("raft.term > 0", ("_ws.col.Info",)).splitlines() == texts
 
 
 def test_nothing_asked_for_is_said(capsys: pytest.CaptureFixture[str]) -> None:
