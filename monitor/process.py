@@ -357,7 +357,12 @@ class Monitor:
             if self.rules_waiting.pop(rule.name, None):
                 self.rules_refused[rule.name] = "no decoded message showed a leader, so the rule has to name the nodes"
 
-        counters = {**self.counters(), "rule_windows": self.engine.windows(time.monotonic_ns()), "finished": True}
+        counters = {
+            **self.counters(),
+            "rule_windows": self.engine.windows(time.monotonic_ns()),
+            "rule_hits": self.engine.list_hit_spans(),
+            "finished": True,
+        }
         counters["disturbed"] = disturbances(counters)
         path = Path(self._config.folder) / "monitor.json"
         try:

@@ -16,7 +16,7 @@ from raftmon.driver.analysis.messages.source import MessageSource, timed_lines
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.rule_outcomes import describe_rules
 from raftmon.driver.analysis.results.statistics import client_outages
-from raftmon.driver.checkers.availability.rule_windows import rule_windows
+from raftmon.driver.checkers.availability.rule_windows import RULES_OF_FAULTS, format_rule_count, rule_windows
 from raftmon.driver.histories.history import NEVER
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.run_folder import CONFIG, NODE_ENDS, RunFolder
@@ -167,6 +167,8 @@ def _list_events(events: Iterable[dict[str, Any]], *, verbose: bool) -> Iterator
             yield event["time_ns"], "rule", f"lifted {describe_rules(event['rules'])} {event['purpose']}"
         elif name == RULES_RESTORED:
             yield event["time_ns"], "rule", "the lifted rules are in force again"
+        elif name.startswith("node ") and "done_ns" in event:  # a rule's signal
+            yield event["done_ns"], "node", f"{event.get('node')} {name.removeprefix('node ')} {event.get('rule')}"
         elif name.startswith("node "):
             yield event["time_ns"], "node", f"{event.get('node')} {name.removeprefix('node ')}"
         elif name in ("workload began", "workload ended", "run ended"):
@@ -174,11 +176,20 @@ def _list_events(events: Iterable[dict[str, Any]], *, verbose: bool) -> Iterator
 
 
 def _list_monitor_events(counters: dict[str, Any]) -> Iterator[_Line]:
-    """Yield the start and the end of each rule, and the stalls of raftmon's own processes."""
+    """Yield each rule's start and end, or else its first and last hit, and the stalls of raftmon's own processes."""
     for window in rule_windows(counters):
         yield window["start_ns"], "rule", f"in force: {window['did']}"
         if window["stop_ns"] is not None:
             yield window["stop_ns"], "rule", f"over: {window['name']}"
+
+    for span in counters.get("rule_hits") or ():
+        name = span["name"]
+        if name.startswith(RULES_OF_FAULTS):
+            continue
+        hits = format_rule_count(counters, name, span["hits"])
+        yield span["first_ns"], "rule", f"first hit: rule {name}: {span['rule'] or 'Python code'} (acted on {hits})"
+        if span["hits"] > 1:
+            yield span["last_ns"], "rule", f"last hit: rule {name}"
 
     for stall in standstills(counters):
         if stall.began_ns is not None:

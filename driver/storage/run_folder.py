@@ -42,7 +42,12 @@ _OUTER_PID = "RAFTMON_OUTER_PID"
 SCENE = "scene.json"
 TYPED = "typed.txt"
 """What a stepped cluster looks like, and what was typed on its page (raftmon step --serve)."""
-NODE_ENDS = {"node killed": "was killed", "node stopped": "was stopped", "node died": "ended by itself"}
+NODE_ENDS = {
+    "node killed": "was killed",
+    "node killed by rule": "was killed by a rule",
+    "node stopped": "was stopped",
+    "node died": "ended by itself",
+}
 """The events in events.jsonl after which a node is down, with what happened to it."""
 _RESERVE = ".reserve"
 _RESERVE_BYTES = 128 << 10
@@ -405,8 +410,30 @@ def find_run(given: str | None, store: Path) -> RunFolder:
     return folder
 
 
+def _read_test_title(run: RunFolder) -> str:
+    """Return the title under which ``raftmon test`` showed the run's test. Empty for other or unreadable runs."""
+    with contextlib.suppress(InputError):
+        if test := run.results().get("test"):
+            return test.get("title", "")
+    return ""
+
+
+def _match_runs(given: str, runs: Sequence[RunFolder]) -> list[RunFolder]:
+    """Return the runs with this name, or else with this text in NAME/TIME, or else of the test with this title."""
+
+    def normalize(text: str) -> str:
+        return re.sub(r"[\W_]+", "-", text.lower()).strip("-")
+
+    words = normalize(given)
+    return (
+        [run for run in runs if run.path.parent.name == given]
+        or [run for run in runs if given in run.title]
+        or [run for run in runs if words and words == normalize(_read_test_title(run))]
+    )
+
+
 def _select_run(given: str | None, store: Path) -> RunFolder:
-    """Return the latest run, the run in the folder ``given``, or the only one whose title contains ``given``."""
+    """Return the latest run, the run in the folder ``given``, or the only run that matches ``given``."""
     if given is None or given == "latest":
         latest = store / "latest"
         if not latest.exists():
@@ -423,7 +450,7 @@ def _select_run(given: str | None, store: Path) -> RunFolder:
     if path.is_absolute() or given.startswith("."):
         raise InputError(f"there is no folder {given}: name a run's folder, or a part of its time stamp")
 
-    matches = [run for run in list_runs(store) if given in run.title]
+    matches = _match_runs(given, list(list_runs(store)))
     if not matches:
         raise InputError(f"there is no folder {given!r}, and no run in {store} is called so: name a run's folder")
     if len(matches) > 1:

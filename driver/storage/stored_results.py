@@ -100,6 +100,7 @@ class TestRow(TypedDict, total=False):
 
     name: str
     outcome: str
+    title: str  # as ``raftmon test`` shows it
     own_outcome: str
     rule: str
     statement: str

@@ -274,10 +274,11 @@ class TestCluster:
         try:
             effect = started(fault, self.inner, Random(seed))
             record.effect = effect
-            record.in_force_ns = time.monotonic_ns()
+            record.in_force_ns = effect.began_ns or time.monotonic_ns()
             self.activity.faults.append(record)
             self.inner.log.info(
                 "fault started",
+                time_ns=record.in_force_ns,
                 fault=name,
                 sentence=effect.sentence,
                 effect=effect.sentence,

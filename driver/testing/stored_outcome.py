@@ -26,6 +26,7 @@ def make_test_row(
     finding, *evidence = own.message.splitlines() or [""]
     return TestRow(
         name=test.name,
+        title=title_of(test) if isinstance(test, pytest.Function) else test.name,
         outcome=ending.value,
         own_outcome=own.ending.value,
         rule=title_of(test) if isinstance(test, pytest.Function) and own.breaks_rule else "",

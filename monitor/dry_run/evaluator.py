@@ -123,7 +123,7 @@ class _DryStage(MessageRules):
         if bound is not None and isinstance(action, Hold):
             bound.held.append(KeptMessage(sample.time_ns, sample.link, sample.head))
         if bound is not None and isinstance(action, RewriteMessage):
-            bound.gate.acted(0)
+            bound.gate.acted(0, sample.time_ns)
         self._forge_what_waits(sample.time_ns, lambda link, _action: link == sample.link)
 
         actions = tuple(action for _, action in self._actions)

@@ -184,7 +184,7 @@ class ForgedElections:
         """Record that a rule has sent its message on a link. MsgTimeoutNow counts when the target asks for votes."""
         key = (gate.name, link.target)
         if action.kind != "MsgTimeoutNow" or key not in self._armed:
-            gate.acted(0)
+            gate.acted(0, now_ns)
         else:
             self._forged[key] = gate, now_ns
 
@@ -193,7 +193,7 @@ class ForgedElections:
         if key in self._forged:
             gate, forged_ns = self._forged.pop(key)
             if (armed.fired_ns or 0) - forged_ns < _ELECTION_WINDOW_NS:
-                gate.acted(0)
+                gate.acted(0, forged_ns)
             self._watch.disarm(armed.name)
 
 

@@ -452,7 +452,7 @@ class MessageRules:
             self._acting = gate
             last = actions[-1]
             if not isinstance(last, RewriteMessage):  # a rewrite counts when it is known to change something
-                gate.acted(0)
+                gate.acted(0, packet.now_ns)
             if not isinstance(actions[0], Accept):
                 packet.acted.append(gate.name)
             for action in actions:
@@ -553,7 +553,7 @@ class MessageRules:
     ) -> None:
         """Count and describe a rewrite. If the message already had the new values, the rule did not act."""
         if changes:
-            gate.acted(0)
+            gate.acted(0, self._packet.now_ns)
             gate.changed_data()
             self._packet.comments.append(describe("rewrite", head, ordinal, changes))
 

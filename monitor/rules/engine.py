@@ -251,6 +251,22 @@ class Engine:
             if rule.action.parsable
         ]
 
+    def list_hit_spans(self) -> list[dict[str, Any]]:
+        """Return when the rules acted that ``windows`` leaves out: user code, and rules with a ``count``.
+
+        Each has ``name``, ``rule`` (its text; None for user code), ``first_ns``, ``last_ns`` and ``hits``.
+        """
+        return [
+            {
+                "name": tally.rule.name,
+                "rule": write_rule(replace(tally.rule, name="")) if tally.rule.action.parsable else None,
+                "first_ns": tally.first_hit_ns,
+                "last_ns": tally.last_hit_ns,
+                "hits": tally.hits,
+            }
+            for tally in self.tallies.list_without_window()
+        ]
+
     def _rebuild(self, state: LinkState, ruleset: RuleSet, now_ns: int) -> None:
         """Compile the rules of a link into its ``chain``, the function that evaluates a packet."""
         rules = ruleset.for_link(state.link)
@@ -350,7 +366,7 @@ class Engine:
         data_before = decision.data
         corrupts_before = len(decision.corrupts)
         if self._run_effect(rule, rule.effect, decision):
-            rule.acted(view.size)
+            rule.acted(view.size, decision.now_ns)
             decision.rules.append(rule.name)
 
             # Count changes that reach the receiving program, because no server has to tolerate those.

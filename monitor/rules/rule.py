@@ -272,6 +272,8 @@ class RuleCounters:
         self.packets = 0  # matches
         self.hits = 0  # matches on which the rule acted
         self.bytes = 0  # total size of these hits
+        self.first_hit_ns = 0
+        self.last_hit_ns = 0
         self.errors = 0  # exceptions of user code
         self._earlier = dict.fromkeys(_COUNTED, 0) if before is None else before.sums()
 
@@ -291,6 +293,11 @@ class RuleCounters:
             "first_error": self.first_error,
         }
         return {name: value for name, value in remarks.items() if value}
+
+    @property
+    def acted_without_window(self) -> bool:
+        """Whether the rule acted, and only its hits show when: it has a ``count``, or is user code."""
+        return bool(self.hits) and (self.rule.count is not None or not self.rule.action.parsable)
 
     def sums(self) -> dict[str, int]:
         """Return the counts of this rule and of the former ones."""
@@ -351,10 +358,14 @@ class RuleGate:
             return False
         return rule.count is None or counters.hits < rule.count
 
-    def acted(self, size_bytes: int) -> None:
+    def acted(self, size_bytes: int, now_ns: int) -> None:
         """Count an item on which the rule acted."""
-        self.counters.hits += 1
-        self.counters.bytes += size_bytes
+        counters = self.counters
+        if not counters.hits:
+            counters.first_hit_ns = now_ns
+        counters.last_hit_ns = now_ns
+        counters.hits += 1
+        counters.bytes += size_bytes
 
     def changed_data(self) -> None:
         """Count an item whose content the rule changed or invented. No server has to tolerate such an item."""
@@ -389,6 +400,7 @@ class Tallies:
         self._most_removed = most_removed
         self.forgotten = 0
         self._closed: deque[RuleWindow] = deque(maxlen=_MAX_WINDOWS)
+        self._closed_without_window: deque[RuleCounters] = deque(maxlen=_MAX_WINDOWS)
 
     def load(self, ruleset: RuleSet, now_ns: int) -> None:
         """Replace the active rules. A rule that is equal before and after keeps its counters."""
@@ -400,6 +412,8 @@ class Tallies:
                 tally.in_force = False
                 if (window := tally.window(now_ns, now_ns, self._clock)) is not None:
                     self._closed.append(window)
+                if tally.acted_without_window:
+                    self._closed_without_window.append(tally)
                 if name not in rules:  # to the end, so that removed rules are in the order of their removal
                     self._tallies[name] = self._tallies.pop(name)
 
@@ -430,6 +444,11 @@ class Tallies:
         """Return the periods in which rules that acted were active, by start. Only the last 200 ended ones are kept."""
         current = [tally.window(None, now_ns, self._clock) for tally in self._tallies.values() if tally.in_force]
         return sorted([*self._closed, *filter(None, current)], key=attrgetter("start_ns"))
+
+    def list_without_window(self) -> list[RuleCounters]:
+        """Return the counters of the former and current rules that ``acted_without_window``."""
+        current = (tally for tally in self._tallies.values() if tally.in_force and tally.acted_without_window)
+        return [*self._closed_without_window, *current]
 
     def __getitem__(self, name: str) -> RuleCounters:
         """Return the counters of an active rule. A changed rule of the same name has a different object."""

@@ -115,7 +115,10 @@ def _describe_nothing_checked(traffic: Traffic) -> str:
         if traffic.encrypted:
             return "the connections are encrypted: give their secrets with --tls-keys"
         names = ", ".join(sorted({protocol.name for protocol in traffic.protocols}))
-        return f"no connection in the capture has a protocol that is read ({names})"
+        return (
+            f"no connection in the capture has a client protocol that is read ({names}); "
+            "for traffic between members, use `raftmon explain`, `raftmon messages` or `raftmon decode`"
+        )
     if not traffic.has_responses:
         return "no response to a client is in the capture"
 

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import math
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterator
+from functools import cache
 from typing import NamedTuple
 
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.entry_detail import parse_detail
+from raftmon.monitor.raft.treatment import Effect
 
 _SHOWN_KEYS = 3
+# The plus signs make SQLite walk backwards from the message, instead of sorting all appends.
+_PREVIOUS_APPEND = (
+    "SELECT commit_index FROM messages WHERE +kind = 'MsgApp' AND +grp = ? AND id < ? ORDER BY id DESC LIMIT 1"
+)
 _MEMBER_CHANGES = {
     "add_node": "make {} a voter",
     "add_learner": "add {} as a learner",
@@ -21,7 +28,7 @@ _MEMBER_CHANGES = {
 
 
 class Milestone(NamedTuple):
-    """An event for the timeline. ``topic`` is ``members``, ``snapshots``, ``compactions`` or ``leases``."""
+    """A timeline event. ``topic`` is ``members``, ``transfers``, ``snapshots``, ``compactions`` or ``leases``."""
 
     time_ns: int
     topic: str
@@ -40,22 +47,44 @@ class LeaseSpan(NamedTuple):
 def select_new_entries(connection: sqlite3.Connection, operation: str) -> list[sqlite3.Row]:
     """Return the entries with this operation, each with the first append that carried it.
 
-    Entries that were committed before that append are left out. They are history that a new member catches up on.
+    Entries that a member only catches up on are left out.
     """
+    return _split_entries(connection, operation)[0]
+
+
+def _split_entries(connection: sqlite3.Connection, operation: str) -> tuple[list[sqlite3.Row], list[sqlite3.Row]]:
+    """Return the entries with this operation that were new at their first recorded append, and the older entries."""
     query = """
-        SELECT MIN(m.id), m.time_ns, m.source, m.grp, m.last_packet, m.commit_index, e.log_index, e.key, e.detail
+        SELECT MIN(m.id) AS message, m.time_ns, m.source, m.target, m.grp, m.last_packet, m.commit_index,
+            e.log_index, e.key, e.detail, e.term = m.term AS is_of_this_term
         FROM entries e JOIN messages m ON m.id = e.message
         WHERE e.operation = ? AND m.kind = 'MsgApp' GROUP BY m.grp, e.log_index, e.term, e.part ORDER BY 1
     """
-    return [row for row in connection.execute(query, (operation,)) if row["commit_index"] < row["log_index"]]
+
+    @cache
+    def find_previous_commit(group: str, message: int) -> float:
+        previous = connection.execute(_PREVIOUS_APPEND, (group, message)).fetchone()
+        return math.inf if previous is None else int(previous["commit_index"])
+
+    new: list[sqlite3.Row] = []
+    old: list[sqlite3.Row] = []
+    for entry in connection.execute(query, (operation,)):
+        commit = entry["commit_index"]
+        if commit >= entry["log_index"] and entry["is_of_this_term"]:
+            # A sole voter commits an entry before it sends it, so only the previous append shows whether it is new.
+            commit = find_previous_commit(entry["grp"], entry["message"])
+        (new if commit < entry["log_index"] else old).append(entry)
+    return new, old
 
 
 def find_milestones(connection: sqlite3.Connection) -> Iterator[Milestone]:
     """Yield the milestones of a recording, ordered by topic."""
-    names = read_meta(connection).get("names", {})
-    for entry in select_new_entries(connection, "conf_change"):
-        change = _MEMBER_CHANGES.get(entry["detail"], "change the members")
-        yield _describe_entry(entry, "members", change.format(names.get(entry["key"], entry["key"])))
+    yield from _find_member_changes(connection)
+
+    for message in connection.execute("SELECT * FROM messages WHERE kind = 'MsgTimeoutNow' ORDER BY id"):
+        text = f"{message['source']} begins a leadership transfer to {message['target']} (MsgTimeoutNow)"
+        is_dropped = message["action"] in (Effect.DROP, Effect.DROP_PACKET)
+        yield _make_milestone(message, "transfers", text + (", which a rule drops" if is_dropped else ""))
 
     for message in connection.execute("SELECT * FROM messages WHERE kind = 'MsgSnap' AND snapshot_index ORDER BY id"):
         snapshot = format_snapshot(message["snapshot_index"], measure_snapshot(connection, message))
@@ -65,6 +94,22 @@ def find_milestones(connection: sqlite3.Connection) -> Iterator[Milestone]:
         yield _describe_entry(entry, "compactions", f"compact up to {entry['detail']}")
 
     yield from _find_ended_leases(connection)
+
+
+def _find_member_changes(connection: sqlite3.Connection) -> Iterator[Milestone]:
+    """Yield the changes of members. A sole member's first addition shows only when the new member catches up."""
+    names = read_meta(connection).get("names", {})
+
+    def describe(entry: sqlite3.Row) -> str:
+        return _MEMBER_CHANGES.get(entry["detail"], "change the members").format(names.get(entry["key"], entry["key"]))
+
+    new, old = _split_entries(connection, "conf_change")
+    for entry in old:
+        if entry["is_of_this_term"] and names.get(entry["key"], entry["key"]) == entry["target"]:
+            text = f"{entry['source']} sends entry {entry['log_index']}, committed earlier: {describe(entry)}"
+            yield _make_milestone(entry, "members", text)
+    for entry in new:
+        yield _describe_entry(entry, "members", describe(entry))
 
 
 def _find_ended_leases(connection: sqlite3.Connection) -> Iterator[Milestone]:

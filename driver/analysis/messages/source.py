@@ -39,9 +39,11 @@ class MessageSource:
         # A run's times are CLOCK_MONOTONIC, but a database that was decoded from a capture has UTC.
         self.run_offset_ns = 0
         began_ns = None
+        monitor_config = {} if folder is None else _monitor_config(folder)
+        is_attached = monitor_config.get("mode") == "attach"
         if folder is not None:
-            config = RunFolder(folder).read(CONFIG)
-            began_ns = RunFolder(folder).began_ns()
+            config = monitor_config if is_attached else RunFolder(folder).read(CONFIG)
+            began_ns = config.get("monotonic_ns") if is_attached else RunFolder(folder).began_ns()
             if read_meta(connection).get("clock") == "utc" and "wall_ns" in config:
                 self.run_offset_ns = config["wall_ns"] - config["monotonic_ns"]
 
@@ -49,7 +51,7 @@ class MessageSource:
         self.began_ns = None if began_ns is None else began_ns + self.run_offset_ns
         self.zero_ns = first_time(connection) if self.began_ns is None else self.began_ns
         self.zero = "the first message" if self.began_ns is None else "the clients' first operation"
-        if folder is not None and RunFolder(folder).config.get("attached"):
+        if is_attached and began_ns is not None:
             self.zero = "the monitor's start"
         elif folder is not None and began_ns is not None and _is_test_without_operations(RunFolder(folder)):
             self.zero = "the test's start"

@@ -264,7 +264,7 @@ class Cluster(StartedCluster):
                 sentences.append(
                     f"{act['node']} {act['what']} by rule {act['rule']}, {took_us:.0f} us after the packet"
                 )
-                self.log.info(f"node {act['what']} by rule", **act)
+                self.log.info(f"node {act['what']} by rule", time_ns=act["done_ns"], **act)
         return sentences
 
     def revive(self) -> None:

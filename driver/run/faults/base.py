@@ -75,13 +75,15 @@ class Unavailable(Exception):
 class Effect:
     """The effect of a fault: a description, and the affected nodes and links.
 
-    ``lost_data`` has pairs of a node and a description of what its disk lost.
+    ``lost_data`` has pairs of a node and a description of what its disk lost. ``began_ns`` is when the fault took
+    effect (CLOCK_MONOTONIC), if that may be long before its ``start`` returns.
     """
 
     sentence: str
     nodes: tuple[str, ...] = ()
     links: frozenset[Link] = frozenset()
     lost_data: tuple[tuple[str, str], ...] = ()
+    began_ns: int | None = None
 
 
 Target = Cluster

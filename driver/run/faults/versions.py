@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import time
 from collections.abc import Callable
 from functools import partial
 from random import Random
@@ -24,26 +25,27 @@ from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.waiting import until
 
-Operation = Callable[[Any, Target, str, Random], str]
+Operation = Callable[[Any, Target, str, Random], Callable[[], str]]
+"""Chooses the nodes, which may wait for a leader. The returned function makes the call, and describes it."""
 
 
 def _on_nodes(call: str) -> Operation:
     """Return the operation that calls this method of the adapter for each selected node."""
 
-    def operate(system: Any, target: Target, selector: str, random: Random) -> str:
-        hosts = map(target.topology.host, select(selector, target, random))
-        return "; ".join(str(getattr(system, call)(host, CALL_S)) for host in hosts)
+    def operate(system: Any, target: Target, selector: str, random: Random) -> Callable[[], str]:
+        hosts = [target.topology.host(node) for node in select(selector, target, random)]
+        return lambda: "; ".join(str(getattr(system, call)(host, CALL_S)) for host in hosts)
 
     return operate
 
 
-def _move_leader(system: Any, target: Target, _selector: str, random: Random) -> str:
+def _move_leader(system: Any, target: Target, _selector: str, random: Random) -> Callable[[], str]:
     leader = need_leader(target)
     others = [node for node in target.topology.node_names() if node != leader and node in target.alive()]
     if not others:
         raise Unavailable("there is no other node that lives")
     successor = random.choice(others)
-    return str(system.move_leader(target.topology.host(leader), target.topology.host(successor), CALL_S))
+    return lambda: str(system.move_leader(target.topology.host(leader), target.topology.host(successor), CALL_S))
 
 
 OPERATIONS: dict[str, tuple[type, Operation]] = {
@@ -53,7 +55,7 @@ OPERATIONS: dict[str, tuple[type, Operation]] = {
     "move-leader": (MoveLeader, _move_leader),
     "snapshot": (Snapshot, _on_nodes("snapshot")),
 }
-"""For each operation, the capability that it needs, and the function that runs it and returns a description."""
+"""For each operation, the capability that it needs, and the function that prepares it."""
 
 
 class ApiFault(OnNodes):
@@ -68,21 +70,26 @@ class ApiFault(OnNodes):
         self._every_s = every_s
         self._done: list[str] = []
         self._refused: list[str] = []
+        self._first_call_ns: int | None = None
 
     def start(self, target: Target, random: Random) -> Effect:
         """Run the operation once. If it is to be repeated, a thread does that."""
         self._run_once(target, random)
         if self._every_s is not None:
             self._background.repeat(self._every_s, partial(self._run_once, target, random))
-            return Effect(f"{self.name} every {self._every_s:g} s; first: {self._last_outcome()}")
-        return Effect(f"{self.name}: {self._last_outcome()}")
+            return Effect(
+                f"{self.name} every {self._every_s:g} s; first: {self._last_outcome()}", began_ns=self._first_call_ns
+            )
+        return Effect(f"{self.name}: {self._last_outcome()}", began_ns=self._first_call_ns)
 
     def _last_outcome(self) -> str:
         return self._done[-1] if self._done else f"refused: {self._refused[-1]}"
 
     def _run_once(self, target: Target, random: Random) -> None:
         try:
-            self._done.append(self._operation(target.capability(self.needs[0]), target, self._selector, random))
+            call = self._operation(target.capability(self.needs[0]), target, self._selector, random)
+            self._first_call_ns = self._first_call_ns or time.monotonic_ns()
+            self._done.append(call())
         except (RaftmonError, Unavailable, Definite, Indefinite) as error:
             self._refused.append(str(error))
 

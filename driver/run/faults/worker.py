@@ -65,7 +65,7 @@ class FaultRow(TypedDict):
 class FaultRecord:
     """The result of one planned fault. Times are CLOCK_MONOTONIC, or None if that point was not reached.
 
-    ``start_ns`` is when its start began, and ``in_force_ns`` when the start was complete. In between, the fault may
+    ``start_ns`` is when its start began, and ``in_force_ns`` when the fault took effect. In between, the fault may
     have waited for a leader. ``leader_witness`` is the source that named the leader (``wire`` or ``status``), if the
     fault needed it. ``triggered_ns`` is when the triggering packet reached the monitor, and ``reaction_ms`` is the time
     from then until the fault was in force. ``hard`` is ``FaultKind.hard``.
@@ -290,16 +290,16 @@ class FaultWorkers:
         record.start_ns = time.monotonic_ns()
         target = _LeaderTrackingTarget(self.target, self.find_leader, self._over)
         record.effect = started(fault, cast(Target, target), random)
-        record.in_force_ns = time.monotonic_ns()
+        record.in_force_ns = record.effect.began_ns or time.monotonic_ns()
 
         fields: dict[str, Any] = {"effect": record.effect.sentence, "lost_data": dict(record.effect.lost_data)}
         record.leader_witness = target.witness
         if record.leader_witness is not None:
             fields["leader_witness"] = record.leader_witness
         if record.triggered_ns is not None:
-            record.reaction_ms = (time.monotonic_ns() - record.triggered_ns) / 1e6
+            record.reaction_ms = (record.in_force_ns - record.triggered_ns) / 1e6
             fields["reaction_ms"] = record.reaction_ms
-        self._report("fault started", planned, record.effect.sentence, **fields)
+        self._report("fault started", planned, record.effect.sentence, time_ns=record.in_force_ns, **fields)
 
     def _await_trigger(self, trigger: str, record: FaultRecord) -> None:
         """Return when the trigger has fired. Raises Unavailable if the run or the wait ends before."""

@@ -64,3 +64,8 @@ def test_members_on_one_host_differ_by_port():
 def test_a_name_that_cannot_apply_is_refused(database, capsys, node, advice):
     assert main(["timeline", str(database), "--node", node]) == 64
     assert advice in capsys.readouterr().err
+
+
+def test_check_names_the_commands_that_read_traffic_between_members(capsys):
+    assert main(["check", CAPTURE]) == 2
+    assert "`raftmon explain`" in " ".join(capsys.readouterr().out.split())

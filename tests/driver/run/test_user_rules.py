@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.storage.run_folder import NODE_ENDS, json_lines
 from tests.command_line import raftmon
 
 pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
@@ -52,7 +53,14 @@ def test_the_example_kills_the_leader_at_its_message_and_ends_with_a_verdict(tmp
         first_sent = "SELECT log_index, term FROM entries WHERE key = 'k1' AND log_index > 0 ORDER BY message LIMIT 1"
         acknowledged = "SELECT 1 FROM messages WHERE kind = 'MsgAppResp' AND NOT reject AND log_index >= ? AND term = ?"
         assert not record.execute(acknowledged, record.execute(first_sent).fetchone()).fetchall()
-    assert "lifted rule kill_at_a_message" in raftmon("timeline", folder).stdout
+    timeline = raftmon("timeline", folder).stdout
+    assert "lifted rule kill_at_a_message" in timeline
+    assert "first hit: rule kill_at_a_message.message: Python code (acted on 1 message)" in timeline
+    assert "n1 killed by rule kill_at_a_message" in timeline
+
+    # The kill ends n1's process at the time of the signal, not when the driver learns of it.
+    (end,) = [event for event in json_lines(folder / "events.jsonl") if event["event"] in NODE_ENDS]
+    assert (end["node"], end["time_ns"]) == ("n1", end["done_ns"])
 
 
 @pytest.mark.extended

@@ -95,6 +95,18 @@ def test_a_run_is_found_by_a_part_of_its_name_if_only_one_fits(tmp_path: Path):
         find_run("T", tmp_path)
 
 
+def test_a_whole_name_wins_over_a_part_of_another_name(tmp_path: Path):
+    exact = made(tmp_path, "buf")
+    made(tmp_path, "buf2")
+    assert find_run("buf", tmp_path).path == exact.path
+
+
+def test_the_run_of_a_test_is_found_by_the_title_that_was_printed(tmp_path: Path):
+    for title in ("isolate leader", "isolate leader and follower"):
+        made(tmp_path, f"test-{len(title)}").save("results.json", {"test": {"title": title}})
+    assert find_run("isolate-leader", tmp_path).results()["test"]["title"] == "isolate leader"
+
+
 def _clean(store, keep=0):
     """How many runs were removed, and how many left alone since they are live."""
     told = io.StringIO()

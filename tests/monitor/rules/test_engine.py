@@ -189,3 +189,14 @@ def test_a_window_on_the_faults_clock_opens_when_the_workload_is_so_old() -> Non
     assert pattern(chain, 10) == "....xxx..."
     (window,) = engine.windows(20 * MS)
     assert (window["start_ns"], window["stop_ns"], window["hits"]) == (4 * MS, 7 * MS, 3)
+
+
+def test_a_counted_rule_is_remembered_by_its_first_and_last_hit() -> None:
+    engine = engine_with("two: drop count 2", "idle: port 1 drop count 1", "timed: delay 1ms")
+    for at_ms in (5, 7, 9):
+        engine.chain(0)(PACKET, at_ms * MS)  # type: ignore[misc]
+    spans = [{"name": "two", "rule": "* drop count 2", "first_ns": 5 * MS, "last_ns": 7 * MS, "hits": 2}]
+    assert engine.list_hit_spans() == spans
+
+    engine.load(RuleSet((), NAMES), 10 * MS)
+    assert engine.list_hit_spans() == spans

@@ -61,7 +61,7 @@ class Stage:
                 return False
             for gate in self.gates:
                 if gate.in_window(decision.now_ns) and gate.fires():
-                    gate.acted(decision.view.size)
+                    gate.acted(decision.view.size, decision.now_ns)
                     decision.lose("message drop")
                     decision.rules.append(gate.name)
                     return True

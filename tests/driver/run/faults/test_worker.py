@@ -8,6 +8,7 @@ from typing import Any
 
 import orjson
 
+from raftmon.adapters.base import Indefinite
 from raftmon.driver.run.faults.base import Effect
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultWorkers
@@ -177,3 +178,25 @@ def test_a_fault_that_waits_for_a_leader_does_nothing_once_the_run_is_over(tmp_p
     target.leads = "n1"  # too late: the cluster is being healed
     crew.end(30)
     assert (target.log, crew.records[0].unavailable) == ([], "the run ended before anybody led the cluster")
+
+
+class TransferTimesOut:
+    name = "system"
+    called_ns = 0
+
+    def move_leader(self, _leader: object, _to: object, _timeout_s: float) -> str:
+        self.called_ns = time.monotonic_ns()
+        raise Indefinite("deadline exceeded")
+
+
+def test_a_transfer_counts_from_its_request_and_not_from_the_response(tmp_path: Path):
+    target = FakeTarget()
+    target.adapter = TransferTimesOut()
+    crew = workers(tmp_path, target, [PlannedFault("move-leader", 0.0, 0.0)])
+    crew.begin(time.monotonic_ns())
+    join(crew)
+
+    (record,) = crew.records
+    assert record.start_ns <= record.in_force_ns <= target.adapter.called_ns
+    events = map(orjson.loads, (tmp_path / "events.jsonl").read_bytes().splitlines())
+    assert [event["time_ns"] for event in events if event["event"] == "fault started"] == [record.in_force_ns]
