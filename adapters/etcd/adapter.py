@@ -412,8 +412,10 @@ class EtcdAdapter:
         # This needs gRPC. The gateway's /v3/maintenance/hash is Maintenance.Hash: it takes no revision, and hashes the
         # complete file with its internal data, which differs between equal stores.
         with self._api(node, timeout_s) as api:
-            hash_and_revision: tuple[int, int] = api.hash(revision)
-            return hash_and_revision
+            # For the number of a compacted revision, a member returns the hash that it cached during the compaction,
+            # unless it has restarted since. That hash covers more history. The revision 0 bypasses the cache.
+            newest: tuple[int, int] = api.hash()
+            return newest if revision in (0, newest[1]) else api.hash(revision)
 
     def applied_index(self, node: Host, timeout_s: float) -> int | None:
         """See ``Inspect``. This is ``raftAppliedIndex`` of the node's status."""

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 from collections.abc import Mapping
 from random import Random
 from typing import Any
 
-from raftmon.adapters.etcd.api import EtcdRefused
 from raftmon.adapters.etcd.features.keyspace import Keyspace, await_current, check_hashes
 from raftmon.adapters.etcd.features.streams import check_slow_client
 from raftmon.adapters.etcd.features.watchers import Watchers, name_revisions
-from raftmon.adapters.etcd.observer import member_api
 from raftmon.adapters.etcd.requests import API
 from raftmon.adapters.etcd.semantics import ORDERS, TO_THE_END
 from raftmon.driver.search.api.generator import draw_value
@@ -225,14 +222,3 @@ class Compaction(KeyFeature):
         self._compact(node, self.keys.revision, physical=True)
         self.check(occurrence)
         return f"compacted at {', '.join(map(str, self._compacted))}"
-
-    def close(self) -> None:
-        """Leave the compacted revision, at which the verdict on the run would otherwise compare the hashes.
-
-        A member that has finished a compaction returns the hash that it computed meanwhile, which covers more history.
-        """
-        super().close()
-        for node in self.keys.nodes:
-            with contextlib.suppress(EtcdRefused), member_api(node) as member:
-                member.put(f"{self.name}/~", "")
-                return
