@@ -107,3 +107,10 @@ def with_defaults(options: Mapping[str, Any], defaults: Mapping[str, Any]) -> di
 def with_early_snapshots(adapter: object, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return an adapter's options with those that make its server compact the log after few writes."""
     return with_defaults(options, traits_of(adapter).snapshot_options)
+
+
+def lacks_snapshots(adapter: object) -> str | None:
+    """Return why a test cannot make a leader send a snapshot, or None."""
+    if traits_of(adapter).snapshot_writes is None:
+        return "the adapter cannot make this server send a snapshot early (trait snapshot_writes)"
+    return None

@@ -9,7 +9,7 @@ import pytest
 
 from raftmon.adapters.capabilities import Members
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, POWER_CUT, hooks
-from raftmon.adapters.raft_traits import traits_of, with_early_snapshots
+from raftmon.adapters.raft_traits import lacks_snapshots, traits_of, with_early_snapshots
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.testing import not_applicable, note, under_load
@@ -18,14 +18,14 @@ pytestmark = pytest.mark.cluster(thorough=True)
 title = pytest.mark.raftmon_title
 
 
-def if_it_survives(*faults, **options):
+def if_it_survives(*faults, unless=lambda _adapter: None, **options):
     """Return the marker of a test that applies only to systems that promise to survive these faults."""
 
-    def find_missing_promise(adapter):
+    def find_obstacle(adapter):
         missing = [fault for fault in faults if fault not in hooks(adapter).survives]
-        return f"the system does not promise to survive {missing[0]}" if missing else None
+        return f"the system does not promise to survive {missing[0]}" if missing else unless(adapter)
 
-    return pytest.mark.cluster(unless=find_missing_promise, **options)
+    return pytest.mark.cluster(unless=find_obstacle, **options)
 
 
 @title("kill {who}")
@@ -85,14 +85,6 @@ def test_what_was_acknowledged_survives_a_power_cut(cluster, clients, who):
         load.outlast(f"power-cut(node={who})")
 
 
-def without_snapshots(adapter):
-    if CRASH not in hooks(adapter).survives:
-        return f"the system does not promise to survive {CRASH}"
-    if traits_of(adapter).snapshot_writes is None:
-        return "the adapter cannot make this server send a snapshot early (trait snapshot_writes)"
-    return None
-
-
 def query_recording(cluster, query, *values):
     """Return the first row of a query on all messages so far, or None."""
     folder = cluster.inner.folder.path
@@ -107,7 +99,7 @@ def require_three_nodes(cluster):
 
 
 @title("catch up by snapshot")
-@pytest.mark.cluster(configure=with_early_snapshots, unless=without_snapshots)
+@if_it_survives(CRASH, configure=with_early_snapshots, unless=lacks_snapshots)
 def test_a_follower_catches_up_by_a_snapshot_and_restarts_from_it(cluster, clients):
     require_three_nodes(cluster)
     with under_load(cluster, clients) as load:

@@ -14,6 +14,7 @@ import pytest
 from raftmon.adapters.capabilities import Inspect
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import with_defaults, with_early_snapshots
+from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import (
     FEATURES,
@@ -27,10 +28,18 @@ from raftmon.driver.testing.features import (
     raise_failure,
 )
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.driver.testing.steering.network import why_not_steerable
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
 
 _HAND_OVER_S = 30.0
+
+
+def lacks_message_rules(adapter) -> str | None:
+    """Return why rules cannot drop single messages of a system, or None."""
+    if hooks(adapter).peers_use_tls:
+        return "the nodes' messages are encrypted"
+    return why_not_steerable(spoken_codec(adapter, ()))
 
 
 def mark_event(

@@ -2,22 +2,12 @@
 
 from concurrent.futures import ThreadPoolExecutor, wait
 
-from raftmon.adapters.hooks import hooks
-from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.testing.features import Occurrence
-from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
-from raftmon.driver.testing.steering.network import why_not_steerable
+from raftmon.driver.testing.scripts.features.crossing import cross, lacks_message_rules, mark_event
 from raftmon.testing import NotSetUp
 
 UNSETTLED_S = 1.0
 """How long the new leader has a request before it may commit."""
-
-
-def lacks_message_rules(adapter):
-    if hooks(adapter).peers_use_tls:
-        return "the nodes' messages are encrypted"
-    return why_not_steerable(spoken_codec(adapter, ()))
-
 
 pytestmark = mark_event("new leader", lacks_message_rules, features=["leases", "authentication"])
 

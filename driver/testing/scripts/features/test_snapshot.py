@@ -3,25 +3,23 @@
 import contextlib
 
 from raftmon.adapters.hooks import CRASH
-from raftmon.adapters.raft_traits import traits_of
-from raftmon.driver.testing.features import Occurrence
-from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
+from raftmon.adapters.raft_traits import lacks_snapshots, traits_of
+from raftmon.driver.testing.features import Occurrence, await_result
+from raftmon.driver.testing.scripts.features.crossing import cross, lacks_message_rules, mark_event
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
-from raftmon.testing import NotSetUp
+from raftmon.setup.util.waiting import until
 
 SNAPSHOT = "SELECT id FROM messages WHERE kind = 'MsgSnap' AND target = ? AND snapshot_index >= ?"
+SNAPSHOT_S = 3.0
+"""How long a leader has to send a snapshot before it gets further entries to compact."""
 
 
-def lacks_snapshots(adapter):
-    if traits_of(adapter).snapshot_writes is None:
-        return "the adapter cannot make this server send a snapshot early (trait snapshot_writes)"
-    if getattr(adapter, "peers_use_tls", False):
-        return "the nodes' messages are encrypted, so a snapshot cannot be seen"
-    return None
+def find_obstacle(adapter):
+    return lacks_snapshots(adapter) or lacks_message_rules(adapter)
 
 
-pytestmark = mark_event("snapshot", lacks_snapshots, survives=[CRASH], early_snapshots=True)
+pytestmark = mark_event("snapshot", find_obstacle, survives=[CRASH], early_snapshots=True)
 
 
 def find_snapshot(cluster, node, index):
@@ -31,24 +29,33 @@ def find_snapshot(cluster, node, index):
         return recording.execute(SNAPSHOT, (node, index)).fetchone()
 
 
-def catch_up_by_snapshot(crossing, follower):
-    """Keep a change from a follower until the leader has compacted it."""
+def catch_up_by_snapshot(crossing, monitor, follower):
+    """Keep a change from a follower until a snapshot brings it."""
     cluster = crossing.cluster
-    cluster.isolate(follower, "reject")  # dropped packets would be sent again, with the entries
-    try:
-        leader = crossing.find_leader(but=follower)
-        index = crossing.change(leader)
-        crossing.declared.pad(cluster, crossing.host(leader), 2 * traits_of(crossing.adapter).snapshot_writes)
-    finally:
-        cluster.heal()
 
-    crossing.await_serving([follower])
-    if (snapshot := find_snapshot(cluster, follower, index)) is None:
-        raise NotSetUp(f"{follower} caught up without a snapshot")
+    def pad():
+        crossing.declared.pad(cluster, crossing.host(leader), 2 * traits_of(crossing.adapter).snapshot_writes)
+
+    def find_snapshot_or_pad():
+        snapshot = until(lambda: find_snapshot(cluster, follower, index), SNAPSHOT_S)
+        if not snapshot:  # the leader may have put off its compaction
+            pad()
+        return snapshot
+
+    cluster.isolate(follower, "reject")
+    leader = crossing.find_leader(but=follower)
+    index = crossing.change(leader)
+    pad()
+
+    # The leader may still have appends in its queues, or the entries in its log.
+    with monitor.rule(f"target {follower} MsgApp index < {index} drop"):
+        cluster.heal()
+        snapshot = await_result(cluster, find_snapshot_or_pad, f"{follower} was sent no snapshot with entry {index}")
+
     return Occurrence(follower, f"{follower} installed snapshot #{snapshot[0]}", by_snapshot=True)
 
 
-def test_feature_survives_a_snapshot(cluster, feature):
+def test_feature_survives_a_snapshot(cluster, monitor, feature):
     """A leader that has sent a snapshot may put off compacting its log, so each sender is a new process."""
     restarted = []
 
@@ -61,7 +68,7 @@ def test_feature_survives_a_snapshot(cluster, feature):
     def install(crossing):
         sender = restarted[-1]
         crossing.hand_over(sender)
-        return catch_up_by_snapshot(crossing, cluster.others(sender)[0])
+        return catch_up_by_snapshot(crossing, monitor, cluster.others(sender)[0])
 
     def restart_receiver(crossing):
         """It then leads with the state that it has rebuilt, and passes that on."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.adapters.raft_traits import with_early_snapshots
+from raftmon.adapters.raft_traits import lacks_snapshots, with_early_snapshots
 from raftmon.driver.testing.outcomes import RuleBroken
 from raftmon.driver.testing.scripts.raft.awkward.broken_transfers import (
     BrokenHandover,
@@ -20,7 +20,7 @@ from raftmon.driver.testing.scripts.raft.awkward.changes import Change, HalfChan
 from raftmon.driver.testing.scripts.raft.awkward.elections import Disagreement, Log, Roles, Who
 from raftmon.driver.testing.scripts.raft.awkward.reached import Reached
 from raftmon.driver.testing.scripts.raft.members import lacks_learners, lacks_members
-from raftmon.driver.testing.scripts.raft.transfers import lacks_snapshots, lacks_transfer
+from raftmon.driver.testing.scripts.raft.transfers import lacks_transfer
 from raftmon.driver.testing.steering.conditions import delivered
 from raftmon.driver.testing.steering.fixture import TestRaft
 

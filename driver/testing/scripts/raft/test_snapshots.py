@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from raftmon.adapters.raft_traits import with_early_snapshots
+from raftmon.adapters.raft_traits import lacks_snapshots, with_early_snapshots
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.members import (
     add_spare,
@@ -19,7 +19,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     require_late_delivery,
 )
 from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
-from raftmon.driver.testing.scripts.raft.transfers import fall_behind, lacks_snapshots
+from raftmon.driver.testing.scripts.raft.transfers import fall_behind
 from raftmon.driver.testing.steering.conditions import (
     LEADS,
     accepted,

@@ -9,13 +9,6 @@ from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.pending import Pending
 
 
-def lacks_snapshots(adapter: object) -> str | None:
-    """Return why a test cannot make a leader send a snapshot, or None."""
-    if traits_of(adapter).snapshot_writes is None:
-        return "the adapter does not declare when a log is compacted (trait snapshot_writes)"
-    return None
-
-
 def fall_behind(raft: TestRaft, follower: str, value: object = 1) -> None:
     """Have the leader compact entries that a follower lacks. Afterwards a snapshot can reach it, but no entry."""
     leader = raft.leader
