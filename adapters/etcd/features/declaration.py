@@ -33,12 +33,13 @@ _KNOWN_BUGS = (
     KnownBug(f"{_ISSUES}/14685", ["revision ahead"], fixed_in=["3.5.6", "3.6.0"], since="3.5.0"),
     KnownBug(f"{_ISSUES}/15220", ["early progress"], fixed_in=["3.4.25", "3.5.8", "3.6.0"]),
     KnownBug(f"{_ISSUES}/15271", ["earlier event"], fixed_in=["3.4.25", "3.5.8", "3.6.0"]),
+    KnownBug(f"{_ISSUES}/15528", ["change dropped"], ["members"], ["3.6.0"]),
     KnownBug(f"{_ISSUES}/17780", ["revision behind"], ["compaction"], ["3.4.32", "3.5.14", "3.6.0"]),
     KnownBug(f"{_ISSUES}/18089", ["missed at compaction"], fixed_in=["3.4.34", "3.5.16", "3.6.0"]),
     KnownBug(f"{_ISSUES}/19179", ["missed at compaction"], fixed_in=["3.4.36", "3.5.18", "3.6.0"]),
     KnownBug(f"{_ISSUES}/20221", ["future watch", "earlier event"], fixed_in=["3.4.38", "3.5.22", "3.6.2", "3.7.0"]),
 )
-"""Each has a scenario in ``bugs/``, with the source of these releases."""
+"""The scenarios in ``bugs/`` have the sources of these releases. 15528 has none; its fix is commit ad3b6ee4c6f8."""
 
 
 def _choose_options(adapter: Any) -> dict[str, Any]:

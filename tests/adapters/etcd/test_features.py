@@ -5,6 +5,7 @@ from importlib import import_module
 from types import SimpleNamespace
 
 import pytest
+from etcd3.etcdrpc import kv_pb2
 
 from raftmon.adapters.etcd.features import keyspace, watchers
 from raftmon.adapters.etcd.features.declaration import FEATURES
@@ -81,6 +82,22 @@ def test_a_watcher_whose_stream_broke_has_not_met_an_event_without_a_restart(wat
         made.require_unbroken(Occurrence("n2", "n2 was paused"))
 
 
+def test_a_watcher_advances_only_when_it_has_all_events_of_a_revision(monkeypatch):
+    monkeypatch.setattr(MemberWatch, "_watch", lambda _self: None)
+    watch = MemberWatch(NODES[0], "w/", 5, "n1's watcher")
+    seen_by_other_threads = []
+
+    def receive_events():
+        for key in (b"w/a", b"w/b"):
+            seen_by_other_threads.append(watch.next)
+            yield kv_pb2.Event(kv=kv_pb2.KeyValue(key=key, mod_revision=5))
+
+    watch._record_events(SimpleNamespace(events=receive_events()))
+
+    assert seen_by_other_threads == [5, 5]
+    assert (watch.next, len(watch.changes), watch.wrong) == (6, 2, [])
+
+
 PAIR = (["1.", 2, 2, 1], 0)
 
 
@@ -107,7 +124,15 @@ def test_a_store_is_compared_with_the_model(monkeypatch, revision, cells, senten
     assert anomaly is None if sentence is None else str(anomaly).startswith(sentence)
 
 
-@pytest.mark.parametrize("bug", FEATURES.known_bugs, ids=lambda bug: bug.link.rpartition("/")[2])
+(DROPPED_CHANGE,) = (bug for bug in FEATURES.known_bugs if "change dropped" in bug.symptoms)
+WITH_SCENARIO = [bug for bug in FEATURES.known_bugs if bug is not DROPPED_CHANGE]
+
+
+def test_a_dropped_change_of_members_is_a_known_bug_only_before_3_6():
+    assert list(filter(DROPPED_CHANGE.affects, ["3.4.37", "3.5.30", "3.6.0", "3.7.1"])) == ["3.4.37", "3.5.30"]
+
+
+@pytest.mark.parametrize("bug", WITH_SCENARIO, ids=lambda bug: bug.link.rpartition("/")[2])
 def test_a_known_bug_agrees_with_its_scenario(bug):
     scenario = import_module(f"raftmon.adapters.etcd.bugs.etcd_{bug.link.rpartition('/')[2]}").SCENARIO
     assert tuple(bug.fixed_in) == scenario.fixed_in

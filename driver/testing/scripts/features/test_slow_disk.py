@@ -1,0 +1,89 @@
+"""A busy leader's disk is slow, so the server responds to a request while its Raft layer still waits for a sync."""
+
+import itertools
+import time
+from concurrent.futures import ThreadPoolExecutor, wait
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.capabilities import Leader
+from raftmon.driver.run.faults.membership import read_roles
+from raftmon.driver.testing.features import REQUEST_S, Anomaly, await_result, raise_failure
+from raftmon.driver.testing.scripts.features.crossing import Crossing, mark_event
+from raftmon.setup.disks import disk
+from raftmon.testing import NotSetUp, note
+
+SYNC_MS = 150
+WRITE_EVERY_S = 0.04
+MOST_WRITERS = 32
+CHANGES = 6
+CHANGE_S = 5.0
+OVERTAKING_WRITES = 10
+"""A change without a response was dropped, and not delayed, if this many later writes were acknowledged meanwhile."""
+
+
+def find_obstacle(adapter):
+    return disk.why_not() if isinstance(adapter, Leader) else "a node does not report its term (capability Leader)"
+
+
+pytestmark = mark_event("slow disk", find_obstacle, features=["members"], disks=not disk.why_not())
+
+
+def change_in_succession(adapter, leader, spare):
+    """Add and remove a learner, each time directly after the last response. Return how many changes got a response."""
+    requests = itertools.cycle((adapter.add_learner, adapter.remove_member))
+    for number, request in enumerate(itertools.islice(requests, CHANGES)):
+        try:
+            request(leader, spare, CHANGE_S)
+        except Indefinite:
+            return number
+        except Definite as error:
+            raise NotSetUp(f"the members could not be changed: {error}") from error
+    return CHANGES
+
+
+def call_while_busy(crossing, leader, call):
+    """Make a call while the leader has new entries to store whenever a slow sync ends.
+
+    Return its result, and how many writes began and were acknowledged within its last ``CHANGE_S``.
+    """
+    device = crossing.cluster.inner.disk(leader.name)
+    beginnings_s = []
+
+    def write():
+        began_s = time.monotonic()
+        crossing.declared.pad(crossing.cluster, leader, 1)
+        beginnings_s.append(began_s)
+
+    with ThreadPoolExecutor(MOST_WRITERS) as pool:
+        device.behave(disk.Behaviour(fsync_ms=SYNC_MS))
+        calling = pool.submit(call)
+        while wait([calling], WRITE_EVERY_S).not_done:
+            pool.submit(write)
+        recent_writes = sum(began_s > time.monotonic() - CHANGE_S for began_s in beginnings_s)
+        device.behave(disk.Behaviour())
+    return calling.result(), recent_writes
+
+
+def test_acknowledged_change_allows_the_next(cluster, feature):
+    crossing = Crossing(cluster, feature)
+    cluster.spent = True
+    adapter = crossing.adapter
+    leader = crossing.host(crossing.find_leader())
+    spare = cluster.inner.topology.spares[0]
+    leadership = await_result(cluster, lambda: adapter.leadership(leader, REQUEST_S), f"{leader.name} has no term")
+
+    acknowledged, overtaking = call_while_busy(crossing, leader, lambda: change_in_succession(adapter, leader, spare))
+    if acknowledged == CHANGES:
+        note(f"{leader.name} made {CHANGES} changes in direct succession, with syncs of {SYNC_MS} ms")
+        return
+
+    crossing.declared.pad(cluster, leader, 1)  # a delayed change is applied before this write
+    roles = await_result(cluster, lambda: read_roles(adapter, leader), f"{leader.name} did not list the members")
+    was_removal = acknowledged % 2 == 1
+    if not acknowledged or overtaking < OVERTAKING_WRITES or (spare.name in roles) != was_removal:
+        raise NotSetUp(f"a change of members took more than {CHANGE_S:.0f} s")
+    if not leadership.leads or adapter.leadership(leader, REQUEST_S) != leadership:
+        raise NotSetUp(f"{leader.name} lost its leadership too early")
+
+    text = f"the leader {leader.name} acknowledged a change of members, and dropped the next without a response"
+    raise_failure(cluster, Anomaly("change dropped", text), feature, f"{feature}, with syncs of {SYNC_MS} ms: {text}")
