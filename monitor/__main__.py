@@ -19,6 +19,8 @@ from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.fidelity import Heartbeats
 from raftmon.monitor.recorder.process import RecorderProcess
 from raftmon.setup.errors import EXIT_INTERNAL, InputError, RaftmonError
+from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.process.forking import preload
 from raftmon.setup.process.limits import uncollected
 from raftmon.setup.util.optional_imports import hide_module
 
@@ -38,7 +40,9 @@ def main(argv: Sequence[str]) -> int:
     try:
         config = MonitorConfig.from_json(text, argv[0])
         beats = Heartbeats(int(argv[1])) if len(argv) > 1 else Heartbeats.new()
-        if config.record:  # before the imports below: both processes then start side by side
+        if config.record:
+            if not any(map(is_file, config.codecs)):  # a user's codec gets a new interpreter
+                preload("raftmon.monitor.recorder")  # the monitor needs most of its modules too
             recorder = RecorderProcess(Path(argv[0]), config.record_backlog_bytes, beats)
         with uncollected():
             from raftmon.monitor.process import Monitor

@@ -18,14 +18,12 @@ from pathlib import Path
 import pytest
 from _pytest._io import TerminalWriter
 
-from raftmon.adapters.hooks import hooks
-from raftmon.adapters.registry import SYSTEMS, system, with_server
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.cluster_slot import INVOCATION
 from raftmon.driver.testing.kept_runs import keep_for_good, remove_replaceable
-from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import HARMLESS, Ending
+from raftmon.driver.testing.preloading import preload_for
 from raftmon.driver.testing.reports import Summary, gravest, summarize
 from raftmon.driver.testing.sandboxed import SandboxRunner, publish
 from raftmon.driver.testing.script_output import (
@@ -43,7 +41,6 @@ from raftmon.driver.testing.script_output import (
 from raftmon.driver.testing.script_screen import ScriptScreen
 from raftmon.driver.testing.selection import share_sandbox
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, RaftmonError
-from raftmon.setup.network.firewall import import_iptc
 from raftmon.setup.process.sandbox_init import EXIT_INTERRUPTED
 
 _EXIT_STATUS = {
@@ -72,18 +69,6 @@ def _group_by_sandbox(tests: Sequence[pytest.Item]) -> deque[deque[pytest.Item]]
             groups.append(deque())
         groups[-1].append(test)
     return groups
-
-
-def _import_libraries(test: pytest.Item) -> None:
-    """Import python-iptables and a built-in system's client library once, instead of in the process of each test."""
-    with contextlib.suppress(RaftmonError):  # the firewall has another backend
-        import_iptc()
-
-    options = cluster_options(test)
-    name = options["system"]
-    if name in SYSTEMS:
-        with contextlib.suppress(RaftmonError, ImportError):  # the tests report it
-            hooks(system(name, with_server(name, options["server"], {}))).client_class()
 
 
 def _interrupt_once(_number: int, _frame: object) -> None:
@@ -149,7 +134,7 @@ class ScriptSession:
 
         self._unprinted.extend(session.items)
         try:
-            _import_libraries(session.items[0])
+            preload_for(session.items[0])
             self._run_all(session)
         except KeyboardInterrupt:
             self.exit_status = EXIT_INTERRUPTED

@@ -16,7 +16,8 @@ from raftmon.monitor import cpu
 from raftmon.monitor.fidelity import RECORDER, Heartbeats
 from raftmon.monitor.recorder.pipe import GO, Backlog, open_pipe
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.process.python_child import module_command, wait_until_ended
+from raftmon.setup.process.forking import start_program
+from raftmon.setup.process.python_child import wait_until_ended
 
 _START_S = 30.0
 _DRAIN_S = 20.0
@@ -47,8 +48,9 @@ class RecorderProcess:
         self._folder = config_path.parent
         self._beats = beats
         heartbeats_fd = beats.descriptor
-        self._process = subprocess.Popen(
-            module_command("raftmon.monitor.recorder", str(config_path), "--wait", "--beats", str(heartbeats_fd)),
+        self._process = start_program(
+            "raftmon.monitor.recorder",
+            [str(config_path), "--wait", "--beats", str(heartbeats_fd)],
             stdin=reader,
             stdout=subprocess.PIPE,
             pass_fds=(heartbeats_fd,),

@@ -24,7 +24,7 @@ import orjson
 
 from raftmon.setup.disks.pages import GRAVEYARD, CutShare
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.process.python_child import module_command
+from raftmon.setup.process.forking import start_program
 
 OPERATIONS = ("read", "write", "fsync")
 
@@ -131,8 +131,9 @@ class NodeDisk:
         os.rename(self.mount, self.backing)
         self.mount.mkdir()
         with self._log.open("ab") as log:
-            self._process = subprocess.Popen(
-                module_command("raftmon.setup.disks", orjson.dumps(self._config).decode()),
+            self._process = start_program(
+                "raftmon.setup.disks",
+                [orjson.dumps(self._config).decode()],
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,

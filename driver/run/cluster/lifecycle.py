@@ -140,6 +140,10 @@ class StartedCluster(LeaderFinder):
         self._share_certificates(self.adapter)
         self._report_environment()
         self._start_network_and_monitor()
+        self._make_nodes()  # before threads watch the monitor, so that the disks' processes can be forked
+        if self.options.monitored:
+            self.monitor = self._monitor_process.wait_until_ready()
+
         self._say(f"{len(self.topology.nodes)} namespaces, monitor up; starting {self.adapter.name}")
         self._start_nodes()
         self.meanwhile()
@@ -170,14 +174,13 @@ class StartedCluster(LeaderFinder):
             # Registered last, so that the monitor stops before its network is removed.
             self._stack.callback(self._monitor_process.stop)
 
-        if self.options.monitored:
-            self.monitor = self._monitor_process.wait_until_ready()
-
-    def _start_nodes(self) -> None:
-        """Start the nodes' processes, and register their cleanup, which runs in reverse order."""
+    def _make_nodes(self) -> None:
         self._stack.push(self._mounts)  # unmounted once the nodes have ended; their files stay, at the same paths
         for node in self.topology.nodes:
             self._make_node(node)
+
+    def _start_nodes(self) -> None:
+        """Start the nodes' processes, and register their cleanup, which runs in reverse order."""
         self._stack.callback(self._stop_nodes)
         self._stack.callback(self.applications.stop)
 

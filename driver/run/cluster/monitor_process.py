@@ -18,7 +18,8 @@ from raftmon.monitor.fidelity import DRIVER, MONITOR, PERIOD_NS, RECORDER, Heart
 from raftmon.monitor.message_rules.triggers import split_waiting
 from raftmon.monitor.recorder.process import finish_bound_s
 from raftmon.setup.errors import EXIT_USAGE, InputError, RaftmonError
-from raftmon.setup.process.python_child import how_it_ended, module_command, wait_until_ended
+from raftmon.setup.process.forking import start_program
+from raftmon.setup.process.python_child import how_it_ended, wait_until_ended
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.eventlog import EventLog
 
@@ -69,14 +70,14 @@ class MonitorProcess:
         self._heartbeats = Heartbeats.new()
         heartbeat_descriptor = self._heartbeats.descriptor
         with self._log_file.open("ab") as errors:
-            self._process = subprocess.Popen(
-                [*module_command("raftmon.monitor"), str(path), str(heartbeat_descriptor)],
+            self._process = start_program(
+                "raftmon.monitor",
+                [str(path), str(heartbeat_descriptor)],
                 stdin=subprocess.DEVNULL,
                 stdout=errors,
                 stderr=errors,
                 pass_fds=(heartbeat_descriptor,),
             )
-        self._heartbeat_thread.start()
 
     @property
     def pid(self) -> int | None:
@@ -90,6 +91,7 @@ class MonitorProcess:
         """
         process = self._process
         assert process is not None, "launch it first"
+        self._heartbeat_thread.start()
 
         try:
             client = self._client = wait_until_ready(
@@ -156,7 +158,8 @@ class MonitorProcess:
             process.wait()
 
         self._ended.set()
-        self._heartbeat_thread.join()
+        if self._heartbeat_thread.is_alive():
+            self._heartbeat_thread.join()
         if self._heartbeats is not None:
             self._heartbeats.close()
         if client is not None:

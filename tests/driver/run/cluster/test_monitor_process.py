@@ -14,6 +14,7 @@ from raftmon.driver.run.cluster.monitor_process import MonitorProcess
 from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.process import forking
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.eventlog import open_event_log
 
@@ -27,7 +28,7 @@ class FakeClient:
 def started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, body: str, died: threading.Event) -> MonitorProcess:
     """A process that runs ``body`` in the monitor's place; it counts as ready at once."""
     folder = RunFolder.create(tmp_path / "store", "r")
-    monkeypatch.setattr(monitor_process, "module_command", lambda _module: [sys.executable, "-c", body])
+    monkeypatch.setattr(forking, "module_command", lambda _module, *words: [sys.executable, "-c", body, *words])
     monkeypatch.setattr(monitor_process, "wait_until_ready", lambda *_arguments: FakeClient())
     log = open_event_log(folder.events, "driver")
     made = MonitorProcess(folder, ClusterOptions(scripts=("/x/mine.py",)), log, died.set)
@@ -77,7 +78,7 @@ def test_one_that_was_told_to_end_did_not_die(tmp_path, monkeypatch):
 def test_a_monitor_that_does_not_start_is_told_in_its_own_words(status, kind, words, tmp_path, monkeypatch):
     folder = RunFolder.create(tmp_path / "store", "r")
     body = f"import sys; print('raftmon monitor: n9 is no node', file=sys.stderr); sys.exit({status})"
-    monkeypatch.setattr(monitor_process, "module_command", lambda _module: [sys.executable, "-c", body])
+    monkeypatch.setattr(forking, "module_command", lambda _module, *words: [sys.executable, "-c", body, *words])
     process = MonitorProcess(folder, ClusterOptions(), open_event_log(folder.events, "driver"))
     process.launch(Topology.star(3), "etcd")
     with pytest.raises(kind, match=words):

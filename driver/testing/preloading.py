@@ -1,0 +1,40 @@
+"""Imports once for ``raftmon test`` what the processes of each test would import again."""
+
+from __future__ import annotations
+
+import contextlib
+from importlib import import_module
+
+import pytest
+
+from raftmon.adapters.hooks import hooks
+from raftmon.adapters.registry import SYSTEMS, system, with_server
+from raftmon.driver.testing.options import cluster_options
+from raftmon.setup.disks import disk
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.network.firewall import import_iptc
+from raftmon.setup.process.forking import preload
+
+
+def preload_for(test: pytest.Item) -> None:
+    """Import the libraries and programs for tests that have the options of ``test``."""
+    with contextlib.suppress(RaftmonError):  # the firewall has another backend
+        import_iptc()
+
+    options = cluster_options(test)
+    name = options["system"]
+    if name not in SYSTEMS:
+        return
+    with contextlib.suppress(RaftmonError, ImportError):  # the tests report it
+        hooks(system(name, with_server(name, options["server"], {}))).client_class()
+
+    if not (options["rules"] or options.get("codecs")):  # a user's code gets a new interpreter
+        _preload_programs()
+
+
+def _preload_programs() -> None:
+    import_module("raftmon.monitor.process")
+    preload("raftmon.monitor")
+    preload("raftmon.monitor.recorder")
+    if disk.why_not() is None:
+        preload("raftmon.setup.disks")
