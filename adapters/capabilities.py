@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol, runtime_checkable
 
-from raftmon.setup.topology import Host
+from raftmon.setup.topology import Host, Topology
 
 
 @runtime_checkable
@@ -22,6 +22,31 @@ class Joinable(Protocol):
 
     def joinable(self, node: Host, timeout_s: float) -> bool:
         """Wait until ``node``, which just started, answers other nodes. Return False after the timeout."""
+
+
+@runtime_checkable
+class Forming(Protocol):
+    """Capability: the first node founds the cluster, which takes more than starting all nodes.
+
+    With ``joins_in_turn``, each later node is started once the previous node has joined. Otherwise all nodes run before
+    ``found_cluster``. ``command`` is called before every start. At a restart, its topology is ``established``.
+    """
+
+    joins_in_turn: bool
+
+    def found_cluster(self, topology: Topology, timeout_s: float) -> None:
+        """Initialize the first node, which listens. Raises Definite with the reason if that fails."""
+
+    def join_cluster(self, node: Host, topology: Topology, timeout_s: float) -> None:
+        """Add a later node, which listens. The first node is ready. Raises Definite with the reason if that fails."""
+
+
+@runtime_checkable
+class LocalRead(Protocol):
+    """Capability: a key can be read from a node's own store, without a leader. ``Inspect`` reads the whole store."""
+
+    def read_local(self, node: Host, topology: Topology, key: str, timeout_s: float) -> Any:
+        """Return the value that the node has applied, or None. Raises Definite or Indefinite."""
 
 
 @runtime_checkable

@@ -65,6 +65,9 @@ class AdapterHooks:
         False if a cas cannot expect a missing key; tests of that are not applicable
     ``features``
         the ``FeatureSet`` for the script ``features``, or its ``module:name``
+    ``replicates_to_all``
+        whether every node gets every write; then a run begins only when all nodes have joined the first node's cluster,
+        and is *unknown* if they do not
     """
 
     nodes_needed: bool = True
@@ -85,6 +88,7 @@ class AdapterHooks:
     environment_prefix: str = ""
     cas_creates: bool = True
     features: Any = None
+    replicates_to_all: bool = False
 
 
 def hooks(adapter: object) -> AdapterHooks:

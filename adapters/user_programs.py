@@ -24,16 +24,20 @@ mkdir -p "$folder/data" && cd "$folder/data" && cp -R "$folder/files/." . && exe
 """
 
 
-def split_command(text: str) -> list[str]:
-    """Return the words of a command. Raises InputError if it is empty, or needs a shell."""
+def split_words(text: str) -> list[str]:
+    """Return the words of a command, or of a part of it. Raises InputError."""
     check_command(text)
     if "\0" in text:
         raise InputError("the command has a null character, which no program can be given: remove it")
     try:
-        words = shlex.split(text)
+        return shlex.split(text)
     except ValueError as error:
         raise InputError(f"the command cannot be split into words ({error}): check its quotes") from error
 
+
+def split_command(text: str) -> list[str]:
+    """Return the words of a command. Raises InputError if it is empty, or needs a shell."""
+    words = split_words(text)
     if all(_ASSIGNMENT.match(word) for word in words):
         raise InputError("the command has no program: give the program and its arguments")
     for word in words:

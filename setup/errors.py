@@ -1,4 +1,4 @@
-"""The two kinds of errors that end a command, and the exit statuses.
+"""The kinds of errors that end a command, and the exit statuses.
 
 Exceptions of other libraries are translated into these where raftmon calls them.
 """
@@ -28,6 +28,12 @@ class InputError(RaftmonError):
     """Invalid input of the user. Exit status 64. The message says what is wrong, where, and what to do."""
 
     exit_status = EXIT_USAGE
+
+
+class NotFormed(RaftmonError):
+    """The nodes run, but did not become one cluster. Nothing can be tested, so the verdict is *unknown*."""
+
+    exit_status = EXIT_UNKNOWN
 
 
 def is_full(error: BaseException) -> bool:

@@ -4,15 +4,26 @@ from __future__ import annotations
 
 import contextlib
 import re
+import time
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.base import Definite, NodeCommand
-from raftmon.adapters.clients.leader_search import PROBE_KEY, PROBE_VALUE
+from raftmon.adapters.clients.leader_search import PROBE_KEY, PROBE_VALUE, find_writable_node
 from raftmon.adapters.described.client import ClientProtocol, DescribedCasClient, DescribedClient
-from raftmon.adapters.described.description import Description
-from raftmon.adapters.described.templates import Words, describe_members, expand_variables, fill, parse_command
+from raftmon.adapters.described.description import REQUESTS, Description
+from raftmon.adapters.described.forming import FormingSteps, send_until_accepted
+from raftmon.adapters.described.templates import (
+    LIST_WORDS,
+    Words,
+    describe_members,
+    expand_variables,
+    fill,
+    fill_arguments,
+    parse_command,
+)
 from raftmon.adapters.described.transports import CommandRequest, HttpRequest, LineRequest, Request
 from raftmon.adapters.hooks import SURVIVES
 from raftmon.adapters.options import Options
@@ -23,7 +34,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host, Topology
 
 _URL_REQUEST = re.compile(r"(?:(?P<method>[A-Z]+)\s+)?(?P<url>(?P<scheme>\w+)://\S*)\s*(?P<body>.*)", re.DOTALL)
-_LISTS = ("{all}", "{others}")
+_NO_STEPS = FormingSteps(())
 _POLL_S = 0.2
 _PROBE_S = 2.0
 
@@ -34,6 +45,7 @@ class DescribedAdapter:
     name: str
     description: Description
     transparent = True
+    replicates_to_all = True
     cas_creates = False
     survives = SURVIVES
     raft_traits = RaftTraits()
@@ -53,25 +65,32 @@ class DescribedAdapter:
             if self._server and not re.search(r"\$\{?SERVER\b", self._values["node"]):
                 raise InputError("--server would have no effect: write $SERVER in place of the program")
             self._argv = parse_command(self._values["node"], self._here, self._server)
+            if [word for word in self._argv if "{flags}" in word] not in ([], ["{flags}"]):
+                raise InputError("{flags} stands for whole arguments: write it once, with spaces around it")
 
         requests: dict[str, Request] = {}
-        for operation in ("put", "get", "cas"):
+        for operation in REQUESTS:
             if operation in self._values:
                 with self.description.locating(operation):
-                    requests[operation] = self._parse_request(self._values[operation].strip())
+                    requests[operation] = self._parse_request(self._values[operation].strip(), {})
         only_leader_answers = self._values.get("only_leader_answers", False)
-        self._protocol = ClientProtocol(requests, self.description.patterns, only_leader_answers)
+        has_local_reads = self.raft_traits.reads == "local"
+        self._protocol = ClientProtocol(requests, self.description.patterns, only_leader_answers, has_local_reads)
 
-    def _parse_request(self, template: str) -> Request:
-        """Return the request of a template: ``METHOD http://…``, ``tcp://…``, ``grpc://…``, or else a command line."""
+    def _parse_request(self, template: str, lists: Words) -> Request:
+        """Return the request of a template: ``METHOD http://…``, ``tcp://…``, ``grpc://…``, or else a command line.
+
+        ``lists`` are placeholders that are inserted as they are, because they may be parts of the JSON.
+        """
         parts = _URL_REQUEST.fullmatch(template)
         begins_with_http_method = re.match(r"[A-Z]+\s", template)
         if parts is None and not begins_with_http_method:
-            return CommandRequest(parse_command(template, self._here, self._server))
+            argv = parse_command(template, self._here, self._server)
+            return CommandRequest(fill_arguments(argv, lists, self._separator))
 
         if parts is not None:
             url = expand_variables(parts["url"])
-            body = expand_variables(parts["body"])
+            body = fill(expand_variables(parts["body"]), lists)
             if parts["scheme"] == "http" and parts["method"]:
                 return HttpRequest(parts["method"], url, body, self._values.get("headers", {}))
             if parts["scheme"] == "tcp" and not parts["method"]:
@@ -91,15 +110,11 @@ class DescribedAdapter:
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """Return the node's command and its configuration files, with all placeholders filled in."""
-        words = {**self._describe_members(topology)[node], "data": folder.absolute() / "data"}
-        argv = []
-        for template in self._argv:
-            argument = fill(template, words)
-            if template in _LISTS and self._separator == " ":  # each member of the list is an argument
-                argv += argument.split()
-            else:
-                argv.append(argument)
+        return self._make_command(_NO_STEPS, self._describe_members(topology)[node], folder)
 
+    def _make_command(self, steps: FormingSteps, words: Words, folder: Path) -> NodeCommand:
+        words = {**words, "data": folder.absolute() / "data"}
+        argv = fill_arguments(steps.extend_command(self._argv), words, self._separator)
         files = {fill(name, words): fill(text, words) for name, text in self._values.get("files", {}).items()}
         return start_in_data_folder([*argv, *self._flags], folder, files)
 
@@ -112,6 +127,8 @@ class DescribedAdapter:
                 # A wrong template of get must fail the start. Later it would look like lost writes.
                 if not self._has_read_back and client.read(PROBE_KEY) != PROBE_VALUE:
                     raise Definite("get does not return the value that put wrote: check both templates")
+                if not self._has_read_back and "local_get" in self._values and client.read_local(PROBE_KEY) is None:
+                    raise Definite("local_get does not return the value that put wrote: check its template")
             self._has_read_back = True
             return True
 
@@ -124,3 +141,89 @@ class DescribedAdapter:
     def connect(self, node: Host, timeout_s: float, topology: Topology | None = None) -> DescribedClient:
         members = self._describe_members(topology or Topology((node,)))
         return self.client_class()(self._protocol, node, members, timeout_s)
+
+
+class LocalReadAdapter(DescribedAdapter):
+    """The adapter of a file with ``local_get``, or whose ``get`` is local."""
+
+    def read_local(self, node: Host, topology: Topology, key: str, timeout_s: float) -> Any:
+        """See ``LocalRead``."""
+        with contextlib.closing(self.connect(node, timeout_s, topology)) as client:
+            return client.read_local(key)
+
+
+class FormingAdapter(DescribedAdapter):
+    """The adapter of a file with ``init`` or ``join``. See ``Forming``."""
+
+    def __init__(self, options: Mapping[str, Any] | None = None) -> None:
+        super().__init__(options)
+        self.joins_in_turn = "join" in self._values
+        self._is_founded = False
+        self._folders: dict[Host, Path] = {}
+        self._steps: dict[str, FormingSteps] = {}
+
+        sample = Topology.star(3)
+        for key in ("init", "join"):
+            with self.description.locating(key):
+                self._steps[key] = FormingSteps(self._values.get(key, ()))
+                self._parse_requests(key, sample.nodes[1], sample)
+
+    def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
+        """Only the first start has the flags. A node that has lost its data joins again, even the first node."""
+        self._folders[node] = folder.absolute()
+        if topology.established and not _is_empty(folder / "data"):
+            return super().command(node, topology, folder)
+
+        is_founder = node == topology.nodes[0] and (not topology.established or len(topology.nodes) == 1)
+        key = "init" if is_founder else "join"
+        return self._make_command(self._steps[key], self._make_words(key, node, topology), folder)
+
+    def found_cluster(self, topology: Topology, timeout_s: float) -> None:
+        self._send_requests("init", topology.nodes[0], topology, timeout_s)
+        self._is_founded = True
+
+    def join_cluster(self, node: Host, topology: Topology, timeout_s: float) -> None:
+        self._send_requests("join", node, topology, timeout_s)
+
+    def _parse_requests(self, key: str, node: Host, topology: Topology) -> list[Request]:
+        words = self._describe_members(topology)[node]
+        lists = {name: words[name] for name in LIST_WORDS}
+        return [self._parse_request(template, lists) for template in self._steps[key].requests]
+
+    def _send_requests(self, key: str, node: Host, topology: Topology, timeout_s: float) -> None:
+        deadline_s = time.monotonic() + timeout_s
+        find_words = partial(self._make_words, key, node, topology)
+        for template, request in zip(self._steps[key].requests, self._parse_requests(key, node, topology), strict=True):
+            if failure := send_until_accepted(request, find_words, self._protocol, deadline_s):
+                raise Definite(f"{key} failed ({template}): {failure}")
+
+    def _make_words(self, key: str, node: Host, topology: Topology) -> Words:
+        words = dict(self._describe_members(topology)[node])
+        if node in self._folders:
+            words["data"] = self._folders[node] / "data"
+        if key == "join" and self.joins_in_turn:
+            words["leader"] = self._find_leader(node, topology).address
+        return words
+
+    def _find_leader(self, joining: Host, topology: Topology) -> Host:
+        """Return a member that acknowledges writes. The first member is preferred, and is also the last resort."""
+        members = topology.nodes if topology.established else topology.nodes[: topology.nodes.index(joining)]
+        first, *others = (member for member in members if member != joining)
+
+        def connect_directly(node: Host) -> DescribedClient:
+            client = self.connect(node, _PROBE_S, topology)
+            client.stay_at_node()
+            return client
+
+        if others and self._is_founded:
+            for candidates in ([first], others):
+                with contextlib.suppress(Definite):
+                    return find_writable_node(candidates, connect_directly)
+        return first
+
+
+def _is_empty(folder: Path) -> bool:
+    try:
+        return not any(folder.iterdir())
+    except OSError as error:  # a fault may make the disk fail
+        return isinstance(error, FileNotFoundError)

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.clients.leader_search import find_writable_node
 from raftmon.adapters.described.templates import Words
 from raftmon.adapters.described.transports import Request, Response
@@ -32,6 +32,24 @@ class ClientProtocol:
     requests: Mapping[str, Request]
     patterns: Mapping[str, re.Pattern[str]]
     only_leader_answers: bool = False
+    has_local_reads: bool = False
+
+    def matches(self, pattern: str, response: Response) -> bool:
+        """Whether the pattern of this name is found in a response."""
+        return self.patterns[pattern].search(response.text) is not None
+
+    def is_success(self, response: Response) -> bool:
+        """Whether the status is good, and the text reports no error."""
+        return response.succeeded and not self.matches("failed", response)
+
+    def is_refusal(self, response: Response) -> bool:
+        """Whether the node did nothing, because it is not the leader."""
+        return response.redirect is not None or self.matches("not_leader", response)
+
+
+def quote_response(response: Response) -> str:
+    """Return the beginning of a response, in quotes."""
+    return repr(response.text[:_SHOWN_CHARACTERS])
 
 
 class DescribedClient:
@@ -45,23 +63,41 @@ class DescribedClient:
         self._timeout_s = timeout_s
         self._leader: Host | None = None
         self._stays_at_node = False
+        self._reads_at_own_node = protocol.only_leader_answers and protocol.has_local_reads
         self._channels: dict[str, Any] = {}
         self._id = 1 + secrets.randbelow(_MAX_CLIENT_ID)
         self._sequence = itertools.count(1)
 
     def read(self, key: str) -> Any:
         """Return the value in the response. A response that is not understood fails the read."""
+        if self._reads_at_own_node and not self._stays_at_node:
+            try:
+                return self._read("get", key, at_own_node=True)
+            except Definite as error:  # a node that runs and fails the read leaves reads to its leader
+                self._reads_at_own_node = isinstance(error, NoConnection)
+        return self._read("get", key)
+
+    def read_local(self, key: str) -> Any:
+        """Return the value in the store of the client's own node."""
+        return self._read("local_get" if "local_get" in self._protocol.requests else "get", key, at_own_node=True)
+
+    def _read(self, operation: str, key: str, *, at_own_node: bool = False) -> Any:
         try:
-            response = self._request("get", key=key)
+            if at_own_node:
+                response = self._send(operation, self._node, self._make_words(key=key), self._timeout_s)
+            else:
+                response = self._request(operation, key=key)
         except Indefinite as error:
             raise Definite(str(error)) from error
+        if self._protocol.is_refusal(response):
+            raise Definite(self._quote(operation, response))
 
         # Each value is written with a mark that names its key, so it can be found in a response of any format.
-        marks = find_marked(response.text.encode()) if self._is_success(response) else []
+        marks = find_marked(response.text.encode()) if self._protocol.is_success(response) else []
         for marked_key, value in marks:
             if marked_key == key.encode():
                 return _parse_value(value)
-        if self._matches("missing", response):
+        if self._protocol.matches("missing", response):
             return None
         if marks:
             # No client wrote this text, so the checkers report the read.
@@ -69,7 +105,8 @@ class DescribedClient:
             return f"the value {_parse_value(value)} of {other_key.decode(errors='replace')}"
 
         self._leader = None
-        raise Definite(f"{self._quote('get', response)}, which has no value and matches neither missing nor not_leader")
+        quoted = self._quote(operation, response)
+        raise Definite(f"{quoted}, which has no value and matches neither missing nor not_leader")
 
     def write(self, key: str, value: Any) -> None:
         """Write the value, marked with its key."""
@@ -85,27 +122,22 @@ class DescribedClient:
         while self._channels:
             self._channels.popitem()[1].close()
 
-    def _matches(self, pattern: str, response: Response) -> bool:
-        return self._protocol.patterns[pattern].search(response.text) is not None
-
-    def _is_success(self, response: Response) -> bool:
-        return response.succeeded and not self._matches("failed", response)
-
-    def _is_refusal(self, response: Response) -> bool:
-        return response.redirect is not None or self._matches("not_leader", response)
-
     def _quote(self, operation: str, response: Response) -> str:
-        return f"{self.served_by} answered {operation} with {response.text[:_SHOWN_CHARACTERS]!r}"
+        return f"{self.served_by} answered {operation} with {quote_response(response)}"
 
     def _require_success(self, operation: str, response: Response) -> None:
-        if not self._is_success(response):
+        if not self._protocol.is_success(response):
             self._leader = None
             raise Indefinite(f"{self._quote(operation, response)}, which does not match not_leader")
 
-    def _request(self, operation: str, **data: str) -> Response:
-        """Send an operation. ``data`` fills its placeholders: ``key`` gives ``{key}`` and ``{key_base64}``."""
+    def _make_words(self, **data: str) -> Words:
+        """Return the placeholders of the next operation: ``key`` gives ``{key}`` and ``{key_base64}``."""
         encoded = {f"{name}_base64": base64.b64encode(text.encode()).decode() for name, text in data.items()}
-        words = {**data, **encoded, "client": self._id, "seq": next(self._sequence)}
+        return {**data, **encoded, "client": self._id, "seq": next(self._sequence)}
+
+    def _request(self, operation: str, **data: str) -> Response:
+        """Send an operation. ``data`` fills its placeholders."""
+        words = self._make_words(**data)
         if self._protocol.only_leader_answers:
             return self._ask_leader(operation, words)
         return self._ask_in_turn(operation, words)
@@ -131,7 +163,7 @@ class DescribedClient:
                 if node == self._node:
                     raise
                 continue
-            if not self._is_refusal(response):
+            if not self._protocol.is_refusal(response):
                 self._leader = node
                 return response
 
@@ -156,7 +188,7 @@ class DescribedClient:
         leader = known or find_writable_node(list(self._members), connect_directly)
         self._leader = None  # if this request fails, the next one searches again
         response = self._send(operation, leader, words, self._timeout_s)
-        if self._is_refusal(response):
+        if self._protocol.is_refusal(response):
             raise Indefinite(self._quote(operation, response))
         self._leader = leader
         return response
@@ -170,7 +202,7 @@ class DescribedCasClient(DescribedClient):
             raise Definite("this system's cas cannot create a key, nothing was sent")
 
         response = self._request("cas", key=key, expected=mark_value(key, expected), value=mark_value(key, new))
-        if self._matches("mismatch", response) or self._matches("missing", response):
+        if self._protocol.matches("mismatch", response) or self._protocol.matches("missing", response):
             raise Definite(self._quote("cas", response))
         self._require_success("cas", response)
 

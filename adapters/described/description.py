@@ -25,8 +25,11 @@ KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
     "peer": (str, '"{host}:7000"'),
     "separator": (str, '","'),
     "files": (dict, '{"cluster.conf" = "{all}"}'),
+    "init": ((str, list), '"--bootstrap"'),
+    "join": ((str, list), '"--join {leader}:8000"'),
     "put": (str, '"PUT http://{host}:8000/kv/{key} {value}"'),
     "get": (str, '"GET http://{host}:8000/kv/{key}"'),
+    "local_get": (str, '"GET http://{host}:8000/kv/{key}?stale"'),
     "cas": (str, '"PUT http://{host}:8000/kv/{key}?if={expected} {value}"'),
     "headers": (dict, '{Accept = "text/plain"}'),
     "not_leader": (str, '"^503"'),
@@ -58,16 +61,20 @@ _DEFAULT_PATTERNS = {
 }
 _NEVER = "(?!)"
 _REQUIRED = ("node", "put", "get")
-_NOT_WITH_MAELSTROM = (*_REQUIRED, *_DEFAULT_PATTERNS, "cas", "peer", "separator", "files", "headers")
-_USED_AS_WRITTEN = ("put", "get", "cas", "peer", "separator", *_DEFAULT_PATTERNS)
+REQUESTS = ("put", "get", "local_get", "cas")
+_NOT_WITH_MAELSTROM = ("node", "init", "join", *REQUESTS, *_DEFAULT_PATTERNS, "peer", "separator", "files", "headers")
+_USED_AS_WRITTEN = (*REQUESTS, "peer", "separator", *_DEFAULT_PATTERNS)
 """Keys in which a pasted space gets a warning. In a command, it is refused when the command is split."""
 _CORRECTIONS = ("fields", "messages", "outcomes", "first_index")
 _TRANSPORTS = ("grpc", "net/rpc", "http", "lines")
 _PLACEHOLDERS = {
-    "node": (templates.NODE_WORDS, ()),
+    "node": ((*templates.NODE_WORDS, "flags"), ()),
+    "init": (templates.NODE_WORDS, ()),
+    "join": (templates.JOIN_WORDS, ()),
     "maelstrom": (("here",), ()),
     "peer": (templates.MEMBER_WORDS, ()),
     "get": (templates.GET_WORDS, ("key",)),
+    "local_get": (templates.GET_WORDS, ("key",)),
     "put": (templates.PUT_WORDS, ("key", "value")),
     "cas": (templates.CAS_WORDS, ("key", "expected", "value")),
 }
@@ -151,8 +158,8 @@ class Description:
         is_right = isinstance(value, expected)
         if is_right and key in ("files", "headers"):
             is_right = all(isinstance(text, str) for text in value.values())
-        elif is_right and key == "proto":
-            is_right = bool(value) and all(isinstance(path, str) for path in value)
+        elif is_right and key in ("proto", "init", "join"):
+            is_right = bool(value) and all(isinstance(text, str) for text in value)
         elif is_right and key == "election_timeout_ms":
             is_right = [type(number) for number in value] == [int, int] and 0 < value[0] <= value[1]
         if not is_right:
@@ -161,7 +168,7 @@ class Description:
     def _check_value(self, key: str, value: Any) -> None:
         """Raise InputError if a key's value, which has the right type, is invalid."""
         if key in _PLACEHOLDERS:
-            templates.check_placeholders(value, *_PLACEHOLDERS[key])
+            templates.check_placeholders(value if isinstance(value, str) else " ".join(value), *_PLACEHOLDERS[key])
         elif key in _CORRECTIONS:
             raft_by_names(**{key: value})  # the codec checks its own options
         elif key == "reads":

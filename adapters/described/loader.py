@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.declarations import SystemKind
-from raftmon.adapters.described.adapter import DescribedAdapter
+from raftmon.adapters.described.adapter import DescribedAdapter, FormingAdapter, LocalReadAdapter
 from raftmon.adapters.described.description import Description
 from raftmon.adapters.described.templates import parse_command
 from raftmon.adapters.hooks import LOCAL_READS
@@ -67,4 +67,16 @@ def _make_system(path: Path, text: str) -> SystemKind:
         "survives": tuple(description.values.get("survives", base.survives)),
         "promises": {"register": LOCAL_READS} if traits.reads == "local" else {},
     }
-    return SystemKind(type(base.__name__, (base,), attributes), f"described by {path.name}", server_is_command=True)
+    extensions = _choose_extensions(description.values) if base is DescribedAdapter else []
+    adapter = type(base.__name__, (*extensions, base), attributes)
+    return SystemKind(adapter, f"described by {path.name}", server_is_command=True)
+
+
+def _choose_extensions(values: Mapping[str, Any]) -> list[type[DescribedAdapter]]:
+    """Return the classes with the capabilities that the file's keys provide."""
+    extensions: list[type[DescribedAdapter]] = []
+    if "init" in values or "join" in values:
+        extensions.append(FormingAdapter)
+    if "local_get" in values or values.get("reads") == "local":
+        extensions.append(LocalReadAdapter)
+    return extensions

@@ -18,6 +18,8 @@ Words = Mapping[str, object]
 MEMBER_WORDS = ("name", "host", "i", "i0")
 CLUSTER_WORDS = (*MEMBER_WORDS, "all", "others", "n", "here")
 NODE_WORDS = (*CLUSTER_WORDS, "data")
+JOIN_WORDS = (*NODE_WORDS, "leader", "joined")
+LIST_WORDS = ("all", "others", "joined")
 GET_WORDS = (*CLUSTER_WORDS, "key", "key_base64", "client", "seq")
 PUT_WORDS = (*GET_WORDS, "value", "value_base64")
 CAS_WORDS = (*PUT_WORDS, "expected", "expected_base64")
@@ -44,6 +46,16 @@ def check_placeholders(template: str, known: Collection[str], required: Collecti
 def fill(template: str, words: Words, escape: Callable[[str], str] = str) -> str:
     """Return the template with its placeholders replaced. Those that ``words`` lacks stay."""
     return _PLACEHOLDER.sub(lambda match: escape(str(words[match[1]])) if match[1] in words else match[0], template)
+
+
+def fill_arguments(templates: Sequence[str], words: Words, separator: str) -> list[str]:
+    """Return the filled words of a command. A list of members that spaces separate becomes several arguments."""
+    arguments = []
+    for template in templates:
+        argument = fill(template, words)
+        is_list = separator == " " and any(template == f"{{{name}}}" for name in LIST_WORDS)
+        arguments += argument.split() if is_list else [argument]
+    return arguments
 
 
 def fill_url(template: str, words: Words) -> str:
@@ -108,7 +120,8 @@ def describe_members(nodes: Sequence[Host], peer: str, separator: str, here: Pat
     peers = {node: fill(peer, words) for node, words in members.items()}
     shared = {"all": separator.join(peers.values()), "n": len(nodes), "here": here}
 
-    for node in nodes:
+    for count, node in enumerate(nodes, 1):
+        joined = separator.join(peers[member] for member in nodes[:count])
         others = separator.join(peers[other] for other in nodes if other != node)
-        members[node] = {**members[node], **shared, "others": others}
+        members[node] = {**members[node], **shared, "others": others, "joined": joined}
     return members

@@ -19,7 +19,10 @@ from raftmon.adapters.base import Indefinite, NoConnection
 from raftmon.adapters.described.templates import CAS_WORDS, Words, fill, fill_text, fill_url, is_form, is_json
 from raftmon.setup.errors import InputError
 
-SAMPLE_WORDS: Words = {**dict.fromkeys(CAS_WORDS, "text"), **dict.fromkeys(("i", "i0", "n", "client", "seq"), 1)}
+SAMPLE_WORDS: Words = {
+    **dict.fromkeys((*CAS_WORDS, "leader"), "text"),
+    **dict.fromkeys(("i", "i0", "n", "client", "seq"), 1),
+}
 """Words with which a template is checked."""
 
 _MAX_RESPONSE_BYTES = 1 << 24
@@ -48,7 +51,7 @@ class Request(Protocol):
 
 def check_url(template: str) -> SplitResult:
     """Return a sample of the URL. Raises InputError unless it addresses a port of the node."""
-    if not re.match(r"\w+://\{host\}:[^/@]+(/|$)", template):
+    if not re.match(r"\w+://\{(host|leader)\}:[^/@]+(/|$)", template):
         raise InputError(f"{template} does not address the node: write {template.partition(':')[0]}://{{host}}:PORT")
     with contextlib.suppress(ValueError):
         url = urlsplit(fill_url(template, SAMPLE_WORDS))

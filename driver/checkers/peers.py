@@ -31,10 +31,10 @@ def apart(nodes: Sequence[str], packets: Mapping[str, int], capture: Path) -> li
     ``packets`` is the number of packets by link (``links`` of monitor.json). Connection attempts are not data, unless a
     rule stopped them. Without a capture, every packet counts.
     """
-    groups = _connected_groups(nodes, (link for link, count in packets.items() if count))
+    groups = connected_groups(nodes, (link for link, count in packets.items() if count))
     if len(groups) > 1 or not capture.exists():
         return groups
-    return _connected_groups(nodes, _links_with_data(capture))
+    return connected_groups(nodes, _links_with_data(capture))
 
 
 def apart_sentence(groups: Sequence[Sequence[str]]) -> str:
@@ -51,7 +51,7 @@ def apart_sentence(groups: Sequence[Sequence[str]]) -> str:
     return f"{names} exchanged no data with {together}: they are no cluster together"
 
 
-def _connected_groups(nodes: Sequence[str], links: Iterable[str]) -> list[list[str]]:
+def connected_groups(nodes: Sequence[str], links: Iterable[str]) -> list[list[str]]:
     """Return the groups of nodes that these links (``n1->n2``) connect. Stops reading once all are connected."""
     groups = [{node} for node in nodes]
     for link in links:

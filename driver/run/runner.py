@@ -34,7 +34,7 @@ from raftmon.driver.run.plan import RunPlan, make_plan
 from raftmon.driver.run.screen import RunScreen
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.driver.workloads.registry import workload
-from raftmon.setup.errors import InputError, RaftmonError, is_full
+from raftmon.setup.errors import InputError, NotFormed, RaftmonError, is_full
 from raftmon.setup.plugins.user_code import UserCodeFailed, place_in_user_code, with_place
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.waiting import until
@@ -134,6 +134,8 @@ class Run:
                     self._run_workload()
                 else:
                     self._run_interactively(self._interact, interruption)
+            except NotFormed as error:
+                return self._folder, self._save_unformed(error)
             except BaseException as error:
                 self._give_up(error)
                 raise
@@ -329,6 +331,14 @@ class Run:
             self._give_up(error)
             raise
         self._log.info("run ended", valid=results.valid.value)
+        self._folder.hand_over()
+        return results
+
+    def _save_unformed(self, error: NotFormed) -> Results:
+        """Save and return the results of a run whose cluster never formed."""
+        self._folder.withdraw()
+        results = Results(Valid.UNKNOWN, self._collect_facts(), config=self._config.to_json(), error=str(error))
+        self._folder.save(RESULTS, results.to_json())
         self._folder.hand_over()
         return results
 

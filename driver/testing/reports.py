@@ -13,7 +13,7 @@ import pytest
 from raftmon.driver.quantities import counted
 from raftmon.driver.testing.outcomes import HARMLESS, BadVerdict, Ending, HasKnownBug, NotSetUp, RuleBroken, take_notes
 from raftmon.driver.testing.selection import uses_fixture
-from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.errors import InputError, NotFormed, RaftmonError
 
 RUN_FOLDER = pytest.StashKey[Path]()
 """The folder of a test's run."""
@@ -47,6 +47,7 @@ class Summary:
     earlier_attempts: list[str] = field(default_factory=list)
     decisive: OwnOutcome = field(default_factory=OwnOutcome)  # of the first phase with this ending
     fails_by_verdict: bool = False  # the run is invalid, and the test's own check did not fail
+    is_unformed: bool = False  # the nodes never became one cluster
 
 
 def _classify(error: BaseException) -> tuple[Ending, str]:
@@ -67,6 +68,7 @@ def _classify(error: BaseException) -> tuple[Ending, str]:
         (NotSetUp, Ending.NOT_SET_UP),
         (AssertionError, Ending.FAILED),
         (pytest.fail.Exception, Ending.FAILED),
+        (NotFormed, Ending.UNKNOWN),
         (InputError, Ending.BAD_INPUT),
         (RaftmonError, Ending.ERROR),
     )
@@ -96,6 +98,7 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         "run": run,
         "is_verdict": isinstance(error, BadVerdict),
         "breaks_rule": breaks_rule,
+        "is_unformed": isinstance(error, NotFormed),
     }
     item.user_properties.extend(("raftmon", text) for text in notes)
     report.user_properties = list(item.user_properties)
@@ -217,6 +220,7 @@ def summarize(reports: Sequence[Any]) -> Summary:
             summary.fails_by_verdict = True
         summary.ending = gravest([summary.ending, Ending(phase["ending"])])
         summary.notes += phase["notes"]
+        summary.is_unformed |= phase.get("is_unformed", False)
         summary.run = phase["run"] or summary.run
         if phase["message"]:
             summary.messages.append(phase["message"])

@@ -200,6 +200,7 @@ class SandboxRunner:
 
         summary = summarize(attempt.reports)
         is_repeated = summary.ending in UNDECIDED and len(self.earlier_attempts) + 1 < self._attempts
+        is_repeated &= not summary.is_unformed
         if not attempt.is_done or is_repeated or self._following is None:
             process.end()
             self._process = None

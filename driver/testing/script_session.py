@@ -210,7 +210,10 @@ class ScriptSession:
         endings = self._endings()
         if session.config.getoption("maxfail") and Ending.FAILED in endings:
             return True
-        return len(endings) >= _HOPELESS_ERRORS and set(endings) <= {Ending.ERROR, Ending.BAD_INPUT}
+        return len(endings) >= _HOPELESS_ERRORS and all(
+            summary.is_unformed or summary.ending in (Ending.ERROR, Ending.BAD_INPUT)
+            for summary in self._summaries.values()
+        )
 
     def _record(self, runner: SandboxRunner, reports: Sequence[pytest.TestReport]) -> None:
         test = runner.item

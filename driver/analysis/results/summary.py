@@ -256,6 +256,10 @@ def _rows(results: Results, folder: str, *, verbose: bool) -> Iterator[Row]:
         why = f"disturbed: {'; '.join(results.disturbed)}. The verdict stands"
         yield "times", [Text(f"{why}; how long clients waited says little about the system", style="yellow")]
 
+    if results.error is not None:  # there is no report, and nothing to replay
+        yield "node logs", [Text(str(Path(folder) / "nodes"))]
+        return
+
     if verbose or (results.monitor is None and config.get("monitored", True)):
         yield "monitor", [_describe_monitor(results)]
     if verbose:

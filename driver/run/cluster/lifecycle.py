@@ -21,13 +21,15 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
-from raftmon.adapters.base import Adapter, NodeCommand
+from raftmon.adapters.base import Adapter, Definite, NodeCommand
+from raftmon.adapters.capabilities import Forming
 from raftmon.adapters.environment import choose_variables, list_withheld
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.readiness import Readiness, start_in_turn
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.checkers.peers import apart, apart_sentence
 from raftmon.driver.run.applications.group import ApplicationGroup
+from raftmon.driver.run.cluster.joining import JoinWatch
 from raftmon.driver.run.cluster.leadership import LeaderFinder
 from raftmon.driver.run.cluster.monitor_process import QUEUE_NUM, MonitorProcess
 from raftmon.driver.run.cluster.options import ClusterOptions, first_rules, list_codecs, spoken_codec
@@ -36,18 +38,24 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.rules.node_signals import start_ticks
 from raftmon.setup.disks.disk import NodeDisk
-from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.errors import InputError, NotFormed, RaftmonError
 from raftmon.setup.network.firewall import Firewall
 from raftmon.setup.plugins.raft_wire import names_raft_codec
 from raftmon.setup.process.limits import start_limit_s
-from raftmon.setup.process.node import NodeProcess
+from raftmon.setup.process.node import NodeProcess, NodeStartError
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.eventlog import EventLog, open_event_log
 from raftmon.setup.util.notices import notify_once
+from raftmon.setup.util.waiting import until
 
 if TYPE_CHECKING:
     from raftmon.setup.network.namespaces import Network
 
+_JOIN_ADVICE = (
+    "Look at the nodes' output. If a node must found the cluster, or the others must be added to it, set init and join "
+    "(docs/your-raft.md)"
+)
+_LISTEN_S = 15.0
 _LATE_S = 5.0
 """An adapter may exceed the time limit of the start by this time, to report whether a node is ready."""
 
@@ -64,6 +72,11 @@ def describe_split(cluster: StartedCluster) -> str:
     # Nodes that have exchanged data form a group, so a working cluster is one group.
     groups = apart(nodes, cluster.monitor.stats()["links"], cluster.folder.path / "packets.pcapng")
     return apart_sentence(groups) if len(groups) > 1 else ""
+
+
+def _list_names(nodes: Sequence[Host]) -> str:
+    *leading, last = (node.name for node in nodes)
+    return f"{', '.join(leading)} and {last}" if leading else last
 
 
 class StartedCluster(LeaderFinder):
@@ -147,7 +160,68 @@ class StartedCluster(LeaderFinder):
         self._say(f"{len(self.topology.nodes)} namespaces, monitor up; starting {self.adapter.name}")
         self._start_nodes()
         self.meanwhile()
+        if isinstance(self.adapter, Forming) or hooks(self.adapter).replicates_to_all:
+            self._form()
         self.wait_ready()
+
+    def _form(self) -> None:
+        """Found the cluster, add the later nodes, and wait until all have joined. Raises NotFormed."""
+        adapter = self.adapter
+        nodes = self.topology.nodes
+        if isinstance(adapter, Forming):
+            self._take_forming_step(partial(adapter.found_cluster, self.topology), nodes)
+        self._await_first_node()
+
+        if isinstance(adapter, Forming) and adapter.joins_in_turn:
+            for node in nodes[1:]:
+                self._launch(node.name)
+                self._take_forming_step(partial(adapter.join_cluster, node, self.topology), [node])
+                self._await_joined([node])
+                self._await_first_node()  # a write commits the change, before which a leader may refuse the next
+        else:
+            self._await_joined(nodes[1:])
+
+    def _take_forming_step(self, step: Callable[[float], None], joining: Sequence[Host]) -> None:
+        """Call ``step`` with a timeout, once all running nodes listen."""
+        until(lambda: all(self._nodes[node].count_listeners() for node in self.alive()), _LISTEN_S)
+        self._check_nodes()
+        try:
+            step(start_limit_s(self.options.start_timeout_s))
+        except Definite as error:
+            self._check_nodes()
+            raise NotFormed(f"the cluster never formed: {_list_names(joining)} did not join: {error}") from error
+
+    def _await_first_node(self) -> None:
+        try:
+            self._wait_ready(self.topology.nodes[:1], None, checks_all=True)
+        except NodeStartError as error:
+            if len(self.alive()) == len(self._nodes) and self._describe_disconnected_nodes():
+                raise NotFormed(f"the cluster never formed. {_JOIN_ADVICE}. {error}") from error
+            raise
+
+    def _await_joined(self, nodes: Sequence[Host]) -> None:
+        """Wait until nodes belong to the first node's cluster, unless the user's rules may keep them out."""
+        watch = JoinWatch(self.adapter, self.topology, self.monitor, self.folder.path / "messages.sqlite")
+        rules = RuleWatch(self.monitor)
+        timeout_s = start_limit_s(self.options.start_timeout_s)
+        began_s = time.monotonic()
+        is_announced = False
+
+        while nodes := watch.find_outsiders(nodes):
+            self._check_nodes()
+            waited_s = time.monotonic() - began_s
+            names = _list_names(nodes)
+            if waited_s > min(OVERDUE_S, timeout_s) and (hindrance := rules.describe_hindrance()):
+                self.announce_wait(f"{names} did not join yet, and {hindrance}; going on")
+                return
+            if waited_s > timeout_s:
+                first = self.topology.nodes[0].name
+                raise NotFormed(
+                    f"the cluster never formed: {names} did not join {first} within {timeout_s:.0f} s. {_JOIN_ADVICE}"
+                )
+            if waited_s > OVERDUE_S and not is_announced:
+                self.announce_wait(f"{names} did not join yet; waiting {timeout_s - waited_s:.0f} s more")
+                is_announced = True
 
     def _start_network_and_monitor(self) -> None:
         if self.options.monitored:
@@ -184,9 +258,10 @@ class StartedCluster(LeaderFinder):
         self._stack.callback(self._stop_nodes)
         self._stack.callback(self.applications.stop)
 
+        joins_in_turn = isinstance(self.adapter, Forming) and self.adapter.joins_in_turn
         start_in_turn(
             self.adapter,
-            self.topology.nodes,
+            self.topology.nodes[:1] if joins_in_turn else self.topology.nodes,
             lambda node: self._launch(node.name),
             start_limit_s(self.options.start_timeout_s),
             lambda _node: self._check_nodes(),
@@ -260,6 +335,10 @@ class StartedCluster(LeaderFinder):
     def _launch(self, node: str) -> None:
         """Start the node's process, and report its pid to the monitor, because rules may kill or pause it."""
         process = self._nodes[node]
+        if isinstance(self.adapter, Forming) and node in self.topology.node_names():
+            topology = replace(self.topology, established=node in self._started_ns)
+            command = self._command(topology.host(node), topology)
+            process.replace(command.argv, command.env, command.beside)
         process.start()
         pid = process.pid
         if self.monitor is not None and pid is not None:
@@ -284,6 +363,10 @@ class StartedCluster(LeaderFinder):
 
         Raises RaftmonError with the end of a node's log if it is not ready in time.
         """
+        # If nodes are named, the others may be down on purpose.
+        self._wait_ready(self.topology.nodes if nodes is None else nodes, timeout_s, checks_all=nodes is None)
+
+    def _wait_ready(self, nodes: Sequence[Host], timeout_s: float | None, *, checks_all: bool) -> None:
         if timeout_s is None:
             timeout_s = start_limit_s(self.options.start_timeout_s)
         deadline = time.monotonic() + timeout_s
@@ -300,14 +383,16 @@ class StartedCluster(LeaderFinder):
             if watch is not None and time.monotonic() > overdue_s and (hindrance := watch.describe_hindrance()):
                 self.announce_wait(f"{node.name} is not ready, and {hindrance}; waiting {time_left_s():.0f} s more")
                 watch = None
-            if nodes is None:  # otherwise the other nodes may be down on purpose
+            if checks_all:
                 self._check_nodes()
             return readiness.ask(node, 1.0, time_left_s() + _LATE_S)
 
         def advice(node: Host) -> str:
-            return readiness.advice(node, self._describe_disconnected_nodes()) + self._describe_active_rules()
+            all_started = all(process.alive or process.exit_codes for process in self._nodes.values())
+            cause = self._describe_disconnected_nodes() if all_started else "the others start once it leads: check init"
+            return readiness.advice(node, cause) + self._describe_active_rules()
 
-        for node in self.topology.nodes if nodes is None else nodes:
+        for node in nodes:
             self._nodes[node.name].wait_ready(partial(serves, node), time_left_s(), advice=partial(advice, node))
 
     def _describe_active_rules(self) -> str:

@@ -6,11 +6,11 @@ import contextlib
 import itertools
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
-from pathlib import Path
+from functools import partial
 from typing import Any, TypeVar
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.capabilities import Inspect, Leader
+from raftmon.adapters.capabilities import Inspect, Leader, LocalRead
 from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.membership import MemberChanges
@@ -34,8 +34,6 @@ _REQUEST_S = 3.0
 _FOLLOWER_ATTEMPTS = 3
 _SILENT_TIMEOUTS = 1.5
 _MOST_KEYS = 10_000
-_STATE_COLUMN = 3  # of /proc/net/tcp
-_LISTEN = "0A"
 
 
 class TestRaft(SteeredNetwork):
@@ -43,6 +41,7 @@ class TestRaft(SteeredNetwork):
 
     ``nodes`` has the leader first. ``term`` is the leader's term, and ``index`` the last entry of all logs.
     ``needs_greeting`` is whether a node may send nothing on a new connection until its peer has responded.
+    ``keys`` are the results of ``new_key``.
     """
 
     __test__ = False
@@ -53,6 +52,7 @@ class TestRaft(SteeredNetwork):
         self.nodes = list(cluster.nodes)
         self.term = 0
         self.index = 0
+        self.keys: list[str] = []
         self._numbers = itertools.count(1)
         self._keys_are_decoded = False
         self.needs_greeting = False
@@ -291,7 +291,9 @@ class TestRaft(SteeredNetwork):
 
     def new_key(self) -> str:
         """Return a key that was not used, and that is no part of another one."""
-        return f"key{next(self._numbers):05}"
+        key = f"key{next(self._numbers):05}"
+        self.keys.append(key)
+        return key
 
     def begin(self, call: Callable[[], Any]) -> Pending:
         """Begin a call, such as a client's operation or a change of members, and do not wait for it."""
@@ -411,12 +413,14 @@ class TestRaft(SteeredNetwork):
         super().kept(text, *evidence)
 
     def has_applied(self, node: str, key: str) -> bool:
-        """Whether a node's own store has the key. The test is not applicable without the capability Inspect."""
+        """Whether a node's own store has the key. The test is not applicable without Inspect or LocalRead."""
         inner = self.cluster.inner
-        if inner.capability(Inspect) is None:
-            not_applicable("the adapter cannot read a node's own store (capability Inspect)")
+        if reason := lacks_stores(inner.adapter):
+            not_applicable(reason)
         if self.traits.blocks_store:
             not_applicable("a node's own store cannot be read while it has an uncommitted write")
+        if inner.capability(Inspect) is None:
+            return self.read_local(node, key) is not None
 
         def read_store() -> list[dict[str, Any]]:
             with contextlib.suppress(RaftmonError):
@@ -425,6 +429,25 @@ class TestRaft(SteeredNetwork):
 
         (store,) = self.until(read_store, f"the store of {node}")
         return any(key in stored for stored in store)
+
+    def read_local(self, node: str, key: str) -> Any:
+        """Return a key's value in a node's own store (capability LocalRead). The history does not record the read."""
+        inner = self.cluster.inner
+        read = partial(inner.capability(LocalRead).read_local, inner.topology.host(node), inner.topology, key)
+        refusals: list[Exception] = []
+
+        def attempt() -> list[Any]:
+            try:
+                return [read(_REQUEST_S)]
+            except Definite as error:
+                if not is_connection_failure(error) and not isinstance(error.__cause__, Indefinite):
+                    refusals.append(error)
+                    time.sleep(self.quiet_s)
+            if len(refusals) == _FOLLOWER_ATTEMPTS:
+                not_applicable(f"{node} refuses to read its own store (key local_get): {refusals[-1]}")
+            return []
+
+        return self.until(attempt, f"the store of {node} (key local_get)")[0]
 
     # Nodes.
 
@@ -462,7 +485,7 @@ class TestRaft(SteeredNetwork):
         if CRASH not in hooks(inner.adapter).survives:
             not_applicable(f"the system does not promise to survive {CRASH}")
 
-        self._listeners_at_crash[node] = self._count_listeners(node)
+        self._listeners_at_crash[node] = inner.node_processes[node].count_listeners()
         # The host stays, so its peers see their connections close, and dial again at once.
         FaultInjector(inner).inject("kill", node, host=False)
         if self.cuts_power:
@@ -481,18 +504,16 @@ class TestRaft(SteeredNetwork):
             return False
 
         def listens() -> bool:
-            return self._count_listeners(node) >= self._listeners_at_crash.get(node, 0)
+            return inner.node_processes[node].count_listeners() >= self._listeners_at_crash.get(node, 0)
 
         self.within(listens if system is None else reports, self.patience_s)
 
-    def _count_listeners(self, node: str) -> int:
-        """Return the number of listening TCP sockets in the network namespace of a running node."""
-        rows = []
-        for pid in self.cluster.inner.processes(node)[:1]:
-            for table in ("tcp", "tcp6"):
-                with contextlib.suppress(OSError):
-                    rows += Path(f"/proc/{pid}/net/{table}").read_text().splitlines()
-        return sum(row.split()[_STATE_COLUMN] == _LISTEN for row in rows)
+
+def lacks_stores(adapter: object) -> str | None:
+    """Return why the stores of a system's nodes cannot be read, or None."""
+    if isinstance(adapter, Inspect | LocalRead):
+        return None
+    return "the adapter cannot read a node's own store (key local_get, or capability Inspect)"
 
 
 def _describe_detour(node: str, served_by: str) -> str:

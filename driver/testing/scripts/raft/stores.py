@@ -7,6 +7,7 @@ from typing import Any
 
 from raftmon.adapters.capabilities import Inspect
 from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.fixture import lacks_stores as lacks_stores
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.errors import RaftmonError
 
@@ -16,15 +17,13 @@ _APPLY_S = 5.0
 """How long a store may lag behind the index that its node reports as applied."""
 
 
-def lacks_stores(adapter: object) -> str | None:
-    """Return why the stores of a system's nodes cannot be read, or None."""
-    return None if isinstance(adapter, Inspect) else "the adapter cannot read a node's own store (capability Inspect)"
-
-
 def check_same_store(raft: TestRaft, node: str, occasion: str, *evidence: Message) -> None:
     """Wait until a node has applied what the leader has. The rule is broken if their stores differ then."""
     inner = raft.cluster.inner
     system = inner.capability(Inspect)
+    if system is None:
+        _check_same_values(raft, node, occasion, *evidence)
+        return
 
     def applied_index(name: str) -> int:
         return system.applied_index(inner.topology.host(name), _REQUEST_S) or 0
@@ -47,6 +46,25 @@ def check_same_store(raft: TestRaft, node: str, occasion: str, *evidence: Messag
     raft.until(lambda: applied_index(node) >= index, f"{node} to apply entry {index}")
     raft.within(lambda: find_difference() is None, _APPLY_S)
     if difference := find_difference():
+        raft.broken(f"{occasion}, {difference}", *evidence)
+
+
+def _check_same_values(raft: TestRaft, node: str, occasion: str, *evidence: Message) -> None:
+    """Compare the test's keys by local reads. A node that returns a later write has applied all earlier entries."""
+    marker = raft.write(raft.leader)
+    raft.until(lambda: raft.has_applied(raft.leader, marker), f"{raft.leader} to apply a write")
+    raft.write(raft.leader)  # a heartbeat need not carry the commit index
+    raft.until(lambda: raft.has_applied(node, marker), f"{node} to apply a write")
+
+    def find_difference() -> str | None:
+        for key in raft.keys[: raft.keys.index(marker)]:
+            own, expected = (raft.read_local(name, key) for name in (node, raft.leader))
+            if own != expected:
+                own, expected = ("missing" if value is None else value for value in (own, expected))
+                return f"{key} is {own} on {node}, and {expected} on {raft.leader}"
+        return None
+
+    if not raft.within(lambda: find_difference() is None, _APPLY_S) and (difference := find_difference()):
         raft.broken(f"{occasion}, {difference}", *evidence)
 
 

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.hooks import hooks
 from raftmon.driver.testing.load import has_operation
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.scripts.raft.situations import (
@@ -79,7 +80,10 @@ def test_applied_once(raft: TestRaft) -> None:
     key = raft.new_key()
     client = raft.client(leader)
     # The first compare-and-set fails, but would succeed if both were applied again. Revisions show a repetition, too.
-    changes = ((1, 2), (None, 1)) if has_operation(raft.cluster, "cas") else ()
+    changes: tuple[tuple[int | None, int], ...] = ((1, 2), (None, 1)) if has_operation(raft.cluster, "cas") else ()
+    if changes and not hooks(raft.cluster.inner.adapter).cas_creates:
+        raft.write(leader, key, 0)
+        changes = ((1, 2), (0, 1))
     for expected, new in changes:
         try:
             client.cas(key, expected, new)

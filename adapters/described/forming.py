@@ -1,0 +1,75 @@
+"""The keys ``init`` and ``join``: flags for a node's first start, and requests that follow it."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.described.client import ClientProtocol, quote_response
+from raftmon.adapters.described.templates import Words, expand_variables
+from raftmon.adapters.described.transports import Request
+from raftmon.adapters.user_programs import split_words
+
+_FLAGS = re.compile(r"-|\+\s")
+_VARIABLE = re.compile(r"[A-Za-z_]\w*=")
+_RETRY_S = 0.3
+_LEAST_REQUEST_S = 2.0
+_LONGEST_REQUEST_S = 20.0
+
+
+class FormingSteps:
+    """The value of ``init`` or ``join``. Raises InputError.
+
+    ``variables`` and ``flags`` are templates of words for the node's command. ``requests`` are the other templates.
+    """
+
+    def __init__(self, value: str | Sequence[str]) -> None:
+        self.variables: list[str] = []
+        self.flags: list[str] = []
+        self.requests: list[str] = []
+
+        for step in map(str.strip, [value] if isinstance(value, str) else value):
+            if _FLAGS.match(step):
+                self.flags += map(expand_variables, split_words(step.removeprefix("+")))
+            elif _VARIABLE.match(step) and all(map(_VARIABLE.match, split_words(step))):
+                self.variables += map(expand_variables, split_words(step))
+            else:
+                self.requests.append(step)
+
+    def extend_command(self, argv: Sequence[str]) -> list[str]:
+        """Return a node's command with the variables before it, and the flags at ``{flags}`` or else at its end."""
+        place = argv.index("{flags}") if "{flags}" in argv else len(argv)
+        return [*self.variables, *argv[:place], *self.flags, *argv[place + 1 :]]
+
+
+def send_until_accepted(
+    request: Request, find_words: Callable[[], Words], protocol: ClientProtocol, deadline_s: float
+) -> str | None:
+    """Repeat a request until it succeeds. Return why it did not by the deadline, or None.
+
+    A request without a response may have taken effect, so that the server rejects it from then on. Such a rejection
+    ends the attempts, too. Whether the cluster has formed is checked afterwards in any case.
+    """
+    may_have_succeeded = False
+    while True:
+        channels: dict[str, Any] = {}
+        timeout_s = min(_LONGEST_REQUEST_S, max(_LEAST_REQUEST_S, deadline_s - time.monotonic()))
+        try:
+            response = request.send(find_words(), timeout_s, channels)
+        except (Definite, Indefinite) as error:
+            may_have_succeeded |= isinstance(error, Indefinite)
+            failure = str(error)
+        else:
+            if not protocol.is_refusal(response) and (protocol.is_success(response) or may_have_succeeded):
+                return None
+            failure = f"the response was {quote_response(response)}"
+        finally:
+            for channel in channels.values():
+                channel.close()
+
+        if time.monotonic() > deadline_s:
+            return failure
+        time.sleep(_RETRY_S)
