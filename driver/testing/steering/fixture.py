@@ -18,12 +18,22 @@ from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import BadVerdict, Ending, NotSetUp, RuleBroken, not_applicable
 from raftmon.driver.testing.steering.clients import NodeClient, is_connection_failure
-from raftmon.driver.testing.steering.conditions import ASKS, LEADS, accepted, delivered, exchange, pre_votes, votes
+from raftmon.driver.testing.steering.conditions import (
+    ASKS,
+    FOLLOWS,
+    LEADS,
+    accepted,
+    delivered,
+    exchange,
+    pre_votes,
+    votes,
+)
 from raftmon.driver.testing.steering.healing import Recovery
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, SteeredNetwork
 from raftmon.driver.testing.steering.pending import Pending, Proposal
 from raftmon.driver.testing.steering.progress.watch import ProgressWatch
+from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM
 from raftmon.setup.disks.disk import Behaviour
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import InputError, RaftmonError
@@ -178,10 +188,20 @@ class TestRaft(SteeredNetwork):
         """Whether nodes ask for pre-votes."""
         return bool(self._log.select("MsgPreVote"))
 
+    @property
+    def has_ranked_terms(self) -> bool:
+        """Whether each term contains the id of its candidate, as in Openraft. No two candidates then share a term."""
+        return self._log.has_ranked_terms()
+
+    def advance_term(self, term: int, elections: int) -> int:
+        """Return the lowest term that is this many elections after ``term``."""
+        step = IDS_PER_TERM if self.has_ranked_terms else 1
+        return (term // step + elections) * step
+
     def term_before(self, request: Message) -> int:
         """Return the term in which a node was when it started the election of this request."""
         if request.kind == "MsgVote":
-            return request.term - 1
+            return self.advance_term(request.term, -1)
 
         # A pre-vote carries the next term in some systems and the current one in others. An election shows which.
         for vote in self.messages("MsgVote", after=0):
@@ -228,6 +248,14 @@ class TestRaft(SteeredNetwork):
         if not own or own[-1].kind not in ("MsgApp", "MsgHeartbeat"):
             return
 
+        if self.has_ranked_terms:  # a refused request leaves the term as it is, so a response must bring the later term
+            candidate = self.expect(f"target {node} MsgVote term > {own[-1].term}").source
+            refusals = f"{candidate}->{node} {FOLLOWS} term > {own[-1].term}"
+            self.only(f"{node}->{candidate} {LEADS} term = {own[-1].term}", refusals)
+            self.expect(f"({refusals}) or (source {node} MsgVote)", lambda sent: sent.source == node or delivered(sent))
+            self.only()
+            return
+
         if self.traits.leader_stickiness:  # such a leader ignores the request
             self.crash(node)
             return
@@ -248,7 +276,7 @@ class TestRaft(SteeredNetwork):
 
         self._silence(node)
         with self.paused(*others):
-            self.await_term(node, self.newest_term(*others) + terms)
+            self.await_term(node, self.advance_term(self.newest_term(*others), terms))
 
     def await_term(self, node: str, term: int, *, may_exceed: bool = True) -> None:
         """Wait until a candidate that cannot win has reached a term.

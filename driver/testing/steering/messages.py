@@ -12,6 +12,7 @@ from pathlib import Path
 from raftmon.monitor.raft.codecs.by_names.transports import GRPC, NET_RPC
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.inferences import RANKED_TERMS
 from raftmon.monitor.raft.message import MessageHead
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.rules.conditions.messages import HeadTest, head_test
@@ -106,6 +107,10 @@ class MessageLog:
     def list_doubts(self) -> list[str]:
         """Return the reasons for which the codec doubts its reading of the messages."""
         return [doubt["reason"] for doubt in read_meta(self._database).get("doubts", ())]
+
+    def has_ranked_terms(self) -> bool:
+        """Whether each term contains the id of its candidate, as in Openraft."""
+        return RANKED_TERMS in read_meta(self._database).get("inferred", {})
 
     def has_greetings(self) -> bool:
         """Whether the transport is one whose caller may wait for a greeting on a new connection."""

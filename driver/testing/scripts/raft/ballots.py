@@ -8,6 +8,7 @@ from __future__ import annotations
 import time
 from dataclasses import dataclass
 
+from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.steering.conditions import (
     FOLLOWS,
     LEADS,
@@ -69,11 +70,17 @@ def ask_free_voter(raft: TestRaft, candidate: str, voter: str, third: str, *, an
     return ballot
 
 
+def _require_shared_terms(raft: TestRaft) -> None:
+    if raft.has_ranked_terms:
+        not_applicable("a term includes its candidate's id, so two candidates never share a term")
+
+
 def choose_later_term(raft: TestRaft, behind: str) -> int:
     """Commit a write that the follower ``behind`` lacks, and let all nodes stand.
 
     Return a term that a node which is paused now does not reach soon after it resumes.
     """
+    _require_shared_terms(raft)
     (other,) = set(raft.nodes) - {raft.leader, behind}
     raft.only(replication(raft.leader, other), raft.heartbeats(raft.leader))
     write = raft.propose(raft.leader)
@@ -120,6 +127,7 @@ class Rivals:
     """
 
     def __init__(self, raft: TestRaft, voter: str, *candidates: str, restarts: bool = False) -> None:
+        _require_shared_terms(raft)
         can_hold = not raft.codec.in_order and not (restarts and raft.has_calls)
         self._raft = raft
         self._voter = voter

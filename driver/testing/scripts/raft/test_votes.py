@@ -240,7 +240,7 @@ def test_request_names_last_entry(raft: TestRaft) -> None:
 
     # In the second election, the candidate's previous term is no longer that of its last entry.
     raft.only(pre_votes(candidate, third))
-    request = raft.expect(f"source {candidate} MsgVote term >= {write.append.term + 2}")
+    request = raft.expect(f"source {candidate} MsgVote term >= {raft.advance_term(write.append.term, 2)}")
     last_sent = max(append.last_index for append in raft.messages(f"target {candidate} MsgApp", after=0))
 
     named = f"entry {request.index} of term {request.log_term}"

@@ -100,7 +100,7 @@ class Disagreement:
         fact = f"{of_a.source} was in term {term_a} and {of_b.source} in term {term_b}"
         if self.ahead is not Who.NEITHER:
             gap = term_a - term_b if self.ahead is Who.A else term_b - term_a
-            raft.need(gap >= _TERM_GAP, f"the terms are too close: {fact}")
+            raft.need(gap >= raft.advance_term(0, _TERM_GAP), f"the terms are too close: {fact}")
         return fact
 
 
