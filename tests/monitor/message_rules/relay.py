@@ -9,6 +9,7 @@ import time
 from collections import deque
 from dataclasses import dataclass, field
 
+from raftmon.monitor.message_rules.recognition import RecognizingStage
 from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 from raftmon.monitor.rules.engine import Engine
@@ -36,12 +37,14 @@ class End:
 
 
 class Relay:
-    """Callers (n1) connect to ``port``, and reach the server (n2) at ``target``."""
+    """Callers (n1) connect to ``port``, and reach the server (n2) at ``target``. ``codecs`` may be recognized."""
 
-    def __init__(self, codec, target):
+    def __init__(self, codec, target, codecs=()):
         self._target = target
         self._packets = deque()
-        self._stage = message_rules(codec, present=bytes, send=self._packets.append)
+        self._stage = self._use_codec(codec)
+        if codecs:
+            self._stage = RecognizingStage(self._stage, codecs, self._use_codec)
         self._engine = Engine([Link("n1", "n2"), Link("n2", "n1")], "seed", 0, message_stage=self._stage)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
@@ -52,13 +55,21 @@ class Relay:
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
+    def _use_codec(self, codec):
+        self.messages = message_rules(codec, present=bytes, send=self._packets.append)
+        return self.messages
+
+    def counters(self):
+        with self._lock:
+            return {"rules": self._engine.stats(), "messages": self.messages.stats()}
+
     def load(self, *rules):
         with self._lock:
             self._engine.load(ruleset_from_items(list(rules), ("n1", "n2")), time.monotonic_ns())
 
     def held(self):
         with self._lock:
-            return self._stage.held()
+            return self.messages.held()
 
     def close(self):
         self._stopped = True

@@ -130,8 +130,9 @@ def test_old_candidate_refused(raft: TestRaft) -> None:
 
     # Only the term may be a reason to refuse. So the voter learns a later one from a node whose log it refuses. With
     # pre-vote that node cannot stand, and the voter votes for the same candidate instead.
-    herald = candidate if raft.has_pre_vote else behind
-    raft.get_ahead(herald, voter, candidate)
+    # So it does with ranked terms, which a voter adopts only with its vote.
+    herald = candidate if raft.has_pre_vote or raft.has_ranked_terms else behind
+    raft.get_ahead(herald, *(node for node in (voter, candidate) if node != herald))
     news = f"{herald}->{voter} MsgVote term > {old_term}"
     raft.only(pre_votes(candidate, behind), news)
     later = raft.expect(news, delivered)

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import io
 import sqlite3
 
@@ -13,13 +14,15 @@ from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.analysis.results.wire import Invariants, new_violations, unread_wire, wire_results
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import MessageStore, open_store
+from raftmon.monitor.raft.message import Channel, Entry, LoggedOperation
 from raftmon.monitor.raft.violations import Violation, Witness
 from raftmon.monitor.recorder.message_sink import MessageRecord, decode_capture
-from tests.monitor.raft.wire import DATA
+from tests.monitor.raft.wire import DATA, message
 
 
 def counters(messages):
@@ -146,3 +149,38 @@ def test_what_a_protocol_may_do_stands_in_the_results_and_in_the_box(tmp_path):
     screen = Console(width=120, record=True, file=io.StringIO())
     screen.print(box(results, "folder", verbose=True))
     assert "no pre-vote before Open vSwitch 3.2 (allowed, not a violation)" in screen.export_text()
+
+
+def check_two_writes(path, codec, operation, foreign_bytes):
+    """Return the results for two acknowledged writes, and a log that has one entry with this operation."""
+    store = MessageStore(path / "messages.sqlite", {}, live=False)
+    channel = Channel(1, "peer", codec, "n1", "n2")
+    store.add_channels([channel])
+    entry = Entry(1, 1, b"1", 0, lambda _kind, data: (LoggedOperation(operation, b"k", data),))
+    append = message("MsgApp", "n1", "n2", 1, commit=1, at_ms=100)
+    store.add(dataclasses.replace(append, entries=(entry,), channel=channel))
+    store.finish([], {}, [])
+
+    folder = RunFolder(path)
+    sinks = {"messages": {"messages": 1, "foreign_bytes": foreign_bytes}}
+    folder.save("monitor.json", {"finished": True, "recorder": {"sinks": sinks}})
+    writes = [Operation(0, "write", "k", value, 10 * value, 10 * value + 5, Outcome.OK) for value in (1, 2)]
+    return wire_results(folder, History(writes), "register")
+
+
+@pytest.mark.parametrize(
+    ("codec", "foreign_bytes", "valid"), [("own", 500, Valid.UNKNOWN), ("own", 0, Valid.NO), ("etcd", 500, Valid.NO)]
+)
+def test_a_missing_entry_may_be_on_a_connection_that_a_users_codec_ignores(tmp_path, codec, foreign_bytes, valid):
+    invariants, comparison = check_two_writes(tmp_path, codec, "put", foreign_bytes)
+    assert comparison.valid is valid
+    assert "not compared" not in invariants.sentence
+
+
+def test_a_log_that_cannot_be_compared_is_reported(tmp_path):
+    (invariants,) = check_two_writes(tmp_path, "own", "opaque", 0)
+    assert "the log was not compared with the clients" in invariants.details["caveats"][-1]
+
+
+def test_a_known_transport_without_messages_is_reported():
+    assert unread_wire(counters(0), "mine.toml").startswith("0 Raft messages read in 1,234 packets")
