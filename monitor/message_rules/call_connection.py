@@ -111,7 +111,7 @@ class CallDirection:
         """Take the stream's next bytes, and return the edits that turn them into what the receiver gets now."""
         connection = self.connection
         # Editing can begin only between two units, and for responses only when the transport is known.
-        can_begin_editing = not self._buffer and (self.forth or connection.editor is not None)
+        can_begin_editing = not self._buffer and (self.forth or connection.editor is not None or connection.is_foreign)
         if can_begin_editing and self._owner.is_wanted(self.link):
             self._is_editing = True
         self._buffer += data
