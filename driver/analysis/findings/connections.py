@@ -1,0 +1,198 @@
+"""Detects connections that fail: a dead process, a firewall, resets, and a member that rejects its peer."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterator
+
+import numpy as np
+
+from raftmon.driver.analysis.findings.links import Link
+from raftmon.driver.analysis.findings.record import Cause
+from raftmon.driver.analysis.findings.series import Period
+from raftmon.driver.analysis.findings.tcp import Segments
+from raftmon.driver.analysis.findings.traffic import (
+    KEEPALIVE_S,
+    RETRY_S,
+    STALL_S,
+    Suspicion,
+    Traffic,
+    format_evidence,
+    merge_series,
+)
+from raftmon.monitor.packets.view import FIN, RST
+
+_MIN_ATTEMPTS = 3
+_START_S = 10.0  # that a new member may take to listen
+_RESETS_WITHIN_S = 120.0
+_REDIALS_PER_S = 5  # etcd dials a rejected stream again every 100 ms
+_REJECTIONS = """
+    SELECT e.time_ns, e.packet AS last_packet, e.text, c.name, c.source_address, c.target_address
+    FROM events e JOIN channels c ON c.id = e.channel WHERE e.kind = 'refused' ORDER BY e.time_ns
+"""
+_REJECTION_CAUSES = {"cluster ID mismatch": Cause.CLUSTER_ID, "removed": Cause.REMOVED_MEMBER, "version": Cause.VERSION}
+"""By the words in etcd's response. Its status is 412 for both a cluster ID and a version."""
+_REJECTION_ADVICE = {
+    Cause.CLUSTER_ID: "Compare --initial-cluster-token and --initial-cluster of both. A member of another cluster must "
+    "be removed, and added again with an empty data directory.",
+    Cause.REMOVED_MEMBER: "Stop the removed member. To bring it back, run `etcdctl member add`, and start it with an "
+    "empty data directory.",
+    Cause.VERSION: "Compare `etcd --version` of both, and upgrade by one minor version at a time.",
+    Cause.REJECTED: "Read the logs of both, and compare their `etcdctl member list`.",
+}
+
+
+def find_refusals(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a member's port refused a peer."""
+    for link, sent in traffic.links.items():
+        dials = sent[sent.is_dial]
+        is_accepted = np.isfinite(dials.acked_s)
+        for refused in dials[~is_accepted & np.isfinite(dials.reset_s)].split(RETRY_S, dials[is_accepted]):
+            is_lasting = len(refused) >= _MIN_ATTEMPTS and refused.period.length_s >= STALL_S / 2
+            if is_lasting and not _is_starting(traffic, link[1], refused.period):
+                yield from _explain_refusal(traffic, link, refused)
+
+
+def _is_starting(traffic: Traffic, member: str, period: Period) -> bool:
+    """Whether the member has yet to start for the first time, alone or with its cluster."""
+    life = traffic.signs_of_life[member]
+    if not life or life.period.start_s < period.start_s or period.length_s > _START_S:
+        return False
+    is_new_peer = period.start_s > traffic.period.start_s + STALL_S
+    return is_new_peer or (bool(traffic.replications) and not traffic.find_leaders(Period(-np.inf, period.start_s + 1)))
+
+
+def _explain_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterator[Suspicion]:
+    dialler, member = link
+    period = refused.period
+    fact = f"port {refused.port[0]} of {member} refuses every connection from {dialler} ({format_evidence(refused)})"
+    packets = (refused.first_packet,)
+    firewall = f"Check the firewalls of {member} and {dialler}, and the address on which {member} listens."
+
+    # A process that shuts down closes its port first, and writes for a little longer.
+    life = traffic.signs_of_life[member]
+    later_half = Period(period.start_s + period.length_s / 2, period.end_s - 0.2)
+    if alive := life.during(later_half):
+        if period.length_s >= KEEPALIVE_S:
+            reason = f"{fact}, although {member} is running (packet {alive.first_packet})."
+            yield Suspicion(Cause.REFUSED, period, reason, firewall, packets, member, link)
+        return
+
+    # The kernel closes the connections of a process that ends. A firewall does not.
+    onset = Period(period.start_s - KEEPALIVE_S, later_half.start_s)
+    last_words = life.during(onset)
+    replies = traffic.links[member, dialler].during(onset)
+    closed = replies[replies.has(FIN) & (replies.time_s >= (last_words.period.end_s - 0.2 if last_words else -np.inf))]
+    advice = f"Check whether the server runs on {member}, and read the end of its log."
+    if closed:
+        reason = f"{member} is down: it closed its connections (packet {closed.first_packet}), and {fact}."
+        yield Suspicion(Cause.DEAD, period, reason, advice, (closed.first_packet, *packets), member)
+    elif last_words:
+        reason = f"{fact}. {member} did not close its connections, so a firewall is likelier than a dead process."
+        yield Suspicion(Cause.REFUSED, period, reason, firewall, packets, link=link, alternatives=(Cause.DEAD,))
+    else:
+        reason = (
+            f"{member} is down, or a firewall rejects its traffic in both directions: it sends nothing, and {fact}."
+        )
+        yield Suspicion(Cause.DEAD, period, reason, advice, packets, member, alternatives=(Cause.REFUSED,))
+
+
+def find_filtered_ports(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a port did not respond, although other connections of the same hosts worked."""
+    for (dialler, member), sent in traffic.links.items():
+        dials = sent[sent.is_dial]
+        is_ignored = np.isinf(dials.acked_s) & np.isinf(dials.reset_s)
+        for ignored in dials[is_ignored].split(RETRY_S, dials[~is_ignored]):
+            others = sent.during(ignored.period)
+            working = others[others.is_new_data & (others.wait_s < STALL_S)]
+            if ignored.is_repeat.sum() >= 2 and working.count_ticks(STALL_S) >= max(2, ignored.period.length_s / 3):
+                reason = (
+                    f"connections from {dialler} to port {ignored.port[0]} of {member} get no response "
+                    f"({format_evidence(ignored)}), although other connections between them work."
+                )
+                advice = f"Look for a firewall rule that drops packets from {dialler} to this port."
+                yield Suspicion(
+                    Cause.REFUSED, ignored.period, reason, advice, (ignored.first_packet,), link=(dialler, member)
+                )
+
+
+def find_resets(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which open connections between two running members were reset again and again."""
+    for link in traffic.links:
+        if link > link[::-1]:
+            continue
+        resets = merge_series(_select_aborts(traffic, direction) for direction in (link, link[::-1]))
+        for run in resets.split(_RESETS_WITHIN_S):
+            if run.count_ticks(STALL_S) >= _MIN_ATTEMPTS and run.period.length_s >= KEEPALIVE_S:
+                reason = (
+                    f"open connections between {link[0]} and {link[1]} are reset ({format_evidence(run)}), "
+                    "although both members keep running."
+                )
+                advice = "Check firewalls, NAT and proxies between them, and their limits on connections."
+                yield Suspicion(
+                    Cause.RESET, run.period, reason, advice, (run.first_packet,), link=link, is_directed=False
+                )
+
+
+def _select_aborts(traffic: Traffic, link: Link) -> Segments:
+    """Return the resets that ended a working connection, unless their sender was closing others or was down."""
+    sent = traffic.links[link]
+    resets = sent[sent.has(RST) & (sent.time_s == sent.closed_s)]
+    if not resets:
+        return resets
+
+    received = traffic.links[link[::-1]]
+    refused = received[received.is_dial & np.isinf(received.acked_s)]
+    resets = resets[~np.isin(resets.flow ^ 1, refused.flow)]
+    is_down = refused.time_s.searchsorted(resets.time_s + STALL_S) > refused.time_s.searchsorted(
+        resets.time_s - STALL_S
+    )
+
+    # A host that gave up on a stalled connection resets it when its packets arrive again.
+    stalled = received[received.is_repeat & np.isinf(received.acked_s) & (received.reset_s - received.time_s > 0.1)]
+    return resets[~is_down & ~np.isin(resets.flow ^ 1, stalled.flow)]
+
+
+def find_rejections(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a member answered a peer's requests with an error."""
+    rejections: dict[tuple[str, str, str], list[sqlite3.Row]] = defaultdict(list)
+    for row in traffic.database.execute(_REJECTIONS):
+        # A stream's messages flow from the server, all others towards it.
+        ends = (row["source_address"], row["target_address"])
+        client, server = ends[::-1] if row["name"] in ("message", "msgapp") else ends
+        dialler = traffic.names.find(client, listens=False)
+        rejections[dialler, traffic.names.find(server, listens=True), row["text"]].append(row)
+
+    for (dialler, listener, text), rows in rejections.items():
+        cause = next((cause for words, cause in _REJECTION_CAUSES.items() if words in text), Cause.REJECTED)
+        for run in traffic.to_series(rows).during(traffic.period).split(_RESETS_WITHIN_S):
+            if cause is Cause.REJECTED and run.count_ticks(STALL_S) < RETRY_S:
+                continue  # members learn of a new peer at different times
+            reason = f'{listener} rejects the requests of {dialler} with "{text}" ({format_evidence(run)}).'
+            member = dialler if cause is Cause.REMOVED_MEMBER else ""
+            advice = _REJECTION_ADVICE[cause]
+            yield Suspicion(cause, run.period, reason, advice, (run.first_packet,), member, (dialler, listener))
+
+
+def find_encrypted_rejections(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a member's TLS connections were closed as soon as they were open."""
+    if not traffic.is_encrypted:
+        return
+    for (dialler, listener), sent in traffic.links.items():
+        is_brief = sent.is_dial & np.isfinite(sent.acked_s) & (sent.closed_s - sent.time_s < STALL_S / 2)
+        for run in sent[is_brief].split(STALL_S):
+            if run.period.length_s >= 2 * KEEPALIVE_S and len(run) >= _REDIALS_PER_S * run.period.length_s:
+                reason = (
+                    f"connections from {dialler} to {listener} are accepted and closed at once "
+                    f"({format_evidence(run)}). TLS hides why: a certificate, the cluster ID or the version."
+                )
+                yield Suspicion(
+                    Cause.REJECTED,
+                    run.period,
+                    reason,
+                    _REJECTION_ADVICE[Cause.REJECTED],
+                    (run.first_packet,),
+                    link=(dialler, listener),
+                    alternatives=(Cause.CLUSTER_ID, Cause.VERSION),
+                )

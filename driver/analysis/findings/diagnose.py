@@ -1,0 +1,192 @@
+"""Reads a recording, runs the detectors on it, and returns the findings. docs/causes.md describes their evidence."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import sqlite3
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from raftmon.driver.analysis.findings import connections, latency, losses, processes, protocol
+from raftmon.driver.analysis.findings.injected import describe_injections, read_injections
+from raftmon.driver.analysis.findings.links import ETCD_PEER_PORT, Link, MemberNames, read_links
+from raftmon.driver.analysis.findings.ranking import rank_suspicions
+from raftmon.driver.analysis.findings.record import Cause, Diagnosis, Finding
+from raftmon.driver.analysis.findings.replication import read_replications
+from raftmon.driver.analysis.findings.series import Period
+from raftmon.driver.analysis.findings.symptoms import describe_symptom
+from raftmon.driver.analysis.findings.tcp import Segments
+from raftmon.driver.analysis.findings.traffic import RETRY_S, STALL_S, Suspicion, Traffic
+from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.quantities import counted, enumerated
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.packets.capture_reader import is_capture, read_capture
+from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.reading import TABLES, open_store
+from raftmon.setup.errors import InputError
+
+_DETECTORS = (
+    connections.find_refusals,
+    connections.find_filtered_ports,
+    connections.find_resets,
+    connections.find_rejections,
+    connections.find_encrypted_rejections,
+    losses.find_blackouts,
+    losses.find_black_holes,
+    losses.find_lossy_links,
+    latency.find_slow_links,
+    latency.find_narrow_links,
+    processes.find_pauses,
+    processes.find_slow_followers,
+    processes.find_slow_leaders,
+    processes.find_stalled_disks,
+    processes.find_slow_processes,
+    protocol.find_failed_snapshots,
+    protocol.find_repeated_elections,
+    protocol.find_failed_transfers,
+    protocol.find_stuck_learners,
+    protocol.find_stragglers,
+)
+_TIMES = "SELECT (SELECT MIN(time_ns) FROM messages), (SELECT MAX(time_ns) FROM messages)"
+_BUSIEST_GROUP = "SELECT grp FROM states GROUP BY grp ORDER BY MAX(commit_index) DESC"
+_ONLY_IN_MESSAGES = "slow disks, lag, elections, snapshots, learners, transfers, and why a peer is rejected"
+_NO_TRAFFIC = "the members' health, because the recording has no traffic between members"
+
+
+def diagnose(source: MessageSource) -> Diagnosis:
+    """Return the findings of a recording. Raises InputError if its capture cannot be read."""
+    traffic = read_traffic(source)
+    if traffic is None:
+        return Diagnosis(unseen=[_NO_TRAFFIC], zero_ns=source.zero_ns)
+
+    suspicions = [suspicion for detect in _DETECTORS for suspicion in detect(traffic)]
+    findings = [_make_finding(traffic, suspicion) for suspicion in rank_suspicions(traffic, suspicions)]
+    if findings and source.folder is not None:
+        injections = read_injections(RunFolder(source.folder), source.run_offset_ns)
+        findings = [replace(finding, injected=describe_injections(finding, injections)) for finding in findings]
+    return Diagnosis(findings, _describe_examined(traffic), list(_list_unseen(traffic)), traffic.zero_ns)
+
+
+def diagnose_folder(folder: Path) -> Diagnosis:
+    """Return the findings of a run or of an attached monitor. A missing or damaged recording has none."""
+    capture = folder / "packets.pcapng"
+    try:
+        with contextlib.closing(_open_messages(folder)) as database:
+            return diagnose(MessageSource(database, folder, capture if is_capture(capture) else None))
+    except (InputError, sqlite3.DatabaseError) as error:
+        return Diagnosis(unseen=[f"the members' health, because the recording cannot be read: {error}"])
+
+
+def _open_messages(folder: Path) -> sqlite3.Connection:
+    """Open the folder's messages. A system without a codec gets an empty database on the capture's clock."""
+    if (folder / "messages.sqlite").exists():
+        return open_store(folder / "messages.sqlite")
+    database = sqlite3.connect(":memory:")
+    database.row_factory = sqlite3.Row
+    database.executescript(f"""{TABLES} INSERT INTO meta VALUES ('clock', '"utc"')""")
+    return database
+
+
+def read_traffic(source: MessageSource) -> Traffic | None:
+    """Return the traffic between members, or None if there is none."""
+    database = source.connection
+    meta = read_meta(database)
+    names = MemberNames(database, source.names)
+    wall_offset_ns = meta.get("wall_offset_ns", 0)
+
+    zero_ns = source.zero_ns
+    links: dict[Link, Segments] = {}
+    packets = iter(()) if source.capture is None else read_capture(source.capture)
+    if (first := next(packets, None)) is not None:
+        zero_ns = zero_ns or first.time_ns - wall_offset_ns
+        links = read_links(itertools.chain([first], packets), zero_ns + wall_offset_ns, names, meta.get("ports", ()))
+
+    times_s = [time_s for segments in links.values() if segments for time_s in segments.period]
+    times_s += [(time_ns - zero_ns) / 1e9 for time_ns in database.execute(_TIMES).fetchone() if time_ns is not None]
+    if not times_s:
+        return None
+    period = _exclude_setup(source, Period(min(times_s), max(times_s)), zero_ns)
+
+    group = next((name for (name,) in database.execute(_BUSIEST_GROUP)), "")
+    systems = {system for (system,) in database.execute("SELECT DISTINCT system FROM channels")}
+    return Traffic(
+        database=database,
+        group=group,
+        zero_ns=zero_ns,
+        period=period,
+        names=names,
+        links={link: segments.during(period) for link, segments in links.items()},
+        replications=read_replications(database, group, zero_ns, period),
+        is_etcd="etcd" in systems or any(np.any(segments.port == ETCD_PEER_PORT) for segments in links.values()),
+        is_from_monitor=first is not None and "->" in first.interface,
+    )
+
+
+def _exclude_setup(source: MessageSource, period: Period, zero_ns: int) -> Period:
+    """Return the part of a run's recording in which raftmon was not starting the cluster."""
+    if source.folder is None or source.began_ns is None:
+        return period
+    faults_ns = [fault.get("start_ns") for fault in RunFolder(source.folder).results().get("faults", ())]
+    start_ns = min([source.began_ns, *(time_ns + source.run_offset_ns for time_ns in faults_ns if time_ns)])
+    start_s = (start_ns - zero_ns) / 1e9 - 0.2
+    return Period(start_s, period.end_s) if period.start_s < start_s < period.end_s else period
+
+
+def _make_finding(traffic: Traffic, suspicion: Suspicion) -> Finding:
+    # These periods end with the member's recovery. The others end with their last sign.
+    is_exact = suspicion.cause in (Cause.PAUSED, Cause.DEAD, Cause.SNAPSHOT, Cause.TRANSFER)
+    slack_s = STALL_S / 4 if is_exact else min(2 * STALL_S, suspicion.period.length_s / 4)
+    ongoing = traffic.period.end_s - suspicion.period.end_s <= slack_s
+    if ongoing:
+        suspicion = replace(suspicion, period=Period(suspicion.period.start_s, traffic.period.end_s))
+
+    return Finding(
+        cause=suspicion.cause,
+        member=suspicion.member,
+        start_ns=traffic.zero_ns + round(suspicion.period.start_s * 1e9),
+        end_ns=traffic.zero_ns + round(suspicion.period.end_s * 1e9),
+        symptom=describe_symptom(traffic, suspicion, ongoing=ongoing),
+        reason=suspicion.reason,
+        advice=suspicion.advice,
+        link=suspicion.link if suspicion.is_directed else None,
+        alternatives=suspicion.alternatives,
+        packets=suspicion.packets,
+        ongoing=ongoing,
+    )
+
+
+def _describe_examined(traffic: Traffic) -> str:
+    parts = []
+    if traffic.links:
+        packets = counted(sum(map(len, traffic.links.values())), "packet")
+        parts.append(f"{packets} for failed connections, loss, delay and pauses")
+    if traffic.replications:
+        count = sum(len(each.requests) + len(each.responses) for each in traffic.replications)
+        parts.append(f"{counted(count, 'Raft message')} for slow disks, lag, elections and snapshots")
+    return "; ".join(
+        [f"examined: {traffic.period.length_s:.1f} s of {enumerated(traffic.members) or 'traffic'}", *parts]
+    )
+
+
+def _list_unseen(traffic: Traffic) -> Iterator[str]:
+    if traffic.is_encrypted:
+        yield f"{_ONLY_IN_MESSAGES}, because TLS hides the Raft messages"
+    elif not traffic.replications:
+        yield "slow disks and lag, because no append or heartbeat was decoded"
+    elif not any(each.appends for each in traffic.replications):
+        yield "slow disks, narrow links and the MTU, because no entry was replicated"
+
+    if not traffic.links:
+        yield "the network and the processes, because the packets are missing: give the capture itself"
+    elif not any(traffic.round_trips.values()):
+        yield "loss and delay, because no packet is acknowledged: capture both directions"
+    if traffic.capture_point:
+        yield f"the links between other members, because the capture has only those of {traffic.capture_point}"
+    if len(traffic.database.execute(_BUSIEST_GROUP).fetchall()) > 1:
+        yield "the Raft messages of other groups than the busiest"
+    if traffic.period.length_s < RETRY_S and not traffic.is_from_monitor:
+        yield "troubles that take several seconds to show: capture for 30 s"

@@ -1,0 +1,49 @@
+"""Matches findings with the faults and rules of a run. The detectors never see these."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from raftmon.driver.analysis.findings.record import Finding
+from raftmon.driver.checkers.availability.rule_windows import rule_windows
+from raftmon.driver.storage.run_folder import RunFolder
+
+_MARGIN_NS = 500_000_000
+
+
+class Injection(NamedTuple):
+    """A fault or a rule, with times on the clock of the message database. Without ``nodes``, it may affect any."""
+
+    text: str
+    start_ns: int
+    stop_ns: int | None
+    nodes: frozenset[str]
+
+
+def read_injections(folder: RunFolder, offset_ns: int) -> list[Injection]:
+    """Return the faults that took effect, and the user's rules that acted."""
+    rules = [window for window in rule_windows(folder.read("monitor.json")) if window["hits"]]
+    rows: list[Mapping[str, Any]] = [*folder.results().get("faults", ()), *rules]
+
+    injections = []
+    for row in rows:
+        if not row.get("did") or not row.get("start_ns"):
+            continue
+        text = row["did"] if row in rules else f"{row['name']}: {row['did']}"
+        stop_ns = row["stop_ns"] + offset_ns if row.get("stop_ns") else None
+        nodes = {*row.get("nodes", ()), *(node for link in row.get("links", ()) for node in link.split("->"))}
+        injections.append(Injection(text, row["start_ns"] + offset_ns, stop_ns, frozenset(nodes)))
+    return injections
+
+
+def describe_injections(finding: Finding, injections: list[Injection]) -> str | None:
+    """Return what raftmon did to the member during a finding, or None."""
+    texts = [
+        injection.text
+        for injection in injections
+        if injection.start_ns <= finding.end_ns
+        and (injection.stop_ns is None or injection.stop_ns + _MARGIN_NS >= finding.start_ns)
+        and (not injection.nodes or not injection.nodes.isdisjoint((finding.member, *(finding.link or ()))))
+    ]
+    return "; ".join(dict.fromkeys(texts)) or None

@@ -1,0 +1,137 @@
+"""Detects slow and narrow links from TCP's acknowledgements, which the kernel sends however busy the server is."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from raftmon.driver.analysis.findings.links import Link
+from raftmon.driver.analysis.findings.record import Cause
+from raftmon.driver.analysis.findings.series import Delays, Period, quantile
+from raftmon.driver.analysis.findings.tcp import Segments
+from raftmon.driver.analysis.findings.traffic import KEEPALIVE_S, STALL_S, Suspicion, Traffic, format_delay
+
+_SLOW_S = 0.05  # half of etcd's heartbeat interval, and more than a delayed acknowledgement of Linux
+_NOTICEABLE_S = 0.015
+_CONTRAST = 5
+_MIN_SAMPLES = 8
+_PACE_TOLERANCE = 1.25
+_MIN_SPACING_S = 0.004  # TCP timestamps count milliseconds
+
+
+def find_slow_links(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which nearly all round trips of a link were long, or far longer than usual."""
+    floors_s = {link: trips.quantile(0.02) for link, trips in traffic.round_trips.items() if trips}
+    usual_s = min((floors_s[link] + floors_s[link[::-1]] for link in floors_s if link[::-1] in floors_s), default=1.0)
+    limit_s = min(_SLOW_S, max(_NOTICEABLE_S, _CONTRAST * usual_s))
+
+    for link, trips in traffic.round_trips.items():
+        for period in trips.find_slow_periods(limit_s, 0.9):
+            slow = trips.during(period)
+            if period.length_s < 1.5 * STALL_S or slow.count_ticks() < _MIN_SAMPLES:
+                continue
+            if not _are_acks_delayed(traffic, link, period, slow):
+                yield _describe_slow_link(traffic, link, period, slow, usual_s)
+
+
+def _are_acks_delayed(traffic: Traffic, link: Link, period: Period, slow: Delays) -> bool:
+    """Whether the receiver may have held its acknowledgements back, as it does while its process is silent."""
+    if slow.quantile(0.1) >= _SLOW_S:
+        return False
+    return not traffic.is_etcd or traffic.writes[link[::-1]].during(period).count_ticks() < slow.count_ticks() / 2
+
+
+def _describe_slow_link(traffic: Traffic, link: Link, period: Period, slow: Delays, usual_s: float) -> Suspicion:
+    total_s = sum(traffic.measure_network_s(each, period, 0.5) for each in (link, link[::-1]))
+    usual = f" instead of {format_delay(usual_s)}" if usual_s < total_s / 2 else ""
+    fact = (
+        f"TCP's round trip takes {format_delay(total_s)}{usual} ({len(slow):,} times from packet {slow.first_packet})"
+    )
+
+    forward_s, caveat = _measure_one_way(traffic, link, period, total_s)
+    is_directed = forward_s is not None and abs(forward_s / total_s - 0.5) > 0.25
+    source, target = link[::-1] if forward_s is not None and forward_s < total_s / 2 else link
+    if is_directed:
+        reason = f"the link from {source} to {target} is slow, and the other direction is not{caveat}: {fact}."
+    elif forward_s is not None:
+        reason = f"the link between {source} and {target} is slow in both directions{caveat}: {fact}."
+    else:
+        reason = f"the link between {source} and {target} is slow: {fact}. The recording does not show the direction."
+    advice = f"Run `mtr` from {source} to {target}. If the distance is intended, raise the heartbeat interval to match."
+    return Suspicion(
+        Cause.SLOW_LINK, period, reason, advice, (slow.first_packet,), link=(source, target), is_directed=is_directed
+    )
+
+
+def _measure_one_way(traffic: Traffic, link: Link, period: Period, total_s: float) -> tuple[float | None, str]:
+    """Return the part of the round trip that lies in the link's direction, or None, and a caveat."""
+    beyond_s = traffic.measure_network_s(link, period, 0.5)
+    if traffic.is_from_monitor:
+        return beyond_s, ""
+
+    # If the link was fast at another time, the timestamps show whose packets take longer to the capture point.
+    sent = traffic.links[link].during(period)
+    replies = traffic.links[link[::-1]].during(period)
+    was_fast = np.count_nonzero(traffic.round_trips[link].delay_s < beyond_s / 4) >= 2
+    sent_s, replies_s = (each.queued_s[~np.isnan(each.queued_s)] for each in (sent, replies))
+    if was_fast and len(sent_s) and len(replies_s):
+        return quantile(sent_s, 0.5) + beyond_s - quantile(replies_s, 0.75), ""
+
+    # etcd's probes carry the wall-clock time of the response.
+    ages_s = replies.age_s[~np.isnan(replies.age_s)]
+    if len(ages_s) and -0.1 * total_s <= ages_s.min() <= 1.2 * total_s:
+        return beyond_s - float(ages_s.min()), " (if the hosts' clocks agree)"
+    return None, ""
+
+
+def find_narrow_links(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which segments queued on a link, and left it at a fixed number of bytes per second."""
+    for (source, target), sent in traffic.links.items():
+        transit_s = np.nan_to_num(sent.queued_s) + sent.round_trip_s
+        transits = Delays(sent.time_s, sent.packet, transit_s)
+        for queued in transits[transit_s >= _SLOW_S].split(KEEPALIVE_S):
+            period = queued.period
+            if period.length_s < STALL_S or len(queued) < _MIN_SAMPLES:
+                continue
+            if rate := _measure_pace(sent.during(period)):
+                speed = f"{rate * 8e-6:,.1f} Mbit/s" if rate >= 125_000 else f"{rate * 8e-3:.0f} kbit/s"
+                reason = (
+                    f"the link from {source} to {target} is too narrow: it carries about {speed}, and packets queue "
+                    f"for {format_delay(queued.quantile(0.5))} ({len(queued):,} times from packet {queued.first_packet})."
+                )
+                advice = "Check the bandwidth, traffic shaping (`tc -s qdisc`) and other traffic on this path."
+                yield Suspicion(
+                    Cause.NARROW_LINK, period, reason, advice, (queued.first_packet,), link=(source, target)
+                )
+
+
+def _measure_pace(sent: Segments) -> float | None:
+    """Return the bytes per second of a bottleneck, or None if the segments show no bottleneck.
+
+    A bottleneck spaces queued segments by their size. A link that is only long keeps the spacing of the sender.
+    """
+    carried = np.cumsum(sent.ip_size)
+    rows = np.flatnonzero(~np.isnan(sent.round_trip_s))
+    rows = rows[np.diff(np.maximum.accumulate(sent.acked_s[rows]) // _MIN_SPACING_S, append=np.inf) > 0]
+    left_s = sent.time_s[rows] - np.nan_to_num(sent.queued_s[rows])
+    arrived_s = sent.acked_s[rows]
+
+    spacing_s = np.diff(arrived_s)
+    was_queued = (left_s[1:] < arrived_s[:-1]) & (spacing_s > 0)
+    if was_queued.sum() < _MIN_SAMPLES:
+        return None
+    sizes = np.diff(carried[rows])[was_queued]
+    sent_spacing_s = np.diff(left_s)[was_queued]
+    spacing_s = spacing_s[was_queued]
+
+    # Take the rate at which the link ran for most of the time.
+    rates = sizes / spacing_s
+    order = np.argsort(rates)
+    rate = float(rates[order][np.cumsum(spacing_s[order]).searchsorted(spacing_s.sum() / 2)])
+    is_paced = (rates > rate / _PACE_TOLERANCE) & (rates < rate * _PACE_TOLERANCE)
+    is_stretched = is_paced & (spacing_s > 2 * sent_spacing_s)
+
+    is_limit = sizes[rates > 2 * rate].sum() < sizes.sum() / 2
+    is_steady = spacing_s[is_paced].sum() >= spacing_s.sum() / 2
+    return rate if is_limit and is_steady and is_stretched.sum() >= max(_MIN_SAMPLES, is_paced.sum() / 20) else None

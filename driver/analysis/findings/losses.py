@@ -1,0 +1,152 @@
+"""Detects lost packets: all of a link, the large packets, or a share of them.
+
+A loss behind the capture point shows as a segment without an acknowledgement. A loss before it shows as a gap in the
+sequence numbers. If only the capture missed a packet, the receiver acknowledges it, and nothing is retransmitted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+import numpy as np
+
+from raftmon.driver.analysis.findings.links import Link
+from raftmon.driver.analysis.findings.record import Cause
+from raftmon.driver.analysis.findings.series import Period
+from raftmon.driver.analysis.findings.tcp import Segments
+from raftmon.driver.analysis.findings.traffic import RETRY_S, STALL_S, Suspicion, Traffic, format_evidence
+from raftmon.monitor.packets.view import RST
+
+_LARGE_BYTES = 500  # of payload; every IPv4 path carries smaller packets
+_ETHERNET_SEGMENT_BYTES = 1428  # the payload of a full packet with IPv6 and timestamps
+_MIN_LOSSES = 5
+_MIN_LOSS_SHARE = 0.01
+_IN_FLIGHT_S = 0.3  # packets that were under way when a link failed or recovered
+
+
+def find_blackouts(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which nothing that a member sent to a peer was acknowledged."""
+    for link, sent in traffic.links.items():
+        if not sent.is_repeat.any():
+            continue
+        sent = sent[(sent.is_new | sent.is_repeat) & (sent.wait_s >= 0)]
+        is_answered = np.minimum(sent.acked_s, sent.reset_s) - sent.time_s < _IN_FLIGHT_S
+        is_answered |= ~np.isnan(sent.round_trip_s)
+        for lost in sent[~is_answered].split(np.inf, sent[is_answered]):
+            period = lost.period
+            if period.length_s >= 0.6 * STALL_S and lost.is_repeat.sum() >= 2 and lost.size.min() < _LARGE_BYTES:
+                recovered_s = min(float(lost.acked_s.min()), traffic.period.end_s)
+                if 0 < recovered_s - period.end_s < 2 * STALL_S:
+                    period = Period(period.start_s, recovered_s)
+                if period.length_s >= STALL_S:
+                    yield replace(_explain_blackout(traffic, link, lost), period=period)
+
+
+def _explain_blackout(traffic: Traffic, link: Link, lost: Segments) -> Suspicion:
+    source, target = link
+    repeats = lost[lost.is_repeat]
+    fact = f"{source} retransmits without an acknowledgement ({format_evidence(repeats)})"
+    packets = (repeats.first_packet,)
+
+    replies = traffic.links[target, source].during(Period(lost.period.start_s + _IN_FLIGHT_S, lost.period.end_s))
+    heard = replies[replies.is_new & (replies.acked_s <= lost.period.end_s + 0.05)]
+    if heard:
+        reason = (
+            f"all packets from {source} to {target} are lost, and the other direction works "
+            f"(packet {heard.first_packet}): {fact}."
+        )
+        advice = f"Check the firewalls and the route from {source} to {target}."
+        return Suspicion(Cause.ONE_WAY_LOSS, lost.period, reason, advice, (*packets, heard.first_packet), link=link)
+
+    if replies:
+        reason = f"packets between {source} and {target} are lost in both directions: {fact}."
+        advice = "Check the firewalls and the routes between them."
+    elif target == traffic.capture_point:
+        reason = f"packets of {source} reach the host of {target}, but none leaves it: {fact}."
+        advice = f"Check the firewall and the routes of {target}."
+    else:
+        reason = (
+            f"no packet of {target} reaches {source}: {fact}. Either the host of {target} is down or cut off, or only "
+            f"the direction from {target} to {source} is lost."
+        )
+        advice = f"Check that {target} is up, and capture there: if packets of {source} arrive, one direction is lost."
+    return Suspicion(
+        Cause.UNREACHABLE,
+        lost.period,
+        reason,
+        advice,
+        packets,
+        link=link,
+        is_directed=False,
+        alternatives=() if replies else (Cause.ONE_WAY_LOSS,),
+    )
+
+
+def find_black_holes(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a link lost its large packets and delivered the small."""
+    for link, sent in traffic.links.items():
+        is_stuck = (np.minimum(sent.acked_s, sent.reset_s) - sent.time_s > STALL_S / 2) & ~sent.has(RST)
+        is_large = (sent.is_repeat & (sent.size >= _LARGE_BYTES)) | (sent.missing_bytes >= _LARGE_BYTES)
+        vanished = sent[is_stuck & is_large]
+        if not vanished or not traffic.round_trips[link]:
+            continue
+
+        # Most of the vanished packets have the full segment size. A gap may consist of several of them.
+        repeats = vanished[vanished.is_repeat & (vanished.size >= _LARGE_BYTES)]
+        sizes = repeats.size if repeats else np.minimum(vanished.missing_bytes, _ETHERNET_SEGMENT_BYTES)
+        delivered = sent[(sent.size > 0) & (sent.wait_s >= 0) & (sent.wait_s < STALL_S / 2)]
+        arrived = delivered if repeats else sent
+        for run in vanished.split(2 * RETRY_S, arrived[arrived.size >= np.median(sizes)]):
+            end_s = min(float(run.acked_s[-1]), run.period.end_s + RETRY_S, traffic.period.end_s)
+            period = Period(run.period.start_s, end_s)
+            inner = Period(period.start_s, end_s - STALL_S / 2)
+            small = delivered.during(inner)
+            is_selective = bool(small) and arrived.during(inner).size.max() < np.median(sizes)
+            if is_selective and period.length_s >= STALL_S and small.count_ticks() >= _MIN_LOSSES:
+                if sent.during(inner).replaces_loss.sum() < 0.05 * len(small):
+                    yield _describe_black_hole(link, period, run, small)
+
+
+def _describe_black_hole(link: Link, period: Period, vanished: Segments, small: Segments) -> Suspicion:
+    source, target = link
+    if repeats := vanished[vanished.is_repeat & (vanished.size >= _LARGE_BYTES)]:
+        vanished = repeats
+        fact = f"packets of {repeats.ip_size.min():,} B are retransmitted in vain"
+    else:
+        fact = f"gaps of {vanished.missing_bytes.min():,} B or more in the stream are not filled"
+    reason = (
+        f"large packets from {source} to {target} vanish (an MTU black hole): {fact} ({format_evidence(vanished)}), "
+        f"while packets of up to {small.ip_size.max():,} B arrive."
+    )
+    advice = f"Compare the MTU of all interfaces and tunnels on the path. Try `ping -M do -s 1472` from {source}."
+    return Suspicion(Cause.MTU, period, reason, advice, (vanished.first_packet,), link=link)
+
+
+def find_lossy_links(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a link lost a share of its packets."""
+    for (source, target), sent in traffic.links.items():
+        for losses in sent[sent.replaces_loss & (sent.wait_s < STALL_S)].split(RETRY_S):
+            period = losses.period
+            share = _measure_loss(sent.during(period))
+            if losses.count_ticks(0.25) < _MIN_LOSSES or share < _MIN_LOSS_SHARE:
+                continue
+
+            is_one_way = _measure_loss(traffic.links[target, source].during(period)) < share / 4
+            where = (
+                f"from {source} to {target}" if is_one_way else f"between {source} and {target}, in both directions,"
+            )
+            yield Suspicion(
+                Cause.ONE_WAY_LOSS if is_one_way else Cause.PACKET_LOSS,
+                period,
+                f"about {share:.0%} of the packets {where} are lost: {source} has to retransmit "
+                f"({format_evidence(losses)}).",
+                "Check the drop and error counters on the path (`ip -s link`, `tc -s qdisc`), and any traffic policer.",
+                (losses.first_packet,),
+                link=(source, target),
+                is_directed=is_one_way,
+            )
+
+
+def _measure_loss(sent: Segments) -> float:
+    return float(sent.replaces_loss.sum() / max(np.count_nonzero(sent.size), 1))

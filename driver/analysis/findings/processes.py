@@ -1,0 +1,231 @@
+"""Detects a paused process, a slow process and slow disks: the host acknowledges packets, but Raft is late.
+
+A slow disk delays *every* write, whereas load delays some. So the tests use the fastest writes of a period.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from raftmon.driver.analysis.findings.links import Link
+from raftmon.driver.analysis.findings.record import Cause
+from raftmon.driver.analysis.findings.replication import Replication, measure_delays
+from raftmon.driver.analysis.findings.series import Delays, Period, Series
+from raftmon.driver.analysis.findings.traffic import (
+    KEEPALIVE_S,
+    STALL_S,
+    Suspicion,
+    Traffic,
+    format_delay,
+    format_evidence,
+    merge_series,
+)
+
+_SLOW_SYNC_S = 0.015  # etcd's FAQ asks for less than 10 ms
+_VERY_SLOW_S = 0.05
+_CONTRAST = 3
+_FASTEST = 0.1
+_MIN_WRITES = 4
+_MIN_PROMPTS = 6
+_DISK_ADVICE = "Check etcd_disk_wal_fsync_duration_seconds and `iostat -x` on {}."
+_CPU_ADVICE = "Check the state of the process on {}, its CPU limit, and swapping."
+
+
+def find_pauses(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a member wrote nothing, while its kernel acknowledged data."""
+    for member in traffic.members:
+        gaps = traffic.signs_of_life[member].find_gaps(traffic.period, STALL_S)
+        if not gaps:
+            continue
+        delivered = merge_series(
+            Series(sent.time_s, sent.packet)[sent.is_new_data & (sent.wait_s < STALL_S / 4)]
+            for link, sent in traffic.links.items()
+            if link[1] == member
+        )
+        for gap in gaps:
+            ignored = delivered.during(gap.widen(-STALL_S / 8))
+            if not ignored or not _had_to_write(traffic, member, gap, ignored):
+                continue
+            is_brief = gap.length_s < KEEPALIVE_S
+            reason = (
+                f"the process of {member} is paused or frozen{', or waits for its disk' if is_brief else ''}: it sends "
+                f"nothing, while its kernel acknowledges data ({format_evidence(ignored)})."
+            )
+            alternatives = (Cause.SLOW_DISK,) if is_brief else ()
+            advice = _CPU_ADVICE.format(member)
+            yield Suspicion(
+                Cause.PAUSED, gap, reason, advice, (ignored.first_packet,), member, alternatives=alternatives
+            )
+
+
+def _had_to_write(traffic: Traffic, member: str, gap: Period, delivered: Series) -> bool:
+    """Whether a running member would have written something in this time."""
+    if delivered.period.length_s >= gap.length_s / 3:
+        if traffic.is_etcd and gap.length_s >= KEEPALIVE_S and delivered.period.length_s >= STALL_S:
+            return True
+        prompts = [each.requests.during(gap) for each in traffic.replications if each.follower == member]
+        if merge_series(prompts if traffic.replications else [delivered]).count_ticks() >= _MIN_PROMPTS:
+            return traffic.is_etcd or gap.length_s >= KEEPALIVE_S
+
+    # A leader owes heartbeats, unless it has handed over.
+    was_leader = traffic.find_leaders(Period(gap.start_s - 0.2, gap.start_s + 0.8 * STALL_S)) == {member}
+    return was_leader and traffic.is_etcd and delivered.period.end_s > gap.end_s - STALL_S
+
+
+def find_slow_followers(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a follower acknowledged every append late, for another reason than the network."""
+    for replication in traffic.replications:
+        member = replication.follower
+        link = (replication.leader, member)
+        for period, slow, sync_s in _find_slow_writes(traffic, link, replication.append_delays):
+            network_s = traffic.measure_network_s(link, period)
+            appends = replication.appends.during(period)
+            commits = measure_delays(appends, traffic.commits.find_times(appends.index))
+            others_s = _measure_other_followers(traffic, replication, period, commits)
+            idle = replication.idle_heartbeat_delays.during(period)
+            idle_s = idle.quantile(0.5) - network_s
+            has_idle = len(idle) >= _MIN_WRITES
+            is_responsive = has_idle and idle_s * _CONTRAST < sync_s
+            is_outlier = others_s * _CONTRAST < sync_s
+            if (has_idle and not is_responsive) or not (is_outlier or (is_responsive and sync_s >= _VERY_SLOW_S)):
+                continue
+
+            fact = (
+                f"it acknowledges appends after {format_delay(slow.quantile(0.5))} ({format_evidence(slow)}), while "
+                f"TCP takes {format_delay(network_s)}"
+            )
+            if is_responsive:
+                reason = f"the disk of {member} is slow: {fact}, and heartbeats between writes {format_delay(idle_s)}."
+            else:
+                reason = (
+                    f"the disk of {member} is slow, or else its CPU: {fact}. A write was always pending, so heartbeats "
+                    "do not separate the two."
+                )
+            yield Suspicion(
+                Cause.SLOW_DISK,
+                period,
+                reason,
+                _DISK_ADVICE.format(member) if traffic.is_etcd else f"Check `iostat -x` on {member}.",
+                (slow.first_packet,),
+                member,
+                alternatives=() if is_responsive else (Cause.SLOW_PROCESS,),
+                symptom=f"acknowledged the entries of {replication.leader} late",
+            )
+
+
+def _find_slow_writes(traffic: Traffic, link: Link, delays: Delays) -> Iterator[tuple[Period, Delays, float]]:
+    """Yield the periods of slow writes, their delays, and what the fastest took beyond the link's round trip."""
+    floor_s = traffic.measure_network_s(link, delays.period, 0.02) if delays else 0.0
+    for period in delays.find_slow_periods(floor_s + _SLOW_SYNC_S, 1 - _FASTEST):
+        slow = delays.during(period)
+        period = Period(period.start_s, period.end_s + float(slow.delay_s[-1]))
+        sync_s = slow.quantile(_FASTEST) - traffic.measure_network_s(link, period)
+
+        # One stall delays many appends, but they end together.
+        syncs = Series(slow.time_s + slow.delay_s, slow.packet).count_ticks()
+        if syncs >= _MIN_WRITES and period.length_s >= 2 * STALL_S and sync_s >= _SLOW_SYNC_S:
+            yield period, slow, sync_s
+
+
+def _measure_other_followers(traffic: Traffic, replication: Replication, period: Period, commits: Delays) -> float:
+    """Return how fast other followers write. If the capture lacks their links, the leader's commits show it."""
+    others = [each.append_delays.during(period) for each in _list_siblings(traffic, replication)]
+    return min((delays.quantile(_FASTEST) for delays in (commits, *others) if delays), default=np.inf)
+
+
+def _list_siblings(traffic: Traffic, replication: Replication) -> list[Replication]:
+    return [each for each in traffic.replications if each.term == replication.term and each is not replication]
+
+
+def find_slow_leaders(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a leader announced every commit long after a majority had the entry.
+
+    etcd's leader sends an entry first, then syncs it, and sends nothing more until that is done.
+    """
+    if not traffic.is_etcd:
+        return
+    for replication in traffic.replications:
+        leader = replication.leader
+        appends = replication.appends
+        followers = [replication, *_list_siblings(traffic, replication)]
+        acks_s = np.sort([each.find_ack_times(appends.index) for each in followers], axis=0)
+        majority_s = acks_s[min(len(followers), max(len(traffic.members) // 2, 1)) - 1]
+        committed_s = traffic.commits.find_times(appends.index)
+        known = np.isfinite(majority_s) & np.isfinite(committed_s)
+        waits = Delays(appends.time_s[known], appends.packet[known], committed_s[known] - majority_s[known])
+
+        link = (replication.follower, leader)
+        for period, slow, sync_s in _find_slow_writes(traffic, link, waits):
+            follower_s = replication.append_delays.during(period).quantile(_FASTEST)
+            if sync_s < _CONTRAST * (follower_s - traffic.measure_network_s(link[::-1], period)):
+                continue
+            reason = (
+                f"the disk of the leader {leader} is slow: {replication.follower} acknowledges entries after "
+                f"{format_delay(follower_s)}, but {leader} announces their commit {format_delay(slow.quantile(0.5))} "
+                f"later ({format_evidence(slow)})."
+            )
+            advice = _DISK_ADVICE.format(leader)
+            if len(followers) < len(traffic.members) // 2:
+                advice += " Capture there too: it may wait for followers that this recording does not show."
+            yield Suspicion(
+                Cause.SLOW_LEADER_DISK,
+                period,
+                reason,
+                advice,
+                (slow.first_packet,),
+                leader,
+                link,
+                is_directed=False,
+                symptom="committed entries late",
+            )
+
+
+def find_stalled_disks(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which Raft fell silent at a write, while the rest of the process kept sending."""
+    if not traffic.is_etcd:
+        return
+    for replication in traffic.replications:
+        member = replication.follower
+        link = (member, replication.leader)
+        if link not in traffic.links or not replication.responses:
+            continue
+        for gap in replication.responses.find_gaps(replication.requests.period, KEEPALIVE_S):
+            appends = replication.appends.during(Period(gap.start_s - STALL_S, gap.start_s + 0.2))
+            pending = appends[replication.find_ack_times(appends.index) >= gap.end_s]
+            sent = traffic.links[link].during(gap.widen(-0.2))
+            keepalives = sent[sent.is_new_data & (sent.wait_s < STALL_S)]
+            if pending and keepalives and not traffic.select_messages("MsgPreVote", "MsgVote", during=gap.widen(-0.2)):
+                reason = (
+                    f"the disk of {member} stalls: its responses stop at the write of entry {pending.index[0]} (packet "
+                    f"{pending.first_packet}), while its process keeps running (packet {keepalives.first_packet})."
+                )
+                packets = (pending.first_packet, keepalives.first_packet)
+                yield Suspicion(Cause.SLOW_DISK, gap, reason, _DISK_ADVICE.format(member), packets, member)
+
+
+def find_slow_processes(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a follower answered heartbeats late, although it had nothing to write."""
+    if not traffic.is_etcd:
+        return
+    for replication in traffic.replications:
+        member = replication.follower
+        delays = replication.idle_heartbeat_delays
+        for late in delays[delays.delay_s >= _VERY_SLOW_S / 2].split(KEEPALIVE_S):
+            period = late.period
+            stalls = Series(late.time_s + late.delay_s, late.packet).count_ticks()
+            if period.length_s < KEEPALIVE_S or stalls < _MIN_PROMPTS:
+                continue
+            delay_s = delays.during(period).quantile(0.7)
+            network_s = traffic.measure_network_s((replication.leader, member), period)
+            others = [each.idle_heartbeat_delays.during(period) for each in _list_siblings(traffic, replication)]
+            others_s = min((each.quantile(0.7) for each in others if each), default=0.0)
+            if delay_s >= max(_VERY_SLOW_S / 2, _CONTRAST * network_s, _CONTRAST * others_s):
+                reason = (
+                    f"the process of {member} is slow: with no write pending, it answers heartbeats after "
+                    f"{format_delay(late.quantile(0.5))} ({format_evidence(late)}), while TCP takes "
+                    f"{format_delay(network_s)}."
+                )
+                advice = _CPU_ADVICE.format(member)
+                yield Suspicion(Cause.SLOW_PROCESS, period, reason, advice, (late.first_packet,), member)

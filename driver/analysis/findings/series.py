@@ -1,0 +1,131 @@
+"""Tables of events in the order of time, and the periods in which events cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple, Self
+
+import numpy as np
+from numpy.typing import NDArray
+
+Column = NDArray[Any]
+
+
+class Period(NamedTuple):
+    """An interval in seconds."""
+
+    start_s: float
+    end_s: float
+
+    @property
+    def length_s(self) -> float:
+        return self.end_s - self.start_s
+
+    def widen(self, margin_s: float) -> Period:
+        """Return the period with a margin at both ends. A negative margin shrinks it."""
+        return Period(self.start_s - margin_s, self.end_s + margin_s)
+
+    def overlap_s(self, other: Period) -> float:
+        """Return the time that both periods share. It is negative if they lie apart."""
+        return min(self.end_s, other.end_s) - max(self.start_s, other.start_s)
+
+    def join(self, other: Period) -> Period:
+        """Return the shortest period that contains both."""
+        return Period(min(self.start_s, other.start_s), max(self.end_s, other.end_s))
+
+
+@dataclass(frozen=True)
+class Series:
+    """Columns of equal length, ordered by ``time_s``. Indexing selects rows, as it does in numpy."""
+
+    time_s: Column
+    packet: Column
+
+    def __len__(self) -> int:
+        return len(self.time_s)
+
+    def __getitem__(self, rows: Column | slice) -> Self:
+        if not isinstance(rows, slice) and rows.dtype == bool:
+            rows = np.flatnonzero(rows)
+        return type(self)(**{name: column[rows] for name, column in vars(self).items()})
+
+    @property
+    def period(self) -> Period:
+        """From the first row to the last. The series must not be empty."""
+        return Period(float(self.time_s[0]), float(self.time_s[-1]))
+
+    @property
+    def first_packet(self) -> int:
+        return int(self.packet[0])
+
+    def during(self, period: Period) -> Self:
+        """Return the rows in a period, without copying them."""
+        return self[self.time_s.searchsorted(period.start_s) : self.time_s.searchsorted(period.end_s, "right")]
+
+    def split(self, gap_s: float, separators: Series | None = None) -> Iterator[Self]:
+        """Yield the runs of rows that neither a longer gap nor a row of ``separators`` interrupts."""
+        is_break = np.diff(self.time_s) > gap_s
+        if separators is not None:
+            is_break |= np.diff(separators.time_s.searchsorted(self.time_s)) > 0
+
+        start = 0
+        for end in (*(np.flatnonzero(is_break) + 1), len(self)):
+            if end > start:
+                yield self[start:end]
+            start = end
+
+    def count_ticks(self, tick_s: float = 0.1) -> int:
+        """Return how many intervals of this length have a row, so that a burst counts once."""
+        return int(np.count_nonzero(np.diff(self.time_s // tick_s))) + bool(len(self))
+
+    def find_gaps(self, period: Period, min_s: float) -> list[Period]:
+        """Return the parts of a period that have no row for at least ``min_s``."""
+        edges = np.concatenate(([period.start_s], self.during(period).time_s, [period.end_s]))
+        return [Period(float(edges[at]), float(edges[at + 1])) for at in np.flatnonzero(np.diff(edges) >= min_s)]
+
+
+@dataclass(frozen=True)
+class Delays(Series):
+    """Measured delays, each at the time and packet at which it began."""
+
+    delay_s: Column
+
+    def quantile(self, share: float) -> float:
+        """Return a quantile of the delays, or 0 if there is none."""
+        return quantile(self.delay_s, share)
+
+    def find_slow_periods(self, limit_s: float, share: float) -> Iterator[Period]:
+        """Yield the periods in which, second after second, at least this share of the delays exceeds the limit."""
+        is_slow = self.delay_s >= limit_s
+        second = np.unique(np.floor(self.time_s), return_inverse=True)[1]
+        in_slow_second = (np.bincount(second, is_slow) >= share * np.bincount(second))[second]
+        if not in_slow_second.any():
+            return
+
+        # A period begins and ends inside a second, so it extends to the nearest fast samples.
+        for run in self[is_slow].split(np.inf, self[~is_slow & ~in_slow_second]):
+            if len(run) > 1:
+                yield run.period
+
+
+def quantile(values: Column, share: float) -> float:
+    """Return the value at this share of the sorted values, or 0 if there is none."""
+    if not len(values):
+        return 0.0
+    rank = min(int(share * len(values)), len(values) - 1)
+    return float(np.partition(values, rank)[rank])
+
+
+def group_rows(keys: Column) -> Iterator[tuple[int, Column]]:
+    """Yield each key with the numbers of its rows, in ascending order."""
+    order = np.argsort(keys, kind="stable")
+    for rows in np.split(order, np.flatnonzero(np.diff(keys[order])) + 1):
+        if len(rows):
+            yield int(keys[rows[0]]), rows
+
+
+def find_first_reaching(times_s: Column, values: Column, wanted: Column) -> Column:
+    """Return for each wanted value the first time at which ``values`` had reached it, or infinity."""
+    reached: Column = np.append(times_s, np.inf)[np.maximum.accumulate(values).searchsorted(wanted)]
+    return reached

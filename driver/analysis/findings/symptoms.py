@@ -1,0 +1,64 @@
+"""Words the first line of a finding: what the trouble did to the member, and when."""
+
+from __future__ import annotations
+
+from raftmon.driver.analysis.findings.record import Cause
+from raftmon.driver.analysis.findings.series import Period
+from raftmon.driver.analysis.findings.traffic import STALL_S, Suspicion, Traffic
+
+_SYMPTOMS = {
+    Cause.DEAD: "was down",
+    Cause.PAUSED: "sent nothing",
+    Cause.UNREACHABLE: "had no contact with {peer}",
+    Cause.REFUSED: "lacked connections with {peer}",
+    Cause.RESET: "kept losing its connections with {peer}",
+    Cause.ONE_WAY_LOSS: "lost packets on its link with {peer}",
+    Cause.PACKET_LOSS: "lost packets on its link with {peer}",
+    Cause.MTU: "could not exchange large messages with {peer}",
+    Cause.SLOW_LINK: "had a slow link with {peer}",
+    Cause.NARROW_LINK: "had a congested link with {peer}",
+    Cause.SLOW_DISK: "responded late",
+    Cause.SLOW_PROCESS: "responded late",
+    Cause.CLUSTER_ID: "belonged to another cluster than {peer}",
+    Cause.REMOVED_MEMBER: "contacted {peer} after its removal",
+    Cause.VERSION: "was incompatible with {peer}",
+    Cause.REJECTED: "could not open its streams with {peer}",
+    Cause.BEHIND: "did not keep up",
+}
+
+
+def describe_symptom(traffic: Traffic, suspicion: Suspicion, *, ongoing: bool) -> str:
+    """Return a sentence such as ``n3 answered no heartbeat of n1 from 12.4 s to the end (23.0 s).``"""
+    member = suspicion.member
+    period = suspicion.period
+    peer = next((end for end in suspicion.link or () if end != member), "its peers")
+    what = suspicion.symptom or _describe_silence(traffic, suspicion) or _SYMPTOMS[suspicion.cause].format(peer=peer)
+
+    if period.length_s < 0.1 or suspicion.cause is Cause.TRANSFER:
+        when = f"at {period.start_s:z.1f} s"
+    else:
+        end = "the end" if ongoing else f"{period.end_s:z.1f} s"
+        when = f"from {period.start_s:z.1f} s to {end} ({period.length_s:.1f} s)"
+
+    behind = ""
+    if lag := _measure_lag(traffic, member, period.end_s):
+        behind = f", and {'is' if ongoing else 'fell'} {lag:,} {'entry' if lag == 1 else 'entries'} behind"
+    return f"{member} {what} {when}{behind}."
+
+
+def _describe_silence(traffic: Traffic, suspicion: Suspicion) -> str | None:
+    inner = suspicion.period.widen(-STALL_S / 4)
+    followed = [each for each in traffic.replications if each.follower == suspicion.member]
+    if suspicion.cause is Cause.DEAD or any(each.responses.during(inner) for each in followed):
+        return None
+    leaders = (each.leader for each in followed if each.requests.during(inner).is_heartbeat.any())
+    return next((f"answered no heartbeat of {leader}" for leader in leaders), None)
+
+
+def _measure_lag(traffic: Traffic, member: str, time_s: float) -> int:
+    """Return how many committed entries the member lacked. 0 if that is unknown, or if they were only under way."""
+    sees_responses = traffic.capture_point in (None, member, *traffic.find_leaders(Period(time_s - STALL_S, time_s)))
+    match = traffic.matches[member].at(time_s - 0.01) if member in traffic.matches else 0
+    if not sees_responses or not match or match >= traffic.commits.at(time_s - STALL_S / 4):
+        return 0
+    return traffic.commits.at(time_s) - match

@@ -1,0 +1,186 @@
+"""What the detectors examine, and what they return."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+
+from raftmon.driver.analysis.findings.links import UNKNOWN_PEER, Link, MemberNames
+from raftmon.driver.analysis.findings.record import Cause
+from raftmon.driver.analysis.findings.replication import Progress, Replication, merge_progress
+from raftmon.driver.analysis.findings.series import Delays, Period, Series
+from raftmon.driver.analysis.findings.tcp import Segments
+from raftmon.monitor.raft.database.query import read_meta
+
+STALL_S = 1.0
+"""A shorter interruption is not reported. This is etcd's default election timeout."""
+KEEPALIVE_S = 2.5
+"""A running etcd writes to each peer more often than this: every 1.67 s, even while Raft is blocked."""
+RETRY_S = 6.0
+"""etcd replaces a silent connection after 5 s, so the signs of a lasting trouble recur within this time."""
+_STEADY_TICKS_PER_S = 4
+
+
+@dataclass(frozen=True)
+class Suspicion:
+    """A detector's result. For a trouble of a ``link``, ``member`` stays empty until all links are compared."""
+
+    cause: Cause
+    period: Period
+    reason: str
+    advice: str
+    packets: tuple[int, ...]
+    member: str = ""
+    link: Link | None = None
+    is_directed: bool = True  # whether the direction of ``link`` is known
+    alternatives: tuple[Cause, ...] = ()
+    symptom: str = ""  # the words after the member's name, if the detector knows better than ``symptoms.py``
+
+
+@dataclass(frozen=True)
+class Traffic:
+    """The segments and messages between members in ``period``. Seconds count from ``zero_ns``."""
+
+    database: sqlite3.Connection
+    group: str
+    zero_ns: int
+    period: Period
+    names: MemberNames
+    links: dict[Link, Segments]
+    replications: list[Replication]
+    is_etcd: bool  # some detectors rely on the order in which etcd syncs and sends
+    is_from_monitor: bool  # the monitor records a packet before a rule drops or delays it
+
+    @cached_property
+    def members(self) -> list[str]:
+        pairs = [*self.links, *((each.leader, each.follower) for each in self.replications)]
+        return sorted({member for pair in pairs for member in pair} - {UNKNOWN_PEER})
+
+    @cached_property
+    def capture_point(self) -> str | None:
+        """The member on which the capture was taken: the only member that is on all links."""
+        common = [member for member in self.members if all(member in link for link in self.links)]
+        return common[0] if len(common) == 1 and not self.is_from_monitor else None
+
+    @cached_property
+    def is_encrypted(self) -> bool:
+        return not self.replications and any(segments.is_tls.any() for segments in self.links.values())
+
+    @cached_property
+    def writes(self) -> dict[Link, Series]:
+        """The packets that only a running process causes: new data and new connections."""
+        return {
+            link: Series(sent.time_s, sent.packet)[sent.is_new_data | (sent.is_new & sent.is_dial)]
+            for link, sent in self.links.items()
+        }
+
+    @cached_property
+    def signs_of_life(self) -> dict[str, Series]:
+        """The ``writes`` of each member to all its peers."""
+        return {
+            member: merge_series(writes for link, writes in self.writes.items() if link[0] == member)
+            for member in (*self.members, UNKNOWN_PEER)
+        }
+
+    @cached_property
+    def round_trips(self) -> dict[Link, Delays]:
+        """TCP's round trips between the capture point and the target of each link."""
+        return {
+            link: Delays(sent.time_s, sent.packet, sent.round_trip_s)[~np.isnan(sent.round_trip_s)]
+            for link, sent in self.links.items()
+        }
+
+    @cached_property
+    def commits(self) -> Progress:
+        """The highest commit index that a leader has announced."""
+        return merge_progress([(each.requests, each.requests.commit) for each in self.replications])
+
+    @cached_property
+    def matches(self) -> dict[str, Progress]:
+        """The highest entry that each member is known to have."""
+        matches = {}
+        for member in self.members:
+            parts: list[tuple[Series, Any]] = []
+            for each in self.replications:
+                if each.leader == member:
+                    parts.append((each.requests, np.maximum(each.requests.index, each.requests.commit)))
+                elif each.follower == member:
+                    parts.append((each.responses, each.responses.index))
+                    if self.is_etcd:  # its heartbeats announce no more than the follower has
+                        parts.append((each.requests, each.requests.commit * each.requests.is_heartbeat))
+            matches[member] = merge_progress(parts)
+        return matches
+
+    @cached_property
+    def member_changes(self) -> dict[tuple[str, str], float]:
+        """When each (change, member) was first sent. The changes are ``add_node``, ``add_learner``, ``remove_node``."""
+        names = read_meta(self.database).get("names", {})
+        query = """
+            SELECT e.detail, e.key, MIN(m.time_ns) FROM entries e CROSS JOIN messages m ON m.id = e.message
+            WHERE e.operation = 'conf_change' AND m.kind = 'MsgApp' GROUP BY 1, 2 ORDER BY 3
+        """
+        rows = self.database.execute(query)
+        return {(change, names.get(ident, ident)): self.to_seconds(time_ns) for change, ident, time_ns in rows}
+
+    def to_seconds(self, time_ns: int) -> float:
+        return (time_ns - self.zero_ns) / 1e9
+
+    def select_messages(self, *kinds: str, during: Period | None = None) -> list[sqlite3.Row]:
+        """Return the messages of some rare kinds, in the order of time."""
+        query = f"""
+            SELECT * FROM messages WHERE kind IN ({",".join("?" * len(kinds))}) AND grp = ? AND source IS NOT NULL
+            AND time_ns BETWEEN ? AND ? ORDER BY time_ns
+        """
+        limits_ns = [self.zero_ns + round(time_s * 1e9) for time_s in during or self.period]
+        return self.database.execute(query, (*kinds, self.group, *limits_ns)).fetchall()
+
+    def to_series(self, messages: list[sqlite3.Row]) -> Series:
+        """Return the times and packets of rows with ``time_ns`` and ``last_packet``."""
+        times_s = [self.to_seconds(message["time_ns"]) for message in messages]
+        return Series(np.array(times_s), np.array([message["last_packet"] for message in messages]))
+
+    def find_leaders(self, period: Period) -> set[str]:
+        """Return the members that sent appends or heartbeats in a period."""
+        return {each.leader for each in self.replications if each.requests.during(period)}
+
+    def measure_network_s(self, link: Link, period: Period, share: float = 0.25) -> float:
+        """Return a quantile of a link's ``round_trips``. The upper quantiles include TCP's delayed acknowledgements."""
+        return self.round_trips[link].during(period).quantile(share) if link in self.links else 0.0
+
+    def has_steady_peer(self, member: str, other: str, period: Period) -> bool:
+        """Whether a member exchanges heartbeats with a peer besides ``other``. With TLS, their rate shows that."""
+        for each in self.replications:
+            pair = (each.leader, each.follower)
+            if member in pair and other not in pair and each.responses.during(period):
+                return True
+        return not self.replications and any(
+            writes.during(period).count_ticks() >= _STEADY_TICKS_PER_S * period.length_s
+            for (source, target), writes in self.writes.items()
+            if target == member and source != other
+        )
+
+
+def merge_series(parts: Iterable[Series]) -> Series:
+    """Return the times and packets of several series."""
+    series = [Series(np.empty(0), np.empty(0, int)), *parts]
+    merged = Series(np.concatenate([part.time_s for part in series]), np.concatenate([part.packet for part in series]))
+    return merged[np.argsort(merged.time_s, kind="stable")]
+
+
+def format_delay(delay_s: float) -> str:
+    """Return ``0.4 ms``, ``85 ms`` or ``2.5 s``."""
+    if delay_s >= 1:
+        return f"{delay_s:.1f} s"
+    return f"{max(delay_s, 0) * 1000:.{0 if delay_s >= 0.01 else 1}f} ms"
+
+
+def format_evidence(events: Series) -> str:
+    """Return ``212 times, first at packet 1840``."""
+    if len(events) == 1:
+        return f"packet {events.first_packet}"
+    return f"{len(events):,} times, first at packet {events.first_packet}"
