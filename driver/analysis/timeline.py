@@ -11,6 +11,7 @@ import numpy as np
 import orjson
 
 from raftmon.driver.analysis.applications.timeline import list_application_lines
+from raftmon.driver.analysis.findings.diagnose import diagnose
 from raftmon.driver.analysis.messages.milestones import find_milestones
 from raftmon.driver.analysis.messages.source import MessageSource, timed_lines
 from raftmon.driver.analysis.results.results import RunFacts
@@ -45,6 +46,7 @@ def build_timeline(
         (event["time_ns"] + offset_ns, event.get("node")) for event in events if event.get("event") in NODE_ENDS
     ]
     lines = [*_list_raft_events(source, node_ends, verbose=verbose), *_list_milestones(source, verbose=verbose)]
+    lines += _list_findings(source, warn)
 
     if source.folder is not None:
         folder = RunFolder(source.folder)
@@ -58,6 +60,15 @@ def build_timeline(
         lines += [(time_ns + offset_ns, origin, text) for time_ns, origin, text in run_lines]
 
     return sorted(lines, key=lambda line: line[0])
+
+
+def _list_findings(source: MessageSource, warn: Callable[[str], None]) -> list[_Line]:
+    try:
+        findings = diagnose(source).findings
+    except InputError as error:
+        warn(f"the members' troubles are not known: {error}")
+        return []
+    return [(finding.start_ns, "finding", f"{finding.symptom} Cause: {finding.reason}") for finding in findings]
 
 
 def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]], *, verbose: bool) -> Iterator[_Line]:

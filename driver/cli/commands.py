@@ -62,7 +62,7 @@ GROUPS = (
         "understand a run",
         "raftmon explain",
         {
-            "explain": "explain an invalid run: its root cause and the evidence",
+            "explain": "say why a member is in trouble, or why a run is invalid",
             "timeline": "list a run's elections, leaders, faults and client outages",
             "messages": "list the Raft messages of a run or capture, or show statistics",
             "export": "export a run for Wireshark, trace viewers or spreadsheets",

@@ -1,8 +1,9 @@
-"""Explain the anomalies of a run: what clients were told, what the wire shows and what the nodes store, side by
-side, and the cause in one sentence. If the verdict is unknown, say why.
-Exit status: 1 if there is an anomaly, 0 if there is none.
+"""Say which member is in trouble and why, from the packets of a run, an attached monitor or a tcpdump capture.
+For a run, also explain each anomaly: its cause, and what clients saw, the wire shows and the nodes store. If the
+verdict is unknown, say why. Exit status: 1 if a run has an anomaly, else 0.
 
 raftmon explain
+raftmon explain peers.pcap --node n1=10.0.0.1 --node n2=10.0.0.2
 raftmon explain store/nats-register/20261125T101010.000000Z --json
 """
 
@@ -11,6 +12,7 @@ from __future__ import annotations
 import argparse
 import shlex
 import sys
+from pathlib import Path
 
 from rich.console import Group
 from rich.panel import Panel
@@ -18,21 +20,26 @@ from rich.table import Table
 from rich.text import Text
 
 from raftmon.driver.analysis.diagnosis.explain import Explanation
+from raftmon.driver.analysis.findings.diagnose import diagnose, diagnose_folder
+from raftmon.driver.analysis.findings.record import Diagnosis
 from raftmon.driver.analysis.report.report import outage_sentences
 from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.driver.analysis.results.attached import is_attached_recording
 from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.analysis.results.verdict_lines import format_conclusions
 from raftmon.driver.checkers.base import TEST_NAME, Valid
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole, print_json
+from raftmon.driver.cli.message_source import add_message_source, message_source
 from raftmon.driver.cli.pager import paged
+from raftmon.driver.cli.standard_input import is_stream
 from raftmon.driver.escaping import neutral
 from raftmon.driver.scenarios.loader import AFFECTED, AttemptOutcome
 from raftmon.driver.scenarios.runner import read_call_results
 from raftmon.driver.storage.index import attempt_words
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
-from raftmon.driver.wrapping import wrap_text
+from raftmon.driver.wrapping import print_wrapped, wrap_text
 from raftmon.setup.errors import InputError
 
 _NOTHING = "nothing to explain: no checker says invalid"
@@ -43,19 +50,43 @@ _WIDE = 110
 
 @command(__doc__)
 def parser(options: CommandParser) -> None:
-    options.add("run", "a run's folder or a part of its name (default: the newest)", nargs="?", metavar="RUN")
+    add_message_source(options)
+    options.add("--findings", "print only the members' troubles; with --json, as the same object as for a capture")
     options.share("json")
     options.add_trust()
-    options.add_store()
 
 
 @paged()
 def main(arguments: argparse.Namespace) -> int:
-    """Print an explanation for each anomaly. Of an attempt of ``raftmon reproduce``, print its result first."""
-    folder = find_run(arguments.run, arguments.store)
-    if folder.config.get("attached"):
-        raise InputError(f"{folder.path} has Raft messages and no clients: use raftmon check or raftmon timeline")
+    """Print the findings of a recording, and the anomalies of a run."""
+    given = arguments.source
+    folder = None
+    if given is None or not (is_stream(given) or Path(given).is_file()):
+        folder = find_run(given, arguments.store)
+        if not (arguments.findings or folder.config.get("attached") or is_attached_recording(folder.path)):
+            return _explain_run(folder, arguments)
 
+    diagnosis = _diagnose(folder, arguments)
+    if folder is None and not diagnosis.examined:
+        raise InputError(
+            f"{given} has no traffic between members: capture their peer port, and give it as --port unless it is 2380"
+        )
+    if arguments.json:
+        print_json(diagnosis.to_json())
+    else:
+        print_wrapped("\n".join(diagnosis.format_lines()), indent=4)
+    return 0
+
+
+def _diagnose(folder: RunFolder | None, arguments: argparse.Namespace) -> Diagnosis:
+    if folder is not None and not (arguments.port or arguments.node or arguments.codec):
+        return diagnose_folder(folder.path)
+    with message_source(arguments) as source:
+        return diagnose(source)
+
+
+def _explain_run(folder: RunFolder, arguments: argparse.Namespace) -> int:
+    """Print the anomalies, then the findings. For an attempt of ``raftmon reproduce``, print its result first."""
     results = folder.results()
     scenario = results.get("scenario")
     explanations: list[Explanation] = []
@@ -82,9 +113,14 @@ def main(arguments: argparse.Namespace) -> int:
     console = NeutralConsole(highlight=False, width=None if sys.stdout.isatty() else 160)
     for explanation in explanations:
         console.print(_make_panel(explanation, console.width))
+
+    diagnosis = _diagnose(folder, arguments)
+    if diagnosis.findings or (diagnosis.examined and not explanations and not scenario):
+        print_wrapped("\n".join(diagnosis.format_lines()), indent=4)
+
     if not explanations and not scenario:
         outages = outage_sentences(build_story(folder.path, results)) if results else []
-        if outages or not is_unknown:
+        if outages or not (is_unknown or diagnosis.findings):
             print("no checker says invalid, and clients had outages:" if outages else _NOTHING)
         for outage in outages:
             print(outage)

@@ -98,8 +98,11 @@ def _print_summary(outcome: AttachOutcome) -> None:
     # These are imported late, so that they do not delay the monitor's start.
     from raftmon.driver.analysis.results.summary import box
     from raftmon.driver.cli.console import NeutralConsole
+    from raftmon.driver.wrapping import print_wrapped
 
     with contextlib.suppress(OSError):  # after SIGHUP, the terminal is gone
+        if outcome.diagnosis is not None:
+            print_wrapped("\n".join(outcome.diagnosis.format_lines()), indent=4, flush=True)
         NeutralConsole(highlight=False).print(box(outcome.results, str(outcome.stored_run or "")))
 
 

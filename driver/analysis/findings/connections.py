@@ -59,8 +59,9 @@ def _is_starting(traffic: Traffic, member: str, period: Period) -> bool:
     life = traffic.signs_of_life[member]
     if not life or life.period.start_s < period.start_s or period.length_s > _START_S:
         return False
-    is_new_peer = period.start_s > traffic.period.start_s + STALL_S
-    return is_new_peer or (bool(traffic.replications) and not traffic.find_leaders(Period(-np.inf, period.start_s + 1)))
+    is_new_peer = period.start_s > traffic.period.start_s + STALL_S or member == traffic.capture_point
+    is_new_cluster = bool(traffic.replications) and not traffic.find_leaders(Period(-np.inf, period.start_s + STALL_S))
+    return is_new_peer or is_new_cluster
 
 
 def _explain_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterator[Suspicion]:

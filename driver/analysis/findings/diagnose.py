@@ -12,14 +12,14 @@ from pathlib import Path
 import numpy as np
 
 from raftmon.driver.analysis.findings import connections, latency, losses, processes, protocol
+from raftmon.driver.analysis.findings.headers import HeaderReader
 from raftmon.driver.analysis.findings.injected import describe_injections, read_injections
-from raftmon.driver.analysis.findings.links import ETCD_PEER_PORT, Link, MemberNames, read_links
+from raftmon.driver.analysis.findings.links import ETCD_PEER_PORT, MemberNames, read_links
 from raftmon.driver.analysis.findings.ranking import rank_suspicions
 from raftmon.driver.analysis.findings.record import Cause, Diagnosis, Finding
 from raftmon.driver.analysis.findings.replication import read_replications
 from raftmon.driver.analysis.findings.series import Period
 from raftmon.driver.analysis.findings.symptoms import describe_symptom
-from raftmon.driver.analysis.findings.tcp import Segments
 from raftmon.driver.analysis.findings.traffic import RETRY_S, STALL_S, Suspicion, Traffic
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.quantities import counted, enumerated
@@ -98,12 +98,11 @@ def read_traffic(source: MessageSource) -> Traffic | None:
     names = MemberNames(database, source.names)
     wall_offset_ns = meta.get("wall_offset_ns", 0)
 
-    zero_ns = source.zero_ns
-    links: dict[Link, Segments] = {}
     packets = iter(()) if source.capture is None else read_capture(source.capture)
-    if (first := next(packets, None)) is not None:
-        zero_ns = zero_ns or first.time_ns - wall_offset_ns
-        links = read_links(itertools.chain([first], packets), zero_ns + wall_offset_ns, names, meta.get("ports", ()))
+    first = list(itertools.islice(packets, 1))
+    zero_ns = source.zero_ns
+    reader = HeaderReader(zero_ns + wall_offset_ns)
+    links = read_links(itertools.chain(first, packets), reader, names, meta.get("ports", ()))
 
     times_s = [time_s for segments in links.values() if segments for time_s in segments.period]
     times_s += [(time_ns - zero_ns) / 1e9 for time_ns in database.execute(_TIMES).fetchone() if time_ns is not None]
@@ -121,8 +120,9 @@ def read_traffic(source: MessageSource) -> Traffic | None:
         names=names,
         links={link: segments.during(period) for link, segments in links.items()},
         replications=read_replications(database, group, zero_ns, period),
+        listed_learners=reader.learners,
         is_etcd="etcd" in systems or any(np.any(segments.port == ETCD_PEER_PORT) for segments in links.values()),
-        is_from_monitor=first is not None and "->" in first.interface,
+        is_from_monitor=any("->" in packet.interface for packet in first),
     )
 
 

@@ -48,6 +48,7 @@ _ICMP_HEADER_BYTES = 8
 _ICMP_REJECTIONS = {1: (b"\3\2", b"\3\3", b"\3\x09", b"\3\x0a", b"\3\x0d"), 58: (b"\1\1", b"\1\4", b"\1\5", b"\1\6")}
 """By IP protocol: the type and code of "port unreachable" and "prohibited", which firewalls send."""
 _PROBE_TIME = re.compile(rb'\{"OK":true,"Now":"([^"]{20,40})"')  # etcd's response to GET /raft/probing
+_LEARNER = re.compile(rb'"id":(\d{1,20}),"peerURLs":\[[^]]{0,500}\],"isLearner":true')  # and to GET /members
 
 
 class Endpoint(NamedTuple):
@@ -83,6 +84,7 @@ class HeaderReader:
     """Reads packets. Seconds count from ``zero_ns`` (UTC). A rejection by ICMP or by a rule becomes a reset."""
 
     def __init__(self, zero_ns: int) -> None:
+        self.learners: dict[str, float] = {}  # hexadecimal member ID -> when a member list first named it a learner
         self._zero_ns = zero_ns
         self._alias_of: dict[bytes, int] = {}  # IPv6 addresses get numbers in 0.0.0.0/8, which no host has
         self._aliased: list[bytes] = []
@@ -121,6 +123,8 @@ class HeaderReader:
         age_s = np.full(len(batch), np.nan, np.float32)
         for row in np.flatnonzero(payload_start == _HTTP):
             age_s[row] = _read_age(batch[row])
+            for ident in _LEARNER.findall(batch[row].data):
+                self.learners.setdefault(f"{int(ident):x}", (batch[row].time_ns - self._zero_ns) / 1e9)
 
         headers = Headers(
             time_s=np.array([packet.time_ns - self._zero_ns for packet in batch], float) / 1e9,

@@ -10,13 +10,21 @@ from raftmon.driver.analysis.findings.links import Link
 from raftmon.driver.analysis.findings.record import Cause
 from raftmon.driver.analysis.findings.series import Delays, Period, quantile
 from raftmon.driver.analysis.findings.tcp import Segments
-from raftmon.driver.analysis.findings.traffic import KEEPALIVE_S, STALL_S, Suspicion, Traffic, format_delay
+from raftmon.driver.analysis.findings.traffic import (
+    KEEPALIVE_S,
+    STALL_S,
+    Suspicion,
+    Traffic,
+    format_delay,
+    format_evidence,
+)
 
 _SLOW_S = 0.05  # half of etcd's heartbeat interval, and more than a delayed acknowledgement of Linux
 _NOTICEABLE_S = 0.015
 _CONTRAST = 5
 _MIN_SAMPLES = 8
 _PACE_TOLERANCE = 1.25
+_BULK_BYTES = 14_600  # in flight: TCP's initial window
 _MIN_SPACING_S = 0.004  # TCP timestamps count milliseconds
 
 
@@ -45,9 +53,7 @@ def _are_acks_delayed(traffic: Traffic, link: Link, period: Period, slow: Delays
 def _describe_slow_link(traffic: Traffic, link: Link, period: Period, slow: Delays, usual_s: float) -> Suspicion:
     total_s = sum(traffic.measure_network_s(each, period, 0.5) for each in (link, link[::-1]))
     usual = f" instead of {format_delay(usual_s)}" if usual_s < total_s / 2 else ""
-    fact = (
-        f"TCP's round trip takes {format_delay(total_s)}{usual} ({len(slow):,} times from packet {slow.first_packet})"
-    )
+    fact = f"TCP's round trip takes {format_delay(total_s)}{usual} ({format_evidence(slow)})"
 
     forward_s, caveat = _measure_one_way(traffic, link, period, total_s)
     is_directed = forward_s is not None and abs(forward_s / total_s - 0.5) > 0.25
@@ -94,16 +100,20 @@ def find_narrow_links(traffic: Traffic) -> Iterator[Suspicion]:
             period = queued.period
             if period.length_s < STALL_S or len(queued) < _MIN_SAMPLES:
                 continue
-            if rate := _measure_pace(sent.during(period)):
-                speed = f"{rate * 8e-6:,.1f} Mbit/s" if rate >= 125_000 else f"{rate * 8e-3:.0f} kbit/s"
-                reason = (
-                    f"the link from {source} to {target} is too narrow: it carries about {speed}, and packets queue "
-                    f"for {format_delay(queued.quantile(0.5))} ({len(queued):,} times from packet {queued.first_packet})."
-                )
-                advice = "Check the bandwidth, traffic shaping (`tc -s qdisc`) and other traffic on this path."
-                yield Suspicion(
-                    Cause.NARROW_LINK, period, reason, advice, (queued.first_packet,), link=(source, target)
-                )
+            rate = _measure_pace(sent.during(period))
+            if rate is None:
+                continue
+
+            speed = f"{rate * 8e-6:,.1f} Mbit/s" if rate >= 125_000 else f"{rate * 8e-3:.0f} kbit/s"
+            yield Suspicion(
+                Cause.NARROW_LINK,
+                Period(period.start_s, min(period.end_s + float(queued.delay_s[-1]), traffic.period.end_s)),
+                f"the link from {source} to {target} is too narrow: it carries about {speed}, and packets queue for "
+                f"{format_delay(queued.quantile(0.5))} ({format_evidence(queued)}).",
+                "Check the bandwidth, traffic shaping (`tc -s qdisc`) and other traffic on this path.",
+                (queued.first_packet,),
+                link=(source, target),
+            )
 
 
 def _measure_pace(sent: Segments) -> float | None:
@@ -119,6 +129,11 @@ def _measure_pace(sent: Segments) -> float | None:
 
     spacing_s = np.diff(arrived_s)
     was_queued = (left_s[1:] < arrived_s[:-1]) & (spacing_s > 0)
+
+    # A full queue drops packets, and those take no time on the link.
+    next_arrival_s = np.append(arrived_s, np.inf)[rows.searchsorted(np.arange(len(sent)))]
+    is_doubtful = sent.is_repeat | (sent.is_new & (sent.acked_s > next_arrival_s + _SLOW_S))
+    was_queued &= np.diff(np.cumsum(is_doubtful)[rows]) == 0
     if was_queued.sum() < _MIN_SAMPLES:
         return None
     sizes = np.diff(carried[rows])[was_queued]
@@ -134,4 +149,11 @@ def _measure_pace(sent: Segments) -> float | None:
 
     is_limit = sizes[rates > 2 * rate].sum() < sizes.sum() / 2
     is_steady = spacing_s[is_paced].sum() >= spacing_s.sum() / 2
-    return rate if is_limit and is_steady and is_stretched.sum() >= max(_MIN_SAMPLES, is_paced.sum() / 20) else None
+    if not is_limit or not is_steady:
+        return None
+
+    # In a bulk transfer the sender adopts the pace of the acknowledgements, but the queue still grows and shrinks.
+    transits_s = arrived_s - left_s
+    is_bulk = rate * quantile(transits_s, 0.5) >= _BULK_BYTES
+    has_queue = is_bulk and quantile(transits_s, 0.9) > _PACE_TOLERANCE * quantile(transits_s, 0.1)
+    return rate if has_queue or is_stretched.sum() >= max(_MIN_SAMPLES, is_paced.sum() / 20) else None

@@ -77,10 +77,9 @@ def _host_of(address: str) -> str:
 
 
 def read_links(
-    packets: Iterable[CapturedPacket], zero_ns: int, names: MemberNames, ports: Collection[int]
+    packets: Iterable[CapturedPacket], reader: HeaderReader, names: MemberNames, ports: Collection[int]
 ) -> dict[Link, Segments]:
     """Return the segments of each link and its reverse. Without ``ports``, the members' ports are inferred."""
-    reader = HeaderReader(zero_ns)
     headers, flow = sort_into_flows(reader.read(packets))
     connections = _select_peers(_list_connections(reader, headers, flow), names, ports)
     if not connections:

@@ -103,9 +103,13 @@ def find_black_holes(traffic: Traffic) -> Iterator[Suspicion]:
             inner = Period(period.start_s, end_s - STALL_S / 2)
             small = delivered.during(inner)
             is_selective = bool(small) and arrived.during(inner).size.max() < np.median(sizes)
-            if is_selective and period.length_s >= STALL_S and small.count_ticks() >= _MIN_LOSSES:
-                if sent.during(inner).replaces_loss.sum() < 0.05 * len(small):
-                    yield _describe_black_hole(link, period, run, small)
+            is_lossy = sent.during(inner).replaces_loss.sum() >= 0.05 * len(small)
+            if not is_selective or is_lossy or period.length_s < STALL_S or small.count_ticks() < _MIN_LOSSES:
+                continue
+
+            stuck_until_s = float(min(run.acked_s[-1], run.reset_s[-1], run.closed_s[-1] + RETRY_S))
+            period = Period(period.start_s, min(max(end_s, stuck_until_s), traffic.period.end_s))
+            yield _describe_black_hole(link, period, run, small)
 
 
 def _describe_black_hole(link: Link, period: Period, vanished: Segments, small: Segments) -> Suspicion:

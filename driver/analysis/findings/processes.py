@@ -176,8 +176,7 @@ def find_slow_leaders(traffic: Traffic) -> Iterator[Suspicion]:
                 advice,
                 (slow.first_packet,),
                 leader,
-                link,
-                is_directed=False,
+                witness=replication.follower,
                 symptom="committed entries late",
             )
 

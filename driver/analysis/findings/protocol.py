@@ -136,7 +136,7 @@ def find_failed_transfers(traffic: Traffic) -> Iterator[Suspicion]:
 
 
 def find_stuck_learners(traffic: Traffic) -> Iterator[Suspicion]:
-    """Yield the learners that were still behind at the end. The recording must have the entry that added them."""
+    """Yield the learners that were still behind at the end. The recording must show them join."""
     end_s = traffic.period.end_s
     for (change, member), added_s in traffic.member_changes.items():
         ended = (traffic.member_changes.get((later, member), -np.inf) for later in ("add_node", "remove_node"))
@@ -158,7 +158,7 @@ def find_stuck_learners(traffic: Traffic) -> Iterator[Suspicion]:
                 period,
                 f"the learner {member} does not catch up: it has acknowledged {match.at(end_s):,} of "
                 f"{traffic.commits.at(end_s):,} entries (replication begins at packet {offers[0].first_packet}).",
-                f"Compare the write rate with the bandwidth and the disk of {member}. Until then it cannot be promoted.",
+                f"Compare the write rate with the bandwidth and the disk of {member}.",
                 (offers[0].first_packet,),
                 member,
                 symptom="did not catch up as a learner",

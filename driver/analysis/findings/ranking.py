@@ -17,8 +17,8 @@ _PRECEDENCE = (
     *_STATED,
     Cause.DEAD,
     Cause.REFUSED,
-    Cause.MTU,
     Cause.NARROW_LINK,
+    Cause.MTU,
     Cause.PACKET_LOSS,
     Cause.ONE_WAY_LOSS,
     Cause.UNREACHABLE,
@@ -130,7 +130,7 @@ def _is_explained(suspicion: Suspicion, causes: _ByTime) -> bool:
     covered_s = 0.0
     for other in causes.find(period.widen(RETRY_S)):
         is_same_link = other.cause is not suspicion.cause and other.member in (suspicion.link or ())
-        if other.member == suspicion.member or is_same_link:
+        if other.member in (suspicion.member, suspicion.witness) or is_same_link:
             if other.cause is Cause.REMOVED_MEMBER:
                 return True  # it exits when it learns of that
             margin_s = min(KEEPALIVE_S, other.period.length_s / 2)

@@ -38,6 +38,7 @@ class Suspicion:
     member: str = ""
     link: Link | None = None
     is_directed: bool = True  # whether the direction of ``link`` is known
+    witness: str = ""  # another member, whose own trouble would distort the measurement
     alternatives: tuple[Cause, ...] = ()
     symptom: str = ""  # the words after the member's name, if the detector knows better than ``symptoms.py``
 
@@ -53,6 +54,7 @@ class Traffic:
     names: MemberNames
     links: dict[Link, Segments]
     replications: list[Replication]
+    listed_learners: dict[str, float]  # see ``HeaderReader.learners``
     is_etcd: bool  # some detectors rely on the order in which etcd syncs and sends
     is_from_monitor: bool  # the monitor records a packet before a rule drops or delays it
 
@@ -124,8 +126,10 @@ class Traffic:
             SELECT e.detail, e.key, MIN(m.time_ns) FROM entries e CROSS JOIN messages m ON m.id = e.message
             WHERE e.operation = 'conf_change' AND m.kind = 'MsgApp' GROUP BY 1, 2 ORDER BY 3
         """
-        rows = self.database.execute(query)
-        return {(change, names.get(ident, ident)): self.to_seconds(time_ns) for change, ident, time_ns in rows}
+        changes = {("add_learner", names.get(ident, ident)): at_s for ident, at_s in self.listed_learners.items()}
+        for change, ident, time_ns in self.database.execute(query):
+            changes[change, names.get(ident, ident)] = self.to_seconds(time_ns)
+        return changes
 
     def to_seconds(self, time_ns: int) -> float:
         return (time_ns - self.zero_ns) / 1e9
@@ -176,7 +180,9 @@ def format_delay(delay_s: float) -> str:
     """Return ``0.4 ms``, ``85 ms`` or ``2.5 s``."""
     if delay_s >= 1:
         return f"{delay_s:.1f} s"
-    return f"{max(delay_s, 0) * 1000:.{0 if delay_s >= 0.01 else 1}f} ms"
+    if delay_s < 0.0001:
+        return "under 0.1 ms"
+    return f"{delay_s * 1000:.{0 if delay_s >= 0.01 else 1}f} ms"
 
 
 def format_evidence(events: Series) -> str:
