@@ -44,6 +44,7 @@ _DETECTORS = (
     processes.find_slow_followers,
     processes.find_slow_leaders,
     processes.find_stalled_disks,
+    processes.find_stalled_leaders,
     processes.find_slow_processes,
     protocol.find_failed_snapshots,
     protocol.find_repeated_elections,

@@ -22,6 +22,7 @@ from raftmon.driver.analysis.findings.traffic import (
     format_evidence,
     merge_series,
 )
+from raftmon.monitor.packets.view import RST
 
 _SLOW_SYNC_S = 0.015  # etcd's FAQ asks for less than 10 ms
 _VERY_SLOW_S = 0.05
@@ -53,7 +54,8 @@ def find_pauses(traffic: Traffic) -> Iterator[Suspicion]:
                 f"the process of {member} is paused or frozen{', or waits for its disk' if is_brief else ''}: it sends "
                 f"nothing, while its kernel acknowledges data ({format_evidence(ignored)})."
             )
-            alternatives = (Cause.SLOW_DISK,) if is_brief else ()
+            was_leader = member in traffic.find_leaders(Period(gap.start_s - STALL_S, gap.start_s))
+            alternatives = (Cause.SLOW_LEADER_DISK if was_leader else Cause.SLOW_DISK,) if is_brief else ()
             advice = _CPU_ADVICE.format(member)
             yield Suspicion(
                 Cause.PAUSED, gap, reason, advice, (ignored.first_packet,), member, alternatives=alternatives
@@ -193,15 +195,49 @@ def find_stalled_disks(traffic: Traffic) -> Iterator[Suspicion]:
         for gap in replication.responses.find_gaps(replication.requests.period, KEEPALIVE_S):
             appends = replication.appends.during(Period(gap.start_s - STALL_S, gap.start_s + 0.2))
             pending = appends[replication.find_ack_times(appends.index) >= gap.end_s]
-            sent = traffic.links[link].during(gap.widen(-0.2))
-            keepalives = sent[sent.is_new_data & (sent.wait_s < STALL_S)]
-            if pending and keepalives and not traffic.select_messages("MsgPreVote", "MsgVote", during=gap.widen(-0.2)):
+            keepalives = _select_keepalives(traffic, link, gap)
+            if pending and keepalives and traffic.find_next_message_s(member, gap.start_s + 0.2) >= gap.end_s - 0.2:
                 reason = (
                     f"the disk of {member} stalls: its responses stop at the write of entry {pending.index[0]} (packet "
                     f"{pending.first_packet}), while its process keeps running (packet {keepalives.first_packet})."
                 )
                 packets = (pending.first_packet, keepalives.first_packet)
                 yield Suspicion(Cause.SLOW_DISK, gap, reason, _DISK_ADVICE.format(member), packets, member)
+
+
+def find_stalled_leaders(traffic: Traffic) -> Iterator[Suspicion]:
+    """Yield the periods in which a leader's Raft fell silent after an append, while its process kept sending."""
+    if not traffic.is_etcd:
+        return
+    for replication in traffic.replications:
+        leader = replication.leader
+        link = (leader, replication.follower)
+        term = Period(replication.requests.period.start_s, traffic.period.end_s)
+        for start_s, _ in replication.requests.find_gaps(term, STALL_S) if link in traffic.links else ():
+            pending = replication.appends.during(Period(start_s - _SLOW_SYNC_S, start_s))
+            if not pending or replication.find_ack_times(pending.index)[-1] > start_s + STALL_S / 2:
+                continue
+
+            gap = Period(start_s, traffic.find_next_message_s(leader, start_s + 0.1))
+            is_handover = traffic.find_leaders(Period(start_s + 0.1, start_s + 0.8 * STALL_S))
+            keepalives = _select_keepalives(traffic, link, gap)
+            if gap.length_s >= STALL_S and keepalives and not is_handover:
+                reason = (
+                    f"the disk of the leader {leader} stalls: its heartbeats stop at the write of entry "
+                    f"{pending.index[0]} (packet {pending.first_packet}), while its process keeps running (packet "
+                    f"{keepalives.first_packet})."
+                )
+                packets = (pending.first_packet, keepalives.first_packet)
+                advice = _DISK_ADVICE.format(leader)
+                yield Suspicion(Cause.SLOW_LEADER_DISK, gap, reason, advice, packets, leader, witness=link[1])
+
+
+def _select_keepalives(traffic: Traffic, link: Link, gap: Period) -> Series:
+    """Return what a process wrote early in a gap of its Raft messages. Empty if its connections had trouble."""
+    sent = traffic.links[link].during(Period(gap.start_s, min(gap.end_s - 0.2, gap.start_s + KEEPALIVE_S)))
+    if sent.is_repeat.sum() > 1 or sent.has(RST).any():
+        return sent[:0]
+    return sent[sent.is_new_data & (sent.wait_s < STALL_S) & (sent.time_s > gap.start_s + 0.2)]
 
 
 def find_slow_processes(traffic: Traffic) -> Iterator[Suspicion]:

@@ -42,6 +42,7 @@ INDISTINGUISHABLE = frozenset(
         (Cause.UNREACHABLE, Cause.ONE_WAY_LOSS),
         (Cause.DEAD, Cause.REFUSED),
         (Cause.PAUSED, Cause.SLOW_DISK),
+        (Cause.PAUSED, Cause.SLOW_LEADER_DISK),
         (Cause.SLOW_DISK, Cause.SLOW_PROCESS),
         (Cause.REJECTED, Cause.CLUSTER_ID),
         (Cause.REJECTED, Cause.VERSION),

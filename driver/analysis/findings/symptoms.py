@@ -18,6 +18,7 @@ _SYMPTOMS = {
     Cause.SLOW_LINK: "had a slow link with {peer}",
     Cause.NARROW_LINK: "had a congested link with {peer}",
     Cause.SLOW_DISK: "responded late",
+    Cause.SLOW_LEADER_DISK: "sent no heartbeat",
     Cause.SLOW_PROCESS: "responded late",
     Cause.CLUSTER_ID: "belonged to another cluster than {peer}",
     Cause.REMOVED_MEMBER: "contacted {peer} after its removal",

@@ -143,6 +143,12 @@ class Traffic:
         limits_ns = [self.zero_ns + round(time_s * 1e9) for time_s in during or self.period]
         return self.database.execute(query, (*kinds, self.group, *limits_ns)).fetchall()
 
+    def find_next_message_s(self, member: str, after_s: float) -> float:
+        """Return when a member next sent a Raft message, or else when the recording ends."""
+        query = "SELECT time_ns FROM messages WHERE time_ns > ? AND +source = ? ORDER BY time_ns LIMIT 1"
+        row = self.database.execute(query, (self.zero_ns + round(after_s * 1e9), member)).fetchone()
+        return self.period.end_s if row is None else self.to_seconds(row[0])
+
     def to_series(self, messages: list[sqlite3.Row]) -> Series:
         """Return the times and packets of rows with ``time_ns`` and ``last_packet``."""
         times_s = [self.to_seconds(message["time_ns"]) for message in messages]

@@ -9,6 +9,7 @@ from typing import Any
 
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, json_lines, json_object
 from raftmon.monitor.config import MonitoredHost, names_by_address
+from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.raft.codecs.base import Codec, asked_first
 from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.monitor.raft.database.query import first_time, read_meta
@@ -55,6 +56,10 @@ class MessageSource:
             self.zero = "the monitor's start"
         elif folder is not None and began_ns is not None and _is_test_without_operations(RunFolder(folder)):
             self.zero = "the test's start"
+        elif not self.zero_ns and capture is not None and is_capture(capture):  # no message was decoded, as with TLS
+            wall_offset_ns = read_meta(connection).get("wall_offset_ns", 0)
+            self.zero_ns = next((packet.time_ns - wall_offset_ns for packet in read_capture(capture)), 0)
+            self.zero = "the first packet"
 
 
 def _is_test_without_operations(run: RunFolder) -> bool:
