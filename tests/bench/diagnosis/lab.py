@@ -82,7 +82,7 @@ class Lab:
         with contextlib.ExitStack() as stack:
             for node, file in files.items():
                 with in_namespace(node):
-                    stack.enter_context(tcpdump("eth0", file, "inout", f"tcp port {PEER_PORT}"))
+                    stack.enter_context(tcpdump("eth0", file, "inout", f"tcp port {PEER_PORT}", buffered=True))
             yield
 
     @contextlib.contextmanager
