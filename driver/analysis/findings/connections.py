@@ -13,6 +13,7 @@ from raftmon.driver.analysis.findings.record import Cause
 from raftmon.driver.analysis.findings.series import Period
 from raftmon.driver.analysis.findings.tcp import Segments
 from raftmon.driver.analysis.findings.traffic import (
+    DEAD_ADVICE,
     KEEPALIVE_S,
     RETRY_S,
     STALL_S,
@@ -21,7 +22,7 @@ from raftmon.driver.analysis.findings.traffic import (
     format_evidence,
     merge_series,
 )
-from raftmon.monitor.packets.view import FIN, RST
+from raftmon.monitor.packets.view import RST
 
 _MIN_ATTEMPTS = 3
 _START_S = 10.0  # that a new member may take to listen
@@ -80,16 +81,13 @@ def _explain_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterato
             yield Suspicion(Cause.REFUSED, period, reason, firewall, packets, member, link)
         return
 
-    # The kernel closes the connections of a process that ends. A firewall does not.
     onset = Period(period.start_s - KEEPALIVE_S, later_half.start_s)
-    last_words = life.during(onset)
-    replies = traffic.links[member, dialler].during(onset)
-    closed = replies[replies.has(FIN) & (replies.time_s >= (last_words.period.end_s - 0.2 if last_words else -np.inf))]
-    advice = f"Check whether the server runs on {member}, and read the end of its log."
+    closed = traffic.find_exit((member, dialler), onset)
+    advice = DEAD_ADVICE.format(member)
     if closed:
         reason = f"{member} is down: it closed its connections (packet {closed.first_packet}), and {fact}."
         yield Suspicion(Cause.DEAD, period, reason, advice, (closed.first_packet, *packets), member)
-    elif last_words:
+    elif life.during(onset):
         reason = f"{fact}. {member} did not close its connections, so a firewall is likelier than a dead process."
         yield Suspicion(Cause.REFUSED, period, reason, firewall, packets, link=link, alternatives=(Cause.DEAD,))
     else:
@@ -112,7 +110,7 @@ def find_filtered_ports(traffic: Traffic) -> Iterator[Suspicion]:
                     f"connections from {dialler} to port {ignored.port[0]} of {member} get no response "
                     f"({format_evidence(ignored)}), although other connections between them work."
                 )
-                advice = f"Look for a firewall rule that drops packets from {dialler} to this port."
+                advice = f"Look for a firewall rule that drops or rejects packets from {dialler} to this port."
                 yield Suspicion(
                     Cause.REFUSED, ignored.period, reason, advice, (ignored.first_packet,), link=(dialler, member)
                 )

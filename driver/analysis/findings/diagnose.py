@@ -69,7 +69,9 @@ def diagnose(source: MessageSource) -> Diagnosis:
     if findings and source.folder is not None:
         injections = read_injections(RunFolder(source.folder), source.run_offset_ns)
         findings = [replace(finding, injected=describe_injections(finding, injections)) for finding in findings]
-    return Diagnosis(findings, _describe_examined(traffic), list(_list_unseen(traffic)), traffic.zero_ns)
+
+    unseen = [traffic.names.shorten(limit) for limit in _list_unseen(traffic)]
+    return Diagnosis(findings, _describe_examined(traffic), unseen, traffic.zero_ns)
 
 
 def diagnose_folder(folder: Path) -> Diagnosis:
@@ -145,15 +147,17 @@ def _make_finding(traffic: Traffic, suspicion: Suspicion) -> Finding:
     if ongoing:
         suspicion = replace(suspicion, period=Period(suspicion.period.start_s, traffic.period.end_s))
 
+    shorten = traffic.names.shorten
+    link = suspicion.link if suspicion.is_directed else None
     return Finding(
         cause=suspicion.cause,
-        member=suspicion.member,
+        member=shorten(suspicion.member),
         start_ns=traffic.zero_ns + round(suspicion.period.start_s * 1e9),
         end_ns=traffic.zero_ns + round(suspicion.period.end_s * 1e9),
-        symptom=describe_symptom(traffic, suspicion, ongoing=ongoing),
-        reason=suspicion.reason,
-        advice=suspicion.advice,
-        link=suspicion.link if suspicion.is_directed else None,
+        symptom=shorten(describe_symptom(traffic, suspicion, ongoing=ongoing)),
+        reason=shorten(suspicion.reason),
+        advice=shorten(suspicion.advice),
+        link=link and (shorten(link[0]), shorten(link[1])),
         alternatives=suspicion.alternatives,
         packets=suspicion.packets,
         ongoing=ongoing,
@@ -161,16 +165,15 @@ def _make_finding(traffic: Traffic, suspicion: Suspicion) -> Finding:
 
 
 def _describe_examined(traffic: Traffic) -> str:
-    parts = []
+    members = enumerated(sorted(set(map(traffic.names.shorten, traffic.members)))) or "traffic"
+    parts = [f"examined: {traffic.period.length_s:.1f} s of {members}"]
     if traffic.links:
         packets = counted(sum(map(len, traffic.links.values())), "packet")
         parts.append(f"{packets} for failed connections, loss, delay and pauses")
     if traffic.replications:
         count = sum(len(each.requests) + len(each.responses) for each in traffic.replications)
         parts.append(f"{counted(count, 'Raft message')} for slow disks, lag, elections and snapshots")
-    return "; ".join(
-        [f"examined: {traffic.period.length_s:.1f} s of {enumerated(traffic.members) or 'traffic'}", *parts]
-    )
+    return "; ".join(parts)
 
 
 def _list_unseen(traffic: Traffic) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping
@@ -45,6 +46,7 @@ class MemberNames:
         self._by_endpoint: dict[str, str] = {}
         self._by_host: dict[str, str] = {}
         self._shared_hosts: set[str] = set()
+        self._hosts_by_stem: dict[str, set[str]] = defaultdict(set)  # by a name without its member ID
 
         for source_address, source, target_address, target in database.execute(_CHANNEL_ENDS):
             if _host_of(source_address) == _host_of(target_address):
@@ -53,6 +55,16 @@ class MemberNames:
                 self.decoded.add(address)
                 if name:
                     self._by_endpoint[address] = self._by_host[_host_of(address)] = name
+                    self._hosts_by_stem[name.partition("/")[0]].add(_host_of(address))
+
+    def shorten(self, text: str) -> str:
+        """Remove the ID from names such as ``n3/56a81c83713bfacb``, if a host has an ID in each of two clusters."""
+
+        def choose(name: re.Match[str]) -> str:
+            hosts = self._hosts_by_stem.get(name[1], set())
+            return name[1] if len(hosts) == 1 and hosts.isdisjoint(self._shared_hosts) else name[0]
+
+        return re.sub(r"(\S+)/[0-9a-f]{8,16}\b", choose, text)
 
     def share_host(self, host: str) -> None:
         """Note that several members have this address."""

@@ -13,13 +13,22 @@ import numpy as np
 
 from raftmon.driver.analysis.findings.links import Link
 from raftmon.driver.analysis.findings.record import Cause
-from raftmon.driver.analysis.findings.series import Period
+from raftmon.driver.analysis.findings.series import Period, quantile
 from raftmon.driver.analysis.findings.tcp import Segments
-from raftmon.driver.analysis.findings.traffic import RETRY_S, STALL_S, Suspicion, Traffic, format_evidence
+from raftmon.driver.analysis.findings.traffic import (
+    DEAD_ADVICE,
+    KEEPALIVE_S,
+    RETRY_S,
+    STALL_S,
+    Suspicion,
+    Traffic,
+    format_evidence,
+)
 from raftmon.monitor.packets.view import RST
 
 _LARGE_BYTES = 500  # of payload; every IPv4 path carries smaller packets
 _ETHERNET_SEGMENT_BYTES = 1428  # the payload of a full packet with IPv6 and timestamps
+_MIN_CLOSED = 4  # etcd has four streams with each peer, and closes idle connections at other times
 _MIN_LOSSES = 5
 _MIN_LOSS_SHARE = 0.01
 _IN_FLIGHT_S = 0.3  # packets that were under way when a link failed or recovered
@@ -40,7 +49,21 @@ def find_blackouts(traffic: Traffic) -> Iterator[Suspicion]:
                 if 0 < recovered_s - period.end_s < 2 * STALL_S:
                     period = Period(period.start_s, recovered_s)
                 if period.length_s >= STALL_S:
-                    yield replace(_explain_blackout(traffic, link, lost), period=period)
+                    suspicion = _find_dead_end(traffic, link, lost.period) or _explain_blackout(traffic, link, lost)
+                    yield replace(suspicion, period=period)
+
+
+def _find_dead_end(traffic: Traffic, link: Link, period: Period) -> Suspicion | None:
+    """Return the end of a link whose process ended when the link fell silent, as at the shutdown of its host."""
+    onset = Period(period.start_s - STALL_S, period.start_s + STALL_S)
+    afterwards = Period(onset.end_s, min(period.end_s - STALL_S, onset.end_s + RETRY_S))
+    for member, peer in (link, link[::-1]):
+        closed = traffic.find_exit((member, peer), onset)
+        is_silent = not traffic.signs_of_life[member].during(afterwards)
+        if is_silent and len(closed) >= _MIN_CLOSED and closed.period.length_s < _IN_FLIGHT_S:
+            reason = f"{member} is down: it closed its connections (packet {closed.first_packet}), and went offline."
+            return Suspicion(Cause.DEAD, period, reason, DEAD_ADVICE.format(member), (closed.first_packet,), member)
+    return None
 
 
 def _explain_blackout(traffic: Traffic, link: Link, lost: Segments) -> Suspicion:
@@ -87,50 +110,48 @@ def find_black_holes(traffic: Traffic) -> Iterator[Suspicion]:
     """Yield the periods in which a link lost its large packets and delivered the small."""
     for link, sent in traffic.links.items():
         is_stuck = (np.minimum(sent.acked_s, sent.reset_s) - sent.time_s > STALL_S / 2) & ~sent.has(RST)
-        is_large = (sent.is_repeat & (sent.size >= _LARGE_BYTES)) | (sent.missing_bytes >= _LARGE_BYTES)
-        vanished = sent[is_stuck & is_large]
-        if not vanished or not traffic.round_trips[link]:
+        if not traffic.round_trips[link]:
             continue
-
-        # Most of the vanished packets have the full segment size. A gap may consist of several of them.
-        repeats = vanished[vanished.is_repeat & (vanished.size >= _LARGE_BYTES)]
-        sizes = repeats.size if repeats else np.minimum(vanished.missing_bytes, _ETHERNET_SEGMENT_BYTES)
-        delivered = sent[(sent.size > 0) & (sent.wait_s >= 0) & (sent.wait_s < STALL_S / 2)]
-        arrived = delivered if repeats else sent
-        for run in vanished.split(2 * RETRY_S, arrived[arrived.size >= np.median(sizes)]):
-            end_s = min(float(run.acked_s[-1]), run.period.end_s + RETRY_S, traffic.period.end_s)
-            period = Period(run.period.start_s, end_s)
-            inner = Period(period.start_s, end_s - STALL_S / 2)
-            small = delivered.during(inner)
-            is_selective = bool(small) and arrived.during(inner).size.max() < np.median(sizes)
-            is_lossy = sent.during(inner).replaces_loss.sum() >= 0.05 * len(small)
-            if not is_selective or is_lossy or period.length_s < STALL_S or small.count_ticks() < _MIN_LOSSES:
-                continue
-
-            stuck_until_s = float(min(run.acked_s[-1], run.reset_s[-1], run.closed_s[-1] + RETRY_S))
-            period = Period(period.start_s, min(max(end_s, stuck_until_s), traffic.period.end_s))
-            yield _describe_black_hole(link, period, run, small)
+        if gaps := sent[is_stuck & (sent.missing_bytes >= _LARGE_BYTES)]:
+            # A gap may consist of several packets.
+            size = min(quantile(gaps.missing_bytes, 0.5), _ETHERNET_SEGMENT_BYTES)
+            fact = f"gaps of {gaps.missing_bytes.min():,} B or more in the stream are not filled"
+            yield from _find_size_limits(traffic, link, gaps, sent[sent.size > 0], size, fact)
+        elif repeats := sent[is_stuck & sent.is_repeat & (sent.size >= _LARGE_BYTES)]:
+            delivered = sent[(sent.size > 0) & (sent.wait_s >= 0) & (sent.wait_s < STALL_S / 2)]
+            fact = f"packets of {quantile(repeats.ip_size, 0.5):,.0f} B are retransmitted in vain"
+            yield from _find_size_limits(traffic, link, repeats, delivered, quantile(repeats.size, 0.5), fact)
 
 
-def _describe_black_hole(link: Link, period: Period, vanished: Segments, small: Segments) -> Suspicion:
+def _find_size_limits(
+    traffic: Traffic, link: Link, vanished: Segments, arrived: Segments, size: float, fact: str
+) -> Iterator[Suspicion]:
+    """Yield the periods in which no payload of this size arrived, and smaller payloads arrived without loss."""
     source, target = link
-    if repeats := vanished[vanished.is_repeat & (vanished.size >= _LARGE_BYTES)]:
-        vanished = repeats
-        fact = f"packets of {repeats.ip_size.min():,} B are retransmitted in vain"
-    else:
-        fact = f"gaps of {vanished.missing_bytes.min():,} B or more in the stream are not filled"
-    reason = (
-        f"large packets from {source} to {target} vanish (an MTU black hole): {fact} ({format_evidence(vanished)}), "
-        f"while packets of up to {small.ip_size.max():,} B arrive."
-    )
-    advice = f"Compare the MTU of all interfaces and tunnels on the path. Try `ping -M do -s 1472` from {source}."
-    return Suspicion(Cause.MTU, period, reason, advice, (vanished.first_packet,), link=link)
+    for run in vanished.split(2 * RETRY_S, arrived[arrived.size >= size]):
+        start_s, last_s = run.period
+        end_s = float(min(run.acked_s[-1], max(run.closed_s[-1], last_s) + RETRY_S, traffic.period.end_s))
+        later = arrived.during(Period(start_s, end_s))
+        end_s = float(later.time_s[later.size >= size].min(initial=end_s))
+
+        small = arrived.during(Period(start_s, end_s - STALL_S / 2))
+        if end_s - start_s < STALL_S or small.count_ticks() < _MIN_LOSSES or small.replaces_loss.mean() >= 0.05:
+            continue
+        if not small.during(Period(start_s + _IN_FLIGHT_S, max(last_s, start_s + KEEPALIVE_S))):
+            continue  # the link lost everything at that time
+
+        reason = (
+            f"large packets from {source} to {target} vanish (an MTU black hole): {fact} ({format_evidence(run)}), "
+            f"while packets of up to {small.ip_size.max():,} B arrive."
+        )
+        advice = f"Compare the MTU of all interfaces and tunnels on the path. Try `ping -M do -s 1472` from {source}."
+        yield Suspicion(Cause.MTU, Period(start_s, end_s), reason, advice, (run.first_packet,), link=link)
 
 
 def find_lossy_links(traffic: Traffic) -> Iterator[Suspicion]:
     """Yield the periods in which a link lost a share of its packets."""
     for (source, target), sent in traffic.links.items():
-        for losses in sent[sent.replaces_loss & (sent.wait_s < STALL_S)].split(RETRY_S):
+        for losses in sent[sent.replaces_loss].split(RETRY_S):
             period = losses.period
             share = _measure_loss(sent.during(period))
             if losses.count_ticks(0.25) < _MIN_LOSSES or share < _MIN_LOSS_SHARE:

@@ -22,7 +22,7 @@ from raftmon.driver.analysis.findings.traffic import (
     format_evidence,
     merge_series,
 )
-from raftmon.monitor.packets.view import RST
+from raftmon.monitor.packets.view import SYN
 
 _SLOW_SYNC_S = 0.015  # etcd's FAQ asks for less than 10 ms
 _VERY_SLOW_S = 0.05
@@ -68,7 +68,11 @@ def _had_to_write(traffic: Traffic, member: str, gap: Period, delivered: Series)
         if traffic.is_etcd and gap.length_s >= KEEPALIVE_S and delivered.period.length_s >= STALL_S:
             return True
         prompts = [each.requests.during(gap) for each in traffic.replications if each.follower == member]
-        if merge_series(prompts if traffic.replications else [delivered]).count_ticks() >= _MIN_PROMPTS:
+        was_responding = traffic.signs_of_life[member].during(Period(gap.start_s - 0.5, gap.start_s)).count_ticks() > 2
+        if (
+            was_responding
+            and merge_series(prompts if traffic.replications else [delivered]).count_ticks() >= _MIN_PROMPTS
+        ):
             return traffic.is_etcd or gap.length_s >= KEEPALIVE_S
 
     # A leader owes heartbeats, unless it has handed over.
@@ -233,10 +237,9 @@ def find_stalled_leaders(traffic: Traffic) -> Iterator[Suspicion]:
 
 
 def _select_keepalives(traffic: Traffic, link: Link, gap: Period) -> Series:
-    """Return what a process wrote early in a gap of its Raft messages. Empty if its connections had trouble."""
+    """Return what a process wrote early in a gap of its Raft messages. New connections may be a restart's."""
     sent = traffic.links[link].during(Period(gap.start_s, min(gap.end_s - 0.2, gap.start_s + KEEPALIVE_S)))
-    if sent.is_repeat.sum() > 1 or sent.has(RST).any():
-        return sent[:0]
+    sent = sent[~np.isin(sent.flow, sent.flow[sent.has(SYN)])]
     return sent[sent.is_new_data & (sent.wait_s < STALL_S) & (sent.time_s > gap.start_s + 0.2)]
 
 

@@ -145,7 +145,7 @@ def find_stuck_learners(traffic: Traffic) -> Iterator[Suspicion]:
 
         offers = [each.requests for each in traffic.replications if each.follower == member]
         match = traffic.matches[member]
-        is_behind = match.at(end_s) < traffic.commits.at(end_s - STALL_S)
+        is_behind = not match or match.at(end_s) < traffic.commits.at(end_s - STALL_S)
         if not offers or not is_behind:
             continue
 
@@ -153,11 +153,12 @@ def find_stuck_learners(traffic: Traffic) -> Iterator[Suspicion]:
         in_time = commits[match.find_times(commits.index) - commits.time_s < STALL_S]
         period = Period(in_time.period.end_s if in_time else offers[0].period.start_s, end_s)
         if period.length_s >= _CATCH_UP_S:
+            progress = f"{match.at(end_s):,} of {traffic.commits.at(end_s):,} entries" if match else "no entry"
             yield Suspicion(
                 Cause.LEARNER,
                 period,
-                f"the learner {member} does not catch up: it has acknowledged {match.at(end_s):,} of "
-                f"{traffic.commits.at(end_s):,} entries (replication begins at packet {offers[0].first_packet}).",
+                f"the learner {member} does not catch up: it has acknowledged {progress} since packet "
+                f"{offers[0].first_packet}.",
                 f"Compare the write rate with the bandwidth and the disk of {member}.",
                 (offers[0].first_packet,),
                 member,

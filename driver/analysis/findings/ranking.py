@@ -25,8 +25,8 @@ _PRECEDENCE = (
     Cause.RESET,
     Cause.REJECTED,
     Cause.SLOW_LINK,
-    Cause.SLOW_DISK,
     Cause.SLOW_LEADER_DISK,
+    Cause.SLOW_DISK,
     Cause.PAUSED,
     Cause.SLOW_PROCESS,
     Cause.SNAPSHOT,
@@ -66,6 +66,7 @@ def rank_suspicions(traffic: Traffic, suspicions: list[Suspicion]) -> list[Suspi
     """Return one suspicion per trouble, each with its member, the most important first."""
     everything = _ByTime(suspicions)
     blamed = [replace(each, member=each.member or _choose_member(traffic, each, everything)) for each in suspicions]
+    blamed = [_extend_to_silence(traffic, each) for each in blamed]
 
     kept = []
     causes = _ByTime()
@@ -94,6 +95,17 @@ def _choose_member(traffic: Traffic, suspicion: Suspicion, everything: _ByTime) 
         )
 
     return source if weigh(source, target) > weigh(target, source) else target
+
+
+def _extend_to_silence(traffic: Traffic, suspicion: Suspicion) -> Suspicion:
+    """Extend a refusal to the follower's next response. A stream that broke can stay silent after the port is open."""
+    period = suspicion.period
+    for each in traffic.replications if suspicion.cause is Cause.REFUSED else ():
+        if each.follower == suspicion.member and each.requests.during(period) and not each.responses.during(period):
+            later = each.responses.during(Period(period.end_s, traffic.period.end_s))
+            end_s = later.period.start_s if later else each.requests.period.end_s
+            return replace(suspicion, period=Period(period.start_s, max(end_s, period.end_s)))
+    return suspicion
 
 
 def _merge(suspicions: list[Suspicion]) -> list[Suspicion]:
@@ -145,7 +157,7 @@ def _find_tier(suspicion: Suspicion, causes: _ByTime) -> int:
         other
         for other in causes.find(period)
         if _PRECEDENCE.index(other.cause) < _PRECEDENCE.index(Cause.SNAPSHOT)
-        and other.period.overlap_s(period) >= period.length_s / 2
+        and other.period.overlap_s(period) >= min(period.length_s / 2, KEEPALIVE_S)
     ]
     if suspicion.cause in _STATED:
         return 0

@@ -17,6 +17,7 @@ from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 _FLOW_BITS = 39
 _COPY_WITHIN_S = 0.002
 _COPY_WITHIN_PACKETS = 4
+_REPAIR_S = 1.0  # a gap that stays open for longer is part of an outage
 _MAX_DRIFT = 2e-4  # between two hosts' clocks
 _CLOCK_BITS = 17  # timestamps whose offsets differ only in these bits come from the same clock
 _MIN_CLOCK_SAMPLES = 10
@@ -34,7 +35,7 @@ class Segments(Series):
     is_tls: Column
     is_new: Column  # it has data, a SYN or a FIN beyond all earlier packets
     is_repeat: Column  # it has them at an earlier position
-    replaces_loss: Column  # a retransmission that the receiver needed
+    replaces_loss: Column  # a retransmission that the receiver needed, and that soon closed the gap
     missing_bytes: Column  # the gap in the sequence numbers before it
     acked_s: Column
     reset_s: Column  # when the target first reset the connection
@@ -92,7 +93,8 @@ def trace_segments(headers: Headers, flow: Column) -> Segments:
     has_ack = (headers.flags & ACK != 0) & ~is_reset
     start, acked = _unwrap_positions(headers, flow, ~is_reset, has_ack)
     end = start + np.where(is_reset, 0, headers.size + (headers.flags & (SYN | FIN) != 0))
-    highest = np.roll(np.maximum.accumulate(end), 1)
+    reached = np.maximum.accumulate(end)
+    highest = np.roll(reached, 1)
     highest = np.where(_differs(flow) | (highest >> _FLOW_BITS != flow), start, highest)
     is_new = (end > start) & (end > highest)
     is_repeat = (end > start) & ~is_new
@@ -110,6 +112,7 @@ def trace_segments(headers: Headers, flow: Column) -> Segments:
     echoes_older = (headers.echo[ack] - headers.stamp).astype(np.int32) < 0
     was_needed = is_repeat & is_awaited & ~echoes_older & ~headers.reports_duplicate[ack]
     was_overtaken = (headers.stamp - np.roll(headers.stamp, 1)).astype(np.int32) < 0
+    is_prompt = acked_s - headers.time_s[reached.searchsorted(end)] < _REPAIR_S
 
     # Karn's rule: an acknowledgement of retransmitted data measures no round trip.
     is_ambiguous = headers.reports_duplicate.copy()
@@ -127,7 +130,7 @@ def trace_segments(headers: Headers, flow: Column) -> Segments:
         is_tls=headers.is_tls,
         is_new=is_new,
         is_repeat=is_repeat,
-        replaces_loss=was_needed & ~was_overtaken & (headers.size > 0),
+        replaces_loss=was_needed & is_prompt & ~was_overtaken & (headers.size > 0),
         missing_bytes=np.maximum(start - highest, 0),
         acked_s=acked_s,
         reset_s=_find_first_times(headers, flow, is_reset)[flow ^ 1],

@@ -15,6 +15,7 @@ from raftmon.driver.analysis.findings.record import Cause
 from raftmon.driver.analysis.findings.replication import Progress, Replication, merge_progress
 from raftmon.driver.analysis.findings.series import Delays, Period, Series
 from raftmon.driver.analysis.findings.tcp import Segments
+from raftmon.monitor.packets.view import FIN
 from raftmon.monitor.raft.database.query import read_meta
 
 STALL_S = 1.0
@@ -23,6 +24,7 @@ KEEPALIVE_S = 2.5
 """A running etcd writes to each peer more often than this: every 1.67 s, even while Raft is blocked."""
 RETRY_S = 6.0
 """etcd replaces a silent connection after 5 s, so the signs of a lasting trouble recur within this time."""
+DEAD_ADVICE = "Check whether the server runs on {}, and read the end of its log."
 _STEADY_TICKS_PER_S = 4
 
 
@@ -157,6 +159,12 @@ class Traffic:
     def find_leaders(self, period: Period) -> set[str]:
         """Return the members that sent appends or heartbeats in a period."""
         return {each.leader for each in self.replications if each.requests.during(period)}
+
+    def find_exit(self, link: Link, period: Period) -> Segments:
+        """Return the FINs with which a link's source fell silent. A kernel sends them for a process that ends."""
+        life = self.signs_of_life[link[0]].during(period)
+        sent = self.links[link].during(Period(life.period.end_s - 0.2, period.end_s) if life else period)
+        return sent[sent.has(FIN) & sent.is_new]
 
     def measure_network_s(self, link: Link, period: Period, share: float = 0.25) -> float:
         """Return a quantile of a link's ``round_trips``. The upper quantiles include TCP's delayed acknowledgements."""
