@@ -64,11 +64,13 @@ def build_timeline(
 
 def _list_findings(source: MessageSource, warn: Callable[[str], None]) -> list[_Line]:
     try:
-        findings = diagnose(source).findings
+        diagnosis = diagnose(source)
     except InputError as error:
         warn(f"the members' troubles are not known: {error}")
         return []
-    return [(finding.start_ns, "finding", f"{finding.symptom} Cause: {finding.reason}") for finding in findings]
+    if diagnosis.is_skipped:
+        warn(f"not shown: {diagnosis.unseen[0]}")
+    return [(each.start_ns, "finding", f"{each.symptom} Cause: {each.reason}") for each in diagnosis.findings]
 
 
 def _list_raft_events(source: MessageSource, ends: Sequence[tuple[int, Any]], *, verbose: bool) -> Iterator[_Line]:

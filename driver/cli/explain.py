@@ -80,9 +80,9 @@ def main(arguments: argparse.Namespace) -> int:
 
 def _diagnose(folder: RunFolder | None, arguments: argparse.Namespace) -> Diagnosis:
     if folder is not None and not (arguments.port or arguments.node or arguments.codec):
-        return diagnose_folder(folder.path)
+        return diagnose_folder(folder.path, any_size=True)
     with message_source(arguments) as source:
-        return diagnose(source)
+        return diagnose(source, any_size=True)
 
 
 def _explain_run(folder: RunFolder, arguments: argparse.Namespace) -> int:

@@ -17,6 +17,7 @@ from raftmon.driver.analysis.findings.traffic import (
     KEEPALIVE_S,
     RETRY_S,
     STALL_S,
+    STREAMS,
     Suspicion,
     Traffic,
     format_evidence,
@@ -25,7 +26,7 @@ from raftmon.driver.analysis.findings.traffic import (
 from raftmon.monitor.packets.view import RST
 
 _MIN_ATTEMPTS = 3
-_START_S = 10.0  # that a new member may take to listen
+_START_S = 10.0  # that a member may take to start or to restart
 _RESETS_WITHIN_S = 120.0
 _REDIALS_PER_S = 5  # etcd dials a rejected stream again every 100 ms
 _REJECTIONS = """
@@ -75,14 +76,16 @@ def _explain_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterato
     # A process that shuts down closes its port first, and writes for a little longer.
     life = traffic.signs_of_life[member]
     later_half = Period(period.start_s + period.length_s / 2, period.end_s - 0.2)
-    if alive := life.during(later_half):
+    onset = Period(period.start_s - KEEPALIVE_S, period.end_s - 0.1)
+    closed = traffic.find_exit((member, dialler), onset)
+    alive = life.during(later_half)
+    has_exited = len(closed) >= STREAMS and period.length_s < _START_S and period.end_s < traffic.period.end_s - 0.25
+    if alive and not has_exited:
         if period.length_s >= KEEPALIVE_S:
             reason = f"{fact}, although {member} is running (packet {alive.first_packet})."
             yield Suspicion(Cause.REFUSED, period, reason, firewall, packets, member, link)
         return
 
-    onset = Period(period.start_s - KEEPALIVE_S, later_half.start_s)
-    closed = traffic.find_exit((member, dialler), onset)
     advice = DEAD_ADVICE.format(member)
     if closed:
         reason = f"{member} is down: it closed its connections (packet {closed.first_packet}), and {fact}."

@@ -29,6 +29,7 @@ from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.reading import TABLES, open_store
 from raftmon.setup.errors import InputError
 
+LARGE_CAPTURE_BYTES = 64 << 20
 _DETECTORS = (
     connections.find_refusals,
     connections.find_filtered_ports,
@@ -55,11 +56,18 @@ _DETECTORS = (
 _TIMES = "SELECT (SELECT MIN(time_ns) FROM messages), (SELECT MAX(time_ns) FROM messages)"
 _BUSIEST_GROUP = "SELECT grp FROM states GROUP BY grp ORDER BY MAX(commit_index) DESC"
 _ONLY_IN_MESSAGES = "slow disks, lag, elections, snapshots, learners, transfers, and why a peer is rejected"
+_TOO_LARGE = "the members' health, because the recording is large: `raftmon explain` examines it"
 _NO_TRAFFIC = "the members' health, because the recording has no traffic between members"
 
 
-def diagnose(source: MessageSource) -> Diagnosis:
-    """Return the findings of a recording. Raises InputError if its capture cannot be read."""
+def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
+    """Return the findings of a recording. Raises InputError if its capture cannot be read.
+
+    A large run is skipped without ``any_size``, so that its report and its timeline do not have to wait.
+    """
+    if source.folder and source.capture and not any_size and source.capture.stat().st_size > LARGE_CAPTURE_BYTES:
+        return Diagnosis(unseen=[_TOO_LARGE], zero_ns=source.zero_ns, is_skipped=True)
+
     traffic = read_traffic(source)
     if traffic is None:
         return Diagnosis(unseen=[_NO_TRAFFIC], zero_ns=source.zero_ns)
@@ -74,12 +82,14 @@ def diagnose(source: MessageSource) -> Diagnosis:
     return Diagnosis(findings, _describe_examined(traffic), unseen, traffic.zero_ns)
 
 
-def diagnose_folder(folder: Path) -> Diagnosis:
+def diagnose_folder(folder: Path, *, any_size: bool = False) -> Diagnosis:
     """Return the findings of a run or of an attached monitor. A missing or damaged recording has none."""
     capture = folder / "packets.pcapng"
     try:
         with contextlib.closing(_open_messages(folder)) as database:
-            return diagnose(MessageSource(database, folder, capture if is_capture(capture) else None))
+            return diagnose(
+                MessageSource(database, folder, capture if is_capture(capture) else None), any_size=any_size
+            )
     except (InputError, sqlite3.DatabaseError) as error:
         return Diagnosis(unseen=[f"the members' health, because the recording cannot be read: {error}"])
 

@@ -95,10 +95,7 @@ class HeaderReader:
         parts = [self._read_batch([])]
         while batch := list(itertools.islice(remaining, _BATCH)):
             parts.append(self._read_batch(batch))
-
-        headers = Headers(**{name: np.concatenate([vars(part)[name] for part in parts]) for name in vars(parts[0])})
-        parts.clear()
-        return headers[np.argsort(headers.time_s, kind="stable")]
+        return Headers.merge(parts)
 
     def to_endpoint(self, code: int) -> Endpoint:
         """Decode a value of ``Headers.source`` or ``Headers.target``."""

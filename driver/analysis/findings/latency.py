@@ -24,7 +24,7 @@ _NOTICEABLE_S = 0.015
 _CONTRAST = 5
 _MIN_SAMPLES = 8
 _PACE_TOLERANCE = 1.25
-_BULK_BYTES = 14_600  # in flight: TCP's initial window
+_BULK_BYTES = 3000  # in flight
 _MIN_SPACING_S = 0.004  # TCP timestamps count milliseconds
 
 
@@ -64,7 +64,8 @@ def _describe_slow_link(traffic: Traffic, link: Link, period: Period, slow: Dela
         reason = f"the link between {source} and {target} is slow in both directions{caveat}: {fact}."
     else:
         reason = f"the link between {source} and {target} is slow: {fact}. The recording does not show the direction."
-    advice = f"Run `mtr` from {source} to {target}. If the distance is intended, raise the heartbeat interval to match."
+    advice = f"Run `mtr` from {source} to {target}, and check whether other traffic fills this path."
+    period = Period(period.start_s, period.end_s + float(slow.delay_s[-1]))
     return Suspicion(
         Cause.SLOW_LINK, period, reason, advice, (slow.first_packet,), link=(source, target), is_directed=is_directed
     )
@@ -96,11 +97,11 @@ def find_narrow_links(traffic: Traffic) -> Iterator[Suspicion]:
     for (source, target), sent in traffic.links.items():
         transit_s = np.nan_to_num(sent.queued_s) + sent.round_trip_s
         transits = Delays(sent.time_s, sent.packet, transit_s)
-        for queued in transits[transit_s >= _SLOW_S].split(KEEPALIVE_S):
+        for queued in transits[transit_s >= _NOTICEABLE_S].split(KEEPALIVE_S):
             period = queued.period
-            if period.length_s < STALL_S or len(queued) < _MIN_SAMPLES:
+            if period.length_s < STALL_S or queued.count_ticks() < max(_MIN_SAMPLES, period.length_s):
                 continue
-            rate = _measure_pace(sent.during(period))
+            rate = _measure_bottleneck(traffic, (source, target), period)
             if rate is None:
                 continue
 
@@ -114,6 +115,17 @@ def find_narrow_links(traffic: Traffic) -> Iterator[Suspicion]:
                 (queued.first_packet,),
                 link=(source, target),
             )
+
+
+def _measure_bottleneck(traffic: Traffic, link: Link, period: Period) -> float | None:
+    """Return the bytes per second of a bottleneck on the link, or at an interface that it shares with other links."""
+    sent = traffic.links[link].during(period)
+    rate = _measure_bulk_rate(sent) or _measure_pace(sent)
+    for end in (0, 1):
+        sharing = [each.during(period) for other, each in traffic.links.items() if other[end] == link[end]]
+        if rate is None and len(sharing) > 1:
+            rate = _measure_bulk_rate(Segments.merge(sharing))
+    return rate
 
 
 def _measure_pace(sent: Segments) -> float | None:
@@ -149,11 +161,33 @@ def _measure_pace(sent: Segments) -> float | None:
 
     is_limit = sizes[rates > 2 * rate].sum() < sizes.sum() / 2
     is_steady = spacing_s[is_paced].sum() >= spacing_s.sum() / 2
-    if not is_limit or not is_steady:
-        return None
+    return rate if is_limit and is_steady and is_stretched.sum() >= max(_MIN_SAMPLES, is_paced.sum() / 20) else None
 
-    # In a bulk transfer the sender adopts the pace of the acknowledgements, but the queue still grows and shrinks.
-    transits_s = arrived_s - left_s
-    is_bulk = rate * quantile(transits_s, 0.5) >= _BULK_BYTES
-    has_queue = is_bulk and quantile(transits_s, 0.9) > _PACE_TOLERANCE * quantile(transits_s, 0.1)
-    return rate if has_queue or is_stretched.sum() >= max(_MIN_SAMPLES, is_paced.sum() / 20) else None
+
+def _measure_bulk_rate(sent: Segments) -> float | None:
+    """Like ``_measure_pace``, for bulk data, whose sender adopts the pace of the bottleneck.
+
+    In a queue, the delay varies in proportion to the bytes ahead. On a long link, it does not depend on them.
+    """
+    sent = sent[sent.size > 0]
+    rows = np.flatnonzero(~np.isnan(sent.round_trip_s + sent.queued_s))
+    if len(rows) < _MIN_SAMPLES or sent.size.mean() < _BULK_BYTES / 6:
+        return None
+    left_s = sent.time_s - np.nan_to_num(sent.queued_s)
+    arrived_s = np.minimum.accumulate(sent.acked_s[rows][::-1])[::-1]
+    carried = np.cumsum(sent.ip_size)[rows]
+
+    # The bytes between two acknowledgements cross the link evenly, once they are sent and the link is free.
+    began_s = np.clip(left_s[rows[:-1] + 1], arrived_s[:-1], arrived_s[1:])
+    times_s = np.column_stack((began_s, arrived_s[1:])).ravel()
+    ahead = carried - np.interp(left_s[rows], times_s, np.column_stack((carried[:-1], carried[1:])).ravel())
+
+    transits_s = arrived_s - left_s[rows]
+    is_queued = transits_s >= _NOTICEABLE_S
+    if is_queued.sum() < 2 * _MIN_SAMPLES or quantile(ahead[is_queued], 0.25) < _BULK_BYTES:
+        return None
+    transits_s = transits_s[is_queued]
+    rates = ahead[is_queued] / transits_s
+    is_steady = quantile(rates, 0.75) < _PACE_TOLERANCE * quantile(rates, 0.25)
+    has_queue = quantile(transits_s, 0.8) > _PACE_TOLERANCE * quantile(transits_s, 0.1)
+    return quantile(rates, 0.5) if is_steady and has_queue else None

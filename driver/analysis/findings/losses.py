@@ -20,6 +20,7 @@ from raftmon.driver.analysis.findings.traffic import (
     KEEPALIVE_S,
     RETRY_S,
     STALL_S,
+    STREAMS,
     Suspicion,
     Traffic,
     format_evidence,
@@ -28,7 +29,6 @@ from raftmon.monitor.packets.view import RST
 
 _LARGE_BYTES = 500  # of payload; every IPv4 path carries smaller packets
 _ETHERNET_SEGMENT_BYTES = 1428  # the payload of a full packet with IPv6 and timestamps
-_MIN_CLOSED = 4  # etcd has four streams with each peer, and closes idle connections at other times
 _MIN_LOSSES = 5
 _MIN_LOSS_SHARE = 0.01
 _IN_FLIGHT_S = 0.3  # packets that were under way when a link failed or recovered
@@ -44,23 +44,29 @@ def find_blackouts(traffic: Traffic) -> Iterator[Suspicion]:
         is_answered |= ~np.isnan(sent.round_trip_s)
         for lost in sent[~is_answered].split(np.inf, sent[is_answered]):
             period = lost.period
-            if period.length_s >= 0.6 * STALL_S and lost.is_repeat.sum() >= 2 and lost.size.min() < _LARGE_BYTES:
-                recovered_s = min(float(lost.acked_s.min()), traffic.period.end_s)
-                if 0 < recovered_s - period.end_s < 2 * STALL_S:
-                    period = Period(period.start_s, recovered_s)
-                if period.length_s >= STALL_S:
-                    suspicion = _find_dead_end(traffic, link, lost.period) or _explain_blackout(traffic, link, lost)
-                    yield replace(suspicion, period=period)
+            if period.length_s < STALL_S / 2 or lost.is_repeat.sum() < 2 or lost.size.min() >= _LARGE_BYTES:
+                continue
+            recovered_s = min(float(lost.acked_s.min()), traffic.period.end_s)
+            if 0 < recovered_s - period.end_s < 2 * STALL_S:
+                period = Period(period.start_s, recovered_s)
+
+            # On a very slow link, the acknowledgements may still be under way.
+            round_trip_s = traffic.measure_network_s(link, Period(period.start_s - STALL_S, period.end_s), 0.5)
+            if period.length_s >= max(STALL_S, 2 * round_trip_s):
+                suspicion = _find_dead_end(traffic, link, lost.period) or _explain_blackout(traffic, link, lost)
+                yield replace(suspicion, period=period)
 
 
 def _find_dead_end(traffic: Traffic, link: Link, period: Period) -> Suspicion | None:
     """Return the end of a link whose process ended when the link fell silent, as at the shutdown of its host."""
     onset = Period(period.start_s - STALL_S, period.start_s + STALL_S)
-    afterwards = Period(onset.end_s, min(period.end_s - STALL_S, onset.end_s + RETRY_S))
     for member, peer in (link, link[::-1]):
         closed = traffic.find_exit((member, peer), onset)
-        is_silent = not traffic.signs_of_life[member].during(afterwards)
-        if is_silent and len(closed) >= _MIN_CLOSED and closed.period.length_s < _IN_FLIGHT_S:
+        if len(closed) < STREAMS or closed.period.length_s > _IN_FLIGHT_S:
+            continue
+        exit_s = closed.period.end_s
+        afterwards = Period(exit_s + 0.1, max(exit_s + STALL_S, min(period.end_s - STALL_S, exit_s + RETRY_S)))
+        if afterwards.end_s <= traffic.period.end_s and not traffic.signs_of_life[member].during(afterwards):
             reason = f"{member} is down: it closed its connections (packet {closed.first_packet}), and went offline."
             return Suspicion(Cause.DEAD, period, reason, DEAD_ADVICE.format(member), (closed.first_packet,), member)
     return None

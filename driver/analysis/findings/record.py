@@ -91,6 +91,7 @@ class Diagnosis:
     examined: str = ""  # empty if the recording has no traffic between members
     unseen: list[str] = field(default_factory=list)  # what this recording cannot show
     zero_ns: int = 0  # the seconds in sentences count from here
+    is_skipped: bool = False  # because of the recording's size
 
     def to_json(self) -> dict[str, Any]:
         """Return the object that ``raftmon explain --findings --json`` prints."""

@@ -92,12 +92,8 @@ class Progress(Series):
 
 def merge_progress(parts: list[tuple[Series, Column]]) -> Progress:
     """Return the moments at which the highest index rose. Each part has messages and the index in each."""
-    merged = Progress(
-        np.concatenate([np.empty(0), *(messages.time_s for messages, _ in parts)]),
-        np.concatenate([np.empty(0, int), *(messages.packet for messages, _ in parts)]),
-        np.concatenate([np.empty(0, int), *(indexes for _, indexes in parts)]),
-    )
-    merged = merged[np.argsort(merged.time_s, kind="stable")]
+    nothing = Progress(np.empty(0), np.empty(0, int), np.empty(0, int))
+    merged = Progress.merge([nothing, *(Progress(each.time_s, each.packet, indexes) for each, indexes in parts)])
     return merged[np.diff(np.maximum.accumulate(merged.index), prepend=0) > 0]
 
 

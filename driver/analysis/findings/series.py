@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, fields
 from typing import Any, NamedTuple, Self
 
 import numpy as np
@@ -49,6 +49,12 @@ class Series:
         if not isinstance(rows, slice) and rows.dtype == bool:
             rows = np.flatnonzero(rows)
         return type(self)(**{name: column[rows] for name, column in vars(self).items()})
+
+    @classmethod
+    def merge(cls, parts: Sequence[Series]) -> Self:
+        """Return the rows of at least one series, in the order of time."""
+        merged = cls(*(np.concatenate([getattr(part, field.name) for part in parts]) for field in fields(cls)))
+        return merged[np.argsort(merged.time_s, kind="stable")]
 
     @property
     def period(self) -> Period:

@@ -24,6 +24,8 @@ KEEPALIVE_S = 2.5
 """A running etcd writes to each peer more often than this: every 1.67 s, even while Raft is blocked."""
 RETRY_S = 6.0
 """etcd replaces a silent connection after 5 s, so the signs of a lasting trouble recur within this time."""
+STREAMS = 4
+"""Between two members of etcd. A process that ends closes at least that many connections at once."""
 DEAD_ADVICE = "Check whether the server runs on {}, and read the end of its log."
 _STEADY_TICKS_PER_S = 4
 
@@ -185,9 +187,7 @@ class Traffic:
 
 def merge_series(parts: Iterable[Series]) -> Series:
     """Return the times and packets of several series."""
-    series = [Series(np.empty(0), np.empty(0, int)), *parts]
-    merged = Series(np.concatenate([part.time_s for part in series]), np.concatenate([part.packet for part in series]))
-    return merged[np.argsort(merged.time_s, kind="stable")]
+    return Series.merge([Series(np.empty(0), np.empty(0, int)), *parts])
 
 
 def format_delay(delay_s: float) -> str:
