@@ -68,6 +68,8 @@ class AdapterHooks:
     ``replicates_to_all``
         whether every node gets every write; then a run begins only when all nodes have joined the first node's cluster,
         and is *unknown* if they do not
+    ``use_codecs(names)``
+        called once all nodes are ready, with the codecs that were given or recognized
     """
 
     nodes_needed: bool = True
@@ -89,6 +91,7 @@ class AdapterHooks:
     cas_creates: bool = True
     features: Any = None
     replicates_to_all: bool = False
+    use_codecs: Any = lambda _names: None
 
 
 def hooks(adapter: object) -> AdapterHooks:

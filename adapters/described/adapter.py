@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -37,6 +37,12 @@ _URL_REQUEST = re.compile(r"(?:(?P<method>[A-Z]+)\s+)?(?P<url>(?P<scheme>\w+)://
 _NO_STEPS = FormingSteps(())
 _POLL_S = 0.2
 _PROBE_S = 2.0
+_LIBRARY_TRAITS = {
+    "hashicorp-raft": RaftTraits(
+        election_timeout_s=(0.15, 3.0), check_quorum=True, leader_stickiness=True, append_entries=64
+    ),
+}
+"""The defaults for the servers on a library, by the name of its codec."""
 
 
 class DescribedAdapter:
@@ -133,6 +139,11 @@ class DescribedAdapter:
             return True
 
         return ask_until(probe, timeout_s, _POLL_S)
+
+    def use_codecs(self, names: Sequence[str]) -> None:
+        """Take the traits that the file does not declare from the server's library."""
+        for name in _LIBRARY_TRAITS.keys() & {*names, self._values.get("codec", "")}:
+            self.raft_traits = self.description.apply_traits(_LIBRARY_TRAITS[name])
 
     def client_class(self) -> type[DescribedClient]:
         """Return the class of the clients. It has ``cas`` only if the file has."""

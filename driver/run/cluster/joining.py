@@ -99,15 +99,19 @@ class JoinWatch:
             return []
 
         for _ in range(_TRAFFIC_ROUNDS):
-            packets_before = self._monitor.stats()["links"]
-            self._write_marker()
-            deadline_s = time.monotonic() + traits_of(self._adapter).election_timeout_s[1]
-            silent = list(nodes)
-            while silent and time.monotonic() < deadline_s:
-                time.sleep(_RECORDING_S)
-                packets = self._monitor.stats()["links"]
-                active = [link for link, count in packets.items() if count > packets_before.get(link, 0)]
-                silent = self._find_unconnected(nodes, active)
-            if silent:
+            if silent := self._watch_write(self._monitor, nodes):
                 return silent
         return []
+
+    def _watch_write(self, monitor: MonitorClient, nodes: Sequence[Host]) -> list[Host]:
+        packets_before = monitor.stats()["links"]
+        self._write_marker()
+        time.sleep(_RECORDING_S)  # the packets of one request to join must not span all rounds
+
+        def list_silent() -> list[Host]:
+            packets = monitor.stats()["links"]
+            active = [link for link, count in packets.items() if count > packets_before.get(link, 0)]
+            return self._find_unconnected(nodes, active)
+
+        until(lambda: not list_silent(), traits_of(self._adapter).election_timeout_s[1])
+        return list_silent()

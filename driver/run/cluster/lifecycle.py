@@ -163,6 +163,7 @@ class StartedCluster(LeaderFinder):
         if isinstance(self.adapter, Forming) or hooks(self.adapter).replicates_to_all:
             self._form()
         self.wait_ready()
+        hooks(self.adapter).use_codecs(self.codecs)
 
     def _form(self) -> None:
         """Found the cluster, add the later nodes, and wait until all have joined. Raises NotFormed."""

@@ -17,6 +17,7 @@ from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import BadVerdict, Ending, NotSetUp, RuleBroken, not_applicable
+from raftmon.driver.testing.steering.advice import describe_timeouts
 from raftmon.driver.testing.steering.clients import NodeClient, is_connection_failure
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
@@ -67,6 +68,8 @@ class TestRaft(SteeredNetwork):
         self._keys_are_decoded = False
         self.needs_greeting = False
         self._clients: list[NodeClient] = []
+        self._chosen_leader = ""
+        self._deposed_early: set[str] = set()
         self._paused: set[str] = set()
         self._gone: set[str] = set()
         self._listeners_at_crash: dict[str, int] = {}
@@ -80,6 +83,7 @@ class TestRaft(SteeredNetwork):
         """Let all messages arrive until the running nodes have equal logs. Set ``nodes``, ``term`` and ``index``."""
         self.allow_all()
         self.until(self._write_to_all, "a write that reaches all nodes")
+        self._chosen_leader = self.leader
 
         # A cluster that grew from one node has had no election, and only an election shows whether it has pre-vote.
         if not self._log.select(ASKS):
@@ -231,7 +235,16 @@ class TestRaft(SteeredNetwork):
         """Drop all messages until these nodes start elections. Return their requests, which show their last entries."""
         self._silence(*nodes)
         closed_ns = self.now()
-        return [self.expect(f"source {node} {ASKS}", after=closed_ns) for node in nodes]
+        return [self._await_candidacy(node, closed_ns) for node in nodes]
+
+    def _await_candidacy(self, node: str, after_ns: int) -> Message:
+        request = self.sent(f"source {node} {ASKS}", after=after_ns, within_s=self.patience_s)
+        if request is None:
+            if self.sent(f"source {node} {LEADS}", after=self.now(), within_s=self.quiet_s):
+                advice = ": try traits.check_quorum = false" if self.traits.check_quorum else ""
+                self._give_up(f"{node} to step down{advice}")
+            self._give_up(f"{node} to start an election: check {describe_timeouts(self.traits)}")
+        return request
 
     def _silence(self, *nodes: str) -> None:
         """Drop all messages, and see to it that these nodes start elections, even one that leads."""
@@ -309,6 +322,7 @@ class TestRaft(SteeredNetwork):
             self.stand(node, *voters)
         self.get_ahead(node, *others)
 
+        self._chosen_leader = node
         last_led = max(message.term for message in self.messages(LEADS, after=0))
         former = f"{LEADS} term <= {last_led}"
         afterwards = [f"({condition}) and not ({former})" for condition in (self.heartbeats(node, *voters), *also)]
@@ -346,6 +360,7 @@ class TestRaft(SteeredNetwork):
         if not self._keys_are_decoded:
             self.catch_up()
         end = self._last_sent(leader)
+        is_second = self.traits.concurrent_writes and end > self.index
         began_ns = self.now()
         proposal = self.begin_write(leader, key, value)
         self._clients.pop()  # the append shows which node got the write
@@ -357,10 +372,12 @@ class TestRaft(SteeredNetwork):
         def is_new(append: Message) -> bool:
             return append.last_index > end
 
-        self.until(lambda: proposal.error or self.messages(appends, is_new, after=began_ns), f"an append of {leader}")
+        advice = "\nif it waits for the previous commit, set traits.concurrent_writes = false" if is_second else ""
+        what = f"an append of {leader}{advice}"
+        self.until(lambda: proposal.error or self.messages(appends, is_new, after=began_ns), what)
         append = self.sent(appends, is_new, after=began_ns)
         if append is None:
-            raise NotSetUp(f"{leader} did not append a write: {proposal.error}")
+            raise NotSetUp(f"{leader} did not append a write: {proposal.error}{advice}")
 
         proposal.append = append
         proposal.index = self._log.entry_index(proposal.append, proposal.key) or proposal.append.last_index
@@ -389,6 +406,8 @@ class TestRaft(SteeredNetwork):
                 self.catch_up()
                 if self._find_leader(self.now()) == node:
                     raise
+            if node == self._chosen_leader:
+                self._deposed_early.add(node)
             if searching is None:
                 searching = NodeClient(self.cluster, node, _REQUEST_S, may_search=True)
                 self._clients.append(searching)
@@ -437,6 +456,7 @@ class TestRaft(SteeredNetwork):
             for node, served_by, time_ns in client.detours:
                 self.catch_up()
                 if self._find_leader(time_ns) != node:
+                    self.need(node not in self._deposed_early, f"{node} lost its leadership too early")
                     not_applicable(_describe_detour(node, served_by))
         super().kept(text, *evidence)
 

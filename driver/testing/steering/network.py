@@ -10,9 +10,11 @@ from typing import NoReturn, TypeVar
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.quantities import counted
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.driver.testing.steering.advice import suggest_traits
 from raftmon.driver.testing.steering.messages import Message, MessageLog
 from raftmon.monitor.message_rules.calls import NO_COPIES
 from raftmon.monitor.message_rules.stage import reach_of
@@ -175,7 +177,7 @@ class SteeredNetwork:
     def need(self, condition: object, otherwise: str) -> None:
         """Raise NotSetUp with the text ``otherwise`` unless the condition is true."""
         if not condition:
-            raise NotSetUp(otherwise)
+            raise NotSetUp(self._explain_obstacle(otherwise))
 
     def kept(self, text: str, *evidence: Message | None) -> None:
         """Report that the rule was kept, with the messages that show that the node faced the decision."""
@@ -213,7 +215,17 @@ class SteeredNetwork:
 
     def _give_up(self, what: str) -> NoReturn:
         self._require_alive()
-        raise NotSetUp(f"waited {self.patience_s:g} s in vain for {what}")
+        raise NotSetUp(self._explain_obstacle(f"waited {self.patience_s:g} s in vain for {what}"))
+
+    def _explain_obstacle(self, obstacle: str) -> str:
+        """Return the row of a test that was not set up: raftmon's own failure, or the obstacle and what may help."""
+        counters = self.monitor.stats()["messages"]
+        if failed := counters.get("undeliverable", 0) + counters.get("failed", 0):
+            reason = f" ({errors[-1]})" if (errors := counters.get("errors")) else ""
+            return f"raftmon could not deliver {counted(failed, 'held or copied message')}{reason}"
+
+        messages = self.messages(ANY, after=0)
+        return "\n".join([obstacle, *suggest_traits(messages, self.traits, self.cluster.inner.restarted())])
 
     def _in_group(self, condition: str) -> str:
         group = f' and group has "{self.group}"' if self.group else ""

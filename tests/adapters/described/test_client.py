@@ -199,3 +199,18 @@ def test_grpc_takes_a_proto_with_imports_and_bytes(tmp_path):
         client.write("k", 5)
     with pytest.raises(InputError, match=r'line 4, get: .*no field named "name"'):
         connect(tmp_path, **keys, get=url + '/Get {"name": "{key}"}')
+
+
+def test_a_local_read_asks_the_own_node_even_if_only_the_leader_answers_writes(answering):
+    client, requests = answering((404, ""), (200, mark_value("k", 1)), only_leader_answers=True, reads="local")
+
+    assert client.read("k") is None
+    assert requests[1] == []
+
+
+def test_a_follower_that_fails_local_reads_leaves_them_to_the_leader_but_not_its_own_store(answering):
+    client, _ = answering((500, ""), (200, mark_value("k", 1)), only_leader_answers=True, reads="local")
+
+    assert client.read("k") == 1
+    with pytest.raises(Definite, match="n1 answered get with '500'"):
+        client.read_local("k")

@@ -1,9 +1,12 @@
 """A TOML file becomes an adapter, or is refused with the place of its mistake."""
 
 import subprocess
+from pathlib import Path
 
 import pytest
 
+from raftmon.adapters.base import Definite
+from raftmon.adapters.capabilities import LocalRead
 from raftmon.adapters.hooks import has_local_reads
 from raftmon.adapters.registry import system
 from raftmon.driver.run.config import RunConfig
@@ -62,6 +65,12 @@ def describe(tmp_path):
         ("proto", "'absent.proto'", "line 4, proto: there is no file"),
         pytest.param("proto", f"'{'x' * 5000}'", "line 4, proto: there is no file", id="long-name"),
         ("descriptor", '"\\u0000"', "line 4, descriptor: .* is not the name of a file"),
+        ("init", "'--join {leader}'", "line 4, init: unknown placeholder {leader}"),
+        ("init", "'POST http://{host}:80/ [{all}]'", "line 4, init: the body is not JSON"),
+        ("join", "['--join', 3]", "line 4, join: .*wrong form"),
+        ("join", "'./absent {leader}'", "line 4, join: there is no program"),
+        ("node", "'true x{flags}'", "line 1, node: {flags} stands for whole arguments"),
+        ("local_get", "'GET http://{host}:80/'", "line 4, local_get: the template lacks {key}"),
         ("maelstrom", "'true'", "line 1, node: this key has no meaning"),
     ],
 )
@@ -80,6 +89,54 @@ def test_a_node_gets_its_arguments_files_and_variables(describe, tmp_path):
     command = system(path).command(topology.nodes[1], topology, tmp_path / "with space")
 
     assert subprocess.check_output(command.argv, text=True) == f"1 2 n1 n1 n2 n3 {command.data}\n"
+
+
+def test_only_a_node_without_data_gets_flags_and_only_the_first_start_founds(describe, tmp_path):
+    adapter = system(describe(node="'true {flags} end'", init="['NEW=1', '--new']", join="'+ join {leader}'"))
+    new = Topology.star(2, 1)
+    established = new.with_members(new.node_names())
+    first, second = new.nodes
+
+    def start(node, topology):
+        return " ".join(adapter.command(node, topology, tmp_path).argv[2:])
+
+    assert start(first, new) == "NEW=1 true --new end"
+    assert start(second, new) == f"true join {first.address} end"
+    assert start(first, established) == f"true join {second.address} end"
+    (tmp_path / "data" / "log").mkdir(parents=True)
+    assert start(first, established) == start(second, established) == "true end"
+
+
+def test_the_commands_of_join_run_in_order_until_each_succeeds(describe, tmp_path):
+    (tmp_path / "admin.sh").write_text('echo "$@" >> calls; test -e tried || { touch tried; exit 1; }')
+    steps = "['sh admin.sh add {name} {leader}', 'sh admin.sh voters {joined}']"
+    topology = Topology.star(3, 1)
+
+    system(describe(peer="'{i}'", join=steps)).join_cluster(topology.nodes[1], topology, 60.0)
+
+    add = f"add n2 {topology.nodes[0].address}"
+    assert (tmp_path / "calls").read_text().splitlines() == [add, add, "voters 1,2"]
+
+
+def test_a_failed_init_is_reported_with_its_response(describe):
+    with pytest.raises(Definite, match=r"init failed \(false\): the response was 'EXIT 1'"):
+        system(describe(init="'false'")).found_cluster(Topology.star(3, 1), 0.0)
+
+
+def test_a_library_gives_the_traits_that_the_file_does_not_declare(describe):
+    adapter = system(describe(traits="{append_entries = 8}"))
+    adapter.use_codecs(["etcd"])
+    assert not adapter.raft_traits.check_quorum
+
+    adapter.use_codecs(["hashicorp-raft"])
+    assert adapter.raft_traits.check_quorum
+    assert adapter.raft_traits.append_entries == 8
+
+
+@pytest.mark.parametrize("name", ["hraftd", "raftexample"])
+def test_the_files_of_the_libraries_read_local_stores(name):
+    path = Path(__file__).parents[3] / "examples" / "libraries" / f"{name}.toml"
+    assert isinstance(system(str(path), {"server": "true"}), LocalRead)
 
 
 def test_a_run_asks_only_for_what_the_file_claims(describe):

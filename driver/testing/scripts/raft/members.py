@@ -28,9 +28,9 @@ def lacks_members(adapter: object) -> str | None:
 
 def lacks_learners(adapter: object) -> str | None:
     """Return why a system has no members without a vote, or None."""
-    return (
-        lacks_members(adapter) if isinstance(adapter, Learners) else "the system has no learners (capability Learners)"
-    )
+    if not isinstance(adapter, Learners):
+        return "the adapter cannot add learners (capability Learners)"
+    return lacks_members(adapter)
 
 
 def add_spare(raft: TestRaft, *, learner: bool = False) -> str:

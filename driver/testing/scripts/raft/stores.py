@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 from typing import Any
 
 from raftmon.adapters.capabilities import Inspect
+from raftmon.driver.testing.steering.clients import NodeClient
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.fixture import lacks_stores as lacks_stores
 from raftmon.driver.testing.steering.messages import Message
@@ -51,10 +53,19 @@ def check_same_store(raft: TestRaft, node: str, occasion: str, *evidence: Messag
 
 def _check_same_values(raft: TestRaft, node: str, occasion: str, *evidence: Message) -> None:
     """Compare the test's keys by local reads. A node that returns a later write has applied all earlier entries."""
-    marker = raft.write(raft.leader)
-    raft.until(lambda: raft.has_applied(raft.leader, marker), f"{raft.leader} to apply a write")
-    raft.write(raft.leader)  # a heartbeat need not carry the commit index
-    raft.until(lambda: raft.has_applied(node, marker), f"{node} to apply a write")
+    marker = raft.new_key()
+    # A node that has missed entries may have caused an election.
+    client = NodeClient(raft.cluster, raft.leader, _REQUEST_S, may_search=True)
+    values = itertools.count(1)
+
+    def have_applied() -> bool:
+        return all(raft.has_applied(name, marker) for name in (raft.leader, node))
+
+    def write_marker() -> bool | None:
+        client.write(marker, next(values))  # repeatedly, because a heartbeat need not carry the commit index
+        return raft.within(have_applied, raft.quiet_s)
+
+    raft.until(write_marker, f"{raft.leader} and {node} to apply a write")
 
     def find_difference() -> str | None:
         for key in raft.keys[: raft.keys.index(marker)]:

@@ -173,7 +173,7 @@ def _measure_timeouts(raft: TestRaft, node: str) -> list[float]:
 def test_isolated_leader_steps_down(raft: TestRaft) -> None:
     """A leader that gets no responses from a majority steps down, so that clients look for another one (6.2)."""
     if not raft.traits.check_quorum:
-        not_applicable("the adapter does not declare check_quorum")
+        not_applicable("the adapter does not declare that a leader steps down (trait check_quorum)")
     leader = raft.leader
     raft.only(f"source {leader} {LEADS}")
 
@@ -187,7 +187,7 @@ def test_isolated_leader_steps_down(raft: TestRaft) -> None:
 def test_leader_is_not_disrupted(raft: TestRaft) -> None:
     """A node that hears its leader grants no vote, and keeps its term (4.2.3)."""
     if not raft.traits.leader_stickiness:
-        not_applicable("the adapter does not declare leader_stickiness")
+        not_applicable("the adapter does not declare that followers stay with a leader (trait leader_stickiness)")
     leader, candidate, voter = raft.nodes
     shortest_s = raft.traits.election_timeout_s[0]
 

@@ -1,0 +1,101 @@
+"""Names the traits that the recorded messages contradict, because they may be why a test was not set up."""
+
+from __future__ import annotations
+
+import itertools
+import statistics
+from collections import defaultdict
+from collections.abc import Collection, Sequence
+
+from raftmon.adapters.raft_traits import RaftTraits
+from raftmon.driver.testing.steering.messages import Message
+
+_LEADS = ("MsgApp", "MsgHeartbeat")
+_ASKS = ("MsgVote", "MsgPreVote")
+_NS_PER_S = 1e9
+_LEAST_TIMEOUTS = 4
+_TOLERANCE = 1.3
+_LEAST_SPREAD = 3
+"""A declared shortest timeout is pointed out if all measured timeouts are this many times as long."""
+
+
+def suggest_traits(messages: Sequence[Message], traits: RaftTraits, restarted: Collection[str] = ()) -> list[str]:
+    """Return a line for each trait that would fit these messages better. The messages are in the order of time.
+
+    The nodes ``restarted`` show nothing, because a crash also ends a leadership and loses requests.
+    """
+    sent: dict[str, list[Message]] = defaultdict(list)
+    for message in messages:
+        if message.source not in restarted:
+            sent[message.source].append(message)
+    arrived = [message for message in messages if message.delivered]
+    wait_ns = int(traits.election_timeout_s[1] * _NS_PER_S)
+    lines = []
+
+    sticky = _find_sticky_node(arrived, sent, wait_ns)
+    if sticky and not traits.leader_stickiness:
+        lines.append(f"{sticky} kept leading after a request of a later term: try traits.leader_stickiness = true")
+    if not traits.check_quorum and (node := _find_resigning_leader(arrived, sent)):
+        lines.append(f"{node} gave up its leadership by itself: try traits.check_quorum = true")
+    if not traits.refuses_silently and not sticky and (node := _find_silent_voter(arrived, sent, wait_ns)):
+        lines.append(f"{node} did not respond to a request for its vote: try traits.refuses_silently = true")
+
+    timeouts_s = _measure_timeouts(sent)
+    if len(timeouts_s) >= _LEAST_TIMEOUTS:
+        shortest_s, longest_s = traits.election_timeout_s
+        median_s = statistics.median(timeouts_s)
+        fits = shortest_s / _TOLERANCE <= median_s <= longest_s * _TOLERANCE
+        if not fits or min(timeouts_s) > _LEAST_SPREAD * shortest_s:
+            lines.append(f"candidates stood about every {1000 * median_s:.0f} ms: check {describe_timeouts(traits)}")
+    return lines
+
+
+def describe_timeouts(traits: RaftTraits) -> str:
+    """Return the declared election timeouts as the line of a TOML file."""
+    shortest_s, longest_s = traits.election_timeout_s
+    return f"election_timeout_ms = [{1000 * shortest_s:.0f}, {1000 * longest_s:.0f}]"
+
+
+def _find_sticky_node(arrived: list[Message], sent: dict[str, list[Message]], wait_ns: int) -> str | None:
+    """Return a node that still led an earlier term long after a request for its vote had arrived."""
+    for request in arrived:
+        if request.kind == "MsgVote":
+            later = (own for own in sent[request.target] if own.time_ns > request.time_ns + wait_ns)
+            if any(own.kind in _LEADS and own.term < request.term for own in later):
+                return request.target
+    return None
+
+
+def _find_resigning_leader(arrived: list[Message], sent: dict[str, list[Message]]) -> str | None:
+    """Return a leader that stood for election, although it had learned of no later term."""
+    for node, own in sent.items():
+        roles = (message for message in own if message.kind in (*_LEADS, *_ASKS))
+        for leads, asks in itertools.pairwise(roles):
+            if leads.kind in _LEADS and asks.kind in _ASKS:
+                heard = (other for other in arrived if other.target == node and other.time_ns < asks.time_ns)
+                if all(other.term <= leads.term for other in heard):
+                    return node
+    return None
+
+
+def _find_silent_voter(arrived: list[Message], sent: dict[str, list[Message]], wait_ns: int) -> str | None:
+    """Return a node that kept running after a request for its vote, and never responded to that candidate again."""
+    for request in arrived:
+        if request.kind == "MsgVote":
+            later = [own for own in sent[request.target] if own.time_ns > request.time_ns]
+            has_responded = any(own.kind == "MsgVoteResp" and own.target == request.source for own in later)
+            if later and later[-1].time_ns > request.time_ns + wait_ns and not has_responded:
+                return request.target
+    return None
+
+
+def _measure_timeouts(sent: dict[str, list[Message]]) -> list[float]:
+    """Return the seconds between a candidate's consecutive elections."""
+    timeouts_s = []
+    for own in filter(None, sent.values()):
+        to_one_peer = (message for message in own if message.target == own[-1].target)
+        for earlier, later in itertools.pairwise(to_one_peer):
+            is_repetition = later.kind == "MsgVote" and later.term == earlier.term
+            if earlier.kind == later.kind and later.kind in _ASKS and not is_repetition:
+                timeouts_s.append((later.time_ns - earlier.time_ns) / _NS_PER_S)
+    return timeouts_s
