@@ -68,6 +68,11 @@ class _Timer(ctypes.Structure):
 
     _fields_ = [(name, ctypes.c_long) for name in ("every_s", "every_ns", "left_s", "left_ns")]
 
+    @property
+    def remaining_ns(self) -> int:
+        """The time until the next expiration, or 0 if there is none."""
+        return int(self.left_s * _SECOND_NS + self.left_ns)
+
 
 class HeldTimer(NamedTuple):
     """A disarmed timer of a stopped process: raftmon's descriptor, the time left, and when that was read."""
@@ -134,15 +139,18 @@ def hold_timers(pid: int) -> list[HeldTimer]:
 
 def _disarm(descriptor: int) -> HeldTimer:
     """Disarm a timerfd, and return it with the time that was left."""
-    left = _Timer()
-    _libc.timerfd_gettime(descriptor, ctypes.byref(left))
-    expired = bool(select.select([descriptor], [], [], 0)[0])  # unread expirations, which setting the timer discards
-    if expired and not (left.every_s or left.every_ns):
-        # A one-shot timer that has expired needs no rearming.
-        return HeldTimer(descriptor, _Timer(), time.monotonic_ns())
+    before = _Timer()
+    _libc.timerfd_gettime(descriptor, ctypes.byref(before))
+    if not (before.remaining_ns or before.every_s or before.every_ns):
+        # A one-shot timer that has expired, or was never armed, needs no rearming.
+        return HeldTimer(descriptor, before, time.monotonic_ns())
+    has_unread = bool(select.select([descriptor], [], [], 0)[0])  # expirations, which setting the timer discards
+
     # An all-zero setting disarms the timer, and the previous setting is returned in ``left``.
+    left = _Timer()
     _libc.timerfd_settime(descriptor, 0, ctypes.byref(_Timer()), ctypes.byref(left))
-    if expired:
+    has_just_expired = before.remaining_ns > 0 and not 0 < left.remaining_ns <= before.remaining_ns
+    if has_unread or has_just_expired:
         # The discarded expiration is repeated as soon as the timer is armed again.
         left.left_s = 0
         left.left_ns = 1
@@ -152,8 +160,8 @@ def _disarm(descriptor: int) -> HeldTimer:
 def release_timers(held: Iterable[HeldTimer], since_ns: int) -> None:
     """Arm the timers again with the time that was left at ``since_ns``, when the process's clock stopped."""
     for timer in held:
-        if timer.left.left_s or timer.left.left_ns:
-            left_ns = timer.left.left_s * _SECOND_NS + timer.left.left_ns - (since_ns - timer.at_ns)
+        if timer.left.remaining_ns:
+            left_ns = timer.left.remaining_ns - (since_ns - timer.at_ns)
             # At least 1 ns must be left, because 0 would disarm the timer.
             timer.left.left_s, timer.left.left_ns = divmod(max(1, left_ns), _SECOND_NS)
             _libc.timerfd_settime(timer.descriptor, 0, ctypes.byref(timer.left), None)
@@ -435,10 +443,11 @@ class _HeldProcess:
             _wait_until_stopped(self.pid)
         return was_resumed
 
-    def hold_timers(self) -> None:
-        """Keep what is left of its timers. Go's programs have none."""
+    def hold_timers(self) -> bool:
+        """Keep what is left of its timers, and return whether it has any. Go's programs have none."""
         if self._with_libc:
             self._timers = hold_timers(self.pid)
+        return bool(self._timers)
 
     def _is_reading_clock(self) -> bool:
         """Whether a thread is stopped in our code, except in a system call of the code for deadlines."""
@@ -480,7 +489,8 @@ def _stop(processes: Collection[_HeldProcess]) -> int:
     for process in processes:
         if process.finish_clock_reads():  # it ran again briefly, so the pause begins later
             since_ns = time.monotonic_ns()
-        process.hold_timers()
+        if process.hold_timers():  # a timer may have expired meanwhile, and the clocks must reach its deadline
+            since_ns = time.monotonic_ns()
     return since_ns
 
 

@@ -1,6 +1,7 @@
 """Programs that stand still and go on; each measures its own waits, by its own clock."""
 
 import json
+import select
 import shutil
 import signal
 import subprocess
@@ -9,6 +10,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -118,10 +120,51 @@ def test_no_wait_ends_early_and_no_clock_sees_the_pause(
         while not last.startswith("["):
             last = said.readline()
         found[name] = json.loads(last)
-    # Behind a late tick of a periodic timer the next one seems early, by as much as this machine was busy.
     assert {name: shortest for name, (shortest, _) in found.items() if shortest < WAIT_S * 0.9} == {}
     lasted = time.monotonic() - began
     assert {name: own for name, (_, own) in found.items() if own > lasted - 2 * PAUSE_S} == {}
+
+
+ONE_TIMER = """
+import ctypes, os, sys, time
+libc = ctypes.CDLL(None)
+timer = libc.timerfd_create(1, 0)
+print("begun", flush=True)
+input()
+began = time.monotonic()
+libc.timerfd_settime(timer, 0, (ctypes.c_long * 4)(0, 0, 0, int(float(sys.argv[1]) * 1e9)), None)
+print("armed", flush=True)
+input()
+os.read(timer, 8)
+print(time.monotonic() - began, flush=True)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("delayed", ["before it polls the timer", "before it disarms the timer"])
+def test_a_timer_that_expires_while_the_freezer_is_delayed_is_neither_early_nor_lost(
+    launched: Callable[..., "subprocess.Popen[str]"], monkeypatch: pytest.MonkeyPatch, delayed: str
+) -> None:
+    def poll_slowly(timers: list[int], *_: object) -> object:
+        at_first = select.select(timers, [], [], 0)
+        at_expiration = select.select(timers, [], [], 30)
+        return at_expiration if delayed == "before it polls the timer" else at_first
+
+    monkeypatch.setattr(deadlines, "select", SimpleNamespace(select=poll_slowly))
+    timer_s = 0.5
+    child = launched(sys.executable, "-uc", ONE_TIMER, str(timer_s))
+    assert child.stdout
+    assert child.stdout.readline() == "begun\n"
+    freezer = Freezer(lambda: [child.pid])
+    freezer.prepare()
+    print(file=child.stdin, flush=True)
+    assert child.stdout.readline() == "armed\n"
+
+    freezer.freeze()
+    freezer.thaw()
+
+    lasted_s, _ = child.communicate("\n", timeout=20)
+    assert float(lasted_s) >= timer_s
 
 
 @pytest.mark.slow
