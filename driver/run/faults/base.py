@@ -6,6 +6,7 @@ are ``leader one follower minority majority all all-but-one nK``.
 
 from __future__ import annotations
 
+import inspect
 import re
 import threading
 from collections.abc import Callable, Mapping, Sequence
@@ -441,4 +442,21 @@ class FaultKind:
             option: declaration.value(name, option, options.get(option, declaration.default), nodes)
             for option, declaration in self.options.items()
         }
-        return self.make(name, **values)
+        try:
+            return self.make(name, **values)
+        except TypeError:
+            self._check_constructor(name, values)
+            raise
+
+    def _check_constructor(self, name: str, values: Mapping[str, object]) -> None:
+        """Raise InputError unless ``make`` accepts the name and the options. A user's fault may not."""
+        try:
+            inspect.signature(self.make).bind(name, **values)
+        except ValueError:  # it is compiled, and has no signature
+            return
+        except TypeError as error:
+            parameters = ", ".join(["self", "name", *(f"{option}={value!r}" for option, value in values.items())])
+            raise InputError(
+                f"--fault {name}: its constructor must take the fault's name, followed by its options: write "
+                f"`def __init__({parameters})` (docs/faults.md)"
+            ) from error
