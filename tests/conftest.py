@@ -34,9 +34,11 @@ settings.load_profile("raftmon")
 
 os.environ.pop("COLUMNS", None)  # pytest-xdist tells its workers a width, and commands would break their lines there
 
-# A shell's background job ignores SIGINT, and so would every command that a test wants to interrupt.
-if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-    signal.signal(signal.SIGINT, signal.default_int_handler)
+# A shell's background job ignores SIGINT, and nohup SIGHUP. So would every command that a test wants to interrupt.
+# A handler is not inherited by commands, and an empty handler keeps nohup in effect for pytest.
+for _number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    if signal.getsignal(_number) is signal.SIG_IGN:
+        signal.signal(_number, signal.default_int_handler if _number == signal.SIGINT else lambda *_: None)
 
 SPREAD = (
     "adapters/contract/test_systems.py",
