@@ -104,7 +104,7 @@ def _wait_until_up(netlink: Any, interfaces: Collection[str], deadline: float) -
     """Wait for interfaces of a namespace. Raises RaftmonError if some are not up at ``deadline``."""
     pause = threading.Event()
     while True:
-        links = [link for link in netlink.get_links() if link.get("ifname") in interfaces]
+        links = [netlink.link("get", ifname=interface)[0] for interface in interfaces]
         down = [link.get("ifname") for link in links if link.get("operstate") != "UP"]
         if not down:
             return
@@ -161,13 +161,13 @@ class Network:
             index = _FIRST_INDEX + len(self._hosts)
             router.link("add", index=index, ifname=host.router_interface, kind="veth", mtu=MTU, peer=peer)
             # The group lets ``remove`` delete all interfaces at once.
-            router.link("set", index=router.link_lookup(ifname=host.router_interface)[0], IFLA_GROUP=_GROUP)
+            router.link("set", index=index, IFLA_GROUP=_GROUP)
             self._bring_up(router, host.router_interface, host.gateway, host.gateway6)
 
         with in_namespace(host.namespace):
             _sysctl(ipv4__conf__all__rp_filter=0, ipv4__conf__default__rp_filter=0)
             with IPRoute() as inner:
-                inner.link("set", index=inner.link_lookup(ifname="lo")[0], state="up")
+                inner.link("set", index=socket.if_nametoindex("lo"), state="up")
                 index = self._bring_up(inner, "eth0", host.address, host.address6)
                 inner.route("add", dst="default", gateway=host.gateway)
                 if self.has_ipv6:
@@ -175,7 +175,7 @@ class Network:
 
     def _bring_up(self, netlink: Any, interface: str, address: str, address6: str) -> int:
         """Give an interface its addresses, enable it without reverse path filtering, and return its index."""
-        index = int(netlink.link_lookup(ifname=interface)[0])
+        index = socket.if_nametoindex(interface)  # in this thread's namespace; pyroute2 is slow to decode a link
         _sysctl(**{f"ipv4__conf__{interface}__rp_filter": 0})
         if self.has_ipv6:
             # No router solicitations and no duplicate address detection, so that captures show only what matters.
