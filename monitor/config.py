@@ -95,7 +95,7 @@ class MonitorConfig:
     def __post_init__(self) -> None:
         names = [host.name for host in self.hosts]
         if len(set(names)) != len(names):
-            raise InputError(f"two hosts bear the same name in {', '.join(names)}: give each its own")
+            raise InputError(f"two hosts have the same name in {', '.join(names)}: give each its own")
         if self.mode not in MODES:
             raise InputError(f"unknown monitor mode {self.mode!r} (available: {', '.join(MODES)})")
         if self.malformed not in ("accept", "drop"):

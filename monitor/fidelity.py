@@ -267,8 +267,8 @@ class Disturbance(NamedTuple):
     """Identifies the problem. It stays the same while the numbers in the sentence grow."""
 
 
-_REDUCE_LOAD = "run it again with less beside it on this machine, fewer --clients or a lower --rate"
-_FIX_RULE = "mend the rule, and run again"
+_REDUCE_LOAD = "run it again with less load on this machine, fewer --clients or a lower --rate"
+_FIX_RULE = "fix the rule, and run again"
 _SEE_LOG = "see monitor.log in the run's folder, and run again"
 
 # Counters that must be 0, what it means if they are not, and what to do.
@@ -285,7 +285,7 @@ _MUST_BE_ZERO = {
         "run it again with smaller values",
     ),
     "truncated": (
-        "{} packets were larger than the queue can hand over and came cut",
+        "{} packets were larger than the queue can hand over and were truncated",
         "lower the MTU, or start the monitor again after it has changed (docs/monitor.md)",
     ),
     "recorder_lost_packets": (
@@ -296,7 +296,7 @@ _MUST_BE_ZERO = {
         "{} packets left at once although a rule delayed them, because too many were held",
         "delay fewer packets, or for a shorter time",
     ),
-    "own_errors": ("the monitor itself failed on {} packets and let them pass unjudged", _SEE_LOG),
+    "own_errors": ("the monitor itself failed on {} packets and let them pass without applying rules", _SEE_LOG),
     "inject_failed": ("{} packets that rules wanted sent could not be sent", _SEE_LOG),
     "task_refused": ("{} tasks started by rules were refused because too many were running", _FIX_RULE),
     "tasks_timed_out": ("{} tasks started by rules did not end in time", _FIX_RULE),
@@ -342,7 +342,7 @@ def _describe_losses(counters: Mapping[str, Any]) -> Iterator[Disturbance]:
             yield Disturbance(Spoils.RECORD, template.format(counters[counter]), advice, subject=counter)
 
     for rule in counters.get("rules_hung") or ():
-        sentence = f"rule {rule} did not return and was taken out"
+        sentence = f"rule {rule} did not return and was removed"
         yield Disturbance(Spoils.RECORD, sentence, _FIX_RULE, subject=f"hung rule {rule}")
 
 
@@ -355,7 +355,7 @@ def _describe_delays(counters: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     if has_percentile and own_us.get("p99", 0) > BOUND_OWN_TIME_P99_US:
         yield (
             "own time p99",
-            f"the monitor took {own_us['p99']:.0f} us a packet at p99, more than {BOUND_OWN_TIME_P99_US:.0f} us",
+            f"the monitor took {own_us['p99']:.0f} us per packet at p99, more than {BOUND_OWN_TIME_P99_US:.0f} us",
         )
     elif own_us.get("max", 0) > BOUND_OWN_TIME_MAX_US:
         yield "own time max", f"the monitor took {own_us['max'] / 1e6:.1f} s for one packet (bound: 1 s)"
@@ -379,7 +379,7 @@ def _describe_decoding_failures(counters: Mapping[str, Any]) -> Iterator[Disturb
     if count := int(messages.get("codec_failures") or 0):
         times = "once" if count == 1 else f"{count:,} times"
         first = messages.get("codec_failure")
-        sentence = f"the codec failed {times} where rules on messages were to act; first {first}"
+        sentence = f"the codec failed {times} while applying message rules; first {first}"
         yield Disturbance(Spoils.RECORD, sentence, "fix the codec, and run again", subject="codec in rules")
 
     if counters.get("record") and not recorder.get("finished"):
@@ -388,7 +388,7 @@ def _describe_decoding_failures(counters: Mapping[str, Any]) -> Iterator[Disturb
         yield Disturbance(
             Spoils.RECORD,
             sentence,
-            "mend the codec, and have the packets read again: raftmon decode",
+            "fix the codec, and decode the packets again: raftmon decode",
             subject="codec in recorder",
         )
     if recorder.get("errors"):

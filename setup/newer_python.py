@@ -55,5 +55,5 @@ def restart() -> NoReturn:
         os.execv(python, [python, *sys.argv])
     version = ".".join(map(str, sys.version_info[:2]))
     print(f"setup: raftmon needs Python 3.11 or newer, and python3 is {version}.", file=sys.stderr)
-    print(f"Run this once, then again what you ran:\n\n  {suggest_installation()}\n", file=sys.stderr)
+    print(f"Run this once, then repeat your command:\n\n  {suggest_installation()}\n", file=sys.stderr)
     sys.exit(_EXIT_USAGE)

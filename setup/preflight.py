@@ -293,7 +293,7 @@ def _probe_tcp() -> str:
         _drain(queue, lambda: not threads[1].is_alive())
     if not round_trip_us:
         raise RaftmonError("the connection under the presented address failed")
-    return f"rewritten both ways, {round_trip_us[0]:.0f} us a round trip"
+    return f"rewritten both ways, {round_trip_us[0]:.0f} us per round trip"
 
 
 def _probe_forwarding() -> str:
@@ -331,8 +331,8 @@ def _probe_disk() -> str:
     if free_mb < _LEAST_FREE_MB:
         raise OSError(errno.ENOSPC, f"{free_mb} MB free in {Path.cwd()}")
     if sync_ms > _SLOW_SYNC_MS:
-        raise RaftmonError(f"one fdatasync takes {sync_ms:.0f} ms in {Path.cwd()}: elections will come from the disk")
-    return f"{free_mb / 1000:.0f} GB free, {sync_ms:.1f} ms an fdatasync"
+        raise RaftmonError(f"one fdatasync takes {sync_ms:.0f} ms in {Path.cwd()}: the slow disk will cause elections")
+    return f"{free_mb / 1000:.0f} GB free, {sync_ms:.1f} ms per fdatasync"
 
 
 def _probe_system_calls() -> str:

@@ -10,8 +10,8 @@ SYSTEMS = {
         raft_is_read=True,
         searched=SearchedSystem("raftmon.driver.search.messages.spliced_network:InOrderNetwork", in_order=True),
         promised=Documented(
-            "Writes, and reads that ask a quorum (reads=consistent), are linearizable. Other reads may be stale for a "
-            "short time after a change of leader.",
+            "Writes, and reads that ask a quorum (reads=consistent), are linearizable. Other reads may be stale for "
+            "a short time after a leader change.",
             "https://developer.hashicorp.com/consul/api-docs/features/consistency",
         ),
     )

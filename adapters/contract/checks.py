@@ -175,7 +175,7 @@ def ready_node_says_so(context: Context) -> None:
 def key_never_written_reads_none(context: Context) -> None:
     """Reading a key that was never written returns None."""
     with context.client() as client:
-        expect(client.read("contract-never"), None, "a read of a key that nobody wrote")
+        expect(client.read("contract-never"), None, "a read of a key that was never written")
 
 
 def write_is_read_back_through_every_node(context: Context) -> None:

@@ -48,7 +48,9 @@ def _await_single_leader(context: Context, system: Any) -> Host:
         return len(leaders) == 1
 
     if not until(one_leads, _ELECTION_S):
-        raise Broken(f"in {_ELECTION_S:g} s it was never one node alone that said that it leads, but {len(leaders)}")
+        raise Broken(
+            f"in {_ELECTION_S:g} s there was never exactly one node that reported being the leader, but {len(leaders)}"
+        )
     return leaders[0]
 
 
@@ -64,9 +66,9 @@ def nodes_tell_the_time(context: Context) -> None:
         before_s = time.time()
         node_time_s = system.node_time(node, _CALL_S)
         if node_time_s is None:
-            raise Broken(f"{node.name} serves and did not tell the time")
+            raise Broken(f"{node.name} serves and did not report its time")
         if not before_s - _CLOCK_TOLERANCE_S <= node_time_s <= time.time() + _CLOCK_TOLERANCE_S:
-            raise Broken(f"{node.name} told a time that is {node_time_s - before_s:+.1f} s off")
+            raise Broken(f"{node.name} reported a time that is {node_time_s - before_s:+.1f} s off")
 
 
 def _keeps_every_key(context: Context, kind: type, operate: Callable[[Any, Host], str]) -> None:
@@ -108,7 +110,7 @@ def leader_hands_over(context: Context) -> None:
     """The leader hands over its leadership on request. Another node becomes the leader, and writes succeed."""
     system = _require_capability(context, MoveLeader)
     if len(context.nodes) < 2:
-        raise Skipped("a cluster of one node has nobody to hand its leadership to")
+        raise Skipped("a cluster of one node has no other node to hand its leadership to")
 
     leader = _await_single_leader(context, system)
     other = next(node for node in context.nodes if node != leader)

@@ -122,7 +122,7 @@ class DqliteAdapter:
     def _find_node_id(self, through: Host, node: Host, timeout_s: float) -> int:
         members = self.members(through, timeout_s)
         if node.name not in members:
-            raise RaftmonError(f"{node.name} is no node of the cluster as {through.name} knows it")
+            raise RaftmonError(f"{node.name} is not a node of the cluster as {through.name} knows it")
         return int(members[node.name])
 
     def snapshot(self, node: Host, timeout_s: float) -> str:

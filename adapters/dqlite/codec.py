@@ -215,7 +215,7 @@ class DqliteTap(FramedTap):
 
         size = _message_size(data, place)
         if size is not None and size > self.max_message:
-            raise Malformed("a message beyond all bounds")
+            raise Malformed("a message over the size limit")
         return MORE if size is None or available < size else place + size
 
     def _end_of_handshake(self, data: bytes | bytearray, offset: int) -> int:
@@ -384,6 +384,6 @@ CODEC = Codec(
         asks_voters=True,
         acks_indexed=True,
         change_types=frozenset({3}),
-        not_asked="acknowledgements carry the end of the follower's log: rules about them are not asked",
+        not_asked="acknowledgements carry the end of the follower's log: rules about them are not checked",
     ),
 )

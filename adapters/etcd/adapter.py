@@ -404,7 +404,7 @@ class EtcdAdapter:
         members = self.members(through, timeout_s)
         identity = members.get(node.name) or members.get(self._peer_url(node))
         if identity is None:
-            raise Definite(f"{node.name} is no member of the cluster as {through.name} knows it")
+            raise Definite(f"{node.name} is not a member of the cluster as {through.name} knows it")
         return identity
 
     def hash_at(self, node: Host, revision: int, timeout_s: float) -> tuple[int, int]:

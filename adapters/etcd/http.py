@@ -34,7 +34,7 @@ def call(
     except ConnectionRefusedError as error:
         raise Definite(f"{target} refused the connection") from error
     except (OSError, http.client.HTTPException, orjson.JSONDecodeError) as error:
-        raise Indefinite(f"no whole answer from {target}: {error}") from error
+        raise Indefinite(f"incomplete response from {target}: {error}") from error
     finally:
         connection.close()
 

@@ -146,7 +146,7 @@ class EtcdNetwork(ControlledNetwork):
         deadline = time.monotonic() + _NAMES_S
         while len(self._peers.ids) < len(self.nodes):
             if time.monotonic() > deadline:
-                raise RaftmonError(f"not every member of etcd has told its name after {_NAMES_S:g} s")
+                raise RaftmonError(f"not every member of etcd has reported its name after {_NAMES_S:g} s")
             with contextlib.suppress(OSError):
                 self._peers.learn(self.nodes[0])
             time.sleep(0.02)
@@ -202,9 +202,7 @@ class EtcdNetwork(ControlledNetwork):
         """Restart a node, and wait until its peer port listens."""
         self._rejoining[node] = None  # it has not proposed its name yet
         super().revive(node)
-        eventually(
-            lambda: self._are_listening([node], _SOON_S), f"that {node} takes messages", self.converge_s, _POLL_S
-        )
+        eventually(lambda: self._are_listening([node], _SOON_S), f"{node} to accept messages", self.converge_s, _POLL_S)
 
     def ask(self, f: str, node: str, key: str, value: int | None) -> PendingOperation:
         return EtcdOperation(self._addresses[node], f, node, key, value)

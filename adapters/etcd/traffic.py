@@ -223,7 +223,7 @@ class _CallDirection:
         if len(call.response) > _PREFIX_BYTES and len(call.response) >= message_end:
             self._conversation.finish(stream)
         elif len(call.response) > _MAX_RESPONSE_BYTES:
-            raise Malformed("a response beyond all bounds")
+            raise Malformed("a response over the size limit")
 
     def ended(self, stream: int) -> None:
         if not self._is_client:

@@ -201,7 +201,7 @@ class GaleraAdapter:
             registers = rows(node.address, timeout_s, query, (after, limit))
             return {key: [count, value] for key, count, value in registers}
         except _FAILURES as error:
-            raise RaftmonError(f"{node.name} did not tell its rows: {error}") from error
+            raise RaftmonError(f"{node.name} did not return its rows: {error}") from error
 
     def node_time(self, node: Host, timeout_s: float) -> float | None:
         """See ``NodeClock``. The time is that of ``UNIX_TIMESTAMP``."""

@@ -21,7 +21,7 @@ CLIENT_PORT = 3306
 _TABLE = "raftmon.registers"
 _OUTCOMES = (
     Row("1213", "", True, "deadlock: it lost against a concurrent transaction, and was rolled back"),
-    Row("1205", "", True, "a lock, or the cluster, was waited for in vain: the statement was rolled back"),
+    Row("1205", "", True, "timed out waiting for a lock or the cluster: the statement was rolled back"),
     Row("1047", "", True, "the node does not belong to the primary component"),
     Row("1049", "", True, "there is no database yet"),
     Row("1146", "", True, "there is no table yet"),

@@ -489,7 +489,8 @@ CODEC = Codec(
     },
     deviations=(
         "KRaft pulls: a follower's next request is its answer to what the last one brought",
-        "partitions are committed by the nodes in sync with the leader, whom the metadata log names; nobody votes",
+        "partitions are committed by the nodes in sync with the leader, whom the metadata log names; there are no "
+        "votes",
     ),
     variant=Variant(in_sync=True),
 )

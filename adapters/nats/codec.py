@@ -506,6 +506,6 @@ CODEC = Codec(
         acks_indexed=True,
         sends_connected=("route",),
         change_types=frozenset({3, 4}),
-        not_asked="answers may carry an older term, catch-up repeats old appends: rules about them are not asked",
+        not_asked="answers may carry an older term, catch-up repeats old appends: rules about them are not checked",
     ),
 )

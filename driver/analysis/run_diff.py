@@ -74,7 +74,7 @@ def _compare_messages(before: RunFolder, after: RunFolder) -> Iterator[str]:
             names = likeliest_naming(was, now)
             moved = [f"{old_name} of then is {name} now" for old_name, name in names.items() if old_name != name]
             if moved:
-                yield f"nodes took each other's parts: {', '.join(moved)}"
+                yield f"nodes swapped roles: {', '.join(moved)}"
             yield from _compare_leaders(old, new, names)
             yield from _compare_sequences(list(_renamed(was, names)), now)
     except (RaftmonError, sqlite3.Error) as error:

@@ -24,14 +24,14 @@ class Advice(enum.StrEnum):
 
 _TEXTS = {
     Advice.IN_SENTENCE: "",
-    Advice.GIVE_INITIAL: "say what was there at first, as the sentence has it: raftmon check {} --initial VALUE",
+    Advice.GIVE_INITIAL: "give the initial value that the result suggests: raftmon check {} --initial VALUE",
     Advice.RAISE_LIMITS: "give the checkers more time or memory: raftmon check {} --timeout 600 --memory 16000",
-    Advice.FIX_FUNCTION_NAME: "write the operation's name as it is meant, in the file, and check it again",
+    Advice.FIX_FUNCTION_NAME: "correct the operation's name in the file, and check it again",
     Advice.CHOOSE_CHECKER: (
         "name a checker that understands these operations: raftmon check {} --checker NAME (--list has them)"
     ),
     Advice.STATE_PROMISE: "name the checker that fits what the system promises: raftmon check {} --checker NAME",
-    Advice.FIX_CHECKER: "mend the checker at that line, and check again: raftmon check {}",
+    Advice.FIX_CHECKER: "fix the checker at that line, and check again: raftmon check {}",
     Advice.CHECK_AGAIN: "see why: raftmon check {}",
 }
 

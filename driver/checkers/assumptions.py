@@ -50,8 +50,8 @@ CAPTURE_GAP = "capture_gap"
 _RUN_AGAIN = "run it again"
 _ADVICE = {
     NOT_EMPTY: "check a history with operations in it",
-    READABLE: "mend these lines or take them out, and check again",
-    ONE_IN_FLIGHT: "give each client that works at the same time a process id of its own",
+    READABLE: "fix or remove these lines, and check again",
+    ONE_IN_FLIGHT: "give each concurrent client its own process id",
     MONOTONIC: "take all times from one monotonic clock",
     TOLD: "record what was written when it is invoked, not when it completes",
     EMPTY: "begin with an empty store, or say what it holds: raftmon check --initial",
@@ -83,7 +83,7 @@ class Assumptions:
             "broken": [{"assumption": violation.assumption, "sentence": violation.sentence} for violation in broken]
         }
         if not broken:
-            return Result(Valid.YES, self.name, "valid: every assumption that could be looked at holds", details)
+            return Result(Valid.YES, self.name, "valid: every assumption that could be checked holds", details)
 
         # If the only trouble is that too little was observed, the other checkers' findings are still correct.
         details[FINDINGS_STAND] = all(violation.assumption in _LITTLE_SEEN for violation in broken)
@@ -106,8 +106,8 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
     elif not np.any(history.columns.outcome == OUTCOMES.index(Outcome.OK)):
         error = _first_error(history.columns)
         reason = f"; the first error: {str(error)[:200]}" if error else ""
-        sentence = f"none of its {len(history):,} operations did, so nobody saw what the system holds{reason}"
-        yield BrokenAssumption(SUCCEEDED, sentence, "see that the system answers its clients, and run it again")
+        sentence = f"none of its {len(history):,} operations did, so the system's data is unknown{reason}"
+        yield BrokenAssumption(SUCCEEDED, sentence, "make sure that the system answers its clients, and run it again")
 
     # The reader of the file has noted which assumption each of its problems breaks.
     for name in (READABLE, ONE_IN_FLIGHT, MONOTONIC, TOLD):
@@ -184,7 +184,7 @@ def _check_empty_start(columns: Columns, seen: Observations) -> Iterator[BrokenA
         if precedes_all_changes and freeze(value) not in sent:
             operation = columns.operation(row)
             saw = f"operation {operation.index} saw {value!r} on {operation.key!r}"
-            yield BrokenAssumption(EMPTY, f"{saw} before anybody began to change it, and nobody ever wrote that")
+            yield BrokenAssumption(EMPTY, f"{saw} before any write began, and no client ever wrote that value")
             return
 
 
@@ -213,7 +213,7 @@ def _check_fidelity(history: History, folder: Path) -> Iterator[BrokenAssumption
         sentence = f"its counters in {folder / 'monitor.json'} cannot be read: {error}"
         disturbances = [Disturbance(Spoils.RECORD, sentence, _RUN_AGAIN)]
     if disturbances is None and _run_options(history.meta.config).get("monitored"):
-        why = "there is no monitor.json: the run is still on, or was killed"
+        why = "there is no monitor.json: the run is still live, or was killed"
         disturbances = [Disturbance(Spoils.RECORD, f"the monitor left no counters behind ({why})", _RUN_AGAIN)]
 
     for disturbance in disturbances or ():
@@ -228,7 +228,7 @@ def disturbances_of(history: History, folder: Path) -> list[Disturbance] | None:
     except FileNotFoundError:
         return None
     if not isinstance(counters, dict):
-        return [Disturbance(Spoils.RECORD, "monitor.json is no JSON object", _RUN_AGAIN)]
+        return [Disturbance(Spoils.RECORD, "monitor.json is not a JSON object", _RUN_AGAIN)]
 
     calls_ns = history.columns.call_ns
     ends_ns = history.columns.return_ns

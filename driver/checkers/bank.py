@@ -139,6 +139,6 @@ def _parse_balances(operation: Operation, findings: Findings) -> dict[str, Any] 
     if isinstance(value, Mapping) and all(balance is None or is_number(balance) for balance in value.values()):
         return {str(account): balance for account, balance in value.items()}
 
-    sentence = f"a read gave {operation.value!r}, which is no mapping of accounts to numbers"
+    sentence = f"a read gave {operation.value!r}, which is not a mapping of accounts to numbers"
     findings.add("unreadable", sentence, [operation])
     return None

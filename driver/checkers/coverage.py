@@ -21,9 +21,9 @@ class Extent(NamedTuple):
     passed_over: int
 
     def clause(self, what: str = "operations", passed: str = "") -> str:
-        """Return ``12 operations judged, 1 indefinite, 0 passed over`` (``passed``: the kind of those skipped)."""
-        over = f"{self.passed_over:,} {passed} passed over" if passed else f"{self.passed_over:,} passed over"
-        return f"{self.judged:,} {what} judged, {self.indefinite:,} indefinite, {over}"
+        """Return ``12 operations checked, 1 indefinite, 0 skipped`` (``passed``: the kind of those skipped)."""
+        over = f"{self.passed_over:,} {passed} skipped" if passed else f"{self.passed_over:,} skipped"
+        return f"{self.judged:,} {what} checked, {self.indefinite:,} indefinite, {over}"
 
     def less(self, rows: int) -> Extent:
         """Return the extent with ``rows`` of the examined operations counted as skipped."""

@@ -106,17 +106,21 @@ def _check_final_reads(
         if write.ok and freeze(write.value) not in somewhere:
             findings.add(
                 "lost",
-                f"{value_text(write.value)} was acknowledged, and no node has it at last",
+                f"{value_text(write.value)} was acknowledged, and no node has it at the end",
                 [write, final_reads[0]],
             )
     for read in reads:
         if read.end_ns < final_reads[0].call_ns and not somewhere.issuperset(_rows_read(read)):
             findings.add(
-                "dirty-read", f"{value_text(read.value)} was read, and no node has it at last", [read, final_reads[0]]
+                "dirty-read",
+                f"{value_text(read.value)} was read, and no node has it at the end",
+                [read, final_reads[0]],
             )
     if somewhere != everywhere:
         findings.add(
-            "nodes-disagree", f"{len(somewhere - everywhere):,} rows are on some nodes at last, not on all", final_reads
+            "nodes-disagree",
+            f"{len(somewhere - everywhere):,} rows are on some nodes at the end, not on all",
+            final_reads,
         )
 
 
@@ -203,7 +207,7 @@ def _report_long_fork(graph: dict[Any, dict[Any, Operation]], findings: Findings
                 f"a read saw the write of {value_text(a)} and not that of {value_text(b)}" for a, b in steps
             )
             distinct_reads = {id(graph[a][b]): graph[a][b] for a, b in steps}.values()
-            findings.add("long-fork", f"{sentence}: the writes were in no one order", distinct_reads, key=start)
+            findings.add("long-fork", f"{sentence}: the writes have no single order", distinct_reads, key=start)
             return
 
 
@@ -565,7 +569,9 @@ def _check_joint_order(observations: Sequence[MonotonicRead], findings: Findings
         groups.setdefault(label, []).append(operation)
     for component in groups.values():
         if len(component) > 1:
-            sentence = f"{len(component):,} reads of several registers are in no one order in which each register grows"
+            sentence = (
+                f"{len(component):,} reads of several registers have no single order in which each register grows"
+            )
             findings.add("no-order", sentence, component[:20], key=component[0].key)
 
 

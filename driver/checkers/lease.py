@@ -168,7 +168,7 @@ def _apply_response(lease: _Lease, operation: Operation, findings: Findings) -> 
     if _found_no_lease(operation):
         left = lease.left_at(operation.last_ns)
         if left and lease.grant.end_ns <= operation.call_ns:  # else it may have been processed before the grant
-            sentence = f"the lease {key} was answered to be gone with {left} still promised"
+            sentence = f"the lease {key} was reported as gone with {left} still promised"
             findings.add("expired-early", sentence, [lease.renewal, operation], key=key)
     elif operation.f == "keepalive":
         if lease.revoked_ns < operation.call_ns:

@@ -15,8 +15,8 @@ from raftmon.monitor.packets.tcp_table import read_segment
 from raftmon.setup.errors import RaftmonError
 
 APART_ADVICE = (
-    "see that each node is told the others' names and addresses (raftmon run --shell, then the nodes' logs); if they "
-    "need not talk, give the adapter peers_talk = False"
+    "make sure that each node knows the others' names and addresses (raftmon run --shell, then the nodes' logs); if "
+    "they need not talk, give the adapter peers_talk = False"
 )
 
 _IP_PROTOCOL = slice(9, 10)
@@ -48,7 +48,7 @@ def apart_sentence(groups: Sequence[Sequence[str]]) -> str:
     if len(largest) == 1:
         return f"{names} exchanged no data: each is a cluster of its own, or out of service"
     together = f"{', '.join(largest[:-1])} and {largest[-1]}"
-    return f"{names} exchanged no data with {together}: they are no cluster together"
+    return f"{names} exchanged no data with {together}: they do not form one cluster"
 
 
 def connected_groups(nodes: Sequence[str], links: Iterable[str]) -> list[list[str]]:

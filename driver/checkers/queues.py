@@ -108,7 +108,7 @@ class TotalQueue:
                 doubt = why  # the values may still be inside
                 continue
             for operation in lost:
-                sentence = f"{operation.value!r} was acknowledged and never came out, though all was taken out"
+                sentence = f"{operation.value!r} was acknowledged and never came out, although the queue was drained"
                 findings.add("lost", sentence, [operation])
 
         duplicates = findings.counts.get("duplicate", 0)

@@ -192,7 +192,7 @@ def _find_notation_doubt(violation: ZoneConflict, seen: Observations) -> str | N
     read = seen.values[int(seen.saw[violation.rows[0]])]
     wrote = [seen.values[code] for code in np.unique(seen.wrote[seen.wrote >= 0]).tolist()]
     if isinstance(read, _COLLECTIONS) and not any(isinstance(value, _COLLECTIONS) for value in wrote):
-        return "lists or maps were read and none was ever written, so these are reads of something else than a register"
+        return "lists or maps were read and none was ever written, so these are not reads of a register"
     if any(isinstance(value, str) is not isinstance(read, str) and str(value) == str(read) for value in wrote):
         return f"{read!r} was read and what looks like it was written as another type (a number, a text)"
     return None

@@ -84,7 +84,7 @@ class EtcdLog:
             self.name,
             good=f"{reads:,} reads and lists agree with {revisions:,} revisions, and these with real time",
             details={"revisions": revisions, "missing": len(log.missing), "reads": reads},
-            unknown=None if has_revisions else "no answer tells its revision",
+            unknown=None if has_revisions else "no response includes its revision",
         )
 
 
@@ -266,7 +266,7 @@ class RevisionReads:
     def _build_result(self, findings: Findings, writes: int, counts: dict[str, int]) -> Result:
         """Return the verdict. If the recorded log is empty or incomplete, a read that differs makes it only unknown."""
         mismatches = tuple(name for name in _ANOMALY_BY_FUNCTION.values() if name in findings.counts)
-        unknown = None if any(counts.values()) else "no read told the revision that it was of"
+        unknown = None if any(counts.values()) else "no read reported its revision"
         if self._committed == []:
             unknown = "no committed entry was seen on the wire"
         elif mismatches and not self._complete:

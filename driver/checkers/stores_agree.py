@@ -55,7 +55,7 @@ class StoresAgree:
         for node in nodes:
             if node not in last:
                 attempts = [query for query in queries if query.node == node]
-                findings.add("no-answer", f"{node} never told its hash", attempts[-1:])
+                findings.add("no-answer", f"{node} never reported its hash", attempts[-1:])
 
         unknown = next((findings.examples[name][0].sentence for name in _DOUBTFUL if name in findings.counts), None)
         return findings.result(
@@ -63,7 +63,7 @@ class StoresAgree:
             good=f"{', '.join(nodes)} hold the same store",
             details={"stores": {node: operation.value for node, operation in sorted(last.items())}},
             harmless=_DOUBTFUL,
-            unknown=unknown if last else "no node told its hash",
+            unknown=unknown if last else "no node reported its hash",
         )
 
 

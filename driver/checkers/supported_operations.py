@@ -205,7 +205,7 @@ class Understanding:
             if typo_hints:
                 result.advice.append(Advice.FIX_FUNCTION_NAME)
 
-        message = f"passed over: {'; '.join(clauses)}"
+        message = f"skipped: {'; '.join(clauses)}"
         if result.valid is Valid.NO and unknown_functions.keys() <= READ_ONLY and only_reads:
             result.text += f" ({message})"
             return

@@ -46,7 +46,7 @@ class CountedRegisters:
             good += f"; {len(late):,} reads were late, by up to {milliseconds(max(late))}"
         unknown = None
         if unversioned:
-            unknown = f"unknown: {unversioned:,} operations do not tell which version of their key they saw"
+            unknown = f"unknown: {unversioned:,} operations do not report which version of their key they saw"
         return findings.result(self.name, good=good, details=details, unknown=unknown)
 
 

@@ -356,12 +356,13 @@ class Kubernetes:
         totals = {"sessions": len(watches), "events": sum(sizes), "bookmarks": sizes.count(0), "lists": len(lists)}
         return findings.result(
             self.name,
-            good=f"{totals['sessions']:,} watches told {totals['events']:,} events "
-            f"and {totals['bookmarks']:,} bookmarks, "
-            f"each once and in order; {totals['lists']:,} lists agree with {len(log.ordered):,} changes",
+            good=(
+                f"{totals['sessions']:,} watches delivered {totals['events']:,} events and {totals['bookmarks']:,} "
+                f"bookmarks, each once and in order; {totals['lists']:,} lists agree with {len(log.ordered):,} changes"
+            ),
             details={"changes": len(log.ordered), **totals},
             harmless=("header-back",),
-            unknown=None if totals["events"] or lists else "no watch told an event and no list was answered",
+            unknown=None if totals["events"] or lists else "no watch delivered an event and no list was answered",
         )
 
 
@@ -401,7 +402,7 @@ def _check_list(listing: Operation, log: RevisionLog, may_vanish_ns: Mapping[str
     if revision is None:
         return
     if any(page < revision for page in (listing.extra or {}).get("pages") or ()):
-        findings.add("header", f"a page of a list at {revision} bears an older revision", [listing])
+        findings.add("header", f"a page of a list at {revision} has an older revision", [listing])
 
     items = {item["key"]: item for item in listing.value or ()}
     for key, item in items.items():

@@ -20,15 +20,15 @@ _SHARED: Mapping[str, tuple[str, str, Callable[[str], Any] | None]] = {
     "jobs": ("--jobs N", "how many at a time, each in its own sandbox", int),
     "json": ("--json", "print the result as JSON", None),
     "junit": ("--junit FILE", "also write JUnit XML, with a test case per row of the result", Path),
-    "minutes": ("--minutes M", "how long it may take, about", float),
+    "minutes": ("--minutes M", "approximate time limit", float),
     "options": ("options", "after --: options of raftmon run, for every run", None),
     "read": (
         "--read ROLE=FIELD,…",
-        "which field is which, if it was read otherwise: 'value=payload.val, key=bucket+key, ignore=rack'; FILE.read "
-        "beside the history may say it, too",
+        "correct the detected meaning of fields: 'value=payload.val, key=bucket+key, ignore=rack'; you can also put "
+        "this into FILE.read next to the history",
         None,
     ),
-    "repeat": ("--repeat N", "how many times, each with another seed", int),
+    "repeat": ("--repeat N", "number of repetitions, each with a different seed", int),
     "seed": ("--seed N", "random seed; each repetition adds 1", int),
     "timeout": ("--timeout T", "how long one run may take: 90s, 10m", None),
     "workload": ("--workload NAME", "what clients do: raftmon list workloads", None),

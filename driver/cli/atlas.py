@@ -43,20 +43,20 @@ _PAGE_PREFIX = b"<!doctype html>"
 
 @command(__doc__)
 def parser(options: CommandParser) -> None:
-    options.add("--releases LIST", "releases that known bugs are tried on: nats@2.12.5,nats@2.12.6")
-    options.add("--scenarios LIST", "of these bugs, by name or file (default: all of those systems)")
+    options.add("--releases LIST", "releases to test for known bugs: nats@2.12.5,nats@2.12.6")
+    options.add("--scenarios LIST", "only these bugs, by name or file (default: all bugs of those systems)")
     options.add(
         "--systems LIST",
-        "systems that faults are tried on, with a version and settings or without: etcd,nats@2.12.6,redis(wait=1)",
+        "systems to test under faults, optionally with a version and settings: etcd,nats@2.12.6,redis(wait=1)",
     )
     options.add(
         "--recommended",
-        "each of --systems also with the settings that its documentation recommends for data that must stay",
+        "also test each of --systems with the settings that its documentation recommends for durability",
     )
-    options.add("--faults LIST", "those faults; + joins several (default: none,kill-leader,halves,power-cut)")
+    options.add("--faults LIST", "faults to inject; + joins several (default: none,kill-leader,halves,power-cut)")
     options.add(
         "--join FILE",
-        "also tables that an earlier --json gave, here or elsewhere; alone, it measures nothing",
+        "merge the tables of an earlier --json, from any machine; this option alone measures nothing",
         Path,
         nargs="+",
         default=[],
@@ -75,7 +75,7 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.recommended and arguments.systems is None:
         raise InputError("--recommended is about --systems: name them")
     if arguments.runs < 1 or (arguments.jobs is not None and arguments.jobs < 1):
-        raise InputError("--runs and --jobs are numbers from 1 on")
+        raise InputError("--runs and --jobs must be at least 1")
     refuse_foreign(arguments.output, _PAGE_PREFIX, "page of raftmon")
     check_store(arguments.store)
 

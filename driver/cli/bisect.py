@@ -67,9 +67,9 @@ def parser(options: CommandParser) -> None:
     options.add(
         "scenario", "a scenario, by name (raftmon reproduce --list) or a file", nargs="?", metavar="NAME|FILE.py"
     )
-    options.add("--run RUN", "instead: a run that failed (latest: the newest), shrunk to a scenario first")
+    options.add("--run RUN", "bisect a failed run (latest: the newest) instead, after shrinking it to a scenario")
     usual = f"default: {MOST}, and {MOST_OF_RARE} once the bug was seen"
-    options.add("--attempts N", f"at most so many for one answer ({usual})", int)
+    options.add("--attempts N", f"maximum attempts for one answer ({usual})", int)
     options.add("--minutes M", "with --run: how long shrinking takes", float, default=15.0)
     options.add_trust("with --run: ")
     options.share("json", jobs=2)
@@ -81,18 +81,18 @@ def parser(options: CommandParser) -> None:
         "the oldest release, or a line: 2.12.1, 2.12 (default: the line of the oldest that the scenario names)",
         dest="oldest",
     )
-    options.add("--to V", "the newest release, or a line (default: the newest there is)", dest="newest")
-    options.add("--releases LIST", "these alone, oldest first; paths of binaries too")
+    options.add("--to V", "the newest release, or a line (default: the newest available)", dest="newest")
+    options.add("--releases LIST", "test only these releases or binaries, oldest first")
     options.group("source code")
     options.add("--git DIR", "a repository; it is built in a worktree of its own", Path)
     options.add("--good REV", "a commit that is free of the bug, before or after the bad one")
-    options.add("--bad REV", "a commit that has it")
+    options.add("--bad REV", "a commit that has the bug")
     options.add("--here", "test the checkout in this folder, for git bisect run")
     options.add("--fixed --mended", "with --here: the new commits are those free of the bug", dest="mended")
     options.add("--build CMD", "the shell command that builds the server")
     options.add(
         "--binary PATH",
-        "where the server is then, from the top of the source; again for programs beside it (etcdctl)",
+        "path of the built server in the source tree; repeat it for accompanying programs (etcdctl)",
         action="append",
     )
 
@@ -165,7 +165,7 @@ def _read_build(arguments: argparse.Namespace) -> Build:
     """Return how to build the user's source code. Raises InputError if an option for it is missing."""
     if arguments.build is None or not arguments.binary:
         raise InputError(
-            "source code needs --build, the command that builds it, and --binary, where the server is then"
+            "source code needs --build, the command that builds it, and --binary, the path of the built server"
         )
     return Build(arguments.build, tuple(arguments.binary))
 

@@ -46,7 +46,7 @@ def parser(options: CommandParser) -> None:
     fewer = f"default: {FEWEST_RUNS}; with fewer, outages are not compared"
     options.add("--runs N", f"runs for each fault and server ({fewer})", int, default=FEWEST_RUNS)
     further = f"default: {MOST_RUNS}"
-    options.add("--most-runs N", f"of each, where the servers differ ({further})", int, default=MOST_RUNS)
+    options.add("--most-runs N", f"runs of each server if their results differ ({further})", int, default=MOST_RUNS)
     options.add("--markdown FILE", "also write the answer as a comment for the pull request", Path)
     options.share("junit", "json", "options", workload="register", seed=1, timeout="10m")
     options.add_store()

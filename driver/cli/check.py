@@ -65,8 +65,8 @@ def parser(options: CommandParser) -> None:
     options.share("read")
     options.add(
         "--checker NAME",
-        "instead of what the history asks for; repeat for several; options behind a colon (queue:order=any); --list "
-        "has them all; or FILE.py:Name, a checker or a model of your own",
+        "use this checker instead of choosing automatically: a name from --list, with options after a colon "
+        "(queue:order=any), or your own checker or model as FILE.py:Name; repeatable",
         action="append",
     )
     options.add(
@@ -74,7 +74,7 @@ def parser(options: CommandParser) -> None:
         "is the history linearizable as this model? fifo-queue, stack, counter, … or FILE.py:Name",
         action="append",
     )
-    options.add("--per-key", "judge every key on its own; values [key, value] are taken apart")
+    options.add("--per-key", "check each key separately, and split values of the form [key, value]")
     options.add("--list", "list every checker and the functions it understands")
     options.add(
         "--initial VALUE",
@@ -85,23 +85,23 @@ def parser(options: CommandParser) -> None:
         "isolation level of transactions (default: strict-serializable) or consistency level of other models "
         "(default: linearizable; sequential, causal, pram, monotonic, monotonic-reads, read-your-writes, …)",
     )
-    options.add("--explain", "take as long as --timeout allows, not 2 s, to make a counterexample small")
-    options.add("--timeout S", "for each checker (default: 60 s)", float, default=TIMEOUT_S)
+    options.add("--explain", "take as long as --timeout allows, not 2 s, to minimize a counterexample")
+    options.add("--timeout S", "time limit for each checker (default: 60 s)", float, default=TIMEOUT_S)
     options.add(
         "--memory MB",
-        "for reading the history, and for each checker (default: 4000 for each checker; for reading what is free)",
+        "memory limit for reading the history (default: all free memory) and for each checker (default: 4000)",
         float,
     )
-    options.add("--closed", "of a capture: it has every client that writes (docs/captures.md)")
-    options.add("--strict", "of a capture: also check reads that may be late as documented")
+    options.add("--closed", "for a capture: assume that it includes every client that writes (docs/captures.md)")
+    options.add("--strict", "for a capture: also check reads that are documented as possibly stale")
     options.add(
         "--skew-ms MS",
-        "of several captures: how much their clocks may differ (default: found from packets that are in both)",
+        "for several captures: how much their clocks may differ (default: found from packets that are in both)",
         float,
     )
-    options.add("--tls-keys FILE", "of a capture: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
+    options.add("--tls-keys FILE", "for a capture: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
     options.add("--html FILE", "draw the history and the verdict as one offline page", Path)
-    options.add("-v --verbose", "of a run: print each checker's whole sentence and its time, not the summary")
+    options.add("-v --verbose", "for a run: print each checker's full result and its time instead of the summary")
     options.share("json")
     options.add_trust("of a run: ")
     options.add_store()
@@ -321,7 +321,7 @@ def _check_each(paths: Iterable[Path], folder: Path, arguments: argparse.Namespa
             if not len(history) and history.meta.lines:
                 raise InputError(f"{path} holds no history (read as {history.meta.format})")
         except InputError as error:
-            print(f"raftmon check: passed over: {error}", file=sys.stderr)
+            print(f"raftmon check: skipped: {error}", file=sys.stderr)
             continue
 
         results = _check_history(history, arguments)

@@ -51,7 +51,7 @@ def main(arguments: argparse.Namespace) -> int:
     for run in removable:
         print(f"{run.size_bytes / 1e6:8.1f} MB  {run.title}" + ("" if run.is_marked else "  (no mark)"))
     if any(not run.is_marked for run in removable):
-        print("runs without a mark are of raftmon's first release, and known by their config.json")
+        print("runs without a marker file are from raftmon's first release, and are recognized by their config.json")
 
     # A script has no terminal to answer on, so it is not asked.
     needs_confirmation = not arguments.yes and sys.stdin and sys.stdin.isatty()

@@ -86,7 +86,7 @@ GROUPS = (
         "raftmon reproduce --list",
         {
             "reproduce": "reproduce known bugs, with a control version",
-            "scenario": "begin a scenario of your own: a file that runs as it is",
+            "scenario": "create a runnable scenario file to start from",
             "shrink": "shrink an invalid run to a scenario of a few lines",
             "replay": "run a recorded plan again, and list what differed",
         },

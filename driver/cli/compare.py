@@ -148,16 +148,16 @@ def parser(options: CommandParser) -> None:
     options.add("--scenarios LIST", "published experiments, with commas, or all")
     options.add("--list", "list the published experiments")
     options.add("--cut S", "scenarios: seconds of the cut", float, default=8.0)
-    options.add("--after S", "scenarios: seconds after it", float, default=6.0)
+    options.add("--after S", "scenarios: seconds after the cut", float, default=6.0)
     options.add(
         "--stop-after S",
-        "scenarios: begin no run after so many seconds; the next call with the same --csv goes on",
+        "scenarios: start no run after this many seconds; the next call with the same --csv continues",
         float,
     )
     options.add("--csv FILE", "scenarios: one line per run; an existing file is continued", Path)
     options.add("--svg FILE", "scenarios: a picture of the outages", Path)
-    options.add("--markdown FILE", "scenarios: a page, whose marked part the tables replace", Path)
-    options.add("--resume", "go on with the same call where it was interrupted")
+    options.add("--markdown FILE", "scenarios: write the tables into the marked part of this page", Path)
+    options.add("--resume", "continue the same command after an interruption")
     options.share("json", repeat=1, seed=1, jobs=1)
     options.add_start_timeout()
     options.add_store()
@@ -195,8 +195,8 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
     options = arguments.options or HAOC21
     if not options[0].startswith("-"):
         raise InputError(
-            f"{options[0]!r} is no option of raftmon run: raftmon compare makes its runs itself. raftmon check FILE "
-            "judges a recorded history, raftmon serve shows two recorded runs side by side"
+            f"{options[0]!r} is not an option of raftmon run: raftmon compare makes its runs itself. raftmon check "
+            "FILE checks a recorded history, raftmon serve shows two recorded runs side by side"
         )
     for name in systems:
         system_kind(name)  # raises InputError for an unknown system

@@ -50,7 +50,7 @@ def _describe_losses(history: History, target_format: str) -> Iterator[str]:
         and any(operation.key is not None for operation in history)
         and not keys_in_values(history)
     ):
-        yield "some operations have no key, so keys stand in a field :key, which Elle and Knossos do not know"
+        yield "some operations have no key, so keys are written to a field :key, which Elle and Knossos do not know"
     if target_format == "jepsen-log":
         fields = {name for operation in history for name in operation.extra or ()}
         if any(operation.has_seen for operation in history):

@@ -36,8 +36,8 @@ from raftmon.setup.errors import InputError
 _WITH_ARGUMENT = {
     "add": "a rule, as in 'n1->n2 drop 10%%'",
     "remove": "the name of a rule",
-    "release": "the name of a rule that holds messages, and takes how many",
-    "deliver": "the id of a recorded message (raftmon messages), and takes to NODE",
+    "release": "the name of a rule that holds messages, and optionally a count",
+    "deliver": "the id of a recorded message (raftmon messages), optionally followed by: to NODE",
 }
 _OPERATIONS = (
     "rules", "triggers", "held", "add", "remove", "release", "deliver", "heal", "stats", "pause", "resume", "watch",
@@ -144,7 +144,7 @@ def _format_result(operation: str, argument: str | None, result: Any) -> list[st
             plural = "" if trigger["fired"] == 1 else "s"
             times = f", fired {trigger['fired']} time{plural}" if trigger["fired"] else ""
             lines.append(f"{trigger['name']}: {trigger['trigger']} ({trigger['state']}{times})")
-        return lines or ["nothing is waited for"]
+        return lines or ["no trigger is waiting"]
     if operation == "stats":
         return _format_stats(result)
     if operation == "deliver":
@@ -156,8 +156,8 @@ def _format_result(operation: str, argument: str | None, result: Any) -> list[st
         return [f"{result} {'waits' if has_trigger else 'is in force'}: {argument}"]
     return {
         "remove": [f"{argument} is gone"],
-        "pause": ["no rule is asked until resume; every packet passes"],
-        "resume": ["rules are asked again"],
+        "pause": ["rules are paused until resume; every packet passes"],
+        "resume": ["rules are active again"],
     }[operation]
 
 

@@ -24,7 +24,7 @@ from raftmon.setup.errors import InputError
 
 @command(__doc__)
 def parser(options: CommandParser) -> None:
-    options.add("file", "a pcap or pcapng file, packed or not; - is standard input", Path, metavar="FILE")
+    options.add("file", "a pcap or pcapng file, optionally compressed; - is standard input", Path, metavar="FILE")
     options.add("-o --output FILE", "the database to write (default: NAME.messages.sqlite beside NAME.pcapng)", Path)
     add_capture_options(options)
     options.share("json")
@@ -41,7 +41,7 @@ def default_target(capture: Path) -> Path:
 def _print_rule_results(result: dict[str, Any]) -> None:
     """Print which rules of Raft the decoded messages broke, and which rules could not be checked."""
     conformance = result["conformance"]
-    for title, rules in (("invariants", result["invariants"]), ("rules on single nodes", conformance["rules"])):
+    for title, rules in (("invariants", result["invariants"]), ("per-node rules", conformance["rules"])):
         broken = [f"{name} broken {rule['broken']} times" for name, rule in rules.items() if rule["broken"]]
         print(f"{title}: {', '.join(broken) or 'none broken'}")
 

@@ -59,7 +59,12 @@ def _check_compiled_modules() -> ProbeReport:
         return ProbeReport(name, "ok", "decoding, reading histories and searching are compiled")
     if why := last_failure():
         return ProbeReport(
-            name, "warning", f"could not be compiled: {slower}", f"{why}; it is tried again behind each run"
+            name, "warning", f"could not be compiled: {slower}", f"{why}; raftmon retries in the background of each run"
         )
     missing = f"{len(uncompiled)} of {len(loader.TWINS)}" if uncompiled else "the packet queue"
-    return ProbeReport(name, "warning", f"not compiled yet ({missing}): {slower}", "it is done behind the next run")
+    return ProbeReport(
+        name,
+        "warning",
+        f"not compiled yet ({missing}): {slower}",
+        "raftmon compiles them in the background of the next run",
+    )

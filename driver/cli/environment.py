@@ -126,5 +126,5 @@ def why_failed(error: BaseException) -> str | None:
         try:
             os.getcwd()
         except OSError:
-            return "the folder in which you are has been removed: cd to another"
+            return "the current folder has been removed: cd to another folder"
     return None

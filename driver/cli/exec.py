@@ -29,7 +29,7 @@ def main(arguments: argparse.Namespace) -> int:
     """Replace this process by the command."""
     argv = arguments.argv[1:] if arguments.argv[:1] == ["--"] else arguments.argv
     if not argv:
-        raise InputError(f"raftmon exec {arguments.host} needs a command: ip addr, for one")
+        raise InputError(f"raftmon exec {arguments.host} needs a command, such as ip addr")
 
     folder = find_run(arguments.run, arguments.store)
     command = command_on_host(folder, arguments.host, argv)
@@ -52,13 +52,13 @@ def command_on_host(folder: RunFolder, host: str, argv: Sequence[str]) -> list[s
         # The only child of the run's outer process is the first process inside its sandbox.
         (init,) = psutil.Process(live["outer_pid"]).children()
     except (TypeError, KeyError, ValueError, psutil.Error):
-        raise InputError(f"the run {folder.path} is not on any more: raftmon exec needs one that is") from None
+        raise InputError(f"the run {folder.path} has ended: raftmon exec needs a live run") from None
 
     namespaces = Path(f"/proc/{init.pid}/root/run/netns")
     try:
         hosts = sorted(path.name for path in namespaces.iterdir())
     except OSError as error:
-        raise InputError(f"the run {folder.path} belongs to somebody else ({error.strerror})") from error
+        raise InputError(f"the run {folder.path} belongs to another user ({error.strerror})") from error
     if host not in hosts:
         raise InputError(f"unknown host {host!r} in that run (available: {', '.join(hosts)})")
 

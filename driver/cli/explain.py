@@ -169,7 +169,7 @@ def _make_panel(explanation: Explanation, width: int) -> Panel:
             table.add_row(Text(name, style="dim"))
             table.add_row(_wrap_for_panel("\n".join(f"  {line}" for line in lines), width))
 
-    cause = [_wrap_for_panel(f"blame: {explanation.blame}", width, "bold")]
+    cause = [_wrap_for_panel(f"root cause: {explanation.blame}", width, "bold")]
     if explanation.known:
         cause.append(_wrap_for_panel(explanation.known, width))
     body = Group(_wrap_for_panel(f"invalid: {explanation.finding}", width), *cause, Text(), table)

@@ -24,10 +24,10 @@ from raftmon.setup.errors import InputError
 
 @command(__doc__)
 def parser(options: CommandParser) -> None:
-    options.add("--faults LIST", "what schedules are made of (default: all that this cluster can do)")
-    options.add("--go-on", "go on after a violation, for others")
-    options.add("--blind", "draw every schedule from scratch and learn nothing, for comparison")
-    options.add("--confirm N", "runs that try a violation again", int, default=CONFIRM)
+    options.add("--faults LIST", "faults to build schedules from (default: all that this cluster supports)")
+    options.add("--go-on", "keep searching after a violation")
+    options.add("--blind", "generate every schedule at random, without feedback, for comparison")
+    options.add("--confirm N", "number of runs to confirm a violation", int, default=CONFIRM)
     options.add("--fresh", "forget the corpus of earlier explorations")
     options.share("dask", "json", minutes=10.0)
     add_run_options(options)
@@ -49,7 +49,7 @@ def main(arguments: argparse.Namespace) -> int:
 def _read_config(arguments: argparse.Namespace) -> FaultSearchConfig:
     """Return the search that the options describe. Raises InputError for options that only a single run takes."""
     if arguments.fault != "none" or arguments.rules:
-        raise InputError("raftmon explore draws its own schedules from --faults: no --fault or --rules")
+        raise InputError("raftmon explore generates its own schedules from --faults: no --fault or --rules")
     if arguments.client or arguments.instances or arguments.client_timeout:
         raise InputError("raftmon explore has its own clients: give --client to raftmon run or raftmon sweep")
 

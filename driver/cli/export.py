@@ -42,7 +42,7 @@ def parser(options: CommandParser) -> None:
     for form, (target, metavar, what) in _RUN_FORMATS.items():
         options.add(f"--{form} {metavar}", f"{what} (default: {target})", Path, nargs="?", const=Path(target))
     options.add("--most-messages N", "of --perfetto", int, default=200_000)
-    options.add("--quote-formulas", "of --csv: text that a spreadsheet would calculate begins with '")
+    options.add("--quote-formulas", "with --csv: put ' before text that a spreadsheet would treat as a formula")
     options.add("--zip FILE.zip", "the run without node data, for raftmon check", Path)
     options.add("--lua FILE.lua", "a Wireshark plugin that reads the comments of --pcapng", Path)
 

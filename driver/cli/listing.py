@@ -157,4 +157,4 @@ def _print_names() -> None:
     for what, (names, _) in LISTS.items():
         print(f"{what}:")
         print("\n".join(wrap_line(f"  {', '.join(names())}", columns, indent=2)))
-    print("\n`raftmon list faults` says what each does and takes; so does every other list.")
+    print("\n`raftmon list faults` describes each fault and its options. The other lists work the same way.")

@@ -34,7 +34,7 @@ _PACKETS = "packets.pcapng"
 
 def print_zero(command: str, source: MessageSource) -> None:
     """Print to stderr from which time seconds are counted."""
-    why = "this is no run, so " if source.folder is None else ""
+    why = "this is not a run, so " if source.folder is None else ""
     print(f"raftmon {command}: {why}seconds count from {source.zero}", file=sys.stderr)
 
 
@@ -52,7 +52,7 @@ def add_capture_options(parser: CommandParser) -> None:
         many=True,
     )
     parser.add(
-        "--port PORT[,PORT]", "of a capture, only connections to these server ports (default: all)", _parse_ports
+        "--port PORT[,PORT]", "for a capture: only connections to these server ports (default: all)", _parse_ports
     )
     parser.add(
         "--codec CODEC",
@@ -95,8 +95,8 @@ def add_message_source(parser: CommandParser) -> None:
     """The argument ``[RUN|FILE]`` and ``--store``."""
     parser.add(
         "source",
-        "a run's folder or part of its name, a messages.sqlite, or a pcap/pcapng file, packed or not; - is standard "
-        "input (default: the newest run)",
+        "a run's folder or part of its name, a messages.sqlite, or a pcap/pcapng file, optionally compressed; - is "
+        "standard input (default: the newest run)",
         nargs="?",
         metavar="RUN|FILE",
     )

@@ -115,16 +115,16 @@ def parser(options: CommandParser) -> None:
         f"only messages that match this expression of {', '.join(FIELDS)}; op, key, value and request match any entry",
     )
     options.add("--kind KIND", "only this kind, such as MsgVote or RequestVote (may be repeated)", many=True)
-    options.add("--from NODE", "only messages of this node", dest="sender")
+    options.add("--from NODE", "only messages from this node", dest="sender")
     options.add("--to NODE", "only messages to this node")
     options.add("--term N", "only messages of this term", int)
     options.add(
         "--since S",
-        "from so many seconds after the clients' first operation on (of a capture: after its first message)",
+        "start this many seconds after the clients' first operation (in a capture: after the first message)",
         float,
     )
-    options.add("--until S", "up to so many seconds after it; negative is before it", float)
-    options.add("--around OP", "while this operation of the history was going on", int)
+    options.add("--until S", "stop at this time, counted like --since; may be negative", float)
+    options.add("--around OP", "only messages sent during this operation of the history", int)
     options.add("--lost", "only messages that were dropped and that TCP did not deliver later")
     options.add(
         "--trace WRITE",
@@ -137,7 +137,7 @@ def parser(options: CommandParser) -> None:
     options.add("--rules FILE.py", "dry run of your rules in Python; repeatable", many=True)
     options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
     options.add("-v --verbose", "print all columns and all operations of a message; with --stats, all details")
-    options.add("--limit N", "at most so many", int)
+    options.add("--limit N", "print at most this many", int)
     options.add("--follow", "keep printing new messages of a live run")
     options.add("--stats", "round trips, each follower's lag, losses, elections and Raft's rules")
     options.add("--format", "mermaid is a sequence diagram", choices=tuple(_PRINTERS), default="table")

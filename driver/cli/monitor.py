@@ -27,15 +27,15 @@ def parser(options: CommandParser) -> None:
     options.add("--queue N", "the NFQUEUE number to serve", int)
     options.add(
         "--clients PORT",
-        "instead of the traffic between nodes: copy that of clients with these TCP ports (default: all), and say "
-        "every few seconds whether what they saw can be right. Exit status as of `raftmon check`",
+        "check client traffic on these TCP ports (default: all) instead of the traffic between nodes, and print a "
+        "verdict every few seconds. The exit status is the same as for `raftmon check`",
         int,
         nargs="*",
     )
-    options.add("--interface NAME", "with --clients: only the packets of this one (default: all)")
+    options.add("--interface NAME", "with --clients: only packets on this interface (default: all)")
     options.add("--closed", "with --clients: no client elsewhere writes (docs/captures.md)")
     options.add("--tls-keys FILE", "with --clients: decrypt TLS with this key log (SSLKEYLOGFILE)", Path)
-    options.add("--node NAME=ADDRESS[:PORT]", "one node; give it for each", many=True)
+    options.add("--node NAME=ADDRESS[:PORT]", "a node of the cluster; repeat it for each node", many=True)
     options.add(
         "--present NAME=ADDRESS",
         "the address under which its peers know the node; this host must be the route to it",

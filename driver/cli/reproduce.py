@@ -51,7 +51,7 @@ def parser(options: CommandParser) -> None:
     options.add("--all", "every scenario")
     options.add("--system NAME", "with --list and --all: of this system only")
     options.add("--resume", "continue the same command after an interruption; its earlier attempts count")
-    options.add("--affected SPEC", "another version to show it on (etcd@3.5.1)")
+    options.add("--affected SPEC", "reproduce it on this version instead (etcd@3.5.1)")
     options.add("--control SPEC", "another version to compare with; none leaves it out")
     options.add("--only", "attempts on one version only", choices=(AFFECTED, CONTROL))
     options.add("--recorded", "run nothing: count the attempts that are in the store (with --all)")
@@ -62,8 +62,8 @@ def parser(options: CommandParser) -> None:
     )
     options.add(
         "--report FILE.md",
-        "also write a report for the project's issue tracker, with a script that needs the server and its official "
-        "client alone, and was run; for one scenario that is a program over the API",
+        "also write a report for the project's issue tracker, with a tested script that needs only the server and "
+        "its official client; for one scenario that is an API program",
         Path,
     )
     options.share("json", repeat=1, jobs=min((psutil.cpu_count() or 1) + 1, _AT_ONCE), seed=1)

@@ -34,11 +34,11 @@ def add_run_command_line(options: CommandParser) -> None:
     options.lists_given_options = True
     options.share("json")
     add_run_options(options)
-    options.group("output, and runs again")
-    options.add("--replay RUN", "the configuration and seed of a recorded run; options are ignored")
+    options.group("output and replay")
+    options.add("--replay RUN", "reuse the configuration and seed of a recorded run; other options are ignored")
     options.add_trust("with --replay: ")
     options.add("-d --shell", "open a prompt with the live cluster, without clients")
-    options.add("-v --verbose", "end with everything that was counted, not one screen")
+    options.add("-v --verbose", "print all statistics at the end instead of a one-screen summary")
     options.add("--serve", "show the run live in a browser; prints the address (see raftmon serve)")
 
 
@@ -52,21 +52,21 @@ def add_run_options(options: CommandParser) -> None:
         "the server: etcd@3.4.23, etcd@3.5.1 or a path; n1=SPEC,n2=SPEC mixes versions (default: the system's own, "
         "see raftmon servers)",
     )
-    options.add("--nodes N", "nodes of the cluster", int, default=3)
-    options.add("--leader NODE", "the node that leads when clients begin (default: whoever is elected)")
+    options.add("--nodes N", "number of nodes", int, default=3)
+    options.add("--leader NODE", "the node that leads when clients begin (default: the election's winner)")
     options.add("--system-option K=V", "the adapter's own options (docs/adapters.md)", many=True)
-    options.add("--server-flag FLAG", "a further flag for the server; repeatable", many=True)
+    options.add("--server-flag FLAG", "an extra flag for the server; repeatable", many=True)
     options.add_start_timeout()
     options.add("--topology NAME", "simple, wan, wan:REGION,… or FILE.toml", default="simple")
     options.add("--link-latency T", "one-way latency of every link: 20ms (default: none)", default="0")
-    options.add("--link-jitter T", "its jitter, both ways round: 2ms (default: none)", default="0")
+    options.add("--link-jitter T", "jitter of the latency, plus or minus: 2ms (default: none)", default="0")
     options.add("--link-loss P", "packets lost on every link: 1%% (default: none)", default="0")
     options.group("clients")
     options.add("--duration T", "how long clients work: 20, 90s, 5m", default="20")
-    options.add("--clients N", "client threads in all", int, default=5)
+    options.add("--clients N", "total number of client threads", int, default=5)
     options.add("--client-hosts N", "hosts that the clients are spread over", int, default=1)
     options.add("--workload NAME", ", ".join(workload_names()), default="register")
-    options.add("--workload-option K=V", "its own options (docs/workloads.md)", many=True)
+    options.add("--workload-option K=V", "the workload's options (docs/workloads.md)", many=True)
     options.add(
         "--client COMMAND",
         "your own program instead of clients and workload; repeat it for further hosts (docs/applications.md)",
@@ -78,12 +78,12 @@ def add_run_options(options: CommandParser) -> None:
         "the programs have to end by themselves within this time (default for a single --client: --duration plus "
         "60s, or 1h without --duration)",
     )
-    options.add("--keys N", "keys they work on", int, default=5)
-    options.add("--rate R", "operations a second in all (default: as fast as answers come)", float)
+    options.add("--keys N", "number of keys", int, default=5)
+    options.add("--rate R", "total operations per second (default: as fast as the cluster responds)", float)
     options.add("--arrival HOW", "with --rate: uniform or poisson", default="uniform")
     options.add("--op-timeout T", "how long a client waits for an answer", default="2s")
     options.add("--pin NODE", "all clients talk to this node (default: spread over all)")
-    options.add("--lie LIST", "only with --system memory: the lies it tells (stale-read,lost-write,…)")
+    options.add("--lie LIST", "only with --system memory: the anomalies to simulate (stale-read,lost-write,…)")
     options.group("faults and rules")
     options.add(
         "--fault LIST",
@@ -120,7 +120,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
     options: dict[str, Any] = dict(system_option(text) for text in arguments.system_option)
     if arguments.lie:
         if arguments.system != "memory":
-            raise InputError(f"--lie is for --system memory alone: {arguments.system} tells its own")
+            raise InputError(f"--lie works only with --system memory, not with {arguments.system}")
         options["lie"] = arguments.lie.split(",")
         options["lie_seed"] = arguments.seed
 

@@ -28,10 +28,10 @@ _DEFAULT_SYSTEM = _Default("etcd")
 @command(__doc__)
 def parser(options: CommandParser) -> None:
     options.add("action", "what to do", choices=("new",))
-    options.add("name", "of the file; .py may be left out", metavar="NAME")
+    options.add("name", "the file's name; .py is optional", metavar="NAME")
     options.add(
         "--system NAME",
-        "what it is about (default: etcd, or the first system that fits the kind)",
+        "the system under test (default: etcd, or the first system that fits the kind)",
         default=_DEFAULT_SYSTEM,
     )
     options.add("--kind", "what the report is about; without it, an example with explanations", choices=KINDS)
@@ -43,5 +43,5 @@ def main(arguments: argparse.Namespace) -> int:
     system = fitting_system if arguments.system is _DEFAULT_SYSTEM else arguments.system
     path = new_scenario(arguments.name, system, arguments.kind)
     shown_path = path if path.is_absolute() else f"./{path}"
-    print(f"{shown_path} is there: change it (docs/scenarios.md), and play it with\n  raftmon reproduce {shown_path}")
+    print(f"{shown_path} was created: edit it (docs/scenarios.md), and run it with\n  raftmon reproduce {shown_path}")
     return 0

@@ -51,63 +51,63 @@ def parser(options: CommandParser) -> None:
     options.add("--system NAME|FILE", "a system of raftmon, or your own .toml or .py file", default="etcd")
     options.add(
         "--only",
-        "search in one way: programs over the API, orders of messages, or faults in time (default: each way that the "
-        "system supports)",
+        "search in one way: API programs, message orders, or fault timings (default: each way that the system "
+        "supports)",
         choices=(_API, _ORDERS, _FAULTS),
     )
     options.add("--codec CODEC", "reads your own system's messages: a name or FILE.py", many=True)
     options.add(
         "--system-option K=V",
-        "the adapter's own options: for orders of messages, elections should take seconds, as a schedule does",
+        "the adapter's own options: for message orders, elections should take seconds, as a schedule does",
         dest="options",
         many=True,
     )
     options.add("--server SPEC", "its server: etcd@3.5.16, or a path (default: the system's own default)")
-    options.add("--seed N", "of all that is drawn (default: a new one, which is printed)", int)
+    options.add("--seed N", "random seed (default: random, and printed)", int)
     options.add(
         "--jobs N",
-        "clusters side by side (default: one per CPU, at most 8; two to eight per CPU for programs, at most "
-        "16; for orders of messages 1 with --seed)",
+        "clusters to run in parallel (default: one per CPU, at most 8; two to eight per CPU for programs, at most "
+        "16; for message orders 1 with --seed)",
         int,
     )
-    options.add("--shrink M", "minutes to make a finding short (default: 1, for a program 3)", float)
+    options.add("--shrink M", "minutes to spend shrinking a finding (default: 1, for a program 3)", float)
     options.add("-o --output FILE.py", "the scenario file (default: found-SERVER-SEED.py)", Path)
     options.add(
         "--upgrade-to SPEC",
-        "in programs over the API, nodes are also restarted with this release: the next one, or the previous one",
+        "in API programs, nodes are also restarted with this release: the next one, or the previous one",
     )
     options.add(
         "--report FILE.md",
-        "also write a report for the project's issue tracker about each finding of --only api, with a script that "
-        "needs the server and its official client alone, and was run",
+        "also write a report for the project's issue tracker about each finding of --only api, with a tested script "
+        "that needs only the server and its official client",
         Path,
     )
     options.add("--fresh", "forget the corpus and the findings of earlier searches")
     options.share("dask", "json", minutes=10.0)
     options.add(
         "--copies SHARE",
-        "share of the messages that come once more, late, in a third of the schedules: no TCP connection does that",
+        "fraction of messages that are delivered again later, in a third of the schedules; TCP does not do that",
         float,
         default=0.0,
     )
-    options.add("--losses SHARE", "share of the messages that are lost", float, default=0.0)
+    options.add("--losses SHARE", "fraction of messages that are lost", float, default=0.0)
     options.add(
         "--late SHARE",
-        "share of the messages that later ones of the same connection overtake; TCP does not do that",
+        "fraction of messages that are reordered within their connection; TCP does not do that",
         float,
         default=0.0,
     )
     options.add(
         "--never KINDS", "kinds of messages that are not copied: MsgReadIndex,MsgApp (default: none)", default=""
     )
-    options.add(
-        "--faults LIST", "search schedules of faults in time alone, as raftmon explore does: all, or kill-leader,halves"
-    )
+    options.add("--faults LIST", "search only fault timings, as raftmon explore does: all, or kill-leader,halves")
     options.add(
         "--blind",
-        "draw every schedule from scratch and learn nothing (as with --seed); with --only api, try no known bug first",
+        "generate every schedule at random, without feedback (as with --seed); with --only api, try no known bug first",
     )
-    options.add("--hide BUG", "a known bug that a search of the API shall find by itself; --blind hides all", many=True)
+    options.add(
+        "--hide BUG", "a known bug that a search of the API must find without hints; --blind hides all", many=True
+    )
     options.add_store()
 
 
@@ -157,9 +157,7 @@ def _search_with_faults(arguments: argparse.Namespace) -> SearchReport:
     misplaced = _given_options(arguments, _NOT_FOR_FAULTS)
     if misplaced and (arguments.faults or arguments.only):
         chosen_by = "--faults" if arguments.faults else "--only faults"
-        raise InputError(
-            f"{misplaced[0]} is about orders of messages, and {chosen_by} about faults in time: leave one out"
-        )
+        raise InputError(f"{misplaced[0]} is about message orders, and {chosen_by} about fault timings: leave one out")
 
     run = trial_config(
         arguments.system,
@@ -186,7 +184,7 @@ _SEARCHES: Mapping[str, Callable[[argparse.Namespace], SearchReport]] = {
     _ORDERS: search_orders,
     _FAULTS: _search_with_faults,
 }
-_NAMES = {_API: "programs over the API", _ORDERS: "orders of messages", _FAULTS: "faults in time"}
+_NAMES = {_API: "API programs", _ORDERS: "message orders", _FAULTS: "fault timings"}
 
 
 def _choose_ways(arguments: argparse.Namespace) -> list[str]:
@@ -200,11 +198,11 @@ def _choose_ways(arguments: argparse.Namespace) -> list[str]:
         order_options.append("--blind")
 
     if api_options and (order_options or arguments.faults or arguments.only not in (None, _API)):
-        raise InputError(f"{api_options[0]} is about programs over the API: use it with --only api")
+        raise InputError(f"{api_options[0]} is about API programs: use it with --only api")
     if arguments.only in (_API, _ORDERS) and arguments.faults is not None:
-        raise InputError(f"--faults is about faults in time, and --only {arguments.only} is not: leave one out")
+        raise InputError(f"--faults is about fault timings, and --only {arguments.only} is not: leave one out")
     if arguments.only == _API and order_options:
-        raise InputError(f"{order_options[0]} is about orders of messages, and --only api is not: leave one out")
+        raise InputError(f"{order_options[0]} is about message orders, and --only api is not: leave one out")
 
     if arguments.only is not None:
         return [arguments.only]

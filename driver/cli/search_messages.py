@@ -51,7 +51,7 @@ def _print_result(result: MessageSearchResult) -> None:
         _print_schedule(finding)
 
     if total.stopped is not None:
-        print(f"ended before its time: {total.stopped}")
+        print(f"ended early: {total.stopped}")
     elif not total.found and not total.incidents:
         print("nothing was found")
 

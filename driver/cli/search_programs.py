@@ -118,7 +118,7 @@ def _print_summary(result: ApiSearchResult) -> None:
     _say_log_folder(result)
     rate = result.programs / result.seconds * 60 if result.seconds else 0.0
     judged = f"{result.judged:,} of {result.objects:,} objects judged by the model to the end"
-    duplicates = f"; {result.duplicates} programs showed a finding of before" if result.duplicates else ""
+    duplicates = f"; {result.duplicates} programs showed an earlier finding" if result.duplicates else ""
     print(f"{result.programs:,} programs in {result.seconds:,.0f} s, {rate:.0f} per minute; {judged}{duplicates}")
 
     _print_first_of_each_kind(NOT_REPEATABLE, result.vanished)
@@ -127,7 +127,7 @@ def _print_summary(result: ApiSearchResult) -> None:
         print(f"raftmon itself failed: {failure.description}")
 
     if result.interrupted:
-        print("ended before its time: it was interrupted")
+        print("ended early: it was interrupted")
     elif not result.findings and not result.open_failures:
         print("nothing was found")
 

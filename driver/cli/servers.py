@@ -26,7 +26,7 @@ def parser(options: CommandParser) -> None:
         "action", "what to do (default list)", nargs="?", choices=("list", "install", "releases"), default="list"
     )
     options.add("spec", "which to install: etcd, etcd@3.5.1, etcd@3.7 (the newest 3.7), …", nargs="*")
-    options.add("--again", "install even what is there already")
+    options.add("--again", "reinstall servers that are already installed")
     options.share("json")
     options.intermixed = True
 
@@ -93,7 +93,7 @@ def _print_servers(as_json: bool) -> None:
         missing = f"not installed ({recipe.size_mb} MB): raftmon servers install {recipe.spec}"
         print(f"{recipe.spec:<{width}}  {recipe.about}\n{'':<{width}}  {binary.path if binary else missing}")
 
-    print("\nAny release by its name, made when it is first asked for (the time is that of a build):")
+    print("\nAny release by name, built on first use (with its build time):")
     width = max(len(row.system) for row in RELEASES) + len("@VERSION")
     for row in RELEASES:
         print(f"{row.system + '@VERSION':<{width}}  {row.about}; {row.cost}, {row.size_mb} MB")

@@ -29,7 +29,9 @@ _PATIENCE_S = 60.0
 
 @command(__doc__)
 def parser(options: CommandParser) -> None:
-    options.add("file", "a scenario of raftmon search, or of save: step walks its steps", nargs="?", metavar="FILE.py")
+    options.add(
+        "file", "a scenario to step through, written by raftmon search or by save", nargs="?", metavar="FILE.py"
+    )
     options.add(
         "--system SYSTEM",
         f"{', '.join(SYSTEMS)}, or an adapter of your own, FILE.py or FILE.toml (default: etcd)",
@@ -39,8 +41,8 @@ def parser(options: CommandParser) -> None:
     options.add("--server SPEC", "its server: etcd@3.5.16, or a path (default: the file's, or the system's own)")
     options.add(
         "--break MESSAGE",
-        "have go stop at such a message: 'MsgVote from n2', 'n1->n3 MsgApp' (may be given several times); fault: "
-        "where one begins",
+        "make go stop at a matching message: 'MsgVote from n2', 'n1->n3 MsgApp' (may be given several times); fault "
+        "stops at the start of a fault",
         dest="breaks",
         many=True,
     )
@@ -53,7 +55,7 @@ def parser(options: CommandParser) -> None:
     options.add("--nodes N", "the size of the cluster", int, default=3)
     options.add(
         "--system-option K=V",
-        "the adapter's own options, such as election_ms=10000 for steps that take their time",
+        "the adapter's own options, such as election_ms=10000 for slow steps",
         dest="options",
         many=True,
     )

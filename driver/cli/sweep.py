@@ -33,7 +33,7 @@ from raftmon.setup.errors import InputError
 def parser(options: CommandParser) -> None:
     options.add(
         "--systems LIST",
-        "systems, each with its server's version, and settings, or without: etcd,nats@2.9.10,redis(wait=1)",
+        "systems, optionally with a version and settings: etcd,nats@2.9.10,redis(wait=1)",
     )
     options.add("--workloads LIST", "workloads (default: register)")
     options.add("--faults LIST", "faults; + joins several into one schedule (default: none)")
@@ -41,9 +41,12 @@ def parser(options: CommandParser) -> None:
     options.add("--nodes LIST", "numbers of nodes (default: 3)")
     options.add("--matrix FILE.toml", "the lists from a file; options on the command line win", Path)
     options.add("--name NAME", "the sweep's folder in the store (default: from its lists)")
-    options.add("--resume", "go on with a sweep that was interrupted")
+    options.add("--resume", "continue an interrupted sweep")
     options.add(
-        "--keep", "of valid runs: all, failed (nothing), thin (no packets, node data)", choices=KEEP, default="all"
+        "--keep",
+        "what to keep of valid runs: all, failed (nothing), thin (no packets, node data)",
+        choices=KEEP,
+        default="all",
     )
     options.add("--csv FILE", "also write the table of all runs as CSV", Path)
     options.add("--parquet FILE", "also write it as Parquet (needs raftmon[parquet])", Path)
@@ -95,7 +98,7 @@ def main(arguments: argparse.Namespace) -> int:
                 with until_full(arguments.store):
                     sweep.run(pool, arguments.store, timeout_s, arguments.keep, report_run)
             except KeyboardInterrupt:
-                say("interrupted: --resume goes on with it")
+                say("interrupted: --resume continues it")
 
         rows = sweep.rows()
         for path in (sweep.folder / "runs.csv", arguments.csv):

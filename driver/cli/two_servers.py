@@ -16,7 +16,7 @@ def add_servers(parser: CommandParser, old: str, new: str) -> None:
     """Add ``--from``, ``--to`` and ``--system``. ``old`` and ``new`` describe the servers in the help."""
     parser.add("--from SPEC", f"{old}: etcd@3.5.36, or a binary's path", dest="old", required=True)
     parser.add("--to SPEC", f"{new}, likewise", dest="new", required=True)
-    parser.add("--system NAME|FILE.py", "the adapter (default: the one of --from)")
+    parser.add("--system NAME|FILE.py", "the adapter (default: derived from --from)")
 
 
 def fetch_servers(arguments: argparse.Namespace) -> tuple[str, dict[str, str]]:

@@ -35,7 +35,7 @@ from raftmon.driver.search.api.runner import SearchListener, search_api
 from raftmon.driver.search.api.spec_loader import plays_programs
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 
-_PROGRAMS = "programs over the API"
+_PROGRAMS = "API programs"
 _MOST_MINUTES = 24 * 60
 
 
@@ -71,8 +71,8 @@ _STATUS = {UpgradeVerdict.SAFE: EXIT_VALID, UpgradeVerdict.UNSAFE: EXIT_INVALID,
 
 @command(__doc__)
 def parser(options: CommandParser) -> None:
-    add_servers(options, "the version that the cluster has", "the version that it is to have")
-    options.add("--programs M", "minutes of programs over the API (0: none)", float, default=2.0)
+    add_servers(options, "the version to upgrade from", "the version to upgrade to")
+    options.add("--programs M", "minutes of API programs (0: none)", float, default=2.0)
     options.share("json", "options", seed=1, jobs=1)
     options.add_store()
 

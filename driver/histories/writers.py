@@ -278,7 +278,9 @@ def write_history(history: History, path: Path | str, format: str = "auto") -> s
     uncompressed = Path(path.stem) if path.suffix == ".gz" else path
     if format == "auto":
         if uncompressed.suffix not in _ENDINGS:
-            raise InputError(f"{path}: the ending tells no format; name one with --to: {', '.join(WRITERS)}")
+            raise InputError(
+                f"{path}: the file extension does not identify a format; name one with --to: {', '.join(WRITERS)}"
+            )
         format = _ENDINGS[uncompressed.suffix]
     if format not in WRITERS:
         raise InputError(f"unknown format {format!r} (available: {', '.join(WRITERS)})")

@@ -14,13 +14,12 @@ from raftmon.driver.scenarios.status import BugStatus, format_status, link_statu
 _SINCE = ("first with it", "first without it")
 _FACTS = ("needs", "control", *_SINCE, "status")
 _BUGS_LEGEND = (
-    "m of n: so many attempts showed the bug. The status links to the fix, the report or the "
-    "documentation. Not with TCP alone: no real network causes it. Only raftmon does, which reorders or copies "
-    "messages."
+    "m of n: m of n attempts showed the bug. The status links to the fix, the report or the documentation. Not with "
+    "TCP alone: no real network causes it. It needs raftmon to reorder or duplicate messages."
 )
 _FAULTS_LEGEND = (
-    "Valid: what clients saw is what was to be expected of the system, with these settings. Silent: the longest time "
-    "without an answer to any client, the median of the runs. The other lines are one run's."
+    "Valid: clients saw what the system promises with these settings. Silent: the longest time without an answer to "
+    "any client, the median of the runs. The other lines are from a single run."
 )
 
 

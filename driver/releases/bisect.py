@@ -204,7 +204,7 @@ class ScenarioAnswers:
         except RaftmonError as error:
             # This is not stored in the ledger, because the registry may respond next time.
             self._build_errors[version] = str(error)
-            self._say(f"{_abbreviate(version)} cannot be had: {error}")
+            self._say(f"{_abbreviate(version)} is not available: {error}")
             return None
         return server
 
@@ -351,7 +351,7 @@ def _headline(finding: BisectResult, answers: ScenarioAnswers, named: Callable[[
     step = finding.step
     versions = finding.versions
     if not versions:
-        return "none of these versions could be asked"
+        return "none of these versions could be tested"
 
     if finding.neighbours is not None:
         before, after = map(named, finding.neighbours)

@@ -231,7 +231,7 @@ def _find_differences(base: Sequence[RunRow], change: Sequence[RunRow], *, is_la
     p_value = _p_value_of_outages(_outages_ms(base), _outages_ms(change))
     if p_value <= _MENTION_P_VALUE:
         longest = max(change, key=lambda row: row.outage_ms or 0.0)
-        yield _Difference(p_value, "nobody was served for longer than with the base", longest.path)
+        yield _Difference(p_value, "outages were longer than with the base", longest.path)
 
 
 def _outages_ms(rows: Sequence[RunRow]) -> list[float]:

@@ -162,9 +162,9 @@ def _serve(config: AttachConfig, folder: Path, say: Callable[[str], None], warn:
             """Install the chains only now: packets queued during the start could wait beyond an election timeout."""
             if config.install:
                 chains.enter_context(installed(commands))
-                say(f"chains of queue {config.queue} are installed; they go when this ends")
+                say(f"chains of queue {config.queue} are installed; they are removed on exit")
             else:
-                say("add these lines, and take them away afterwards (or let --install do both):")
+                say("add these lines, and remove them afterwards (or let --install do both):")
                 for line in commands.lines():
                     say(f"  {line}")
             if config.record is not None and config.system is not None:

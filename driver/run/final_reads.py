@@ -78,7 +78,7 @@ def read_back(
     is_shuffled = len(calls) > _MOST_CALLS_IN_ORDER
     if is_shuffled:
         (random or Random(0)).shuffle(calls)
-        say(f"last reads: up to {len(calls):,} through each node, for at most {most_s:g} s")
+        say(f"final reads: up to {len(calls):,} through each node, for at most {most_s:g} s")
 
     lagging = await_settled(cluster, most_s)
     deadline = time.monotonic() + most_s
@@ -97,7 +97,7 @@ def read_back(
             elapsed_s = time.monotonic() - began_s
             calls_share = sum(reader.calls_made for reader in readers) / sum(map(len, orders))
             share = max(calls_share, elapsed_s / most_s)
-            say(progress_line("last reads", elapsed_s, min(share, 1.0), most_s))
+            say(progress_line("final reads", elapsed_s, min(share, 1.0), most_s))
         for future in futures:
             future.result()
 

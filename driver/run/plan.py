@@ -132,7 +132,7 @@ def make_plan(config: RunConfig, adapter: Adapter | None = None) -> RunPlan:
     check_triggers(faults, [host.name for host in placement.topology.hosts()])
     _check_node_names(config, placement.topology.node_names())
     if placement.rules and not config.monitored:
-        raise InputError("the links of a topology are the monitor's work: leave --no-monitor out, or the link options")
+        raise InputError("the links of a topology need the monitor: leave --no-monitor out, or the link options")
     _check_first_leader(config, cluster)
     _check_rules(config, cluster)
 
@@ -253,8 +253,8 @@ def _check_first_leader(config: RunConfig, cluster: PlannedCluster) -> None:
     can_drop_messages = config.monitored and cluster.followed and not refuses_drop
     if needs_rules and not can_drop_messages:
         raise InputError(
-            f"--leader: {cluster.adapter.name}'s leaders cannot hand over, so nobody else's requests for votes may "
-            "arrive: this needs the monitor, and a system whose messages raftmon edits (docs/raft.md), without "
+            f"--leader: {cluster.adapter.name}'s leaders cannot hand over, so the other nodes' vote requests must be "
+            "dropped: this needs the monitor, and a system whose messages raftmon edits (docs/raft.md), without "
             "--no-record"
         )
 
@@ -263,7 +263,7 @@ def _check_rules(config: RunConfig, cluster: PlannedCluster) -> None:
     """Raise InputError for a rule that is impossible on this cluster, or a missing or invalid file of rules."""
     if (config.rules or config.scripts) and not config.monitored:
         why = "leave --no-monitor out" if cluster.topology.nodes else f"{config.system} has no nodes that send packets"
-        raise InputError(f"--rule and --rules are the monitor's work: {why}")
+        raise InputError(f"--rule and --rules need the monitor: {why}")
 
     if config.rules:
         from raftmon.monitor.control.possible_rules import check_rules  # a run without rules is spared its import

@@ -7,7 +7,7 @@ PHASES = {
     "connecting clients": "at most 20 s until there is a leader, and 25 s for the clients",
     "healing": "at most 60 s for the faults, then the operations' timeout",
     "stopping clients": "at most the operations' timeout",
-    "last reads": "at most 20 s until there is a leader, --start-timeout more for nodes that were restarted, "
+    "final reads": "at most 20 s until there is a leader, --start-timeout more for nodes that were restarted, "
     "15 s more after rules were lifted, 15 s for the reads and 10 s for the stores",
     "taking the cluster down": "at most 90 s, and more after long runs, whose records are completed",
     "judging": "at most 60 s for each checker",

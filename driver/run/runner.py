@@ -248,7 +248,7 @@ class Run:
         except KeyboardInterrupt:
             facts.interrupted = True
             self._log.info("interrupted")
-            self._progress.event(f"interrupted: the run ends within {END_S:g} s; once more, and it is given up at once")
+            self._progress.event(f"interrupted: the run ends within {END_S:g} s; interrupt again to abort at once")
             fleet.stop()
         finally:
             self._progress.phase("healing" if self._plan.faults else "stopping clients")
@@ -274,7 +274,9 @@ class Run:
             if (raised := self._facts.clients["raised"]) and raised not in reported:
                 reported.add(raised)
                 self._log.warning("client raised", said=raised)
-                self._progress.event(f"a client raised what is neither Definite nor Indefinite, in {raised}")
+                self._progress.event(
+                    f"a client raised an exception that is neither Definite nor Indefinite, in {raised}"
+                )
 
             self._progress.work((time.monotonic_ns() - begin_ns) / 1e9, duration_s, self._facts.clients)
             time.sleep(min(0.5, max(0.0, (end_ns - time.monotonic_ns()) / 1e9)))
@@ -291,7 +293,7 @@ class Run:
         hurry = self._facts.interrupted
         op_timeout_s = min(config.op_timeout_s, HURRY_S / 2) if hurry else config.op_timeout_s
         if plan.topology.nodes:
-            self._progress.phase("last reads")
+            self._progress.phase("final reads")
             leader = self._facts.leader_after = await_leader(cluster, HURRY_S / 2 if hurry else LEADER_S)
             # The thread that logs the nodes' roles has ended, so a new leader is logged here.
             if leader is not None and leader != self._facts.leader_before:
@@ -374,7 +376,7 @@ class Run:
 
     def _leave_at_once(self, why: str) -> None:
         """Save what is known just before the process ends. This runs in a signal handler, so it must take no lock."""
-        reason = f"interrupted, and given up at once ({why}); what was recorded is in {self._folder.path}"
+        reason = f"interrupted, and aborted ({why}); what was recorded is in {self._folder.path}"
         os.write(2, f"\nraftmon: {reason}\n".encode())
         self._facts.interrupted = True
         if not (self._folder.path / RESULTS).exists():

@@ -75,7 +75,7 @@ def _read_module(module: ModuleType, where: str, name: str, system: str = "") ->
     play = data.get("play", default_play)
 
     if not isinstance(scenario, Scenario) or not callable(play):
-        raise InputError(f"{where} is no scenario: it needs SCENARIO = Scenario(...) and def play(stage)")
+        raise InputError(f"{where} is not a scenario: it needs SCENARIO = Scenario(...) and def play(stage)")
     if bool(scenario.fixed_in) != bool(scenario.fixed_source) or not isinstance(scenario.fixed_in, tuple | list):
         raise InputError(
             f"{where}: fixed_in is a tuple of releases, and fixed_source the address where the project says so: give "

@@ -80,7 +80,7 @@ def reproduce_scenarios(
         for attempt, outcome in play_all(missing, config.jobs, play, say):
             progress.ended(attempt, outcome)
     except KeyboardInterrupt:
-        raise KeyboardInterrupt("the same command with --resume goes on with it") from None
+        raise KeyboardInterrupt("the same command with --resume continues it") from None
 
     for _, result in results:
         _make_reproduction_latest(result)
@@ -155,7 +155,7 @@ class _Progress:
             lines = [outcome["sentence"]]
             if shown and scenario.promise:
                 lines.append(f"promised: {scenario.promise} {scenario.promise_source}".strip())
-            lines += [f"blame: {blame}" for blame in dict.fromkeys(outcome.get("blame", []))]
+            lines += [f"root cause: {blame}" for blame in dict.fromkeys(outcome.get("blame", []))]
             if outcome["run"]:
                 lines.append(f"run: {outcome['run']}")
             self._say("\n".join(f"    {line}" for line in lines))

@@ -320,7 +320,7 @@ def play_all(
         is_retried = outcome["outcome"] == AttemptOutcome.NOT_SET_UP and not outcome.get("mistake")
         if is_retried:
             name = attempt.loaded.scenario.name
-            say(f"{name} on {attempt.version} could not be set up beside others: to be made again alone")
+            say(f"{name} on {attempt.version} could not be set up in parallel: it will be retried alone")
         return is_retried
 
     results = side_by_side(

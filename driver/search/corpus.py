@@ -163,7 +163,7 @@ def _prepare_folder(folder: Path, *, fresh: bool) -> None:
     if fresh and states_file.exists():
         shutil.rmtree(folder)
     if folder.exists() and any(folder.iterdir()) and not states_file.exists():
-        raise InputError(f"{folder} exists and is no exploration: give --name another name")
+        raise InputError(f"{folder} exists and is not an exploration: give --name another name")
     folder.mkdir(parents=True, exist_ok=True)
 
     format_file = folder / "format"

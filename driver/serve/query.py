@@ -130,7 +130,7 @@ def ask(rows: RunRows, sql: str) -> QueryResult:
     if process.returncode < 0 or b"MemoryError" in process.stderr:
         raise _refusal(f"it took more than {_MOST_BYTES >> 20} MB")
     if process.returncode:
-        raise RaftmonError(f"the query could not be asked: {process.stderr.decode(errors='replace')[-400:]}")
+        raise RaftmonError(f"the query could not be run: {process.stderr.decode(errors='replace')[-400:]}")
 
     response = orjson.loads(process.stdout)
     if "error" in response:

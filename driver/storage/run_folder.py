@@ -379,8 +379,8 @@ def check_name(name: str) -> None:
     plain = name.isprintable() and len(os.fsencode(name)) <= _NAME_BYTES
     if not plain or not _NAME.fullmatch(name) or name == "latest":
         raise InputError(
-            f"{name!r} is no name for a run: give at most 100 printable characters without '/', of which the first is "
-            "no '.' or '-' (not 'latest'); --store says where it lies"
+            f"{name!r} is not a valid name for a run: give at most 100 printable characters without '/', of which the "
+            "first is no '.' or '-' (not 'latest'); --store sets its location"
         )
 
 
@@ -405,7 +405,7 @@ def find_run(given: str | None, store: Path) -> RunFolder:
     """
     folder = _select_run(given, store)
     if not os.access(folder.path, os.R_OK | os.X_OK):
-        raise InputError(f"{folder.path} belongs to another user, who lets nobody else read it: ask for a copy")
+        raise InputError(f"{folder.path} belongs to another user and is not readable: ask for a copy")
     folder.load(CONFIG)  # raises if the format is too new
     return folder
 
@@ -452,11 +452,11 @@ def _select_run(given: str | None, store: Path) -> RunFolder:
 
     matches = _match_runs(given, list(list_runs(store)))
     if not matches:
-        raise InputError(f"there is no folder {given!r}, and no run in {store} is called so: name a run's folder")
+        raise InputError(f"there is no folder {given!r}, and no run in {store} has that name: name a run's folder")
     if len(matches) > 1:
         examples = ", ".join(run.title for run in matches[:5])
         raise InputError(
-            f"{len(matches)} runs in {store} are called {given!r} ({examples}…): name one's folder instead"
+            f"{len(matches)} runs in {store} are called {given!r} ({examples}…): give the run's folder instead"
         )
     return matches[0]
 
@@ -466,5 +466,5 @@ def live_socket(folder: RunFolder) -> Path:
     if not folder.control_socket.exists():
         ended = (folder.path / RESULTS).exists()
         why = "it has ended; start one" if ended else "it is still starting, or broke off; try again, start one"
-        raise InputError(f"{folder.path} is no live run: {why}, or name another with --run")
+        raise InputError(f"{folder.path} is not a live run: {why}, or name another with --run")
     return folder.control_socket

@@ -14,6 +14,6 @@ def check_code(code: Sequence[str], where: object, *, trusted: bool) -> None:
     """
     if code and not trusted:
         raise InputError(
-            f"{where} names code that would be run on this machine ({', '.join(code)}): "
-            "look at it, and give --trust if you trust who recorded the run"
+            f"{where} names code that would be run on this machine ({', '.join(code)}): review it, and give --trust "
+            "if you trust the run's source"
         )

@@ -219,7 +219,9 @@ def _run_child(command: list[str]) -> int:
             _await_interrupted(child)
             raise
     if status == _NO_TESTS:
-        raise InputError("no test of the script has a name that fits -k: leave -k out, and add --list to see the names")
+        raise InputError(
+            "no test of the script has a name that matches -k: leave -k out, and add --list to see the names"
+        )
     if status in (EXIT_VALID, EXIT_INVALID, EXIT_UNKNOWN) or status >= EXIT_USAGE:
         return status
     return EXIT_INTERNAL

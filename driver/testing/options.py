@@ -32,7 +32,7 @@ def add_options(parser: pytest.Parser) -> None:
 
     add("system NAME", "the system under test (default: etcd)", default="etcd")
     add("server SPEC", "its server: etcd@3.5.1 or a path")
-    add("server-flag FLAG", "a further flag for the server", action="append", default=[])
+    add("server-flag FLAG", "an extra flag for the server", action="append", default=[])
     add("system-option K=V", "an option of its adapter", action="append", default=[])
     add("codec CODEC", "reads the nodes' messages: a name or FILE.py", action="append", default=[])
     add("nodes N", "nodes of a cluster (default: 3)", type=int, default=3)

@@ -21,7 +21,7 @@ The cluster is up and the monitor is live. In scope:
   clients   clients.work(5)
   faults    faults.names(), faults.start("partial-partition"), faults.heal()
   history   history.check()
-Leave with exit() or Ctrl-D: everything is taken down, and what clients saw is judged.
+Leave with exit() or Ctrl-D: everything is taken down, and the clients' history is checked.
 """
 
 

@@ -163,7 +163,7 @@ class DaskWorkers:
         if not row.disturbed:
             return False
 
-        self._say(f"{cell.key}: disturbed by what ran beside it; to be done again alone")
+        self._say(f"{cell.key}: disturbed by what ran beside it; it will be retried alone")
         if row.path:
             RunFolder(Path(row.path)).remove()
         return True

@@ -51,7 +51,7 @@ class Ledger:
             self._connection.row_factory = sqlite3.Row
             self._create_or_migrate(path)
         except sqlite3.Error as error:
-            raise InputError(f"{path} is no ledger of a sweep ({error}): give --name another name") from error
+            raise InputError(f"{path} is not a sweep's ledger ({error}): give --name another name") from error
 
     def _create_or_migrate(self, path: Path) -> None:
         """Create the table of runs, or add the columns that it lacks."""
@@ -65,7 +65,7 @@ class Ledger:
             self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
             return
         if "key" not in stored_columns:
-            raise InputError(f"{path} is no ledger of a sweep (its runs have no key): give --name another name")
+            raise InputError(f"{path} is not a sweep's ledger (its runs have no key): give --name another name")
 
         missing = [name for name in _COLUMNS if name not in stored_columns]
         if missing:
@@ -163,7 +163,7 @@ def open_sweep(store: Path, name: str | None, matrix: Matrix | None, *, resume: 
             f"the sweep {name} was begun with other lists (see {folder / MATRIX}): give --name another name"
         )
     if not resume:
-        raise InputError(f"the sweep {name} is there already: --resume goes on with it, --name starts another")
+        raise InputError(f"the sweep {name} is there already: --resume continues it, --name starts another")
     return Sweep(folder, recorded)
 
 
@@ -181,7 +181,7 @@ def _create_sweep(store: Path, name: str, matrix: Matrix) -> Sweep:
     """Create the folder of a new sweep. Raises InputError if it exists or cannot be written."""
     folder = store / name
     if folder.exists():
-        raise InputError(f"{folder} exists and is no sweep: give --name another name")
+        raise InputError(f"{folder} exists and is not a sweep: give --name another name")
 
     try:
         folder.mkdir(parents=True)

@@ -134,7 +134,7 @@ WORKLOADS: dict[str, WorkloadKind] = {
         size="elements of a set before the next is started",
         sets="maximum number of sets",
         reads="fraction of reads",
-        at_once="sets filled at the same time: so many elements have a key of their own",
+        at_once="sets filled at the same time: this many elements have a key of their own",
     ),
     "append": _declare(
         values.AppendWorkload,
@@ -147,7 +147,7 @@ WORKLOADS: dict[str, WorkloadKind] = {
         values.BankWorkload,
         "transfers between accounts and reads of all balances",
         accounts="number of accounts",
-        balance="initial balance of each",
+        balance="initial balance of each account",
         most="maximum amount of a transfer",
         reads="fraction of reads",
     ),
@@ -164,7 +164,7 @@ WORKLOADS: dict[str, WorkloadKind] = {
         deliveries.WatchWorkload,
         "writers, and watchers that resume where they stopped",
         slow="fraction of watches whose client reads slowly",
-        slow_ms="pause after each response of those",
+        slow_ms="pause of a slow watcher after each response",
     ),
     "lease": _declare(
         coordination.LeaseWorkload,
@@ -210,7 +210,7 @@ WORKLOADS: dict[str, WorkloadKind] = {
         reads="weight of linearizable reads",
         past="weight of reads at a past revision",
         local="weight of reads of the node's own store",
-        far="how many revisions back at most",
+        far="maximum age of a past read, in revisions",
     ),
     "mixed": _declare(
         deliveries.MixedWorkload,

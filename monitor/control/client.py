@@ -228,7 +228,7 @@ def connect(path: Path, timeout_s: float) -> socket.socket:
             connection.connect(address)
     except OSError as error:
         connection.close()
-        raise InputError(f"no monitor answers at {path}: {error.strerror or error}; is that run still on?") from error
+        raise InputError(f"no monitor answers at {path}: {error.strerror or error}; is that run still live?") from error
     return connection
 
 
@@ -357,6 +357,8 @@ class TakenMessages:
         except OSError as error:
             raise MonitorGone(f"the connection to the monitor broke: {error}") from error
         if not data:
-            raise MonitorGone("the monitor has ended, or lets messages pass again because too many waited to be told")
+            raise MonitorGone(
+                "the monitor has ended, or lets messages pass again because too many were waiting to be reported"
+            )
         self._buffer += data
         return len(data)

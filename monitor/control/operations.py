@@ -107,7 +107,7 @@ class Control:
                 if self._scripts.poll(time.monotonic_ns()):
                     self._change_rules(self._scripts.apply, "scripts-loaded", {"author": "file"})
             except InputError as error:  # the new version needs something impossible; the active rules stay
-                self._log.warning("script", text=f"{error}\nthe version before stays in force")
+                self._log.warning("script", text=f"{error}\nthe previous version stays in force")
             except RaftmonError as error:
                 self._on_loop(functools.partial(self._fail, error))
                 return

@@ -74,7 +74,7 @@ class RecordedTraffic:
     def read_samples(self, *, with_packets: bool) -> Iterator[Sample | MessageSample]:
         """Yield the messages in their order, each after its packets. Raises InputError if packets are not recorded."""
         if with_packets and self._capture is None:
-            raise InputError("a rule on packets needs the packets: give a run's folder or a capture")
+            raise InputError("a packet rule needs the packets: give a run's folder or a capture")
 
         # The packets are decoded again only if the database lacks parts of log entries.
         decoder = Decoder(codecs=self._codecs, forgiving=True) if self._lacks_entries() else None

@@ -82,8 +82,8 @@ class SplicedRules(SplicingRules):
             self._inserter.give(KeptMessage(now_ns, link, head_of(message), (direction, message.raw)))
             return
         raise InputError(
-            f"no connection {link} is followed now, into which the message could be put: add a rule on messages of "
-            f"this link first, such as '{link} MsgVote accept', and wait until the nodes speak"
+            f"no connection {link} is being tracked, so the message cannot be inserted: add a message rule for this "
+            f"link first, such as '{link} MsgVote accept', and wait until the nodes send a message"
         )
 
     def _forge(self, link: Link, action: Forge) -> None:
@@ -280,7 +280,7 @@ class SplicedRules(SplicingRules):
         return self.pass_instead(bound, message, "the codec has no replacement for the dropped message")
 
 
-UNREAD = "nobody reads what these nodes say to each other (--codec FILE.py teaches it: docs/raft.md)"
+UNREAD = "no codec reads the messages of these nodes (--codec FILE.py adds a codec: docs/raft.md)"
 
 
 def message_rules(

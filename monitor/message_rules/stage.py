@@ -130,7 +130,7 @@ def what_rules_missed(counters: Mapping[str, Any]) -> list[str]:
     warnings = []
     reach = reach_of(counters)
     if reach.short:
-        warnings.append(f"rules on messages did not reach all: {unread_words(reach)}")
+        warnings.append(f"message rules missed some traffic: {unread_words(reach)}")
 
     messages = counters.get("messages") or {}
     undelivered = int(messages.get("undeliverable") or 0) + int(messages.get("failed") or 0)

@@ -181,7 +181,7 @@ TRIGGERS: tuple[TriggerWord, ...] = (
 def triggers_help() -> str:
     """Return the help text: one line per trigger, and the options that may follow a trigger."""
     lines = [f"  when {row.form:<49}  {row.help}" for row in TRIGGERS]
-    return "\n".join(["triggers (when TRIGGER: RULE; behind a trigger: nth 2, within 10s, repeat):", *lines])
+    return "\n".join(["triggers (when TRIGGER: RULE; after a trigger: nth 2, within 10s, repeat):", *lines])
 
 
 def parse_trigger(text: str, names: Sequence[str]) -> Trigger:
@@ -315,7 +315,7 @@ class TriggerWatch:
     def arm(self, trigger: Trigger, now_ns: int, on_fire: Callable[[ArmedTrigger], None] | None = None) -> ArmedTrigger:
         """Arm a trigger. Raises InputError if too many are already waiting."""
         if len(self._waiting) >= _MAX_ARMED:
-            raise InputError(f"{_MAX_ARMED} triggers wait already, the most there can be")
+            raise InputError(f"{_MAX_ARMED} triggers wait already, which is the maximum")
         while len(self.armed) >= 2 * _MAX_ARMED:  # it also lists triggers that have fired or expired
             self.armed.pop(next(iter(self.armed)))
 

@@ -90,7 +90,7 @@ def read_pcapng(file: IO[bytes], path: Path, notes: CaptureNotes) -> Iterator[Se
         else:
             size = struct.unpack(order + "I", header[4:])[0] - 8
         if not 4 <= size <= MAX_PACKET:
-            notes.broken = f"a block of {size + 8:,} bytes behind packet {number}"
+            notes.broken = f"a block of {size + 8:,} bytes after packet {number}"
             return
 
         block = file.read(size)
@@ -297,8 +297,8 @@ def _read_batches(path: Path, notes: CaptureNotes) -> Iterator[Sequence[Captured
         try:
             magic = file.read(4)
         except (EOFError, gzip.BadGzipFile, *_DECOMPRESSION_ERRORS) as error:
-            problem = f"{path} begins like a packed file and cannot be unpacked ({error})"
-            raise InputError(f"{problem}; give a pcap or pcapng file, packed or not") from error
+            problem = f"{path} looks like a compressed file and cannot be unpacked ({error})"
+            raise InputError(f"{problem}; give a pcap or pcapng file, optionally compressed") from error
         try:
             if magic in _PCAP_MAGIC:
                 yield from _read_pcap(file, *_PCAP_MAGIC[magic], path, notes)
@@ -309,7 +309,9 @@ def _read_batches(path: Path, notes: CaptureNotes) -> Iterator[Sequence[Captured
                     f"{path} is not a capture: it begins with {magic.hex() or 'nothing'}; give a pcap or pcapng file"
                 )
         except (EOFError, gzip.BadGzipFile, *_DECOMPRESSION_ERRORS) as error:
-            notes.broken = f"the packed file is damaged ({error})"  # the packets before the damage have been yielded
+            notes.broken = (
+                f"the compressed file is damaged ({error})"  # the packets before the damage have been yielded
+            )
 
 
 def _decompress(file: IO[bytes]) -> IO[bytes]:

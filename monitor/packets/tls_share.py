@@ -6,7 +6,7 @@ from collections import deque
 
 from raftmon.monitor.packets.view import TCP, PacketView
 
-ENCRYPTED = "the nodes talk TLS, so raftmon cannot read their messages"
+ENCRYPTED = "the nodes use TLS, so raftmon cannot read their messages"
 """The reason for refusing everything that needs messages."""
 
 _HEADER_BYTES = 5

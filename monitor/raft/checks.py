@@ -25,8 +25,8 @@ _MIN_REPORTED_S = 0.1
 def said_of_rules_not_asked(found: Mapping[str, Any], first_ns: int) -> str:
     """Describe ``not_asked`` of a summary's ``conformance``. ``first_ns`` is the time of the first message."""
     seconds = max(0, found["since_ns"] - first_ns) / 1e9
-    until = f"only asked in the first {seconds:.1f} s" if seconds >= _MIN_REPORTED_S else "not asked"
-    return f"{len(found['rules'])} of {len(RULES)} rules on single nodes were {until}: {found['why']}"
+    until = f"only checked in the first {seconds:.1f} s" if seconds >= _MIN_REPORTED_S else "not asked"
+    return f"{len(found['rules'])} of {len(RULES)} per-node rules were {until}: {found['why']}"
 
 
 def list_never_at_stake(summary: Mapping[str, Any]) -> list[str]:
@@ -52,7 +52,7 @@ def describe_coverage(summary: Mapping[str, Any]) -> list[str]:
     """Return clauses about the rules that could not be checked on a recording."""
     # A rule is excused if raftmon itself forged or changed a message on which it relies.
     excused = (summary.get("conformance") or {}).get("excused", {})
-    clauses = [f"{rule} was not judged after {reason}" for rule, reason in excused.items()]
+    clauses = [f"{rule} was not checked after {reason}" for rule, reason in excused.items()]
     return [*clauses, *describe_doubts(summary)]
 
 
@@ -102,7 +102,7 @@ class MessageChecks:
 
         # The rules in WHOLE_RECORD are not checked from the first gap in the recording on.
         since_ns, why = checker.missing or (0, "")
-        why = why or "the wire did not say who sent a message, or to whom"
+        why = why or "the sender or receiver of a message is unknown"
         not_asked = {"rules": list(WHOLE_RECORD), "since_ns": since_ns, "why": why}
 
         broken = Counter(violation.invariant for violation in checker.violations)

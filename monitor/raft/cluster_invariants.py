@@ -7,7 +7,7 @@ from raftmon.monitor.raft.rule_record import APPENDS, Part, Rule, always
 CLUSTER_INVARIANTS = (
     Rule(
         name="election_safety",
-        statement="at most one leader a term",
+        statement="at most one leader per term",
         unseen="a leader that sent nothing is not seen",
         applies=always,
         occasion="a term had a second candidate",
@@ -18,7 +18,7 @@ CLUSTER_INVARIANTS = (
     ),
     Rule(
         name="one_vote",
-        statement="at most one vote a node and term",
+        statement="at most one vote per node and term",
         unseen="a candidate's vote for itself is not sent; votes that do not carry the request's term",
         applies=always,
         occasion="a node that had voted responded to another candidate of that term",
@@ -118,7 +118,7 @@ CLUSTER_INVARIANTS = (
     Rule(
         name="in_sync_leader",
         statement="a partition's new leader was in sync with the one before, or eligible",
-        unseen="as above; a leader that was chosen at the price of losing records is not asked",
+        unseen="as above; a leader that was chosen at the price of losing records is not checked",
         applies=lambda variant, _channel: variant.in_sync,
         occasion=None,
         needs_whole_record=False,

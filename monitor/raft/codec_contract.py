@@ -309,9 +309,7 @@ def test_codec(codec: Codec, capture: Path, seed: str) -> list[Promise]:
             "A capture with holes shows no message that was not sent.", lambda: check_none_invented("holes", drop_some)
         ),
         _check_promise("Damaged bytes raise nothing, are counted, and hold a bounded memory.", check_garbage),
-        _check_promise(
-            "What an entry does is said in the words that there are for it.", lambda: _effects_known(codec, capture)
-        ),
+        _check_promise("Every entry has one of the defined effects.", lambda: _effects_known(codec, capture)),
     ]
     if codec.unit is not None:  # rules can act on single messages by it
         promises.append(

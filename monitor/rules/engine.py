@@ -155,8 +155,8 @@ class Engine:
         for rule in ruleset:
             if roles := named_roles(rule, names):
                 raise InputError(
-                    f"the rule {rule.name!r} is about the {' and the '.join(sorted(roles))}, which only a rule in a "
-                    "line can be (raftmon ctl add, --rule): name the nodes"
+                    f"the rule {rule.name!r} is about the {' and the '.join(sorted(roles))}, which only a one-line "
+                    "rule can name (raftmon ctl add, --rule): name the nodes"
                 )
 
         if self._nodes is not None:
@@ -407,7 +407,7 @@ class Engine:
             rule.counters.errors += 1
             self.hung.append(rule.name)
             limit = f"{self._watchdog.limit_s:g} s"
-            self._report(rule.name, f"it did not return within {limit}, so it was interrupted and is taken out")
+            self._report(rule.name, f"it did not return within {limit}, so it was interrupted and removed")
         except UserCodeError:  # a user's message(view) in a strict run, already reported with its rule's name
             raise
         except (Exception, SystemExit) as error:

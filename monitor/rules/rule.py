@@ -136,7 +136,7 @@ class RuleSet:
             if rule.name in taken:
                 raise InputError(f"there is already a rule {rule.name!r}: remove it first or choose another name")
             if len(taken) >= MAX_RULES:
-                raise InputError(f"there are already {MAX_RULES} rules, the most there can be: remove some")
+                raise InputError(f"there are already {MAX_RULES} rules, which is the maximum: remove some")
             taken.add(rule.name)
             if rule.action.parsable:
                 written.append(rule)

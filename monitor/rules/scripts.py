@@ -164,7 +164,7 @@ def script_code(path: str | os.PathLike[str]) -> CodeType:
         number = getattr(error, "lineno", None) or 1
         reason = f"SyntaxError: {getattr(error, 'msg', error)}"
         shown = lines[number - 1].strip()[:200] if number <= len(lines) else ""
-        raise InputError(f"the rules file {path} is no Python; line {number}: {shown}\n{reason}") from error
+        raise InputError(f"the rules file {path} is not valid Python; line {number}: {shown}\n{reason}") from error
 
     if mistakes := find_mistakes(tree):
         listed = "".join(f"\n    line {line}: {advice}" for line, advice in mistakes)
@@ -334,7 +334,7 @@ class Scripts:
         try:
             self._load(script)
         except InputError as error:
-            self._note(f"{error}\nthe version before stays in force")
+            self._note(f"{error}\nthe previous version stays in force")
             return False
 
         self._call_all(old, "done")
@@ -385,7 +385,7 @@ class Scripts:
         has_message = callable(getattr(part, "message", None))
         if named_roles(Rule(name, match, Accept()), self._names):
             raise InputError(
-                f"match = {condition!r} names a role, which only a rule in a line can (--rule): name the nodes, or "
+                f"match = {condition!r} names a role, which only a one-line rule can (--rule): name the nodes, or "
                 "leave out the link and write if view.source == view.leader: in message(view)"
             )
 

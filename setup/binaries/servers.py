@@ -293,7 +293,7 @@ def _newest(release: Releases, line: str) -> str:
         cached = [version for version in _cached_versions(release) if in_line(version, line)]
         if not cached:
             raise
-        announce(f"the releases of {release.system} cannot be asked for: taking {cached[-1]}, which is installed")
+        announce(f"the releases of {release.system} cannot be listed: using {cached[-1]}, which is installed")
         return cached[-1]
 
 

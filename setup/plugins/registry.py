@@ -140,7 +140,7 @@ class Kinds(Generic[Row]):
         except (Exception, SystemExit) as error:
             package = f" of the package {point.dist.name}" if point.dist is not None else ""
             raise InputError(
-                f"the {self.noun} {point.name}{package} cannot be loaded: {load_failure(error)}; mend the package or "
+                f"the {self.noun} {point.name}{package} cannot be loaded: {load_failure(error)}; fix the package or "
                 "uninstall it"
             ) from error
 

@@ -61,4 +61,4 @@ def eventually(
     if answer := until(poll, timeout_s, poll_s):
         return answer
     why = "" if last_error is None else f" ({type(last_error).__name__}: {last_error})"
-    raise NotInTime(f"{what} did not come true within {timeout_s:g} s{why}")
+    raise NotInTime(f"timed out after {timeout_s:g} s waiting for: {what}{why}")

@@ -83,7 +83,7 @@ def test_dqlites_leader_removes_a_node_whom_another_was_asked_to_remove(monkeypa
     dqlite.remove_member(nodes[0], nodes[2], 1.0)
     assert asked == [(("10.77.2.2", 9001), 73, 1.0)]
     del known["10.77.3.2:9001"]
-    with pytest.raises(RaftmonError, match="n3 is no node of the cluster as n1 knows it"):
+    with pytest.raises(RaftmonError, match="n3 is not a node of the cluster as n1 knows it"):
         dqlite.remove_member(nodes[0], nodes[2], 1.0)
 
 

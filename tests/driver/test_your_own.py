@@ -238,7 +238,7 @@ def test_everything_is_listed_beside_a_package_that_cannot_be_loaded(beside_a_br
     done = beside_a_broken_one("list")
     assert done.returncode == 0
     assert "linearizable-register" in done.stdout
-    told = [line for line in done.stderr.splitlines() if line.endswith("; mend the package or uninstall it")]
+    told = [line for line in done.stderr.splitlines() if line.endswith("; fix the package or uninstall it")]
     assert {line.split(" broken")[0] for line in told} >= {
         f"raftmon: left out: the {noun}" for noun in ("system", "fault", "workload", "checker", "topology")
     }

@@ -7,7 +7,7 @@ the exception ends the node.
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
-    title="nodes end by themselves after a change of leader",
+    title="nodes end by themselves after a leader change",
     seen="one to three of three nodes end with: BUG: revision N not locked",
     needs="transactions are under way while the leader changes",
     affected=("antietcd@1.3.1",),

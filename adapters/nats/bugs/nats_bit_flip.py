@@ -43,4 +43,4 @@ def play(stage: Stage) -> str | None:
             return f"{anomaly} ({effect.sentence})" if anomaly else None
         step_down(stage, leader)
         stage.until_wire(lambda before=leader: leader_of(stage, group) != before, 5.0)  # type: ignore[misc]
-    raise CouldNotSetUp(f"{node} was not elected in {MAX_LEADER_CHANGES} changes of the leader")
+    raise CouldNotSetUp(f"{node} was not elected in {MAX_LEADER_CHANGES} leader changes")

@@ -5,7 +5,7 @@ from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
     title="several writers win one compare-and-set",
-    seen="two clients replaced the same value, which was there once",
+    seen="two clients replaced the same value, which was written only once",
     needs="no fault: concurrent compare-and-set of one key",
     affected=("nats@2.9.10",),
     control=("nats@2.10.27",),

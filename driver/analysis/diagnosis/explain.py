@@ -41,7 +41,7 @@ from raftmon.setup.errors import InputError
 
 _POLL_DELAY_NS = 600_000_000
 """The longest delay until a new leader is known, because each node is asked every half second."""
-UNKNOWN = "cause unknown: nothing on the wire or in the nodes' stores singles one out"
+UNKNOWN = "cause unknown: neither the messages nor the nodes' data point to a cause"
 _ELECTION_RULES = (
     "election_safety",
     "one_vote",
@@ -183,7 +183,7 @@ def _blame_forgotten_term(evidence: Evidence) -> str | None:
         return None
 
     first = forgot[0]
-    how = "the power cut took it" if first.lost else "it was not kept over the restart"
+    how = "it was lost in the power cut" if first.lost else "it did not survive the restart"
     return (
         f"the disk forgot the term and the vote of {_join_node_names(forgot)}: "
         f"{first.node} was in term {first.term_before} "
@@ -208,9 +208,8 @@ def _blame_forgotten_vote(evidence: Evidence) -> str | None:
     else:
         how = "its power was cut" if between[0].lost else "it ended"
     return (
-        f"the disk forgot the vote of {_join_node_names(between)}: "
-        f"{how} at {evidence.at(between[0].down_ns)}, between these "
-        f"messages, and what was voted before was not kept ({evidence.broken})"
+        f"the disk forgot the vote of {_join_node_names(between)}: {how} at {evidence.at(between[0].down_ns)}, between "
+        f"these messages, and the earlier vote was not persisted ({evidence.broken})"
     )
 
 
@@ -303,7 +302,7 @@ def _blame_double_cas(evidence: Evidence, *, applied: bool) -> str | None:
     if applied and not all(swap.entries for swap in several):
         return None
 
-    won = f"the server let several compare-and-sets of one value win: {len(several)} replaced {expected}"
+    won = f"the server let several compare-and-sets of one value win: {len(several)} operations replaced {expected}"
     if not applied:
         why = "it lost one of them or did not check the condition (the wire lacks some of their entries)"
         return f"{won}, and all were acknowledged; {why}"
@@ -391,8 +390,8 @@ def _blame_stale_read(evidence: Evidence) -> str | None:
             return (
                 f"the read lacks an entry of the log: {read.node} answered {read.value!r} at "
                 f"{evidence.at(read.return_ns)} without entry {last.named(f'{write.f} {written_value(write)!r}')}, "
-                f"which a quorum had at {evidence.at(last.quorum_ns)}; before a node answers it has to ask how far the "
-                f"log is committed, and to apply that{_describe_user_rules(evidence)}"
+                f"which a quorum had at {evidence.at(last.quorum_ns)}; before a node answers, it must get the commit "
+                f"index and apply its log up to there{_describe_user_rules(evidence)}"
             )
     return None
 
@@ -406,7 +405,7 @@ def _blame_two_leaders(evidence: Evidence) -> str | None:
     for overlap in evidence.together:
         if overlap.start_ns < last_ns and first_ns < overlap.stop_ns:
             leaders = overlap.sentence(evidence.zero_ns)
-            return f"two nodes led at once: {leaders}; what one of them acknowledged the other need not have had"
+            return f"two nodes led at once: {leaders}; each may have lacked writes that the other acknowledged"
     return None
 
 
@@ -422,7 +421,7 @@ def _blame_leader_change(evidence: Evidence) -> str | None:
         if first_acknowledged_ns < change.at_ns < last_call_ns + _POLL_DELAY_NS:
             return (
                 f"the leader changed: from {evidence.at(change.at_ns)} on, or shortly before, {change.after} led "
-                f"instead of {change.before}, and need not have had all that {change.before} had acknowledged"
+                f"instead of {change.before}, and may have lacked writes that {change.before} had acknowledged"
             )
     return None
 

@@ -259,7 +259,7 @@ def looks_like(evidence: Evidence, config: Mapping[str, Any]) -> str:
 
     bugs = " or ".join(f"{signature.bug} ({signature.describe_fix()})" for signature in matches)
     doubt = "" if symptoms.versions else "; this server's version is not known"
-    return f"looks like {bugs}{doubt}: raftmon reproduce {matches[0].bug} shows it alone"
+    return f"looks like {bugs}{doubt}: raftmon reproduce {matches[0].bug} shows it in isolation"
 
 
 def versions_of(config: Mapping[str, Any]) -> list[str]:

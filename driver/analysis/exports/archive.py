@@ -78,7 +78,7 @@ def unpack(source: Path, into: Path) -> RunFolder:
                 with archive.open(member) as content, target.open("wb") as file:
                     shutil.copyfileobj(content, file)  # no more than the size that was checked
     except _UNREADABLE as error:
-        raise InputError(f"{source} is no zip of a run, or damaged: {error}") from error
+        raise InputError(f"{source} is damaged, or is not a zipped run: {error}") from error
     return RunFolder(folder)
 
 
@@ -88,7 +88,7 @@ def _check(source: Path, members: list[zipfile.ZipInfo]) -> None:
     run_folders = {parts[:2] for parts in paths}
     has_config = any(parts[2:] == (CONFIG,) for parts in paths)
     if len(run_folders) != 1 or not has_config:
-        raise InputError(f"{source} is no zip of a run: raftmon export RUN --zip makes one")
+        raise InputError(f"{source} is not a zipped run: raftmon export RUN --zip makes one")
     if any(len(parts) < 3 or ".." in parts or parts[0].startswith("/") for parts in paths):
         raise InputError(f"{source} would write outside its folder: it was not made by raftmon")
     if len(members) > _MOST_FILES or sum(member.file_size for member in members) > _MOST_BYTES:

@@ -32,7 +32,7 @@ def read_operation(source: MessageSource, index: int, option: str) -> tuple[Oper
         process = event.get("process", 0)
         if event.get("index") == index:
             if event.get("type") != "invoke":
-                raise InputError(f"event {index} of {history} is no invocation: name the index of one")
+                raise InputError(f"event {index} of {history} is not an invocation: give the index of an invocation")
             function = str(event.get("f"))
             operation = Operation(process, function, event.get("key"), event.get("value"), time_ns, None, Outcome.INFO)
         elif operation is not None and process == operation.process and event.get("type") != "invoke":

@@ -123,7 +123,7 @@ class RulePreview:
                 matched = f" of {counts['packets']:,} that matched" if counts else ""
                 yield f"rule {name} would act on {counted(count, unit)}{matched}"
             elif counts is None:
-                yield f"rule {name} would never come into force: its trigger does not fire, or there is no leader"
+                yield f"rule {name} would never become active: its trigger does not fire, or there is no leader"
             else:
                 yield f"rule {name} would never act; it matched {counted(counts['packets'], 'time')}"
 

@@ -171,7 +171,7 @@ def _read_messages(
             message["would"] = preview.get_actions(row["id"])
         yield message
     if is_empty:
-        note("no message of this record is like that")
+        note("no recorded message matches")
 
 
 def _select_rows(

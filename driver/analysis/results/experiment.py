@@ -76,8 +76,8 @@ def _describe_leaky_cuts(counters: Counters) -> list[str]:
     windows = counters.get("rule_windows") or ()
     names = {window["name"] for window in windows if window.get("leaky") and window["links"]}
     return [
-        f"packets could pass rule {name}, because it was paused or stood behind an accept; "
-        "the check for a leader without a majority does not count this cut"
+        f"packets could pass rule {name}, because it was paused or came after an accept rule; the check for a leader "
+        "without a majority does not count this cut"
         for name in sorted(names)
     ]
 

@@ -47,7 +47,7 @@ class LiveWarnings:
 def _find_problems(counters: Counters) -> Iterator[tuple[str, str]]:
     """Yield (subject, sentence) for everything that has gone wrong."""
     if is_encrypted(counters):
-        yield "tls", f"{ENCRYPTED}; only rules on packets work"
+        yield "tls", f"{ENCRYPTED}; only packet rules work"
 
     for shortfall in find_rule_shortfalls(counters):
         yield shortfall.subject, shortfall.sentence

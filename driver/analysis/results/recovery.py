@@ -85,7 +85,7 @@ def recovery_result(
 
     details = {"stayed_down": list(facts.stayed_down), "running": list(facts.running)}
     if failures:
-        advice = f"see the nodes' own words (nodes/NAME in the run's folder); {_ACCEPT}"
+        advice = f"see the nodes' logs (nodes/NAME in the run's folder); {_ACCEPT}"
         return [Result(Valid.NO, RECOVERY, f"invalid: {'; '.join(failures)}", details).with_advice(advice)]
     if doubts:
         return [Result(Valid.UNKNOWN, RECOVERY, f"unknown: {'; '.join(doubts)}", details).with_advice(_ACCEPT)]
@@ -223,7 +223,10 @@ def last_reads_result(
     lasting = list(rules.values())
     advice = _LAST_READS_ADVICE
     if lasting:
-        advice = f"let what was in force to the end stop before, as @0s..8s does ({'; '.join(lasting)}); else {advice}"
+        advice = (
+            f"stop what was still active at the end earlier, for example with @0s..8s ({'; '.join(lasting)}); else "
+            f"{advice}"
+        )
 
     unread = _count_unread_keys(history, final) if final.unread is None else final.unread
     when = "after the last heal" if injected else "at the end"
@@ -236,11 +239,14 @@ def last_reads_result(
     elif not unread or is_sufficient_sample:
         return []
     elif unread == final.wanted:
-        why = f"nobody saw what the system holds {when}: no node answered any of the {unread:,} last reads{first_error}"
+        why = (
+            f"the system's data could not be read {when}: no node answered any of the {unread:,} final "
+            f"reads{first_error}"
+        )
     elif final.error:
-        why = f"{unread:,} of the {final.wanted:,} last reads {when} were answered by no node{first_error}"
+        why = f"{unread:,} of the {final.wanted:,} final reads {when} got no response from any node{first_error}"
     else:
-        why = f"of {final.wanted:,} keys only {final.wanted - unread:,} could be read {when}, for want of time"
+        why = f"only {final.wanted - unread:,} of {final.wanted:,} keys could be read {when} before time ran out"
         advice = "run it again with fewer --keys"
 
     details = {"wanted": final.wanted, "unread": unread}
@@ -274,15 +280,15 @@ def describe_partial_reads(final: FinalReads) -> str | None:
         return None
     if not final.error:
         return (
-            f"last reads: a sample, {final.made:,} of {final.wanted:,} through each node, for want of time; "
-            "what the others hold was not looked at again"
+            f"final reads: a sample, {final.made:,} of {final.wanted:,} through each node, because time ran out; the "
+            "other keys were not read again"
         )
     incomplete = [
         f"{node} answered {answered:,} of {final.wanted:,}"
         for node, answered in (final.by_node or {}).items()
         if answered < final.wanted
     ]
-    return f"last reads: {', '.join(incomplete)} ({final.error})"
+    return f"final reads: {', '.join(incomplete)} ({final.error})"
 
 
 def _count_unread_keys(history: History, final: FinalReads) -> int:

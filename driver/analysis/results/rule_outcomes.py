@@ -76,7 +76,7 @@ def find_rule_shortfalls(counters: Counters) -> Iterator[Shortfall]:
 
         for reason, count in (counts.get("unable") or {}).items():
             sentence = f"rule {name} could not act on {count:,} of its matches: {reason}"
-            yield Shortfall(f"{name}: {reason}", sentence, "narrow the rule, or use a rule on packets")
+            yield Shortfall(f"{name}: {reason}", sentence, "narrow the rule, or use a packet rule")
 
     for name, reason in (counters.get("rules_refused") or {}).items():
         yield Shortfall(f"{name} refused", f"rule {name} never took effect: {reason}", "change the rule")
@@ -94,7 +94,7 @@ def _find_unread_traffic(counters: Counters) -> Iterator[Shortfall]:
     reach = reach_of(counters)
     if is_encrypted(counters) and not reach.read:
         sentence = f"rule {', '.join(names)} could not act: {ENCRYPTED}"
-        yield Shortfall("encrypted messages", sentence, "use a rule on packets, or a cluster without TLS")
+        yield Shortfall("encrypted messages", sentence, "use a packet rule, or a cluster without TLS")
         return
 
     # A link between two followers has health probes and no messages, which is harmless if the codec fits the cluster.
@@ -103,7 +103,7 @@ def _find_unread_traffic(counters: Counters) -> Iterator[Shortfall]:
     missed_packets = reach.short and reach.unread > _UNREAD_AT_START
     if nothing_decoded or missed_packets:
         sentence = f"rule {', '.join(names)} did not see all messages: {unread_words(reach)}"
-        advice = "give the rule from the start, or use a rule on packets"
+        advice = "give the rule from the start, or use a packet rule"
         yield Shortfall("unread messages", sentence, advice)
 
 

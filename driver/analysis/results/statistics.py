@@ -204,7 +204,7 @@ def observe(folder: RunFolder) -> Observation:
     ended_ns = results.facts.ended_ns
     healed_faults = [fault for fault in results.facts.faults if fault["did"] and fault["stop_ns"]]
     if not healed_faults or began_ns is None or ended_ns is None:
-        raise InputError(f"no fault was done and healed in {folder.path}: nothing can be compared")
+        raise InputError(f"no fault was injected and healed in {folder.path}: nothing can be compared")
 
     start_ns = healed_faults[0]["start_ns"]
     heal_ns = healed_faults[0]["stop_ns"]

@@ -100,7 +100,7 @@ def leader_words(results: Results) -> list[Text]:
         terms = f", term {before.term} → {after.term}"
 
     if not after:
-        course = "led at the start, and nobody at the end as far as anybody can say"
+        course = "led at the start, and no leader is known at the end"
     elif before == after:  # without terms, the leaders in between are unknown
         course = f"led throughout, term {before.term}" if before.term else "led at the start and at the end"
     elif before.leader == after.leader:
@@ -114,8 +114,8 @@ def _describe_monitor(results: Results) -> Text:
     """Return a line with the monitor's counts of packets, its processing times and its stalls."""
     counters = results.monitor
     if not counters:
-        ended = "did not end properly: what it counted is not known"
-        return Text(ended if results.config.get("monitored", True) else "no monitor stood between the nodes")
+        ended = "did not end properly: its counters are unknown"
+        return Text(ended if results.config.get("monitored", True) else "the run had no monitor")
 
     # Without root, the kernel's counters are unreadable (None). Gaps in packet ids replace them.
     kernel = counters.get("queue_kernel_dropped")
@@ -312,9 +312,7 @@ def _describe_extent(results: Results) -> Iterator[Text]:
     if complete:
         checked = max(int(extent["judged"]) for extent in complete)
         indefinite = max(int(extent["indefinite"]) for extent in complete)
-        yield Text(
-            f"all {checked:,} operations or messages; {indefinite:,} of unknown outcome (info), none passed over"
-        )
+        yield Text(f"all {checked:,} operations or messages; {indefinite:,} of unknown outcome (info), none skipped")
 
 
 def _attached_rows(results: Results, folder: str) -> Iterator[Row]:

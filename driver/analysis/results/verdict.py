@@ -124,7 +124,7 @@ def _report_isolated_leader(isolation: Isolation, writes: list[Operation], began
     if is_bug:
         valid = Valid.NO
         why = "a leader needs a majority"
-        advice = "see that every node votes before it counts as ready, and that writes wait for a majority"
+        advice = "make sure that every node votes before it counts as ready, and that writes wait for a majority"
     else:
         valid = Valid.UNKNOWN
         why = "whether it needs a majority is not known"

@@ -348,7 +348,7 @@ class Invariants:
             kind, means = ("rule", RULES[name]) if name in RULES else ("invariant", INVARIANTS.get(name, "unknown"))
             sentence = f"Raft {kind} {name} ({means}) violated: {rows[0]['sentence']}"
         elif violations:
-            sentence = f"the record is not whole, and as far as it goes {violations[0]['sentence']}"
+            sentence = f"the recording is incomplete, and in the recorded part {violations[0]['sentence']}"
         elif not messages:
             sentence = "no Raft message was seen on the wire"
         elif corrections:
@@ -408,7 +408,7 @@ def unread_wire(counters: Mapping[str, Any] | None, system: str) -> str | None:
         return None
     if is_encrypted(counters or {}):
         return (
-            "the nodes talk TLS, so no Raft message was read and Raft's invariants were not checked; raftmon does not "
+            "the nodes use TLS, so no Raft message was read and Raft's invariants were not checked; raftmon does not "
             "terminate TLS, because a proxy would hide the handshakes, resets and buffering that TLS adds"
         )
     if clauses := [*filter(None, [describe_inferred(messages)]), *describe_doubts(messages)]:
@@ -429,8 +429,8 @@ def unread_wire(counters: Mapping[str, Any] | None, system: str) -> str | None:
             "log were not checked (docs/raft-by-names.md)"
         )
     return (
-        f"0 Raft messages read in {decimal(unread, precision=0)} between nodes: no codec knows what they speak, so "
-        "Raft's rules were not checked (--codec FILE.py teaches it: docs/raft.md)"
+        f"0 Raft messages read in {decimal(unread, precision=0)} between nodes: no codec recognizes their protocol, so "
+        "Raft's rules were not checked (--codec FILE.py adds a codec: docs/raft.md)"
     )
 
 

@@ -302,7 +302,7 @@ def _unhurt_verdict(
         rest = "every node that was cut off answered again" if cuts else "no node was cut off from the others"
         sentence = f"Consistent; at worst no client was served for {format_duration(outage_ms)}, and {rest}."
     elif cuts:
-        sentence = "Consistent and available: every node that was cut off went on answering."
+        sentence = "Consistent and available: every node that was cut off kept answering."
     else:
         always = "" if outage_ms is None else ", and clients were served all the time"
         sentence = f"Consistent{always}; no node was cut off from the others."

@@ -344,7 +344,7 @@ def _decide_by_search(result: Result, history: History, level: str, search_s: fl
             result.sentence = f"not {level}: {result.counterexample.sentence}"
     else:
         result.sentence = (
-            f"unknown: {result.sentence or 'no anomaly was found'}; but of blind writes the order cannot be inferred, "
+            f"unknown: {result.sentence or 'no anomaly was found'}; but the order of blind writes cannot be inferred, "
             f"and no order of all transactions was found: {reason}"
         )
         if len(transactions) <= MOST and level in SHOWN_BY_SEARCH:
@@ -408,7 +408,7 @@ def _verdict(
         worst = examples[forbidden[0]]
         return Valid.NO, f"not {expected}: {summary}. {_describe_anomaly(worst, transactions)}", worst
     if transactions.skipped or details["search_bounded"]:
-        why = problem or "the search for cycles met its bound"
+        why = problem or "the search for cycles reached its limit"
         return Valid.UNKNOWN, f"the checked transactions have no anomaly that {expected} forbids, but {why}", None
     return Valid.YES, f"{_describe_allowed(expected, examples)}; the strongest level not ruled out is {strongest}", None
 
@@ -438,13 +438,13 @@ def decide(
     if len(operations) > MOST:
         if is_serial(operations, registers.at_first):
             return Valid.YES, ""
-        return Valid.UNKNOWN, f"a search for one is for at most {MOST} of them"
+        return Valid.UNKNOWN, f"the search handles at most {MOST} transactions"
 
     result = search(operations, registers, Limits(timeout_s, memory_mb=1000))
     if result.valid is Valid.YES or level == "strict-serializable":
         return result.valid, result.reason
     if level not in SHOWN_BY_SEARCH:
-        return Valid.UNKNOWN, "a search speaks of serializable levels only"
+        return Valid.UNKNOWN, "the search supports only serializable levels"
 
     model = _Sessions(operations, registers) if level == "strong-session-serializable" else registers
     # These levels ignore real time, so all transactions get the same interval.

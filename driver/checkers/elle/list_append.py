@@ -72,7 +72,7 @@ def _collect_transaction(
         key = keys[name]
         if f == APPEND:
             if value in key.writer or value in key.aborted:
-                sentence = f"{show(value)} was appended to {show(name)} more than once, so its writer cannot be told"
+                sentence = f"{show(value)} was appended to {show(name)} more than once, so its writer is ambiguous"
                 anomalies.add("duplicate-appends", sentence, (number, key.writer.get(value, number)), key=name)
             key.writer[value] = number
             if name in appended:
@@ -131,9 +131,7 @@ def _choose_version_order(name: Any, key: _KeyHistory, anomalies: Anomalies) -> 
             sentence = f"read {show(name)} as {show(value)}, with {show(repeated)} in it more than once"
             anomalies.add("duplicate-elements", sentence, (number,), key=name)
         else:
-            sentence = (
-                f"{show(name)} was read as {show(value)} and as {show(order)}: neither is a beginning of the other"
-            )
+            sentence = f"{show(name)} was read as {show(value)} and as {show(order)}: neither is a prefix of the other"
             anomalies.add("incompatible-order", sentence, (longest_reader, number), key=name)
 
     if non_prefixes:

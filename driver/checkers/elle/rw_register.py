@@ -146,9 +146,9 @@ def _record_writer(name: Any, key: _RegisterHistory, value: Any, number: int, an
     """Note that transaction ``number`` wrote ``value``. Report it if the value then has no unique origin."""
     problem = ""
     if value == key.initial:
-        problem = "and cannot be told from the initial state"
+        problem = "and cannot be distinguished from the initial state"
     elif value in key.writer or value in key.aborted:
-        problem = "more than once, so its writer cannot be told"
+        problem = "more than once, so its writer is ambiguous"
     if problem:
         sentence = f"{show(value)} was written to {show(name)} {problem}"
         anomalies.add("duplicate-writes", sentence, (number, key.writer.get(value, number)), key=name)

@@ -140,7 +140,7 @@ def _parse_micro_operation(item: Any, writer: str, has_results: bool) -> Micro:
     if value is None:
         return f, key, []
     if not isinstance(value, list | tuple):
-        raise ValueError(f"a read of a list gave {value!r}, which is no list")
+        raise ValueError(f"a read of a list gave {value!r}, which is not a list")
     if not _PLAIN.issuperset(map(type, value)):
         return f, key, [*map(freeze, value)]
     return f, key, value if type(value) is list else [*value]

@@ -95,7 +95,9 @@ def describe_violation(violation: ZoneConflict, columns: Columns, scale: Scale, 
         case Conflict.FUTURE_READ:
             text = f"{first} saw the value of {last}, which began only after that"
         case Conflict.DOUBLE_CAS:
-            text = f"{first} and {last} both replaced {value_text(_seen_by(operations[0]))}, which was there once"
+            text = (
+                f"{first} and {last} both replaced {value_text(_seen_by(operations[0]))}, which was written only once"
+            )
         case Conflict.CAS_CYCLE:
             ring = "; ".join(labels[:4]) + ("; …" if len(labels) > 4 else "")
             text = f"each of these saw what another of them wrote, so that none can be first: {ring}"
@@ -104,7 +106,7 @@ def describe_violation(violation: ZoneConflict, columns: Columns, scale: Scale, 
         case Conflict.ZONES:
             text = _describe_zone_conflict(operations, labels)
         case Conflict.INITIAL:
-            text = f"{last} saw what was there at first, though {first} had ended before it began"
+            text = f"{last} saw the initial value, though {first} had ended before it began"
     return on_key(key) + text
 
 

@@ -44,7 +44,7 @@ class Limits:
         """Return why the search must stop, as a sentence, or None."""
         if self.clock() < self._deadline:
             return None
-        return f"the search was not done after {self.timeout_s:g} s"
+        return f"the search did not finish within {self.timeout_s:g} s"
 
     def reached(self, entered: int) -> str | None:
         """Return why the search must stop after ``entered`` configurations, or None. Only every 32nd call checks."""

@@ -257,7 +257,7 @@ class Wire:
         self._advice = ""
         if not_understood:
             self._gap_reason += f" (a codec did not understand a message: {not_understood})"
-            self._advice = "mend the codec, with raftmon decode and raftmon test codec"
+            self._advice = "fix the codec, with raftmon decode and raftmon test codec"
 
     def check(self, history: History) -> Result:
         """Compare every read and write of the history with the log."""

@@ -143,7 +143,7 @@ def read_csv(text: str) -> Events:
 def _explain_missing_header(text: str) -> str:
     """Return a message that tells the user why no row of ``text`` was accepted as the header of a table."""
     if is_spaced(text):
-        return "its columns stand apart by spaces alone: save the table with commas or tabs between them"
+        return "its columns are separated only by spaces: save the table with commas or tabs between them"
 
     lines = [line for line in text[:_HEADER_CHARACTERS].splitlines() if line.strip("|-: ")]  # no Markdown rulers
     rows = [re.split(r"\s*[,;\t|]\s*", line) for line in lines]
@@ -240,7 +240,7 @@ def _check_cells(events: Events, lines: list[int], columns: dict[str, list[str]]
         for text in set(column):
             if text[:1] == "#" and _SPREADSHEET_ERROR.fullmatch(text):
                 damage = (
-                    "is what a spreadsheet shows where it has none: widen the column or mend the formula, and save it"
+                    "is what a spreadsheet shows where it has none: widen the column or fix the formula, and save it"
                 )
             elif "E+" in text:
                 damage = str(parse_time(text))  # the parser of times knows how spreadsheets round

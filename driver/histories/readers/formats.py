@@ -68,7 +68,7 @@ _COMPRESSION_MAGIC = {
 }
 _FOREIGN = {
     b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1": "an old Excel workbook (.xls): save the sheet as CSV",
-    b"JEPSEN": "a binary file of a test of Jepsen's: check history.edn, which lies beside it",
+    b"JEPSEN": "a binary file from a Jepsen test: check history.edn, which is in the same folder",
     b"PAR1": "a Parquet file: write it as CSV or as lines of JSON",
     b"%PDF": "a PDF file: give the file that it was made from",
     b"SQLite format 3\x00": "a SQLite database: give the history's own file",
@@ -271,10 +271,10 @@ _GO_PRINTED = re.compile(r"\s*[\[&]*\{[A-Za-z]\w*:[^{},\n]*:\{")  # a struct in 
 _RESULTS = re.compile(r"\s*\{(?:(?!:process\b|:f\s|:type\s).){0,2000}?:valid\?\s", re.DOTALL)
 _TIMELINE = re.compile(r"\s*<html>.{0,4000}?<div class=\"ops\">", re.DOTALL)
 _UNSUPPORTED = (
-    (_RESULTS, "is what a test of Jepsen's found, not its history: check history.edn, which lies beside it"),
+    (_RESULTS, "is what a Jepsen test found, not its history: check history.edn, which is in the same folder"),
     (
         _TIMELINE,
-        "is the timeline page of a test of Jepsen's, which may show a part of it: check history.edn of that test",
+        "is the timeline page of a Jepsen test, which may show a part of it: check history.edn of that test",
     ),
     (
         _GO_SOURCE,
@@ -526,10 +526,10 @@ def _report_no_events(events: Events, path: Path, format: str) -> None:
     """Report a file without events of clients. Raises InputError if none of its lines was understood at all."""
     has_invalid_lines = any(problem.line is not None for problem in events.problems)
     if events.lines and has_invalid_lines and not events.others:
-        message = f"{path}: nothing in it is an event of a history (read as {format}); {events.problems[0]}"
+        message = f"{path}: it contains no history events (read as {format}); {events.problems[0]}"
         read_as = f" Its fields were read as {events.read_as}: --read corrects that." if events.read_as else ""
         raise InputError(f"{message}.{read_as} {_EXAMPLES}")
-    events.complain(None, "the file is empty" if not events.lines else "there is no event of a client in it")
+    events.complain(None, "the file is empty" if not events.lines else "it contains no client events")
 
 
 def _read_config(path: Path) -> dict[str, object]:

@@ -300,7 +300,9 @@ def _convert_seconds(events: Events, times: Integers) -> Integers:
     Those with decimals (``events.fractions``) were scaled when they were parsed, so only the integers remain.
     """
     row, first = next(iter(events.fractions.items()))
-    note = f"the time {first / 1e9:g} is no whole number: all times are taken for seconds (their order is what counts)"
+    note = (
+        f"the time {first / 1e9:g} is not a whole number: all times are taken for seconds (their order is what counts)"
+    )
     events.note(events.line[row], note)
 
     rows = np.fromiter(events.fractions, np.int64, len(events.fractions))

@@ -256,7 +256,7 @@ def _times(row: Mapping[str, Any]) -> tuple[int, int | None]:
         start = row.get("Start", row.get("Call"))
         end = row.get("End", row.get("Return"))
     if type(start) is not int or (end is not None and type(end) is not int):
-        raise ValueError(f"a start or end that is no whole number: {start!r:.20}, {end!r:.20}")
+        raise ValueError(f"a start or end that is not a whole number: {start!r:.20}, {end!r:.20}")
     return start, end
 
 

@@ -37,7 +37,7 @@ _SPREADSHEET_DIGITS = 11  # digits of a number that spreadsheets show as they ar
 _MAX_DIGITS = len(str(INTEGER_LIMIT))
 TOO_LARGE = "is not a time: it is too large"
 ROUNDED = "was rounded by a spreadsheet: show the column as numbers without decimals, and save it again"
-_NOT_A_TIME = "is no whole number of nanoseconds, nor a date as in 2026-01-31 12:00:05"
+_NOT_A_TIME = "is neither a whole number of nanoseconds nor a date as in 2026-01-31 12:00:05"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -112,7 +112,7 @@ def _parse_date(stamp: re.Match[str]) -> int | str:
     try:
         moment = datetime.fromisoformat(f"{year}-{month}-{day}T{clock}{zone or '+00:00'}")
     except ValueError:
-        return "is no date that there is"
+        return "is not a valid date"
 
     seconds = (moment - _EPOCH) // timedelta(seconds=1)
     nanoseconds = int((fraction or "0").ljust(9, "0"))

@@ -43,7 +43,7 @@ _MAX_LINE = 1 << 16
 _STDIN = 0
 _STDOUT = 1
 _STDERR = 2
-_FIND_THE_LEADER = " (a client that must look for the leader is told of all nodes: connect(node, timeout_s, topology))"
+_FIND_THE_LEADER = " (a client that must look for the leader gets all nodes: connect(node, timeout_s, topology))"
 
 
 def run_host(config: HostConfig) -> int:

@@ -145,19 +145,17 @@ class Cluster(StartedCluster):
         Another leader is then paused until this node has won, and the rules are removed.
         """
         if self.capability(MoveLeader) is not None:
-            eventually(lambda: self._try_hand_over(node), f"that the others hand over to {node}", timeout_s)
+            eventually(lambda: self._try_hand_over(node), f"a leadership transfer to {node}", timeout_s)
             return
 
-        first_leader = eventually(self.leader, "that a node leads, and somebody can say which,", timeout_s)
+        first_leader = eventually(self.leader, "a known leader", timeout_s)
         if first_leader != node:
             self.pause(first_leader)
             try:
-                eventually(
-                    lambda: self.leader() == node, f"that {node} leads while {first_leader} is paused", timeout_s
-                )
+                eventually(lambda: self.leader() == node, f"{node} to lead while {first_leader} is paused", timeout_s)
             finally:
                 self.resume(first_leader)
-            eventually(lambda: self.leader() == node, f"that {node} leads with {first_leader} back", timeout_s)
+            eventually(lambda: self.leader() == node, f"{node} to lead after {first_leader} resumed", timeout_s)
 
         if self.monitor is not None:
             for name in RULES:
@@ -513,4 +511,4 @@ def _empty_folder(folder: Path) -> None:
 
 
 def _quote_last_output(process: NodeProcess, beside: str | None = None) -> str:
-    return f"its last word: {process.last_word(beside)[:300]}"
+    return f"its last log line: {process.last_word(beside)[:300]}"

@@ -45,11 +45,11 @@ def receipt_of(fault: Any, target: Target) -> Receipt:
     """Return the fault's receipt. Call it just before the fault is healed. It never raises."""
     get_receipt = getattr(fault, "receipt", None)
     if get_receipt is None:
-        return Receipt("inconclusive", "this fault has nothing to show for itself")
+        return Receipt("inconclusive", "this fault provides no evidence of its effect")
     try:
         receipt: Receipt = get_receipt(target)
     except Exception as error:  # a failed receipt must not end the run
-        return Receipt("inconclusive", f"it could not be asked for: {with_place(error)}")
+        return Receipt("inconclusive", f"its effect could not be checked: {with_place(error)}")
     return receipt
 
 
@@ -62,7 +62,7 @@ def of_rules(target: Target, name: str, what: str = "stopped", noun: str = "pack
     """Return the receipt of rules on links, from the monitor's counters of matched packets and of those acted on."""
     matched, acted = target.rule_counts(name)
     if not matched:
-        return Receipt("inconclusive", "nothing was sent on those links while it was on")
+        return Receipt("inconclusive", "nothing was sent on those links while it was active")
     if not acted:
         return Receipt("mismatch", f"{matched:,} {noun} met it and none was {what}")
     return Receipt("confirmed", f"{acted:,} of {matched:,} {noun} {what}")
@@ -200,7 +200,7 @@ def need_leader(target: Target, wait_s: float | None = None) -> str:
 
     nodes_report_leader = target.capability(Leader) is not None
     advice = "" if nodes_report_leader else f", as only its messages could tell: {how_to_name_it('this system')}"
-    raise Unavailable(f"nobody led the cluster for {wait_s:g} s, or nobody could say who{advice}")
+    raise Unavailable(f"no leader was found for {wait_s:g} s{advice}")
 
 
 def select(selector: str, target: Target, random: Random) -> tuple[str, ...]:
@@ -239,7 +239,7 @@ _LACKING: dict[type, str] = {
     Downgrade: "this system has no operation downgrade (capability Downgrade)",
     Learners: "this system has no members that join as learners",
     Members: "this system has no members that can be changed while it runs",
-    WriteAheadLog: "this system does not say where its log lies",
+    WriteAheadLog: "this system does not say where its log is stored",
 }
 
 
@@ -410,7 +410,7 @@ class FaultKind:
             return reason
 
         if cluster.leaderless and self.asks_for_leader(options):
-            return f"nobody can say who leads: {how_to_name_it(cluster.adapter.name)}"
+            return f"the leader cannot be determined: {how_to_name_it(cluster.adapter.name)}"
         return self._check_messages(cluster, when)
 
     def _check_messages(self, cluster: PlannedCluster, trigger: str | None) -> str | None:

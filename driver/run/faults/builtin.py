@@ -59,7 +59,7 @@ def chance(name: str, option: str, text: str) -> float:
     except ValueError:
         number = -1.0  # refused below
     if not 0 <= number <= 1:
-        raise InputError(f"--fault {name}: {option}={text} is no chance: give 0 to 1, or a percentage")
+        raise InputError(f"--fault {name}: {option}={text} is not a probability: give 0 to 1, or a percentage")
     return number
 
 
@@ -143,7 +143,7 @@ def api_kind(operation: str, summary: str, node: str | None, selects: str = "nod
 
     ``node`` is the default of its option ``node``. If that is None, there is no such option, and the leader is asked.
     """
-    node_option = {} if node is None else {"node": FaultOption(node, "the node it is asked of", selects)}
+    node_option = {} if node is None else {"node": FaultOption(node, "the node that gets the request", selects)}
     return FaultKind(
         _api_fault_factory(operation), summary, {**node_option, **_EVERY}, leader=node is None, least_nodes=least_nodes
     )
@@ -219,7 +219,7 @@ def _parse_offset_s(name: str, by: str) -> float:
 
 def _check_clock(name: str, clock: str, forward: bool) -> str:
     if clock not in CLOCKS:
-        raise InputError(f"--fault {name}: clock={clock} is no clock (available: {', '.join(CLOCKS)})")
+        raise InputError(f"--fault {name}: clock={clock} is not a clock (available: {', '.join(CLOCKS)})")
     if clock != "wall" and not forward:
         raise InputError(f"--fault {name}: a monotonic clock never goes back: give clock=wall, or a time forward")
     return clock
@@ -245,7 +245,7 @@ def clock_strobe(name: str, node: str, by: str, every: str) -> Fault:
     """Return a fault that makes clocks jump back and forth."""
     offset_s = _parse_offset_s(name, by)
     every_s = _parse_interval(name, "every", every)
-    words = f"to and fro by {offset_s:+g} s every {every}"
+    words = f"back and forth by {offset_s:+g} s every {every}"
 
     def offset_at(elapsed_s: float) -> float:
         is_even_period = int(elapsed_s / every_s) % 2 == 0
@@ -271,8 +271,8 @@ def stutter(name: str, node: str, least: str, most: str, pause: str) -> Fault:
 
 
 FAULTS: dict[str, FaultKind] = {
-    "mute": partition("drops what the leader sends: it hears all and is heard by nobody", leader=True),
-    "deaf": partition("drops what the leader is sent: it is heard by all and hears nobody", leader=True),
+    "mute": partition("drops what the leader sends: it receives from all nodes and reaches none", leader=True),
+    "deaf": partition("drops what the leader is sent: it reaches all nodes and receives nothing", leader=True),
     "star": partition("every node reaches only the leader", least_nodes=3, leader=True),
     "chain": partition(
         "every node reaches only its neighbors in a chain; the leader is at one end", least_nodes=3, leader=True
@@ -309,29 +309,29 @@ FAULTS: dict[str, FaultKind] = {
     ),
     "clock-jump": FaultKind(
         clock_jump,
-        "sets a node's clock forward or back, and right again when the fault ends",
-        {**CLOCK_NODE, "by": FaultOption("1h", "how far; back with -"), "clock": WHICH_CLOCK},
+        "sets a node's clock forward or back, and restores it when the fault ends",
+        {**CLOCK_NODE, "by": FaultOption("1h", "the offset; negative sets it back"), "clock": WHICH_CLOCK},
         hard=UNCLEAR,
     ),
     "clock-shift": FaultKind(
         clock_jump,
         "shifts a node's clock a little, for the whole run",
-        {**CLOCK_NODE, "by": FaultOption("500ms", "how far; back with -"), "clock": WHICH_CLOCK},
+        {**CLOCK_NODE, "by": FaultOption("500ms", "the offset; negative sets it back"), "clock": WHICH_CLOCK},
         window=(0.0, 1.0),
         hard=UNCLEAR,
     ),
     "clock-drift": FaultKind(
         clock_drift,
         "lets a node's clock run faster or slower",
-        {**CLOCK_NODE, "rate": FaultOption("10%", "how much faster; slower with -"), "clock": WHICH_CLOCK},
+        {**CLOCK_NODE, "rate": FaultOption("10%", "how much faster; negative is slower"), "clock": WHICH_CLOCK},
         hard=UNCLEAR,
     ),
     "clock-strobe": FaultKind(
         clock_strobe,
-        "sets a node's wall clock to and fro",
+        "sets a node's wall clock back and forth",
         {
             **CLOCK_NODE,
-            "by": FaultOption("5s", "how far; back with -"),
+            "by": FaultOption("5s", "the offset; negative sets it back"),
             "every": FaultOption("200ms", "time between changes"),
         },
         hard=UNCLEAR,
@@ -346,13 +346,13 @@ FAULTS: dict[str, FaultKind] = {
     "isolate-client": FaultKind(IsolateClients, "cuts a client host off from all nodes", {**HOST, **HOW}),
     "upgrade": FaultKind(
         Upgrade,
-        "ends a node and starts another version of its server on the same data, for good",
+        "stops a node and starts another server version on the same data; not undone",
         {"node": FaultOption("one", "the node", "node"), "to": FaultOption("", "the server: etcd@3.5.30", "server")},
         hard=UNCLEAR,
     ),
     "rolling-upgrade": FaultKind(
         RollingUpgrade,
-        "upgrades node after node, each when the one before serves again, the leader last",
+        "rolling upgrade: waits for each node to serve again, and upgrades the leader last",
         {"to": FaultOption("", "the server: etcd@3.5.30", "server")},
         window=(0.2, 0.9),
         hard=UNCLEAR,
@@ -360,7 +360,7 @@ FAULTS: dict[str, FaultKind] = {
     "downgrade": FaultKind(
         EnableDowngrade,
         "allows a downgrade through the API, so that older servers can take over; cancelled when the fault ends",
-        {"to": FaultOption("", "the line of versions before: 3.6")},
+        {"to": FaultOption("", "the previous release line: 3.6")},
         hard=UNCLEAR,
     ),
     "rolling-downgrade": FaultKind(
@@ -400,7 +400,7 @@ FAULTS: dict[str, FaultKind] = {
         "reorders packets on every link",
         "reorder {time} {share}",
         share="10%: the share of packets held back",
-        time="20ms: how long they are",
+        time="20ms: how long they are held",
     ),
     "rate-limit": links("limits the bandwidth of every link", "rate {rate}", rate="512kbit: bits a second"),
     "leader": FaultKind(

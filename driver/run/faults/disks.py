@@ -254,7 +254,7 @@ class DamagedFile(OnNodes):
         if self._serves:
             outcome = "serves"
         elif node in target.alive():
-            outcome = "lives and does not serve"
+            outcome = "is running but does not serve"
         else:
             outcome = "died of it"
 
@@ -396,7 +396,7 @@ class DiskFault(_OnDisks):
             node: self._count_affected_calls(target, node) - before for node, before in self._calls_at_start.items()
         }
         if not sum(calls.values()):
-            return Receipt("inconclusive", "no call of such a kind was made while it was on")
+            return Receipt("inconclusive", "no call of such a kind was made while it was active")
         counts = ", ".join(f"{count:,} calls of {node}" for node, count in calls.items() if count)
         return Receipt("confirmed", f"{counts} met it")
 

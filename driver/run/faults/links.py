@@ -197,7 +197,7 @@ class Intermittent(Partition):
             stopped += stopped_by_current_cut
 
         if not stopped:
-            return Receipt("inconclusive", f"{self.cuts} cuts; nothing was sent on those links while they were on")
+            return Receipt("inconclusive", f"{self.cuts} cuts; nothing was sent on those links while they were active")
         return Receipt("confirmed", f"{stopped:,} packets stopped in {self.cuts} cuts")
 
     def stop(self, target: Target) -> None:
@@ -356,7 +356,7 @@ class MessageFault(BadLinks):
         receipt = of_rules(target, self._rules_name or "", _MESSAGE_OUTCOMES[self._action], "messages of that kind")
 
         if reach.blind:  # traffic passed, and no message could be read
-            return Receipt("mismatch", f"{unread_words(reach)} while it was on, so it could act on none")
+            return Receipt("mismatch", f"{unread_words(reach)} while it was active, so it could act on none")
         if reach.short:  # too many messages passed unread
             counts = f"{reach.read:,} of at least {reach.read + reach.unread:,} messages"
             return Receipt("mismatch", f"it could act on {counts}, and the others passed: {receipt.sentence}")

@@ -114,7 +114,7 @@ class JoinAsLearners(OnNodes):
         self._remaining = [node for node in target.topology.node_names() if node != leader]
         followers = tuple(self._remaining)
         self._background.begin(partial(self._replace_all, MemberChanges(target)))
-        return Effect(f"lets {', then '.join(followers)} join anew as learners", followers)
+        return Effect(f"lets {', then '.join(followers)} rejoin as learners", followers)
 
     def _replace_all(self, members: MemberChanges) -> None:
         while self._remaining:

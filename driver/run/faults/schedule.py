@@ -127,7 +127,7 @@ def _parse_options(text: str | None, what: str, kind: FaultKind) -> dict[str, st
                 raise InputError(f"--fault {what}: the option {part.strip()!r} has no value: write (name=value)")
             if options or not kind.options:
                 why = "write (name=value)" if kind.options else "this fault has no options"
-                raise InputError(f"--fault {what}: {part.strip()!r} is no option with a value: {why}")
+                raise InputError(f"--fault {what}: {part.strip()!r} is not an option with a value: {why}")
             # A first value without a name belongs to the fault's first option.
             name = next(iter(kind.options))
             value = part
@@ -279,7 +279,7 @@ def _plan_entry(entry: str, index: int, count: int, kind_of: Callable[[str], Fau
     options = _parse_options(match["options"], entry, kind)
     if match["every"] is not None:
         if "every" not in kind.options:
-            raise InputError(f"--fault {entry}: {match['name']} is not done again and again: give it @START..STOP")
+            raise InputError(f"--fault {entry}: {match['name']} cannot be repeated: give it @START..STOP")
         options["every"] = match["every"].strip()
 
     # "@every 1s" and "@10s.." last until the run ends.

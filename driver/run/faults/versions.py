@@ -43,7 +43,7 @@ def _move_leader(system: Any, target: Target, _selector: str, random: Random) ->
     leader = need_leader(target)
     others = [node for node in target.topology.node_names() if node != leader and node in target.alive()]
     if not others:
-        raise Unavailable("there is no other node that lives")
+        raise Unavailable("no other node is running")
     successor = random.choice(others)
     return lambda: str(system.move_leader(target.topology.host(leader), target.topology.host(successor), CALL_S))
 
@@ -200,7 +200,7 @@ def _enable_downgrade(target: Target, version: str) -> str:
     Return the system's description. Raises Unavailable if no node runs, or with the system's reason if it refuses.
     """
     if (through := _any_node(target)) is None:
-        raise Unavailable("no node lives that could be asked")
+        raise Unavailable("no node is running to take the request")
     system = target.capability(Downgrade)
     try:
         return str(system.enable_downgrade(target.topology.host(through), version, CALL_S))
@@ -229,7 +229,7 @@ class EnableDowngrade(OnNodes):
 
     def __init__(self, name: str, to: str) -> None:
         if not re.fullmatch(r"\d+\.\d+", to):
-            raise InputError(f"--fault {name}(to={to}): give the line of versions before, such as {name}(to=3.6)")
+            raise InputError(f"--fault {name}(to={to}): give the previous release line, such as {name}(to=3.6)")
         super().__init__(name, "all")
         self._to = to
         self._enabled = False

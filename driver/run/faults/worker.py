@@ -146,7 +146,7 @@ class _LeaderTrackingTarget:
         self.witness = seen.witness if seen else None
         self._was_leaderless |= seen is None
         if self._was_leaderless and self._over.is_set():
-            raise Unavailable("the run ended before anybody led the cluster")
+            raise Unavailable("the run ended before the cluster had a leader")
         return seen
 
     def __getattr__(self, name: str) -> Any:
@@ -248,7 +248,7 @@ class FaultWorkers:
         still_running = self._wait_until(start_ns - HEALTH_LEAD_NS)
         record.health_before = self._check_health_before(start_ns) if still_running else None
         if not self._wait_until(start_ns):
-            record.unavailable = "the run ended before its time came"
+            record.unavailable = "the run ended before its start time"
             return
 
         with self._recording_errors(record):
@@ -307,9 +307,9 @@ class FaultWorkers:
         self.log.info("fault waits", fault=record.planned.name, sentence=f"when {trigger}", trigger=name)
         while (status := self.target.armed(name))["state"] == "waiting":
             if self._over.wait(TRIGGER_POLL_S):
-                raise Unavailable(f"its moment never came: the run ended before: when {trigger}")
+                raise Unavailable(f"its trigger never fired before the run ended: when {trigger}")
         if status["state"] != "fired":
-            raise Unavailable(f"its moment never came in the time it was given: when {trigger}")
+            raise Unavailable(f"its trigger never fired within its time limit: when {trigger}")
 
         record.triggered_ns = status["fired_ns"]
         record.trigger_message = status["message"]

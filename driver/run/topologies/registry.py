@@ -151,8 +151,8 @@ def regions(count: int, names: Sequence[str] = ()) -> tuple[str, ...]:
         raise InputError(f"--topology wan: a region is named twice in {', '.join(chosen)}")
     if len(chosen) != count:
         raise InputError(
-            f"--topology wan has one node a site: {count} nodes but {len(chosen)} regions; "
-            f"change --nodes, or name the regions (wan:{','.join(REGIONS[:3])}), or write a topology file"
+            f"--topology wan has one node per site: {count} nodes but {len(chosen)} regions; change --nodes, or name "
+            f"the regions (wan:{','.join(REGIONS[:3])}), or write a topology file"
         )
     return chosen
 
@@ -273,7 +273,7 @@ def place(
         kind_name, _, argument = name.partition(":")
     kind = topology_kind(kind_name)
     if argument and not kind.argument:
-        raise InputError(f"--topology {name}: {kind_name} takes nothing behind a colon")
+        raise InputError(f"--topology {name}: {kind_name} takes nothing after a colon")
     hosts = Topology.star(nodes, nodes if kind.client_host_a_node else client_hosts, transparent=transparent)
     return kind.place(hosts.with_spares(spares), quality, argument)
 

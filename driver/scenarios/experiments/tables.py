@@ -59,7 +59,7 @@ def read_csv(text: str, where: str) -> list[ExperimentResult]:
     """Return the rows that ``write_csv`` wrote. Raises InputError with the line number if the text is invalid."""
     reader = csv.DictReader(io.StringIO(text))
     if tuple(reader.fieldnames or ()) not in (COLUMNS, COLUMNS[:-1]):  # the last column was added later
-        raise InputError(f"{where} is no table of raftmon compare: give --csv a new file")
+        raise InputError(f"{where} is not a table of raftmon compare: give --csv a new file")
 
     rows = []
     for line_number, row in enumerate(reader, 2):

@@ -123,7 +123,7 @@ class PossibleStates:
         self.judged = False
         request, arguments = call
         documented = " or ".join(map(short, expected[:_MAX_EXAMPLES]))
-        return f"{request} {short(dict(arguments))} returned {short(response)}; documented is {documented}"
+        return f"{request} {short(dict(arguments))} returned {short(response)}; the documentation says {documented}"
 
     def lost(self, chain: Sequence[Call]) -> None:
         """Add requests without a response. Any prefix of them may still take effect."""

@@ -109,7 +109,7 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         if is_rare_race and not self.turn.patient:
             self._postpone()
         self._context.say(
-            f"confirmed: program {self.candidate.number} shows it again ({repeats} objects); making it short"
+            f"confirmed: program {self.candidate.number} shows it again ({repeats} objects); shrinking it"
         )
 
         failed_again = self._adopt_first_that_fails(self._find_shorter_programs())
@@ -202,7 +202,7 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         raise Postponed(replace(self.candidate.case, program=self._program))
 
     def _dismiss_as_duplicate(self) -> NoReturn:
-        self._context.say(f"program {self.candidate.number} shows a finding of before")
+        self._context.say(f"program {self.candidate.number} shows an earlier finding")
         raise Dismissed(Dismissal.DUPLICATE)
 
     def _dismiss_as_not_reproduced(self) -> NoReturn:

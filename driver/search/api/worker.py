@@ -126,7 +126,7 @@ class ApiWorker:
 
     def __init__(self, system_name: str, options: Mapping[str, Any], api: Api, folder: Path) -> None:
         if "tls" in options and hooks(system(system_name, options)).clients_use_tls:
-            raise InputError("the clients of this search do not talk TLS: give --system-option tls=peers")
+            raise InputError("the clients of this search do not use TLS: give --system-option tls=peers")
 
         self.clusters = 0  # started so far
         self._system_name = system_name

@@ -90,9 +90,11 @@ def _require_possible(session: StepSession, step: str) -> str:
     delivers_single_messages = network.why_not is None
 
     if not controls_timers and step.startswith((f"{DO} stand", BEAT)):
-        raise InputError("here a node stands, and beats, when its own timer says so: go until it does")
+        raise InputError(
+            "in this system only a node's own timer starts elections and heartbeats: use go until it fires"
+        )
     if not controls_timers and step.startswith((f"{DO} {ADD}", f"{DO} {REMOVE}")):
-        raise InputError("members are changed by steps of etcd alone")
+        raise InputError("membership steps work only with etcd")
     if not delivers_single_messages and step.startswith((GIVE, AGAIN, LOSE)):
         raise InputError(f"{network.why_not}; step goes on until the next one passes")
     return step
@@ -262,11 +264,11 @@ COMMANDS: dict[str, Command] = {
     "kill": Command("kill n1, kill leader", "the node crashes", _node_command(KILL)),
     "start": Command("start n1", "a node that crashed starts again", _node_command(START)),
     "wait": Command("wait", "half a second passes, in which no message arrives", lambda _session, _words: WAIT),
-    "go": Command("go [2s]", "all goes on until a break, Ctrl-C or that time", _go),
-    "break": Command("break MsgVote from n2", "has go stop at such a message, or a fault; off: at none", _break),
+    "go": Command("go [2s]", "runs until a breakpoint, Ctrl-C or that time", _go),
+    "break": Command("break MsgVote from n2", "makes go stop at such a message or a fault; off clears it", _break),
     "back": Command("back [to 4]", "the same steps again up to step 4, or without the last, on an even cluster", _back),
     "gdb": Command("gdb n1 [COMMAND]", "looks at a node with gdb", _gdb),
     "save": Command("save election.py", "writes the steps as a scenario", _save),
     "help": Command("help", "lists the commands", lambda session, _words: session.console.say(commands_help())),
-    "quit": Command("quit", "ends the session, and judges what clients saw", lambda session, _words: session.quit()),
+    "quit": Command("quit", "ends the session, and checks the history", lambda session, _words: session.quit()),
 }

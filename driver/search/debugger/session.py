@@ -167,7 +167,7 @@ class StepSession:
 
     def _announce_schedule(self, *, is_frozen: bool) -> None:
         """Tell the user which node is the leader, and whether steps are repeated or the cluster is stopped."""
-        start = f"{self._first_leader} leads, everybody's log is alike"
+        start = f"{self._first_leader} leads, all logs are equal"
         if count := len(self._steps_to_repeat):
             steps = "1 step is" if count == 1 else f"{count} steps are"
             self.say(f"{start}, and {steps} played again")

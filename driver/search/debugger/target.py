@@ -152,7 +152,9 @@ class SteppedSystem(SteppedNetwork):
                 if leader is not None and (holds_no_messages or leader.node != self.start.leader):
                     self.start = Start(leader.node, leader.term, self.start.index)
                 return
-        raise RaftmonError(f"no write was acknowledged within {_CONVERGE_S:g} s, or the nodes never had done with it")
+        raise RaftmonError(
+            f"no write was acknowledged within {_CONVERGE_S:g} s, or the nodes never finished replicating it"
+        )
 
     def _is_calm(self) -> bool:
         return time.monotonic() - self._last_entries_at_s > _CALM_S

@@ -179,15 +179,15 @@ class ControlledNetwork:
 
     def stand(self, node: str) -> None:
         """Make the node's election timer expire. Raises InputError if the system does not support it."""
-        raise InputError(f"{node} stands when its own timer says so")
+        raise InputError(f"{node} starts an election only when its own timer expires")
 
     def beat(self, leader: str, term: int, target: str) -> None:
         """Deliver a leader's heartbeat to ``target``. Raises InputError if the system does not support it."""
-        raise InputError(f"{leader} beats when its own timer says so")
+        raise InputError(f"{leader} sends a heartbeat only when its own timer expires")
 
     def change(self, f: str, node: str) -> PendingOperation | None:
         """Ask a node to ``add`` a member that never starts, or to ``remove`` it. None if there is none to remove."""
-        raise InputError(f"{node} cannot {f} a member: of etcd alone the steps know how")
+        raise InputError(f"{node} cannot {f} a member: membership steps work only with etcd")
 
     def kill(self, node: str) -> None:
         """Crash the node. ``converge`` restarts it."""

@@ -418,4 +418,4 @@ def _check_final_reads(reads: Sequence[PendingOperation]) -> str | None:
     if len({read.value for read in reads}) <= 1:
         return None
     values = ", ".join(f"{read.node} {read.value}" for read in reads)
-    return f"the nodes hold different values, though everybody has the same log: {values}"
+    return f"the nodes hold different values, although all have the same log: {values}"

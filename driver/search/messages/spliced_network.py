@@ -156,7 +156,7 @@ class _LogLengths:
 
     def __str__(self) -> str:
         followers = ", ".join(f"{node} has {index}" for node, index in sorted(self._follower_indexes.items()))
-        return f"{self.leader or 'nobody'} led with {self.last} entries, {followers or 'and nobody answered'}"
+        return f"{self.leader or 'nobody'} led with {self.last} entries, {followers or 'and no node answered'}"
 
     def same(self, nodes: list[str]) -> bool:
         """Whether all of these nodes have the leader's last entry."""

@@ -215,7 +215,7 @@ class SteeredNetwork:
 
     def _give_up(self, what: str) -> NoReturn:
         self._require_alive()
-        raise NotSetUp(self._explain_obstacle(f"waited {self.patience_s:g} s in vain for {what}"))
+        raise NotSetUp(self._explain_obstacle(f"timed out after {self.patience_s:g} s waiting for {what}"))
 
     def _explain_obstacle(self, obstacle: str) -> str:
         """Return the row of a test that was not set up: raftmon's own failure, or the obstacle and what may help."""

@@ -161,7 +161,7 @@ class LengthPrefixedTap(CodecTap):
             return MORE
         stop = place + self.width + int.from_bytes(data[place : place + self.width], self.byteorder)
         if stop - place > self.max_message:
-            raise Malformed("a message beyond all bounds")
+            raise Malformed("a message over the size limit")
         return stop if stop <= len(data) else MORE
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
@@ -275,7 +275,7 @@ def _measure_length_prefixed(tap: type[LengthPrefixedTap], data: bytes | bytearr
         return None
     size = tap.width + int.from_bytes(data[: tap.width], tap.byteorder)
     if size > tap.max_message:
-        raise Malformed("a message beyond all bounds")
+        raise Malformed("a message over the size limit")
     return size
 
 

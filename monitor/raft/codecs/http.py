@@ -353,7 +353,7 @@ def unpacked(body: bytes, most: int) -> bytes:
     except zlib.error as error:
         raise Malformed(f"a packed message cannot be unpacked: {error}") from error
     if unpacker.unconsumed_tail or not unpacker.eof:
-        raise Malformed("a packed message beyond all bounds, or cut")
+        raise Malformed("a packed message over the size limit, or cut")
     return content
 
 
@@ -457,7 +457,7 @@ class _BufferedBody:
         budget = self._calls.out.buffers
         if len(self._held) + end - start > self._calls.max_message or budget.used + end - start > budget.limit:
             self.abandon()
-            raise Malformed("a body beyond all bounds")
+            raise Malformed("a body over the size limit")
         self._held += data[start:end]
         budget.used += end - start
         self._last = mark

@@ -176,7 +176,7 @@ def _read_integer(data: bytes, offset: int, value: int) -> tuple[int, int]:
         value += (byte & 0x7F) << shift
         if byte < 0x80:
             return value, offset
-    raise Malformed("a number beyond all bounds")
+    raise Malformed("a number over the size limit")
 
 
 def _read_string(data: bytes, offset: int, *, read: bool = True) -> tuple[str, int]:
@@ -261,7 +261,7 @@ class Http2TapInPython:
             while end - offset >= _FRAME_HEADER_BYTES:
                 size = payload[offset] << 16 | payload[offset + 1] << 8 | payload[offset + 2]
                 if size > _MAX_FRAME:
-                    raise Malformed("a frame beyond all bounds")
+                    raise Malformed("a frame over the size limit")
                 start = offset + _FRAME_HEADER_BYTES
                 stop = offset + _FRAME_HEADER_BYTES + size
                 if stop > end:
@@ -341,7 +341,7 @@ class Http2TapInPython:
             block = self._block[1]
             block.extend(body)
             if len(block) > _MAX_BLOCK:
-                raise Malformed("header fields beyond all bounds")
+                raise Malformed("header fields over the size limit")
             if flags & _END_HEADERS:
                 self._block = None
                 self._handle_headers(stream, bytes(block), False)
@@ -385,5 +385,5 @@ def frame_unit(data: bytes | bytearray) -> int | None:
         return None
     size = int.from_bytes(data[:3], "big")
     if size > _MAX_FRAME:
-        raise Malformed("a frame beyond all bounds")
+        raise Malformed("a frame over the size limit")
     return _FRAME_HEADER_BYTES + size

@@ -26,7 +26,7 @@ NODE_RULES = (
     ),
     Rule(
         name="vote_own",
-        statement="a candidate votes for nobody else in its term (3.4)",
+        statement="a candidate votes for no other node in its term (3.4)",
         unseen="candidates whose requests were not sent; those that may have restarted, and did not win",
         applies=always,
         occasion="a candidate responded to another candidate of its term",
@@ -92,7 +92,7 @@ NODE_RULES = (
     ),
     Rule(
         name="log_kept",
-        statement="a node keeps the entries that it acknowledged, also over a restart (3.5, 3.8)",
+        statement="a node keeps the entries that it acknowledged, even across a restart (3.5, 3.8)",
         unseen="nodes that ask for no vote before a later leader reaches them",
         applies=lambda variant, _channel: variant.acks_match,
         occasion=None,
@@ -125,7 +125,7 @@ NODE_RULES = (
     ),
     Rule(
         name="term_remembered",
-        statement="a node's term never goes back, over a restart neither (3.8)",
+        statement="a node's term never goes back, even across a restart (3.8)",
         unseen=(
             "connections that were open before the restart; systems that queue messages until they connect; terms "
             "that only a request for votes showed"
@@ -139,7 +139,7 @@ NODE_RULES = (
     ),
     Rule(
         name="old_term",
-        statement="who said that it is in a later term accepts no append and grants no vote of an earlier one (3.3)",
+        statement="a node that announced a later term accepts no append and grants no vote of an earlier term (3.3)",
         unseen="answers on another connection than the later term; systems whose answers carry no term of their own",
         applies=lambda variant, _channel: variant.acks_match,
         occasion="a node responded to the leader of an earlier term",
@@ -183,7 +183,7 @@ NODE_RULES = (
     ),
     Rule(
         name="one_role",
-        statement="who follows in a term does not lead in it (3.3)",
+        statement="a node that was a follower in a term does not lead that term (3.3)",
         unseen="followers that acknowledged nothing",
         applies=always,
         occasion=None,
@@ -205,7 +205,7 @@ NODE_RULES = (
     ),
     Rule(
         name="transfer",
-        statement="only who acted as the leader of its term tells a node to stand at once (3.10)",
+        statement="only the leader of a term sends TimeoutNow (3.10)",
         unseen="messages before the record began",
         applies=always,
         occasion=None,
@@ -217,7 +217,7 @@ NODE_RULES = (
     Rule(
         name="pre_vote",
         statement="a term rises only after a pre-vote was won (9.6)",
-        unseen="terms in which nobody asked for a pre-vote; a candidate that had a pre-vote for the term before",
+        unseen="terms in which no node asked for a pre-vote; a candidate that had a pre-vote for the term before",
         applies=lambda variant, _channel: variant.pre_vote,
         occasion=None,
         needs_whole_record=True,
@@ -272,7 +272,7 @@ NODE_RULES = (
     Rule(
         name=SENT_ALL,
         statement="a follower is sent each committed entry, or a snapshot that covers it (3.5)",
-        unseen="entries from before the record began, and the last ones; asked when the record is complete",
+        unseen="entries from before the record began, and the last ones; checked when the recording is complete",
         applies=always,
         occasion=None,
         needs_whole_record=True,

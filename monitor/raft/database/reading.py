@@ -126,13 +126,15 @@ def open_store(path: Path) -> sqlite3.Connection:
         connection.execute("PRAGMA temp_store = MEMORY")  # to set this later would remove the temporary views
         row = connection.execute("SELECT value FROM meta WHERE key = 'schema_version'").fetchone()
     except sqlite3.Error as error:
-        raise InputError(f"{path} is no message record ({error}); make one with raftmon decode") from error
+        raise InputError(f"{path} is not a message database ({error}); make one with raftmon decode") from error
 
     text = "" if row is None else str(row[0])
     version = check_format(path, int(text) if text.isdecimal() else text, SCHEMA_VERSION)
     table = _adapt_or_find_foreign_table(connection, older=version < SCHEMA_VERSION)
     if table is not None:
-        raise InputError(f"{path} is no message record (its {table} is not raftmon's); make one with raftmon decode")
+        raise InputError(
+            f"{path} is not a message database (its {table} is not raftmon's); make one with raftmon decode"
+        )
     return connection
 
 

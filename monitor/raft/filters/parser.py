@@ -229,7 +229,7 @@ class FilterParser(ExpressionReader[T]):
 
         text = self._parse_text(name)
         if name == "context" and text.startswith(b"0x") and not HEXADECIMAL.fullmatch(text):
-            self.fail("expected an even number of hexadecimal digits behind 0x", token)
+            self.fail("expected an even number of hexadecimal digits after 0x", token)
         if name in ("from", "to"):
             self._check_host(token)
         if name == "kind" and self._filters_messages and not kinds_named(text.decode(errors="replace")):

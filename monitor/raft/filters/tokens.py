@@ -91,7 +91,7 @@ def unescape(text: str, *, strict: bool = False) -> bytes:
             return bytes.fromhex(digits.decode())
         if strict and character not in _ESCAPED:
             shown = character.decode(errors="replace")
-            raise InputError(rf"\{shown} is no escape; there are \n \r \t \0 \" \\ and \xNN")
+            raise InputError(rf"\{shown} is not an escape sequence; use \n \r \t \0 \" \\ and \xNN")
         return _ESCAPED.get(character, character)
 
     return _ESCAPE.sub(replace, text.encode("utf-8", "surrogatepass"))

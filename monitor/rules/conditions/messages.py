@@ -100,7 +100,7 @@ def head_test(match: Match) -> HeadTest:
     for leaf in leaves(match):
         if leaf.stage != "message" and not isinstance(leaf, Always | Never | Size):
             raise InputError(
-                f"a rule on messages cannot ask for {type(leaf).__name__}, which only packets have: "
-                "name links, kinds, or fields such as term, size and key (docs/filters.md)"
+                f"a message rule cannot ask for {type(leaf).__name__}, which only packets have: name links, kinds, or "
+                "fields such as term, size and key (docs/filters.md)"
             )
     return cast("HeadTest", match.compile(cast("Any", None)))

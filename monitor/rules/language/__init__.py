@@ -159,7 +159,7 @@ class Parser(Cursor):
             hint = did_you_mean(token.text, [*CONDITIONS, *ACTIONS, *MODIFIERS, *PAPER_NAMES])
             self.fail(f"expected a link, a condition or an action, not {token}{hint}", token)
 
-        advice = "; how often and how long stands behind the action" if self.at("@") or token.kind == "number" else ""
+        advice = "; put frequency and duration after the action" if self.at("@") or token.kind == "number" else ""
         message = f"expected a condition such as n1->n2 or port 2380, not {token}{advice}"
         raise complain(self.line, token.column, message, token.width)
 

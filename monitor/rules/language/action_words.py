@@ -89,7 +89,7 @@ def _parse_reorder(cursor: Cursor, _word: str) -> kinds.Action:
         share = cursor.here
         cursor.fail(
             f"tc's reorder needs a delay beside it; here it has a time of its own: write reorder 10ms {share.text}%, "
-            "which holds so many packets back for 10 ms while others overtake them"
+            "which holds that share of the packets back for 10 ms while others overtake them"
         )
     return kinds.Reorder(cursor.time_ms())
 

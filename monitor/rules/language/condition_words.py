@@ -147,7 +147,7 @@ PACKET_CONDITIONS: tuple[Word[Match], ...] = (
     ),
     Word(
         "size > 1000",
-        "by the size of the IP packet in bytes; in a rule on messages, of the message",
+        "by the size of the IP packet in bytes; in a message rule, of the message",
         Cursor.parse_as_filter,
         {m.Size: lambda x: f"size {x.operator} {x.size}"},
     ),

@@ -92,7 +92,7 @@ MESSAGE_CONDITIONS: tuple[Word[Match], ...] = (
     ),
     Word(
         "term > 3, index between 10 and 20",
-        f"messages whose field compares so ({', '.join(_NUMBERS)})",
+        f"messages whose field matches the comparison ({', '.join(_NUMBERS)})",
         Cursor.parse_as_filter,
         {Number: _write_number},
         words=_NUMBERS,

@@ -125,17 +125,17 @@ def loses_its_store(cluster, _through, node, _timeout_s):
 @pytest.mark.parametrize(
     ("verb", "wrong", "check", "words"),
     [
-        ("leadership", lambda *_: Leadership(True, 1), "one_node_leads", "never one node alone"),
+        ("leadership", lambda *_: Leadership(True, 1), "one_node_leads", "never exactly one node"),
         ("leadership", lambda *_: None, "one_node_leads", "but 0"),
         ("node_time", lambda *_: time.time() + 3600, "nodes_tell_the_time", "+3600"),
-        ("node_time", lambda *_: None, "nodes_tell_the_time", "did not tell the time"),
+        ("node_time", lambda *_: None, "nodes_tell_the_time", "did not report its time"),
         ("compact", forgetful, "compact_keeps_every_key", "a key that held 7 reads None"),
         ("defragment", lambda *_: None, "defragment_keeps_every_key", "did not say what it did"),
         ("move_leader", lambda *_: "moved", "leader_hands_over", "leads still"),
         ("move_leader", stops_serving, "leader_hands_over", "no write was served"),
         ("members", lambda *_: {"n1": ""}, "member_leaves_and_joins", "n1 names n1, n2, n3 as members"),
-        ("remove_member", lambda *_: None, "member_leaves_and_joins", "n1 removes n3 did not come true"),
-        ("add_member", refuses, "member_leaves_and_joins", "within 0.02 s (Indefinite: no leader)"),
+        ("remove_member", lambda *_: None, "member_leaves_and_joins", "waiting for: n1 removes n3"),
+        ("add_member", refuses, "member_leaves_and_joins", "n1 adds n3 (Indefinite: no leader)"),
         ("remove_member", loses_its_store, "member_leaves_and_joins", "n3 serves what it never saw"),
     ],
 )

@@ -210,4 +210,4 @@ def test_a_watch_gives_the_known_events_if_a_put_had_no_response(missing: bool) 
     assert after("delete", {"range": ["a", ""]}, [4, [["a", "1.", 2, 2, 1, 0]]]) is None
     events = [[3, 0, "c", "9."], *([] if missing else [[4, 1, "a", ""]])]
     wrong = after("watch", {"revision": "oldest"}, [2, [[2, 0, "a", "1."], *events]])
-    assert wrong is None if not missing else "documented is" in str(wrong)
+    assert wrong is None if not missing else "the documentation says" in str(wrong)

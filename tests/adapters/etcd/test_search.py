@@ -110,7 +110,7 @@ def test_a_node_crashes_and_starts_again_and_a_member_comes_and_leaves(cluster: 
             yield from steps
 
         wrong = player.play(RecordedSteps(dies(iter(PLAIN)))).wrong
-        assert wrong == "n2 ended by itself, with exit code 2; its last word: SIGABRT: abort"
+        assert wrong == "n2 ended by itself, with exit code 2; its last log line: SIGABRT: abort"
         assert player.play(RecordedSteps(PLAIN)).wrong is None
 
 

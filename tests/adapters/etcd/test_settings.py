@@ -99,5 +99,5 @@ def test_a_withheld_variable_does_not_reach_the_process(monkeypatch, tmp_path):
 def test_what_needs_messages_is_refused_only_with_tls(wish):
     config = RunConfig(**wish)
     make_plan(config)
-    with pytest.raises(InputError, match="talk TLS"):
+    with pytest.raises(InputError, match="use TLS"):
         make_plan(replace(config, options={"tls": "peers"}))

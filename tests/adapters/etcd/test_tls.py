@@ -46,7 +46,7 @@ def test_ports_demand_a_certificate_and_values_are_not_on_the_wire(mode, tls_por
             assert not answers(f"{node.address}:{port}", ssl.create_default_context(cafile=identity.authority))
 
         if tls_ports:
-            with pytest.raises(InputError, match="talk TLS"):
+            with pytest.raises(InputError, match="use TLS"):
                 cluster.monitor.add("MsgApp drop")
 
     assert (MARKER.encode() in folder.packets.read_bytes()) is (mode == "off")

@@ -58,7 +58,7 @@ def test_a_record_has_its_value_and_its_offset() -> None:
     assert topic.wrong(r00001=0, r00002=2) is FindingKind.OTHER
     assert topic.wrong(r00001=0, r00002=[1, 2]) is FindingKind.OTHER
     assert topic.wrong(r00001=0, r00002=1, r00000=2) is FindingKind.BACK
-    assert "documented is 2" in (topic.ask("send", 1) or "")
+    assert "the documentation says 2" in (topic.ask("send", 1) or "")
 
 
 def test_a_record_without_a_response_may_be_there() -> None:
@@ -99,7 +99,7 @@ def test_records_are_deleted_up_to_an_offset() -> None:
     assert topic.wrong(r00004=3) is FindingKind.LOST
     assert topic.ask("delete_records", ["no", "OFFSET_OUT_OF_RANGE"], before="end") is None
     assert topic.wrong(r00004=3) is FindingKind.LOST
-    assert "documented is 4" in (topic.ask("delete_records", 3, before="end") or "")
+    assert "the documentation says 4" in (topic.ask("delete_records", 3, before="end") or "")
 
 
 def test_a_transaction_is_there_whole_or_not_at_all() -> None:
@@ -113,7 +113,7 @@ def test_a_transaction_is_there_whole_or_not_at_all() -> None:
     assert topic.wrong(**{**there, "r00003.0": 4}) is FindingKind.BACK
     del there["r00002.1"]
     assert topic.wrong(**there) is FindingKind.LOST
-    assert "documented is 8" in (topic.ask("send", 7) or "")
+    assert "the documentation says 8" in (topic.ask("send", 7) or "")
 
 
 def test_a_transaction_without_a_response_is_there_whole_or_not_at_all() -> None:

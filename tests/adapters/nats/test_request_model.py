@@ -68,7 +68,7 @@ def test_a_key_is_created_only_if_it_is_not_there() -> None:
     assert client.wrong(m4=["a", "PURGE"]) is None
     assert client.wrong(m3=["a", "5."], m4=["a", "PURGE"]) is FindingKind.BACK
     assert client.ask("create_key", 5, subject="a") is None
-    assert "documented is" in str(client.ask("create_key", 6, subject="a"))
+    assert "the documentation says" in str(client.ask("create_key", 6, subject="a"))
 
 
 def test_a_removed_key_refuses_an_update_of_its_last_value() -> None:

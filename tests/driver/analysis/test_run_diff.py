@@ -39,7 +39,7 @@ def test_the_same_again_differs_in_nothing(tmp_path: Path) -> None:
 def test_the_same_with_other_nodes_in_the_parts_is_said_once(tmp_path: Path) -> None:
     names = {"n1": "n3", "n3": "n2", "n2": "n1"}
     found = differences(run(tmp_path, ELECTION, "n1"), run(tmp_path, renamed(ELECTION, names), "n3"))
-    assert found == ["nodes took each other's parts: n1 of then is n3 now, n2 of then is n1 now, n3 of then is n2 now"]
+    assert found == ["nodes swapped roles: n1 of then is n3 now, n2 of then is n1 now, n3 of then is n2 now"]
     assert likeliest_naming(ELECTION, renamed(ELECTION, names)) == names
 
 

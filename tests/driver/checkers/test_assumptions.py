@@ -63,7 +63,7 @@ def test_a_sound_history_breaks_none(tmp_path):
             [event(0, "invoke", "write", 1, 1), event(0, "fail", "write", 1, 2, error="no leader")],
             None,
             SUCCEEDED,
-            "none of its 1 operations did, so nobody saw what the system holds; the first error: no leader",
+            "none of its 1 operations did, so the system's data is unknown; the first error: no leader",
         ),
         ([event(0, "invoke", "write", 1, 1)], None, SUCCEEDED, "none of its 1 operations did"),
     ],

@@ -21,7 +21,7 @@ from raftmon.driver.checkers.supported_operations import PerKey, UnsupportedFunc
 from raftmon.driver.checkers.wire.checker import Committed, Wire
 from tests.driver.checkers.making import FAIL, INFO, history, op
 
-CLAUSE = re.compile(r"(\d+) operations judged, (\d+) indefinite, (\d+) passed over\)?$")
+CLAUSE = re.compile(r"(\d+) operations checked, (\d+) indefinite, (\d+) skipped\)?$")
 
 KINDS = {
     "read": [1, [1], {"0": 5, "1": 5}, [["r", 1, None]], None],
@@ -125,7 +125,7 @@ def test_every_other_checker_says_so_too(name):
 def test_what_never_came_to_an_end_judged_nothing():
     one = ALL[1]
     result = check_safely(Boom(), one)
-    assert f"(0 operations judged, 0 indefinite, {len(one)} passed over)" in result.sentence
+    assert f"(0 operations checked, 0 indefinite, {len(one)} skipped)" in result.sentence
 
 
 def test_invariants_count_messages_and_bytes():
@@ -136,7 +136,7 @@ def test_invariants_count_messages_and_bytes():
         "CREATE TABLE channels (system); CREATE TABLE meta (key, value); INSERT INTO messages VALUES (1), (2)"
     )
     result = check_safely(Invariants(connection, unread_bytes=7), history())
-    assert result.sentence.endswith("(2 messages judged, 0 indefinite, 7 bytes passed over)")
+    assert result.sentence.endswith("(2 messages checked, 0 indefinite, 7 bytes skipped)")
 
 
 def test_what_has_another_shape_is_counted_as_passed_over_and_named():

@@ -89,7 +89,7 @@ def two_winners(operations):
 def forgotten(operations):
     read = of(operations, "read", 300)
     read.value = None
-    return read, "what was there at first|was stale"
+    return read, "saw the initial value|was stale"
 
 
 OK = Outcome.OK

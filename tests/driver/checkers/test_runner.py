@@ -117,7 +117,7 @@ def test_what_a_checker_changes_stays_in_its_child():
 def test_the_result_and_the_time_it_took_come_back():
     result = check_safely(Does(lambda _: None), History([]))
     assert result.valid is Valid.YES
-    assert result.sentence == "valid: did it (0 operations judged, 0 indefinite, 0 passed over)"
+    assert result.sentence == "valid: did it (0 operations checked, 0 indefinite, 0 skipped)"
     assert result.seconds > 0
 
 

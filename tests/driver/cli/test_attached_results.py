@@ -75,11 +75,11 @@ def test_jumbo_frames_are_decoded_and_the_report_is_served(tmp_path, monkeypatch
 
 def test_tls_is_named_while_the_monitor_runs_and_message_rules_are_refused(tmp_path):
     with make_cluster(tmp_path, tls="peers"), attach(tmp_path, "--rule=early: MsgApp drop") as control:
-        warning = "warning: rule early could not act: the nodes talk TLS"
+        warning = "warning: rule early could not act: the nodes use TLS"
         eventually(lambda: warning in (tmp_path / "output.txt").read_text(), "the warning")
 
         for rule in ("MsgHeartbeat drop", "leader->* drop", "when term > 1: drop"):
-            with pytest.raises(InputError, match="talk TLS"):
+            with pytest.raises(InputError, match="use TLS"):
                 control.add(rule)
         control.add("delay 1ms")
         assert warning in raftmon("ctl", "--run", tmp_path / "out", "rules").stdout

@@ -49,7 +49,7 @@ def refused(capsys: pytest.CaptureFixture[str], *words: str) -> str:
         (["--rule", "when MsgSnap -> n3"], "lacks its rule: write when TRIGGER: RULE"),
         (["--rule", "when n9 is catching up: n1->n2 drop"], "unknown host 'n9' in the trigger"),
         (["--rule", "when term > 5: n1->n2 dorp"], "did you mean 'drop'"),
-        (["--lie", "stale-read"], "--lie is for --system memory alone"),
+        (["--lie", "stale-read"], "--lie works only with --system memory"),
         (["--no-monitor"], "--fault needs the monitor"),
         (["--replay", "19700101"], "no run in"),
     ],
@@ -64,7 +64,7 @@ def test_run_refuses(words: list[str], sentence: str, capsys: pytest.CaptureFixt
 @pytest.mark.parametrize(
     ("words", "sentence"),
     [
-        (["nonsense.bin"], "'nonsense.bin' is no option of raftmon run: raftmon compare makes its runs itself"),
+        (["nonsense.bin"], "'nonsense.bin' is not an option of raftmon run: raftmon compare makes its runs itself"),
         (["--systems", "memory,oracle"], "unknown system 'oracle'"),
         (
             ["--systems", "memory", "--", "--fault", "kill-everything"],
@@ -94,7 +94,7 @@ def test_a_store_that_cannot_be_written_is_said_at_once(capsys: pytest.CaptureFi
 @pytest.mark.slow
 def test_a_name_that_no_test_has_is_said(capsys: pytest.CaptureFixture[str], tmp_path: Path):
     said = refused(capsys, "test", "sanity", "-k", "no_such_name", "--store", str(tmp_path))
-    assert "no test of the script has a name that fits -k" in said
+    assert "no test of the script has a name that matches -k" in said
 
 
 def test_an_unknown_command_names_those_there_are(capsys: pytest.CaptureFixture[str]):
@@ -146,8 +146,8 @@ def test_output_that_cannot_be_written_is_no_verdict(tmp_path: Path, full: tuple
         (["--clients", "1000000"], "takes at most 10,000"),
         (["--pin", "n9"], "--pin: unknown node 'n9' (available: n1, n2, n3)"),
         (["--workload", "register", "--arrival", "never"], "arrival"),
-        (["--name", "../../../etc/x"], "is no name for a run"),
-        (["--name", "/x"], "is no name for a run"),
+        (["--name", "../../../etc/x"], "is not a valid name for a run"),
+        (["--name", "/x"], "is not a valid name for a run"),
         (["--nodes", "1", "--fault", "halves@0.1s..0.5s"], "--fault halves cannot be done here: halves needs at least"),
         (["--nodes", "2", "--fault", "kill-minority@0.1s..0.5s"], "cannot be done here"),
     ],

@@ -21,7 +21,7 @@ def test_a_file_gives_an_object_with_its_verdict(capsys):
     assert said["checkers"]["assumptions"]["valid"] == "valid"
     found = said["checkers"]["register"]["counterexample"]
     assert [operation["f"] for operation in found["operations"]] == ["write", "read"]
-    assert "saw what was there at first" in found["sentence"]
+    assert "saw the initial value" in found["sentence"]
 
 
 def test_a_folder_gives_one_verdict_a_file_and_passes_over_the_rest(tmp_path, capsys):
@@ -103,7 +103,7 @@ def test_the_newest_run_is_judged_where_nothing_is_named(tmp_path, capsys, monke
         (["{}/plain.jsonl", "--format", "yaml"], "unknown format 'yaml'"),
         (["{}/plain.jsonl", "--checker", "nonsense"], "unknown checker 'nonsense'"),
         (["{}/plain.jsonl", "--timeout", "0"], "must be more than 0"),
-        (["{}/expected.json"], "nothing in it is an event"),
+        (["{}/expected.json"], "it contains no history events"),
         (["{}", "--html", "x.html"], "--html draws one history"),
     ],
 )
@@ -170,7 +170,7 @@ def test_a_typing_error_in_an_operation_is_told_and_small_times_are_the_files_ow
     assert main(["check", str(path)]) == 2
     said = capsys.readouterr()
     assert "did you mean read by reed?" in said.out
-    assert "write the operation's name as it is meant" in said.out + said.err
+    assert "correct the operation's name" in said.out + said.err
     path.write_text("\n".join(lines))
     assert main(["check", str(path)]) == 1
     assert "read -> 1 (80 to 90) was stale" in capsys.readouterr().out

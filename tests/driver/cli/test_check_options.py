@@ -71,7 +71,7 @@ def test_a_model_of_ones_own_is_searched_with(tmp_path, capsys):
     right = write(tmp_path / "right.jsonl", (0, "flip", None), (1, "look", True), (0, "flip", None), (1, "look", False))
     wrong = write(tmp_path / "wrong.jsonl", (0, "flip", None), (1, "look", False))
     assert main(["check", right, "--model", model]) == 0
-    assert "4 operations judged, 0 indefinite, 0 passed over" in capsys.readouterr().out
+    assert "4 operations checked, 0 indefinite, 0 skipped" in capsys.readouterr().out
     assert main(["check", wrong, "--model", model]) == 1
 
 

@@ -31,7 +31,7 @@ def test_closed_streams_change_no_exit_status(tmp_path, closed):
     [
         (f"ulimit -n 8; {RUN} s", "raise `ulimit -n`"),
         (f"ulimit -f 1; {RUN} s", "what the run writes finds no room ([Errno 27] File too large)"),
-        (f"mkdir gone; cd gone; rmdir ../gone; {RUN} s", "the folder in which you are has been removed: cd to another"),
+        (f"mkdir gone; cd gone; rmdir ../gone; {RUN} s", "the current folder has been removed: cd to another folder"),
         (
             f"PYTHONUNBUFFERED= {RUN} s >/dev/full",
             "what the run writes finds no room ([Errno 28] No space left on device)",

@@ -39,11 +39,11 @@ def test_an_anomaly_is_explained_and_is_exit_status_1(tmp_path, capsys):
     folder = folder_of(tmp_path, 1)
     assert main(["explain", str(folder.path), "--json"]) == 1
     (found,) = json.loads(capsys.readouterr().out)
-    assert "several compare-and-sets of one value win: 2 replaced 1" in found["blame"]
+    assert "several compare-and-sets of one value win: 2 operations replaced 1" in found["blame"]
     assert any("process 1 cas k" in line and "through n2" in line for line in found["clients"])
     assert found["wire"] == ["no Raft message was decoded"]
     assert main(["explain", str(folder.path)]) == 1
-    assert "blame: the server let several" in capsys.readouterr().out
+    assert "root cause: the server let several" in capsys.readouterr().out
 
 
 def test_where_nothing_is_wrong_there_is_nothing_to_explain(tmp_path, capsys):

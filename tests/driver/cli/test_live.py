@@ -61,7 +61,7 @@ def test_ctl_exec_and_messages_work_on_a_run_that_is_on(running: str, capsys: py
     assert ctl("add", waits)[1] == f"t1 waits: {waits}\n"
     assert "t1: when term > 1000000 (waiting)" in ctl("triggers")[1]
     assert raftmon("ctl", "remove", *store, "t1").stdout == "t1 is gone\n"  # options may stand in between
-    assert ctl("triggers")[1] == "nothing is waited for\n"
+    assert ctl("triggers")[1] == "no trigger is waiting\n"
     assert ctl("heal")[0] == 0
     votes = raftmon("messages", *store, "--kind", "MsgVote", "--format", "json")
     assert '"MsgVote"' in votes.stdout, votes.stderr
@@ -81,7 +81,7 @@ def test_exec_on_a_run_that_is_over_says_so(tmp_path: Path):
     assert ended.returncode == 0, ended.stderr
     refused = raftmon("exec", "--store", str(tmp_path), "n1", "true")
     assert refused.returncode == 64
-    assert "is not on any more" in refused.stderr
+    assert "has ended: raftmon exec needs" in refused.stderr
 
 
 def test_a_rule_that_waits_can_be_given_from_the_start(tmp_path: Path):

@@ -135,7 +135,7 @@ def test_a_run_that_announced_no_workload_counts_from_the_first_call_in_every_co
 def test_a_capture_says_that_its_seconds_count_from_the_first_message(capsys: pytest.CaptureFixture[str]) -> None:
     for command in ("timeline", "messages"):
         assert main([command, str(HEAD)]) == 0
-        assert f"raftmon {command}: this is no run, so seconds count from the first" in capsys.readouterr().err
+        assert f"raftmon {command}: this is not a run, so seconds count from the first" in capsys.readouterr().err
 
 
 def test_around_needs_an_invocation(run: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -333,7 +333,7 @@ def test_a_misspelt_kind_in_where_is_no_empty_answer_and_no_table(
 def test_where_nothing_fits_that_is_said(run: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["messages", str(run), "--term", "99"]) == 0
     said = capsys.readouterr().err
-    assert said.endswith("raftmon messages: no message of this record is like that\n")
+    assert said.endswith("raftmon messages: no recorded message matches\n")
     assert main(["messages", str(run), "--limit", "1"]) == 0
     assert capsys.readouterr().err == "raftmon messages: seconds count from the clients' first operation\n"
 

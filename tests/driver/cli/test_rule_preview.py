@@ -31,7 +31,7 @@ def test_modifiers_count_on_the_whole_recording_and_filters_select_the_output(ca
     assert dropped == [row | {"would": ["drop (r1)"]} for row in appends[4::5] if row["to"] == "n1"][:3]
     assert f"r1 would act on {len(appends) // 5} messages of {len(appends)} that matched" in notes
     assert "r2 would never act" in notes
-    assert "t1 would never come into force" in notes
+    assert "t1 would never become active" in notes
 
 
 def test_a_packet_rule_is_shown_at_the_messages_in_its_packets(capsys):

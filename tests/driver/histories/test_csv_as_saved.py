@@ -105,8 +105,8 @@ def test_a_quoted_cell_keeps_its_line_ends_and_outer_spaces(tmp_path, value):
         ("1.7E+12", "'1.7E+12' in call_ns was rounded by a spreadsheet: show the column as numbers"),
         ("1.234", "'1.234' in call_ns can be read in two ways"),
         ("9" * 19, "in call_ns is not a time: it is too large"),
-        ("soon", "'soon' in call_ns is no whole number of nanoseconds, nor a date"),
-        ("01/02/2024 10:00", "is no whole number of nanoseconds, nor a date"),
+        ("soon", "'soon' in call_ns is neither a whole number of nanoseconds nor a date"),
+        ("01/02/2024 10:00", "is neither a whole number of nanoseconds nor a date"),
     ],
 )
 def test_a_time_that_is_none_is_named_with_its_line_and_column(tmp_path, time, words):
@@ -224,8 +224,8 @@ def test_arguments_may_stand_in_a_list(tmp_path):
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("client  op     value  start  end\n1       write  1      1      2\n", "stand apart by spaces alone"),
-        ("   client     op  value  start  end\n0       1  write    1.0      1    2\n", "stand apart by spaces alone"),
+        ("client  op     value  start  end\n1       write  1      1      2\n", "separated only by spaces"),
+        ("   client     op  value  start  end\n0       1  write    1.0      1    2\n", "separated only by spaces"),
         ("op,value,time,duration\nwrite,1,1,2\n", "add --read 'begin=time'"),
         ("op,value,time\nwrite,1,1\n", "is known as begin, end"),
     ],

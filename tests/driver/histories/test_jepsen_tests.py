@@ -31,7 +31,7 @@ WRONG = {
     "map-register-torn",
     "counter-incget-twice",
 }
-CLAUSE = re.compile(r"[\d,]+ operations judged, [\d,]+ indefinite, [\d,]+ passed over\)?$")
+CLAUSE = re.compile(r"[\d,]+ operations checked, [\d,]+ indefinite, [\d,]+ skipped\)?$")
 
 
 def _cases():

@@ -36,7 +36,7 @@ def test_what_cannot_be_read_is_told(tmp_path):
 
 
 def test_a_value_with_blanks_is_not_taken_for_its_first_word(tmp_path):
-    with pytest.raises(InputError, match="nothing in it is an event"):
+    with pytest.raises(InputError, match="it contains no history events"):
         read_history(written(tmp_path / "h.log", "{Process:0 Type:TYPE F:write Value:a b Time:AT}"))
 
 

@@ -155,7 +155,7 @@ def test_one_unsafe_run_makes_the_upgrade_unsafe(pool, monkeypatch, tmp_path, ca
         "there and back",
         "members that joined as learners, a compacted store, a defragmented store",
         "authentication, leases",
-        "programs over the API",
+        "API programs",
     ]
     assert [one["what"] for one in found["stages"]] == tried
     assert found["sentence"] == (f"no bug found in: {'; '.join(tried)}" if bad is None else f"not safe: {bad}")

@@ -64,7 +64,7 @@ def test_a_rule_that_never_returns_is_named_in_the_verdict(tmp_path):
     process = _start(tmp_path / "store", "--duration", "4", "--rules", str(rules))
     out, error = process.communicate(timeout=90)
     assert process.returncode == 2, error
-    assert "rule endless did not return and was taken out" in out
+    assert "rule endless did not return and was removed" in out
 
 
 def test_a_rule_that_ends_the_monitor_is_said_so_within_seconds(tmp_path):

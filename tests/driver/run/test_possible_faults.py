@@ -39,14 +39,14 @@ def planned(tmp_path):
 @pytest.mark.parametrize("fault", ["kill-leader", "full-partition", "power-cut(node=leader)", "cut(links=leader->n2)"])
 def test_both_cures_are_named(planned, monkeypatch, fault):
     monkeypatch.setattr("raftmon.driver.run.faults.disks.why_not", lambda: None)  # a plan needs no FUSE
-    with pytest.raises(InputError, match=r"nobody can say who leads.*leadership\(node, timeout_s\).*--codec"):
+    with pytest.raises(InputError, match=r"the leader cannot be determined.*leadership\(node, timeout_s\).*--codec"):
         planned(fault)
 
 
 def test_either_cure_helps(planned):
     assert planned("kill-leader", more=LEADERSHIP) == ["kill-leader"]
     assert planned("kill-leader", codec=True) == ["kill-leader"]
-    with pytest.raises(InputError, match="nobody can say who leads"):
+    with pytest.raises(InputError, match="the leader cannot be determined"):
         planned("kill-leader", codec=True, record=False)
 
 

@@ -40,7 +40,7 @@ def test_the_longest_standstill_of_each_process_is_named():
 
 def test_a_monitor_without_counters_is_not_said_to_have_been_absent():
     # after an hour's run the monitor was killed before its record was complete
-    for monitored, words in ((True, "what it counted is not known"), (False, "no monitor stood between the nodes")):
+    for monitored, words in ((True, "its counters are unknown"), (False, "the run had no monitor")):
         assert words in shown({"valid": "unknown", "config": {"monitored": monitored}})
 
 
@@ -92,7 +92,7 @@ def test_a_phase_that_lasts_says_for_how_long_it_has_and_may(monkeypatch):
             assert said.acquire(timeout=30)
     screen.close()
     text = console.file.getvalue()
-    assert "last reads: 0 s (at most 20 s until there is a leader, --start-timeout more for nodes" in text
+    assert "final reads: 0 s (at most 20 s until there is a leader, --start-timeout more for nodes" in text
     assert all(f"{phase}: 0 s ({limits})" in text for phase, limits in PHASES.items())
 
 
@@ -131,5 +131,5 @@ def test_a_rule_that_was_in_force_for_a_time_stands_among_the_faults_with_its_te
 
 def test_what_rules_on_messages_could_not_read_is_told():
     links = {"n1->n2": {"read": 332, "unread": 250, "unread_bytes": 31_000, "foreign_bytes": 0}}
-    said = "rules on messages did not reach all: 250 packets (31 kB) passed unread, and 332 messages were read"
+    said = "message rules missed some traffic: 250 packets (31 kB) passed unread, and 332 messages were read"
     assert said in shown(messages={"links": links})

@@ -65,7 +65,7 @@ def test_a_signal_ends_a_run_with_a_verdict_on_what_there_is(tmp_path, number):
     found = results(folder)
     assert (found["valid"], found["interrupted"]) == ("unknown", True)
     assert found["operations"]
-    assert "given up" not in out.replace("once more, and it is given up at once", "")
+    assert "and aborted" not in out
 
 
 def test_a_second_signal_ends_it_at_once_with_a_line(working, tmp_path):
@@ -74,6 +74,6 @@ def test_a_second_signal_ends_it_at_once_with_a_line(working, tmp_path):
     working.send_signal(signal.SIGINT)
     out, _ = working.communicate(timeout=60)
     assert working.returncode == 130, out
-    assert "raftmon: interrupted, and given up at once (a second SIGINT); what was recorded is in" in out
+    assert "raftmon: interrupted, and aborted (a second SIGINT); what was recorded is in" in out
     found = results(tmp_path)
     assert (found["valid"], found["interrupted"]) == ("unknown", True)

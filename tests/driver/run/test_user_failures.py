@@ -67,6 +67,6 @@ def test_a_client_host_that_the_adapter_breaks(run):
 def test_an_operation_that_raises_anything_else_is_told_while_the_run_goes_on(run):
     status, said, folder, path = run(write="return key.value")
     assert status != 64
-    assert "a client raised what is neither Definite nor Indefinite, in write: AttributeError" in said.out
+    assert "a client raised an exception that is neither Definite nor Indefinite, in write: AttributeError" in said.out
     (event,) = [json.loads(line) for line in (folder / "events.jsonl").open() if "client raised" in line]
     assert event["said"].endswith(f"({path}, line {line_of(path, 'key.value')}, in write)")

@@ -88,7 +88,7 @@ def test_what_could_not_be_set_up_beside_others_is_made_again_alone():
     ended = list(play_all(wanted, 2, lambda one: _outcome(answers[one.side].pop(0)), said.append))
     assert {(one.side, outcome["outcome"]) for one, outcome in ended} == {(AFFECTED, SHOWN), (CONTROL, BROKEN)}
     assert not any(answers.values())
-    assert "a on etcd@1 could not be set up beside others" in said[0]
+    assert "a on etcd@1 could not be set up in parallel" in said[0]
 
 
 def test_a_version_on_which_it_cannot_be_set_up_alone_either_is_not_tried_again_and_again():
@@ -189,7 +189,7 @@ def test_a_call_is_gone_on_with_where_it_was_interrupted(tmp_path, monkeypatch, 
     monkeypatch.setattr(reproduction, "play_once", play_once)
     asked = ["reproduce", "etcd-18089", "nats-cas", "--repeat", "2", "--jobs", "1", "--store", str(tmp_path)]
     assert main(asked) == 130
-    assert "--resume goes on" in capfd.readouterr().err
+    assert "--resume continues" in capfd.readouterr().err
     assert main([*asked, "--resume"]) == 0
     assert len(played) == len(set(played)) == 8
     assert "8 attempts, 3 of them there already" in capfd.readouterr().err

@@ -140,7 +140,7 @@ def test_a_scenario_of_ones_own_is_loaded_by_its_path(tmp_path):
     )
     assert load_scenario(str(path)).scenario.name == "mine"
     path.write_text("x = 1\n")
-    with pytest.raises(InputError, match="is no scenario"):
+    with pytest.raises(InputError, match="is not a scenario"):
         load_scenario(str(path))
     with pytest.raises(InputError, match="unknown scenario 'nothing'"):
         load_scenario("nothing")

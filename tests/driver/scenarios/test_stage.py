@@ -47,7 +47,9 @@ def test_an_error_of_a_client_is_not_yet_and_its_last_one_is_told() -> None:
 
     made = _stage(None)
     assert made.until(ask, "an answer") == 7
-    with pytest.raises(CouldNotSetUp, match=r"an answer did not come true within 0.1 s \(ValueError: invalid literal"):
+    with pytest.raises(
+        CouldNotSetUp, match=r"timed out after 0.1 s waiting for: an answer \(ValueError: invalid literal"
+    ):
         made.until(lambda: int("x"), "an answer", 0.1)
     assert made.within(lambda: int("x"), 0.1) is None
 

@@ -73,5 +73,5 @@ def test_in_a_terminal(tmp_path: Path) -> None:
     finally:
         process.kill()
         process.wait()
-    assert "ended before its time: it was interrupted" in (tmp_path / "said").read_text()
+    assert "ended early: it was interrupted" in (tmp_path / "said").read_text()
     assert [one.name for one in (tmp_path / "store").iterdir()] == ["explore-etcd-register"]

@@ -63,7 +63,7 @@ def test_old_explanations_notes_and_receipts_get_their_fields():
 def test_the_words_of_a_new_result_are_not_interpreted():
     text = f"the value was 'x. What to do: y' ({EXTENT})"
     result = with_extent(Result(Valid.NO, "mine", f"invalid: {text}").with_advice("look"), Extent(2, 0, 0))
-    assert result.sentence == f"invalid: {text}. What to do: look (2 operations judged, 0 indefinite, 0 passed over)"
+    assert result.sentence == f"invalid: {text}. What to do: look (2 operations checked, 0 indefinite, 0 skipped)"
     stored = Result.from_json(upgrade_results({"checkers": {"mine": result.as_json()}})["checkers"]["mine"])
     assert (stored.text, stored.remedy, stored.sentence) == (text, "look", result.sentence)
 

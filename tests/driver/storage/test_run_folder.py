@@ -231,9 +231,9 @@ def test_a_run_can_be_named_after_its_fault(name: str, tmp_path: Path):
     "name", ["../x", "a/b/c", ".", "..", ".x", "latest", "", " ", "a ", "a\nb", "\u202eb", "-rf", "x" * 101, "界" * 90]
 )
 def test_a_name_that_is_no_plain_name_is_refused(name: str, tmp_path: Path):
-    with pytest.raises(InputError, match="is no name for a run"):
+    with pytest.raises(InputError, match="is not a valid name for a run"):
         check_name(name)
-    with pytest.raises(InputError, match="is no name for a run"):
+    with pytest.raises(InputError, match="is not a valid name for a run"):
         RunFolder.create(tmp_path, name)
     assert list(tmp_path.iterdir()) == []
 

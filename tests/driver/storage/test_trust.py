@@ -62,7 +62,7 @@ def test_what_a_run_names_is_not_played_again_without_trust(
 ) -> None:
     foreign({name: PLAYED[name]})
     assert main([*command.split(), "latest"]) == 64
-    assert "give --trust if you trust who recorded the run" in capfd.readouterr().err
+    assert "give --trust if you trust the run's source" in capfd.readouterr().err
     assert not (tmp_path / "ran").exists()
 
 
@@ -72,7 +72,7 @@ def test_a_scenario_of_the_run_s_own_is_not_played_without_trust(foreign: Any, t
     assert "theirs.py" in capfd.readouterr().err
     assert not (tmp_path / "ran").exists()
     assert main(["bisect", "--run", "latest", "--trust"]) == 64
-    assert "is no scenario" in capfd.readouterr().err
+    assert "is not a scenario" in capfd.readouterr().err
     assert (tmp_path / "ran").exists()
 
 

@@ -211,7 +211,7 @@ def test_a_candidate_that_cannot_win_waits_longer_for_the_one_that_can(recording
     assert recording.judge(responsive_ns=RESPONSIVE) is None
 
     recording.ask("n1->n2", "MsgPreVote", 3, "refuse", after_s=1.2)
-    assert recording.judge(responsive_ns=RESPONSIVE).sentence.endswith("and never stood itself")
+    assert recording.judge(responsive_ns=RESPONSIVE).sentence.endswith("and never started an election")
 
 
 @pytest.mark.parametrize("size", [2, 3, 4])

@@ -63,7 +63,7 @@ def test_failures_name_their_cause(raft: TestRaft) -> None:
     append = raft.expect("MsgApp entries > 0", after=0)
     raft.patience_s = 0.1
 
-    with pytest.raises(NotSetUp, match="in vain for a message n1->n2 MsgSnap"):
+    with pytest.raises(NotSetUp, match="waiting for a message n1->n2 MsgSnap"):
         raft.expect("n1->n2 MsgSnap")
     with pytest.raises(InputError, match="MsgVot"):
         raft.only("MsgVot")

@@ -58,5 +58,5 @@ def test_one_of_a_newer_raftmon_is_refused_with_both_numbers(ledger: Path):
 
 def test_what_is_no_ledger_is_refused(tmp_path: Path):
     changed(tmp_path / "other.sqlite", "CREATE TABLE runs (name TEXT)")
-    with pytest.raises(InputError, match="is no ledger of a sweep"):
+    with pytest.raises(InputError, match="is not a sweep's ledger"):
         Ledger(tmp_path / "other.sqlite")

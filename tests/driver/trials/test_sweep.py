@@ -65,16 +65,16 @@ def test_a_run_that_comes_twice_is_counted_once(tmp_path: Path) -> None:
 
 def test_a_sweep_is_neither_begun_twice_nor_mixed_with_another(tmp_path: Path) -> None:
     open_sweep(tmp_path, "s", MATRIX, resume=False).close()
-    with pytest.raises(InputError, match="--resume goes on with it"):
+    with pytest.raises(InputError, match="--resume continues it"):
         open_sweep(tmp_path, "s", MATRIX, resume=False)
     with pytest.raises(InputError, match="begun with other lists"):
         open_sweep(tmp_path, "s", Matrix(), resume=True)
     with pytest.raises(InputError, match="no sweep other"):
         open_sweep(tmp_path, "other", MATRIX, resume=True)
-    with pytest.raises(InputError, match="no name for a run"):
+    with pytest.raises(InputError, match="not a valid name for a run"):
         open_sweep(tmp_path, "../s", MATRIX, resume=False)
     (tmp_path / "mine").mkdir()
-    with pytest.raises(InputError, match="exists and is no sweep"):
+    with pytest.raises(InputError, match="exists and is not a sweep"):
         open_sweep(tmp_path, "mine", MATRIX, resume=False)
 
 

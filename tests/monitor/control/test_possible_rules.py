@@ -20,7 +20,7 @@ CLUSTER = Topology.star(3, 1)
         ("etcd", "c1->n1 MsgApp drop", "only nodes speak Raft"),
         ("etcd", "n1->n9 drop", "n9"),
         ("zookeeper", "MsgApp drop", "impossible with zookeeper"),
-        ("rabbitmq", "MsgApp drop", "nobody reads"),
+        ("rabbitmq", "MsgApp drop", "no codec reads"),
         ("rabbitmq", "when leader changes: drop", "triggers wait"),
     ],
 )

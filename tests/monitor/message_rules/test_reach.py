@@ -34,7 +34,7 @@ def test_messages_in_a_form_that_is_not_known_pass_and_are_told() -> None:
     assert (found.read, found.unread, found.foreign_bytes) == (2, 3, 0)
     assert found.short
     (sentence,) = what_rules_missed({"messages": bench.stage.stats()})
-    assert sentence.startswith("rules on messages did not reach all: 3 packets (")
+    assert sentence.startswith("message rules missed some traffic: 3 packets (")
 
 
 def test_a_connection_that_is_never_understood_is_told_as_such() -> None:
@@ -46,7 +46,7 @@ def test_a_connection_that_is_never_understood_is_told_as_such() -> None:
     found = reached(bench)
     assert (found.read, found.unread, found.foreign_bytes) == (0, 0, 20 * 202)
     (sentence,) = what_rules_missed({"messages": bench.stage.stats()})
-    assert sentence == "rules on messages did not reach all: 0 messages read in 4.04 kB between nodes"
+    assert sentence == "message rules missed some traffic: 0 messages read in 4.04 kB between nodes"
 
 
 def test_messages_that_did_not_arrive_are_told() -> None:

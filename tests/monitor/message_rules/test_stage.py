@@ -158,7 +158,7 @@ def test_a_header_that_goes_on_in_the_next_segment_holds_the_first_one_back() ->
     [
         ("pysyncobj", "MsgVote drop", "compressed"),
         ("nats-server", "MsgVote drop", "not changed in place"),
-        (None, "MsgVote drop", "nobody reads what these nodes say"),
+        (None, "MsgVote drop", "no codec reads the messages of these nodes"),
         ("etcd", "MsgVote corrupt", "not corrupt"),
         ("etcd", "MsgVote payload > 100 drop", "only packets have"),
     ],

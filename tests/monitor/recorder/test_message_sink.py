@@ -83,10 +83,10 @@ def test_compiled_and_interpreted_write_the_same_record(name: str, tmp_path: Pat
 
 def test_a_record_from_another_version_or_no_record_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "x.sqlite"
-    with pytest.raises(InputError, match="no message record"):
+    with pytest.raises(InputError, match="not a message database"):
         open_store(path)
     path.write_text("hello")
-    with pytest.raises(InputError, match="no message record"):
+    with pytest.raises(InputError, match="not a message database"):
         open_store(path)
     MessageStore(path, {"schema_version": 99}).flush()
     with pytest.raises(InputError, match=r"x\.sqlite is of format 99, and this raftmon reads formats up to 2: use"):

@@ -28,7 +28,7 @@ def test_it_means_the_same(said, means):
         ("kind = MsgVoet drop", "there is no such kind of message; did you mean MsgVote"),
         ("kind = 3 drop", "there is no such kind of message"),
         ("drop n1->n2", "a rule's conditions come before its action: put 'n1' … first"),
-        ("@2s..5s drop", "not '@'; how often and how long stands behind the action"),
+        ("@2s..5s drop", "not '@'; put frequency and duration after the action"),
     ],
 )
 def test_what_stands_in_the_wrong_place_is_told(said, why):

@@ -201,7 +201,7 @@ def test_a_broken_new_version_leaves_the_old_one_in_force_and_is_told_once(tmp_p
     assert scripts.rules() == before
     assert len(notes) == 1
     assert "SyntaxError" in notes[0]
-    assert notes[0].endswith("the version before stays in force")
+    assert notes[0].endswith("the previous version stays in force")
     path.unlink()
     assert scripts.poll(3 * 10**9) is False
     write(path, DROP_ALL)

@@ -68,7 +68,7 @@ def test_without_the_registry_the_newest_that_is_installed_is_taken(registry, ca
         resolve(f"etcd@{version}")
     registry.error = RaftmonError("no network")
     assert resolve("etcd@3.6").spec == "etcd@3.6.10"
-    assert "taking 3.6.10, which is installed" in capsys.readouterr().err
+    assert "using 3.6.10, which is installed" in capsys.readouterr().err
     with pytest.raises(RaftmonError, match="no network"):
         resolve("etcd@3.7")
 

@@ -22,7 +22,7 @@ def test_the_last_error_is_named_and_a_mistake_is_raised():
     def refuse():
         raise Definite("no leader")
 
-    with pytest.raises(AssertionError, match=r"a value did not come true within 0\.01 s \(Definite: no leader\)"):
+    with pytest.raises(AssertionError, match=r"timed out after 0\.01 s waiting for: a value \(Definite: no leader\)"):
         eventually(refuse, "a value", 0.01, 0.001)
     with pytest.raises(ZeroDivisionError):
         eventually(lambda: 1 / 0, "a value")

@@ -29,7 +29,7 @@ _API_FAULTS = {
 _COLUMNS = (
     "`--system`",
     "[messages are decoded](../raft.md#codecs)",
-    "[rules on messages](../rules.md#message-actions)",
+    "[message rules](../rules.md#message-actions)",
     "[workloads](workloads.md)",
     "[faults through its API](../faults.md#operations-of-the-api)",
     "[search of the API](../search.md#programs)",

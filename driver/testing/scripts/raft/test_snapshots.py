@@ -63,7 +63,7 @@ def test_snapshot_brings_state(raft: TestRaft) -> None:
 
 
 def test_snapshot_keeps_last_entry(raft: TestRaft) -> None:
-    """A node keeps the index and the term of the last entry of its snapshot, also over a restart (5.1)."""
+    """A node keeps the index and the term of the last entry of its snapshot, even across a restart (5.1)."""
     follower = raft.nodes[1]
     snapshot, ack = _install_snapshot(raft, follower)
     what = f"a snapshot up to entry {snapshot.snapshot_index} of term {raft.term}"

@@ -44,7 +44,7 @@ def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
     stood = raft.sent(f"source {leader} {ASKS}", after=response, within_s=raft.patience_s)
     if stood is None:
         responses = raft.messages(later_terms, delivered)
-        raft.need(len(responses) >= _MANY_MESSAGES, f"{leader} neither leads nor stands")
+        raft.need(len(responses) >= _MANY_MESSAGES, f"{leader} is neither leader nor candidate")
         raft.broken(f"{leader} still leads term {raft.term} after {len(responses)} responses of a later one", response)
     raft.kept(f"{leader} left term {raft.term} at a response of term {response.term}", request, response, stood)
 

@@ -99,7 +99,7 @@ def test_timeout_starts_election(raft: TestRaft) -> None:
     if second is None:
         raft.need(not raft.sent(f"source {candidate} MsgPreVote", after=first), f"{candidate} got no second pre-vote")
         raft.broken(f"{candidate} stayed a candidate of term {first.term} for {waited_s:.0f} s", first)
-    raft.kept(f"{candidate} stood in terms {first.term} and {second.term}", first, second)
+    raft.kept(f"{candidate} was a candidate in terms {first.term} and {second.term}", first, second)
 
 
 def test_timeouts_are_random(raft: TestRaft) -> None:
@@ -261,7 +261,7 @@ def test_pre_vote_keeps_timer(raft: TestRaft, answer: str) -> None:
     raft.need(raft.within(have_stood, 2 * raft.patience_s), "the nodes started too few elections")
     response = raft.expect(f"source {voters[0]} MsgPreVoteResp", accepted if answer == "granted" else rejected)
     request = raft.expect(f"source {voters[0]} MsgPreVote", after=response)
-    raft.kept(f"{', '.join(voters)} {answer} pre-votes, and still stood {_OWN_ROUNDS} times", response, request)
+    raft.kept(f"{', '.join(voters)} {answer} pre-votes, and still started {_OWN_ROUNDS} elections", response, request)
 
 
 def _count_own_rounds(raft: TestRaft, voter: str, answer: str) -> int:

@@ -215,10 +215,10 @@ class Elections:
         elif not answered[voter]:
             node, cause = voter, f"{voter} is running and answered none"
         elif 2 * granted[voter] < len(rounds):
-            never_stood = "" if voter in self._rounds else ", and never stood itself"
+            never_stood = "" if voter in self._rounds else ", and never started an election"
             node, cause = voter, f"{voter} granted {granted[voter]} and answered {answered[voter]}{never_stood}"
         else:
-            node, cause = candidate, "it got votes, but did not stay in office"
+            node, cause = candidate, "it got votes, but did not remain the leader"
 
         terms = f"term {first.term}" if first.term == last.term else f"terms {first.term} to {last.term}"
         sentence = (

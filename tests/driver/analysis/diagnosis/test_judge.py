@@ -78,7 +78,10 @@ def test_two_winners_without_entries_are_a_lost_write_where_the_leader_changed_b
         late = blame(evidence(one, two, wire=False, successions=(Succession("n1", "n2", round(noticed_s * S)),)))
         assert late.startswith("the leader changed") is named
     found = blame(evidence(one, two, wire=False))
-    assert "2 replaced 1, and all were acknowledged; it lost one of them or did not check the condition" in found
+    assert (
+        "2 operations replaced 1, and all were acknowledged; it lost one of them or did not check the condition"
+        in found
+    )
 
 
 def test_an_answer_before_the_quorum():
@@ -135,7 +138,7 @@ def test_a_power_cut_that_took_something_where_the_wire_shows_no_log():
 
 
 def test_a_term_that_goes_back_over_a_restart():
-    broken = evidence(rule="election_safety", broken="n1 and n2 led term 1", means="at most one leader a term")
+    broken = evidence(rule="election_safety", broken="n1 and n2 led term 1", means="at most one leader per term")
     forgot = replace(broken, restarts=(restart(term_before=3, term_after=1),))
     assert "the disk forgot the term and the vote of n2: n2 was in term 3" in blame(forgot)
     kept = replace(broken, restarts=(restart(term_before=3, term_after=3),))

@@ -182,8 +182,8 @@ def test_a_packed_run_is_checked_like_the_run(
     ("names", "said"),
     [
         (["a/b/../../../x", "a/b/config.json"], "outside"),
-        (["a/b/x"], "no zip of a run"),
-        (["a/b/config.json", "c/d/x"], "no zip"),
+        (["a/b/x"], "not a zipped run"),
+        (["a/b/config.json", "c/d/x"], "not a zipped run"),
     ],
 )
 def test_a_zip_that_is_none_of_ours_is_refused(tmp_path: Path, names: list[str], said: str) -> None:

@@ -93,7 +93,7 @@ def test_checking_again_gives_the_recorded_verdict(tmp_path, capsys):
 @pytest.mark.parametrize(
     ("links", "is_leaky", "warnings"),
     [
-        (["n1->n2"], True, ["packets could pass rule cut, because it was paused or stood behind an accept"]),
+        (["n1->n2"], True, ["packets could pass rule cut, because it was paused or came after an accept rule"]),
         (["n1->n2"], False, []),
         ([], True, []),
     ],

@@ -26,7 +26,7 @@ def judged(final, operations=(), faults=HEALED, **facts):
 def test_a_cluster_that_never_came_back_is_unknown_with_the_first_error():
     (result,) = judged(FinalReads(64, 0, 64, {"n1": 0, "n2": 0}, "ConnectionRefusedError: refused"))
     assert result.valid is Valid.UNKNOWN
-    assert "no node answered any of the 64 last reads" in result.sentence
+    assert "no node answered any of the 64 final reads" in result.sentence
     assert "refused" in result.sentence
     assert "What to do: " in result.sentence
 
@@ -38,27 +38,27 @@ def test_a_rule_that_was_in_force_to_the_end_is_named_where_no_node_answered():
     (result,) = last_reads_result(
         History([]), RunFacts(final_reads=final, ended_ns=90 * MS), HEALED, {"rule_windows": [window, over]}
     )
-    assert "stop before, as @0s..8s does (rule r1: MsgVote drop (acted on 7)); else see why" in result.sentence
+    assert "earlier, for example with @0s..8s (rule r1: MsgVote drop (acted on 7)); else see why" in result.sentence
 
 
 def test_one_node_that_answers_everything_is_enough():
     final = FinalReads(5, 0, 0, {"n1": 5, "n2": 0}, "TimeoutError: timed out")
     assert judged(final) == []
-    assert describe_partial_reads(final) == "last reads: n2 answered 0 of 5 (TimeoutError: timed out)"
+    assert describe_partial_reads(final) == "final reads: n2 answered 0 of 5 (TimeoutError: timed out)"
 
 
 def test_a_key_that_no_node_read_after_the_heal_is_unknown():
     (result,) = judged(FinalReads(5, 3, 1, {"n1": 4, "n2": 3}, "TimeoutError: timed out"))
-    assert "1 of the 5 last reads after the last heal were answered by no node" in result.sentence
+    assert "1 of the 5 final reads after the last heal got no response from any node" in result.sentence
 
 
 def test_a_sample_says_enough_only_where_nothing_was_done_to_the_cluster():
     sample = FinalReads(100_000, 9_000, 73_000, {"n1": 9_000, "n2": 9_000, "n3": 9_000})
     (result,) = judged(sample)
-    assert "of 100,000 keys only 27,000 could be read after the last heal, for want of time" in result.sentence
+    assert "only 27,000 of 100,000 keys could be read after the last heal before time ran out" in result.sentence
     assert "fewer --keys" in result.sentence
     assert judged(sample, faults=[]) == []
-    assert describe_partial_reads(sample).startswith("last reads: a sample, 9,000 of 100,000")
+    assert describe_partial_reads(sample).startswith("final reads: a sample, 9,000 of 100,000")
 
 
 @pytest.mark.parametrize(("answers", "unread"), [((True, True), 0), ((True, False), 1), ((False, False), 2)])

@@ -155,7 +155,7 @@ def test_two_leaders_are_told_and_terms_of_two_groups_are_not_one():
 
 def test_what_rules_on_messages_missed_is_told():
     reach = {"links": {"n1->n2": {"read": 1, "unread": 7, "unread_bytes": 900}}}
-    assert "rules on messages did not reach all" in shown({**VALID, "monitor": {**VALID["monitor"], "messages": reach}})
+    assert "message rules missed some traffic" in shown({**VALID, "monitor": {**VALID["monitor"], "messages": reach}})
 
 
 def counters(size=436_000, **messages):

@@ -55,7 +55,7 @@ def test_rules_that_were_not_asked_are_said(tmp_path):
         result = Invariants(connection).check(None)
     assert meta["complete"] is False
     assert result.details["not_asked"] == (
-        "17 of 24 rules on single nodes were not asked: a connection was open before the record began"
+        "17 of 24 per-node rules were not asked: a connection was open before the record began"
     )
     assert result.details["not_asked"] in result.sentence
 
@@ -81,7 +81,7 @@ def test_a_record_that_is_not_whole_accuses_nobody_of_what_was_not_sent(tmp_path
     decode_capture(DATA / "ovsdb-3.1.0.pcap.gz", record)
     with contextlib.closing(sqlite3.connect(record)) as connection:
         connection.row_factory = sqlite3.Row
-        said = "n1 stands in term 3, for which it asked for pre-votes and got none"
+        said = "n1 is a candidate in term 3, for which it asked for pre-votes and got none"
         columns = [row["name"] for row in connection.execute("PRAGMA table_info(violations)")]
 
         def note(invariant):

@@ -91,7 +91,7 @@ def test_the_search_keeps_to_the_time_that_the_checker_has():
     writes = [op(n, "txn", [["w", "x", n], ["w", "y", n]], 0, 100) for n in range(40)]
     reads = [op(n, "txn", [["r", "x", n % 40], ["r", "y", (n + 1) % 40]], 0, 100) for n in range(40, 43)]
     result = RwRegister().limited(0.0, None).check(history(*writes, *reads))
-    assert (result.valid.value, "not done after 0 s" in result.sentence) == ("unknown", True), result.sentence
+    assert (result.valid.value, "did not finish within 0 s" in result.sentence) == ("unknown", True), result.sentence
 
 
 @pytest.mark.parametrize(

@@ -38,7 +38,7 @@ def test_a_wrong_key_is_found_beside_hard_ones_and_ends_the_search():
 def test_hard_keys_share_the_time_there_is():
     clock = _ticking()
     found = search_partitions({"a": hard(30), "b": hard(30)}, Counter(), Limits(timeout_s=50, clock=clock))
-    assert {result.reason for result in found.values()} == {"the search was not done after 50 s"}
+    assert {result.reason for result in found.values()} == {"the search did not finish within 50 s"}
     assert all(len(result.order) == 30 for result in found.values())
 
 

@@ -125,7 +125,7 @@ STORES = [
     ),
     scenario(
         "no-answer",
-        "A node never told its hash: the verdict is unknown.",
+        "A node never reported its hash: the verdict is unknown.",
         store("n1", 0, 7, 1),
         op(0, "store", None, 2, 3, node="n2", outcome=FAIL),
     ),

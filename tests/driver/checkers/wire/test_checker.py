@@ -137,7 +137,7 @@ def test_a_message_that_a_codec_could_not_read_is_told_with_what_to_do():
     result = Wire(log, complete=False, not_understood="KeyError: 'x' (mine.py:44)").check(history(*operations))
     assert result.valid is Valid.UNKNOWN
     assert "did not understand a message: KeyError: 'x' (mine.py:44)" in result.sentence
-    assert "What to do: mend the codec" in result.sentence
+    assert "What to do: fix the codec" in result.sentence
 
 
 def test_nothing_on_the_wire_is_unknown():

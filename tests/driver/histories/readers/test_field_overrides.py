@@ -42,7 +42,7 @@ def test_a_file_beside_the_history_says_it_too(rows, capsys):
     assert main(["check", str(rows)]) == 0
     assert f"({beside} says so)" in capsys.readouterr().out
     assert main(["check", str(rows.parent)]) == 0  # a folder in which it is no history of its own
-    assert "passed over" not in capsys.readouterr().err
+    assert "skipped" not in capsys.readouterr().err
     assert main(["check", str(rows), "--read", READ.replace("bucket+", "")]) == 1  # the option counts more
 
 

@@ -106,8 +106,8 @@ def test_hosts_that_write_in_turns_need_no_remark(tmp_path):
     ("content", "words"),
     [
         (None, "cannot be read"),
-        (b"no history at all\n", "nothing in it is an event"),
-        (b"\x00\xff" * 50, "nothing in it is an event"),
+        (b"no history at all\n", "it contains no history events"),
+        (b"\x00\xff" * 50, "it contains no history events"),
         (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1 a workbook", r"old Excel workbook \(.xls\): save the sheet as CSV"),
     ],
 )
@@ -128,7 +128,7 @@ def test_a_format_that_is_not_there_is_bad_input(tmp_path):
     (tmp_path / "h.jsonl").write_text("")
     with pytest.raises(InputError, match="unknown format 'yaml'"):
         read_history(tmp_path / "h.jsonl", "yaml")
-    with pytest.raises(InputError, match="tells no format"):
+    with pytest.raises(InputError, match="does not identify a format"):
         write_history(History([]), tmp_path / "h.yaml")
     with pytest.raises(InputError, match="cannot be written"):
         write_history(History([]), tmp_path / "missing" / "h.edn")

@@ -76,7 +76,7 @@ def test_a_partition_can_reject_instead():
 @pytest.mark.parametrize("name", ["kill-leader", "pause-follower", "full-partition", "partial-partition"])
 def test_without_a_leader_a_fault_on_the_leader_says_so(name: str, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("raftmon.driver.run.faults.base.ELECTION_S", 0.0)
-    with pytest.raises(Unavailable, match="nobody led"):
+    with pytest.raises(Unavailable, match="no leader was found"):
         make_fault(name, {}, ("n1", "n2", "n3")).start(FakeTarget(leader=None), Random(0))
 
 
@@ -131,7 +131,7 @@ def test_a_kind_says_whether_its_fault_looks_for_the_leader(
         said = str(why)
     finally:
         fault.stop(target)
-    assert kind.asks_for_leader(options) is ("nobody led the cluster" in said)
+    assert kind.asks_for_leader(options) is ("no leader was found" in said)
 
 
 def test_links_that_name_a_role_ask_for_the_leader():

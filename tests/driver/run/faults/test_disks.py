@@ -89,7 +89,7 @@ def test_a_failing_disk_fails_the_calls_that_are_named(target):
 @pytest.mark.parametrize(
     ("name", "options", "words"),
     [
-        ("power-cut", {"keep": "2"}, "keep=2 is no chance"),
+        ("power-cut", {"keep": "2"}, "keep=2 is not a probability"),
         ("disk-error", {"calls": "open"}, "no call 'open'"),
         ("full-disk", {"room": "much"}, "room=much is not a whole number"),
         ("slow-disk", {"delay": "soon"}, "not a duration"),

@@ -73,8 +73,8 @@ def test_a_trigger_on_the_wire_starts_a_fault_and_nodes_words_are_events(cluster
     assert kill.reaction_ms > (kill.start_ns - kill.triggered_ns) / 1e6
     assert kill.leader_witness in ("wire", "status")
     assert pause.triggered_ns > kill.start_ns
-    assert never.unavailable.startswith("its moment never came: the run ended")
-    assert late.unavailable.startswith("its moment never came in the time it was given")
+    assert never.unavailable.startswith("its trigger never fired before the run ended")
+    assert late.unavailable.startswith("its trigger never fired within its time limit")
 
 
 def _said(inner, role):

@@ -245,7 +245,7 @@ def test_every_lasts_for_the_whole_run() -> None:
     (fault,) = plan_faults("move-leader@every 500ms", fault_kind, 20.0)
     assert (fault.start_s, fault.stop_s, dict(fault.options)) == (0.0, 20.0, {"every": "500ms"})
     assert len(plan_faults("compact,defragment-leader,move-leader@every 500ms", fault_kind, 20.0)) == 3
-    with pytest.raises(InputError, match="not done again and again"):
+    with pytest.raises(InputError, match="cannot be repeated"):
         plan_faults("halves@every 2s", fault_kind, 20.0)
 
 
@@ -255,7 +255,7 @@ def test_every_lasts_for_the_whole_run() -> None:
         (Reach(7), "confirmed", "5 of 7 messages of that kind lost"),
         (Reach(700, 2, 100), "confirmed", "; 2 packets (100 B) passed unread, and 700 messages were read"),
         (Reach(7, 70, 9000), "mismatch", "it could act on 7 of at least 77 messages, and the others passed: 5 of 7"),
-        (Reach(0, 0, 0, 436_000), "mismatch", "0 messages read in 436 kB between nodes while it was on"),
+        (Reach(0, 0, 0, 436_000), "mismatch", "0 messages read in 436 kB between nodes while it was active"),
     ],
 )
 def test_a_fault_on_messages_is_not_confirmed_where_most_of_them_passed_unread(

@@ -87,7 +87,7 @@ def test_a_node_that_lives_on_an_inverted_bit_and_does_not_serve_gets_the_good_o
     target.deaf.add("n2")
     with log_of(target, "n2").open("ab") as log:
         log.write(b"written since")
-    assert receipt_of(fault, target).sentence.endswith("n2 lives and does not serve")
+    assert receipt_of(fault, target).sentence.endswith("n2 is running but does not serve")
     fault.stop(target)
     assert log_of(target, "n2").read_bytes() == good + b"written since"
     assert target.log == ["kill n2", "start n2"] * 2
@@ -128,7 +128,7 @@ def test_what_was_not_synced_is_gone_when_the_node_starts_again():
 
 def test_a_system_that_does_not_tell_where_its_log_is_has_no_such_fault():
     reason = make_fault("wal-flip", {}, NODES).available(FakeTarget())
-    assert reason == "this system does not say where its log lies"
+    assert reason == "this system does not say where its log is stored"
 
 
 def test_bytes_must_be_a_number():

@@ -51,7 +51,7 @@ def test_the_end_of_the_run_heals_what_is_still_going_on(tmp_path: Path):
         time.sleep(0.001)
     crew.end(30)
     assert target.log == ["pause n1", "resume n1"]
-    assert crew.records[1].unavailable == "the run ended before its time came"
+    assert crew.records[1].unavailable == "the run ended before its start time"
 
 
 class Breaks:
@@ -132,7 +132,7 @@ def test_a_trigger_that_never_fires_ends_with_the_run(tmp_path: Path):
         time.sleep(0.001)
     crew.end(30)
     assert target.log == ["arm term > 99"]
-    assert crew.records[0].unavailable == "its moment never came: the run ended before: when term > 99"
+    assert crew.records[0].unavailable == "its trigger never fired before the run ended: when term > 99"
     assert crew.records[0].start_ns is None
 
 
@@ -143,7 +143,7 @@ def test_a_trigger_whose_time_is_over_is_no_failure(tmp_path: Path):
     crew.begin(time.monotonic_ns())
     join(crew)
     (record,) = crew.records
-    assert record.unavailable == "its moment never came in the time it was given: when term > 9 within 1s"
+    assert record.unavailable == "its trigger never fired within its time limit: when term > 9 within 1s"
     assert record.error is None
 
 
@@ -177,7 +177,7 @@ def test_a_fault_that_waits_for_a_leader_does_nothing_once_the_run_is_over(tmp_p
     crew._over.set()
     target.leads = "n1"  # too late: the cluster is being healed
     crew.end(30)
-    assert (target.log, crew.records[0].unavailable) == ([], "the run ended before anybody led the cluster")
+    assert (target.log, crew.records[0].unavailable) == ([], "the run ended before the cluster had a leader")
 
 
 class TransferTimesOut:

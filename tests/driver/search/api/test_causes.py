@@ -117,7 +117,9 @@ def test_every_known_program_names_what_its_control_lacks() -> None:
 
 def test_another_wrong_response_is_another_finding() -> None:
     def response(text: str) -> Failure:
-        return read_stored_failure(FindingKind.RESPONSE, f"put {{'key': 'a'}} returned {text}; documented is []")
+        return read_stored_failure(
+            FindingKind.RESPONSE, f"put {{'key': 'a'}} returned {text}; the documentation says []"
+        )
 
     lease = response("['no', 'requested lease not found']")
     old, older = response("[223, [['a', '3.']]]"), response("[7, []]")

@@ -190,7 +190,7 @@ def test_requests_of_a_calm_program_wait_until_all_objects_are_served(tmp_path: 
 def test_a_response_that_no_state_explains_is_found(tmp_path: Path) -> None:
     found = played(LossyCluster(tmp_path, "forget"), PUT, RESTART, GET)
     assert found.failures[0].kind is FindingKind.RESPONSE
-    assert "get {'key': 'a'} returned None; documented is 1" in found.failures[0].text
+    assert "get {'key': 'a'} returned None; the documentation says 1" in found.failures[0].text
     assert found.failures[0].signature == FailureSignature(FindingKind.RESPONSE, "get None")
 
 

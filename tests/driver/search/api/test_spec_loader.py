@@ -34,7 +34,7 @@ def test_a_system_without_any_api_is_refused(
     assert main(["search", "--system", "memory", "--only", "api"]) == 64
     assert "programs cannot be played on memory: it declares no API" in capsys.readouterr().err
     assert main(["search", "--only", "api", "--copies", "0.1"]) == 64
-    assert "--copies is about orders of messages" in capsys.readouterr().err
+    assert "--copies is about message orders" in capsys.readouterr().err
     Path("mine.py").write_text("API = 1\n")
     assert main(["search", "--system", "mine.py", "--only", "api"]) == 64
     assert "make it of a class with the base Api" in capsys.readouterr().err

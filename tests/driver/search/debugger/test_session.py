@@ -63,7 +63,7 @@ def test_back_repeats_the_steps_before_and_tells_what_is_other() -> None:
         [],
     ]
     assert stepped.after("back to 2") == [
-        "n1 leads, everybody's log is alike, and 2 steps are played again",
+        "n1 leads, all logs are equal, and 2 steps are played again",
         "step 1  do write n1 5",
         "step 2  n1->n2 MsgApp term 3 index 11 1 entry delivered",
         "sent   2  n1->n3 MsgApp term 3 index 11 1 entry",
@@ -90,7 +90,9 @@ def test_where_messages_pass_by_themselves_a_step_goes_on_to_the_next() -> None:
     assert stepped.after("step") == ["stopped"]  # nobody says anything more
     assert stepped.after("drop 1") == ["in order only; step goes on until the next one passes"]
     assert stepped.after("give n1 n2 MsgApp") == stepped.after("drop 1")
-    assert stepped.after("stand n2") == ["here a node stands, and beats, when its own timer says so: go until it does"]
+    assert stepped.after("stand n2") == [
+        "in this system only a node's own timer starts elections and heartbeats: use go until it fires"
+    ]
 
 
 def test_where_messages_pass_by_themselves_the_rest_of_a_file_is_walked() -> None:

@@ -97,7 +97,7 @@ def test_an_intervention_excuses_only_what_it_explains(
     checks.conformance.tampering.logged = lambda: [tampering.Intervention(*intervention)]
     assert feed_violation(checks, rule) == ([] if is_excused else [rule])
     clauses = describe_coverage(checks.summary())
-    assert any(clause.startswith(f"{rule} was not judged after a Msg") for clause in clauses) == is_excused
+    assert any(clause.startswith(f"{rule} was not checked after a Msg") for clause in clauses) == is_excused
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ def test_a_run_does_not_blame_a_node_that_grants_a_forged_request(tmp_path: Path
 
     result = json.loads(output)["checkers"]["invariants"]
     assert result["valid"] == "valid"
-    assert "vote_asked was not judged after a MsgVote was forged; not exercised: " in result["sentence"]
+    assert "vote_asked was not checked after a MsgVote was forged; not exercised: " in result["sentence"]
     assert "transfer" in result["details"]["never_at_stake"]
 
     decoded = decode_capture(tmp_path / "latest" / "packets.pcapng", tmp_path / "decoded.sqlite")

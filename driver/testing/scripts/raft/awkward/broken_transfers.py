@@ -35,7 +35,7 @@ class HandoverBreak(enum.StrEnum):
     """Where the transfer of the leadership breaks."""
 
     TARGET_LOST = "the target is lost for good before TimeoutNow arrives"
-    REQUESTS_LOST = "the target stands, and its requests are lost"
+    REQUESTS_LOST = "the target starts an election, and its requests are lost"
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +136,7 @@ class BrokenHandover:
         begin_transfer(raft, target)
         order = raft.expect(orders, delivered)
         request = raft.expect(f"source {target} {ASKS}", after=order)
-        description = f"{target} stood after TimeoutNow, and its requests were lost"
+        description = f"{target} started an election after TimeoutNow, and its requests were lost"
         return _keep_or_lose_leader(raft, Reached(description, [order, request]), stays=self.leader_stays)
 
 

@@ -46,7 +46,7 @@ class Who(enum.StrEnum):
 class Roles(enum.StrEnum):
     """What the survivors are when they can talk again."""
 
-    ASKING = "both have asked in vain"
+    ASKING = "both have failed to get votes"
     CANDIDATES = "both have voted for themselves"
     STALE_LEADER = "B still leads an earlier term"
 
