@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raftmon.driver.analysis.findings.diagnose import diagnose
-
 from raftmon.driver.analysis.findings.record import Finding
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.wrapping import print_columns
