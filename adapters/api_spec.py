@@ -146,7 +146,7 @@ class Api:
     operations: Mapping[str, float] = {}
     """Weights of operations on the cluster, such as a compaction (see ``operate``)."""
     faults: Mapping[str, float] | None = None
-    """The weights of faults, unless those of the search are suitable."""
+    """The weights of faults, to override the search's defaults."""
     more_faults: Mapping[str, float] = {}
     """Weights of faults that not every system survives: ``wipe`` (an empty disk), ``replace`` (by a new member)."""
     alarming: str = r"panic:|fatal error|SIGSEGV"
@@ -224,7 +224,7 @@ class Api:
     model: Callable[[State, str, Arguments, Any], Any] | None = None
     """Changes the state, and returns the documented response: ``model(state, request, arguments, response)``.
 
-    ``response`` is that of the server, for values that no model can predict, such as a revision. None: it is unknown.
+    ``response`` is the server's response (None if unknown), for unpredictable values such as a revision.
     """
 
     def begin(self, shape: Mapping[str, Any]) -> State:

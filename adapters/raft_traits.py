@@ -15,7 +15,7 @@ READS = ("linearizable", "local")
 class RaftTraits:
     """The attribute ``raft_traits`` of an adapter. The defaults describe the Raft of the paper's figure 2.
 
-    Pre-vote is no trait, because the messages show it. Sections are those of Ongaro's thesis.
+    Pre-vote is not a trait, because the messages show it. Sections refer to Ongaro's thesis.
 
     ``election_timeout_s``
         the shortest and the longest time without a leader after which a node starts an election

@@ -59,7 +59,7 @@ class AntietcdClient(HttpClient):
 class AntietcdAdapter:
     """A cluster of antietcd.
 
-    Options: ``server`` (path of ``antietcd``, else on PATH), ``server_flags`` (list of further flags), ``stale_read``
+    Options: ``server`` (path of ``antietcd``, else on PATH), ``server_flags`` (list of extra flags), ``stale_read``
     (any node answers reads, as by antietcd's default; else the leader does; default false), ``use_locks`` (transactions
     are isolated by locks; default true, as antietcd's), ``persist`` (nodes keep their data on disk; default true).
     """

@@ -136,7 +136,7 @@ _SETTINGS: Mapping[str, Any] = {
 class ConsulAdapter:
     """A cluster of Consul servers.
 
-    Options: ``server`` (path of the binary; else ``consul`` on PATH), ``server_flags`` (list of further flags),
+    Options: ``server`` (path of the binary; else ``consul`` on PATH), ``server_flags`` (list of extra flags),
     ``reads`` (``consistent``: the leader asks a quorum first; ``default``, Consul's own: it answers alone;
     ``stale``: any server answers), ``node_id`` (``given`` on the command line; ``file``: Consul's own choice, kept in a
     file), ``raft_multiplier`` (an election takes about as many seconds; default 1).

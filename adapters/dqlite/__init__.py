@@ -13,7 +13,7 @@ SYSTEMS = {
         raft_is_read=True,
         searched=SearchedSystem("raftmon.adapters.dqlite.network:DqliteNetwork"),
         promised=Documented(
-            "Transactions are serializable, and not linearizable: one that only reads may miss the last writes.",
+            "Transactions are serializable, but not linearizable: a read-only transaction may miss the last writes.",
             "https://canonical.com/dqlite/docs/explanation/consistency-model",
         ),
     )

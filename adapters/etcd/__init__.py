@@ -6,8 +6,8 @@ from raftmon.setup.old_names import names_of
 __getattr__ = names_of(__name__)
 
 _PROMISED = Documented(
-    "Strict serializability: operations take effect one after the other, in an order that agrees with real time. What "
-    "completed is durable.",
+    "Strict serializability: operations take effect one after the other, in an order that agrees with real time. "
+    "Completed operations are durable.",
     "https://etcd.io/docs/v3.5/learning/api_guarantees/#kv-apis",
 )
 _SEARCHED = SearchedSystem(

@@ -94,7 +94,7 @@ _SHORT_LOG = "--experimental-snapshot-catchup-entries=2"
 class EtcdAdapter:
     """A cluster of etcd servers.
 
-    Options: ``server`` (path of the binary; default: ``etcd`` on PATH), ``server_flags`` (list of further flags;
+    Options: ``server`` (path of the binary; default: ``etcd`` on PATH), ``server_flags`` (list of extra flags;
     ``--experimental-…`` flags are renamed as each version requires), ``known_flags`` (true: leave out those that the
     version does not have), ``pre_vote`` (true, false, or null for the server's default), ``heartbeat_ms``,
     ``election_ms``, ``snapshot_count``, ``token``, ``log_level``, ``serializable`` (true: reads need no quorum),

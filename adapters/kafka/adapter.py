@@ -272,18 +272,19 @@ _CLIENT_CHOICES = {
 
 
 class KafkaAdapter:
-    """A cluster of Kafka, with the settings that its documentation recommends for data that must stay.
+    """A cluster of Kafka, with the settings that its documentation recommends for durability.
 
     Options of the cluster (Kafka's own default in brackets): ``min_isr`` 2 [1], ``flush`` 0 [0] (1: every record is
     synced before it is acknowledged), ``unclean`` false, ``session_ms`` 6000 [9000], ``lag_ms`` 3000 [30000], ``logs``
     2 (``k0``, ``k1`` …), ``heap_mb`` 300, ``log_dirs`` 1, ``extra`` (``setting=value;setting=value``), ``server`` (the
-    launcher that ``raftmon servers install kafka`` makes), ``leads`` (whose leader a fault means: that of a log by its
-    name, such as ``k1``, or ``kv`` for registers; ``k0`` by default; or ``controller``: that of the metadata).
+    launcher that ``raftmon servers install kafka`` makes), ``leads`` (which leader a fault targets: a log's name such
+    as ``k1``, ``kv`` for registers, or ``controller`` for the metadata; default ``k0``).
 
     Options of the clients: ``client`` (``librdkafka``, or ``java``: Kafka's own), ``acks`` all, ``idempotent`` (true
-    with ``acks=all``, as in Kafka's own client; without it a record may be appended twice, which is then no anomaly),
-    ``isolation`` read_committed, ``request_ms`` 2000 [60000] (after that a request counts as lost), ``reads`` (``log``:
-    a read is a record of the log itself; ``end``: read up to the end that the leader tells, which may be stale).
+    with ``acks=all``, as in Kafka's own client; without it a record may be appended twice, which then is not an
+    anomaly), ``isolation`` read_committed, ``request_ms`` 2000 [60000] (after that a request counts as lost), ``reads``
+    (``log``: a read is a record of the log itself; ``end``: read up to the end that the leader reports, which may be
+    stale).
     """
 
     name = "kafka"

@@ -44,7 +44,7 @@ _SYNC = re.compile(r"always|\d+(ms|s|m|h)")
 class NatsAdapter:
     """A cluster of nats-servers.
 
-    Options: ``server`` (path of the binary; else ``nats-server`` on PATH), ``server_flags`` (list of further flags),
+    Options: ``server`` (path of the binary; else ``nats-server`` on PATH), ``server_flags`` (list of extra flags),
     ``ping_interval_s`` (between servers; default 5, so that a dead route is noticed), ``sync_interval`` (of JetStream's
     files: ``always``, ``10s``; nats-server 2.10 and newer; by default the server's own, two minutes).
     """

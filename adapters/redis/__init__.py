@@ -16,7 +16,7 @@ SYSTEMS = {
             "#fundamental-things-to-know-about-sentinel-before-deploying",
         ),
         recommended=Documented(
-            "A failover loses fewer acknowledged writes. That none is lost is still not promised.",
+            "A failover loses fewer acknowledged writes. It may still lose some.",
             "https://redis.io/docs/latest/operate/oss_and_stack/management/replication/",
             ("min_replicas=1", "wait=1"),
         ),

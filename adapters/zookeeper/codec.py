@@ -26,7 +26,7 @@ from raftmon.monitor.raft.codecs.framings import LengthPrefixedTap, ResumableUni
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation, RaftMessage
 
-WHY_NOT = "Zab relies on FIFO channels: losing one message of a stream is no fault that it claims to survive"
+WHY_NOT = "Zab relies on FIFO channels: losing one message of a stream is not a fault that it claims to survive"
 """The reason, for both codecs, why single messages cannot be edited."""
 _MAX_SERVERS = 4096
 _SERVER = re.compile(rb"server\.(\d{1,19})=([^\s;]{1,200}?):(\d{1,5}):(\d{1,5})")

@@ -74,7 +74,7 @@ class Assumptions:
     name: str = ASSUMPTIONS_NAME
     stops_by_itself: ClassVar[bool] = True
     linear: ClassVar[bool] = True
-    """Its time is a fraction of that of reading the history, so ``check_safely`` runs it without another process."""
+    """It is much faster than reading the history, so ``check_safely`` runs it without another process."""
 
     def check(self, history: History) -> Result:
         """Check every assumption."""

@@ -1,7 +1,7 @@
 """Measure which releases have which known bugs (--releases), and what systems do under faults (--systems), and
 write one page with a command and a run for each cell.
 
-What was measured before is taken as it is, so the same command goes on where it was interrupted.
+Earlier measurements are reused, so the same command continues where it was interrupted.
 
 raftmon atlas --releases nats@2.12.5,nats@2.12.6,nats@2.14.0
 raftmon atlas --releases pysyncobj@0.3.11,pysyncobj@0.3.17 --scenarios pysyncobj-vote,pysyncobj-term

@@ -1,13 +1,12 @@
-r"""Find the release that introduced, and the one that fixed, what a scenario shows: one answer for each line of
-releases.
+r"""Find the releases that introduced and fixed the bug that a scenario shows, separately for each release line.
 
 Or find the commit (--git), or test a checkout for git bisect run (--here).
 
-Attempts are repeated until chance is no explanation. They are kept in the store, so the same command continues where
+Attempts are repeated until chance is ruled out. They are kept in the store, so the same command continues where
 it was interrupted.
 
-Exit status: 0 there is an answer, 2 a line has none. With --here 0 as the old commits, 1 as the new, 125 undecided,
-128 wrong arguments.
+Exit status: 0 there is an answer, 2 a line has none. With --here: 0 behaves like the old commits, 1 like the new
+commits, 125 undecided, 128 wrong arguments.
 
 raftmon bisect nats-late-ack --from 2.12 --to 2.14
 raftmon bisect ./mine.py --releases nats@2.12.5,nats@2.12.6

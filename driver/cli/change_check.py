@@ -1,5 +1,5 @@
-"""Check whether a server that was changed is worse than its base, as a pull request asks: the same runs with both,
-in turn. Worse is what breaks a rule that the base keeps, or leaves clients alone for longer.
+"""Check whether a changed server, such as a pull request, is worse than its base. Both get the same runs, in turn.
+The change is worse if it breaks a rule that the base keeps, or causes longer outages.
 
 Exit status: 0 no worse, 1 worse, 2 not known.
 

@@ -1,6 +1,6 @@
 """Remove recorded runs from the store, oldest first, after listing them. Only folders with raftmon's mark, or with
 a config.json that raftmon wrote, count as runs; symbolic links are never followed. Live runs, server binaries and
-all other files stay. On a terminal it asks first (--yes: not); in a script it removes at once.
+all other files stay. On a terminal it asks first (unless you give --yes); in a script it removes at once.
 
 raftmon clean --keep 3
 raftmon clean --yes

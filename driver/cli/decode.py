@@ -51,7 +51,7 @@ def _print_rule_results(result: dict[str, Any]) -> None:
         print(f"not exercised: {', '.join(unexercised)}")
     unchecked = conformance["not_asked"]
     if unchecked:
-        print(f"note: {unchecked['why']}: {', '.join(unchecked['rules'])} not asked")
+        print(f"note: {unchecked['why']}: {', '.join(unchecked['rules'])} not checked")
 
 
 def main(arguments: argparse.Namespace) -> int:

@@ -1,5 +1,5 @@
 """Search for bugs with schedules of faults on a running cluster. Schedules that reached a new state of the cluster are
-kept and mutated. The search ends after its minutes, or at the first violation.
+kept and mutated. The search ends after --minutes, or at the first violation.
 
 Exit status: 1 a violation was found, 0 none.
 

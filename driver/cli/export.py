@@ -1,5 +1,5 @@
 """Write a run in other people's formats. --pcapng adds Raft messages as the comment of the packet that completes
-them (also of a capture); --perfetto opens in ui.perfetto.dev and chrome://tracing; --csv and --parquet write
+them (also for a capture); --perfetto opens in ui.perfetto.dev and chrome://tracing; --csv and --parquet write
 operations, messages and events; --otlp and --jaeger write spans of operations; --zip packs a run for raftmon check;
 --lua writes a Wireshark plugin that makes fields (raft.kind, raft.term) of the comments.
 

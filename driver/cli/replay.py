@@ -2,7 +2,7 @@
 message that came before it in the recording. Otherwise, and with --by-time, faults begin at their recorded times. The
 order of the messages is not enforced. The steps of a schedule that raftmon search found (FILE.py) run ten times.
 
-Exit status: that of the new run.
+Exit status: the new run's (0 valid, 1 invalid, 2 unknown).
 
 raftmon replay latest
 raftmon replay store/etcd-register/20261125T101010.000000Z --by-time --json

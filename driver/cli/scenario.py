@@ -1,4 +1,4 @@
-"""Begin a scenario of your own: write a file that runs as it is, and change it into the steps of a bug report.
+"""Create a scenario file that runs as it is. Then edit it to follow the steps of a bug report.
 
 raftmon scenario new lost_write
 raftmon reproduce ./lost_write.py

@@ -1,9 +1,9 @@
 """Search for bugs in stock servers, in three ways that share the time. Programs over the server's whole API run under
-faults, and what the nodes hold afterwards is compared with the documentation. Orders of messages: every message between
-three nodes is delivered one at a time. Faults in time: as raftmon explore. A finding is repeated, shortened, and
+faults, and what the nodes hold afterwards is compared with the documentation. Message orders: every message between
+three nodes is delivered one at a time. Fault timings: as in raftmon explore. A finding is repeated, shortened, and
 written as a scenario file.
 
-Exit status: 1 something was found, 0 nothing, 2 only what did not show again, or it ended before its time.
+Exit status: 1 something was found, 0 nothing, 2 no finding could be confirmed, or the search ended early.
 
 raftmon search --system nats --server nats@2.15.3 --only api --minutes 10
 raftmon search --system etcd --server etcd@3.5.16 --only orders --minutes 2 --seed 1

@@ -1,7 +1,7 @@
-"""Show the store in a browser: runs with their verdicts, filters, two runs side by side, reports, files, one zip a
+"""Show the store in a browser: runs with their verdicts, filters, two runs side by side, reports, files, a zip of each
 run, SQL over a run's records. It listens on loopback unless you give --host, and answers only with the token in the
-address that it prints. /live is the newest live run: its page grows, its buttons do what `raftmon ctl` can. Nothing
-else is written.
+address that it prints. /live is the newest live run: its page updates itself, and its buttons work like `raftmon ctl`.
+Nothing else is written.
 
 raftmon serve
 raftmon serve --store /data/store --port 8080

@@ -1,6 +1,6 @@
 """List the server binaries, or install some into the project's cache. Packages are only unpacked: nothing is installed
-on the machine itself and no service is started. `releases` asks the registry which releases of a system there are. What
-a run's --server names is installed by the run.
+on the machine itself and no service is started. `releases` asks the registry which releases of a system exist. A run
+installs its --server automatically.
 
 raftmon servers
 raftmon servers install etcd@3.7.4 nats@2.15

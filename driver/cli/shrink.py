@@ -1,6 +1,6 @@
 """Shrink an invalid run: leave out faults, rules, nodes, clients and operations while it still fails, and write the
-rest as a scenario file for raftmon reproduce. Of a schedule or program that raftmon search found (FILE.py), steps are
-left out.
+rest as a scenario file for raftmon reproduce. Given a schedule or program that raftmon search found (FILE.py), it
+removes steps.
 
 Exit status: 0 the scenario fails in most of its attempts, 1 it does not, 2 the run does not fail again.
 

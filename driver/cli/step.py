@@ -1,6 +1,6 @@
 r"""Debug a cluster of servers whose time stands still, clocks and leases included, while you look. You deliver, drop
-and copy its messages one by one, or let it go on until a message that you name. Commands come from the prompt, or
-one a line from standard input.
+and copy its messages one by one, or let it run until a message that you name. Commands come from the prompt, or line by
+line from standard input.
 
 raftmon step --break 'MsgVote from n2'
 raftmon step found-etcd@3.5.16-1.py

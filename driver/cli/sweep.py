@@ -1,5 +1,4 @@
-"""Run every combination of the lists given and report one table. A sweep that was interrupted goes on with
---resume.
+"""Run every combination of the lists given and report one table. Use --resume to continue an interrupted sweep.
 
 Exit status: 0 every run valid, 1 one invalid, 2 one unknown, failed or missing.
 

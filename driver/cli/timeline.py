@@ -1,4 +1,4 @@
-"""Print every election, new leader, change of members, snapshot, fault and client outage, one per line. Lines marked
+"""Print every election, new leader, membership change, snapshot, fault and client outage, one per line. Lines marked
 wire come from decoded messages, status from what nodes reported. Seconds count from the clients' first operation; in a
 capture, from its first message.
 

@@ -1,6 +1,6 @@
-"""Check whether a cluster can go from one version to another: mixed versions, an upgrade node by node, the way
-back, and clusters with a past (members that joined as learners, authentication, leases, a compacted and
-defragmented store), each with working clients. Then programs over the whole API, with nodes of both versions.
+"""Check whether a cluster can go from one version to another: mixed versions, a rolling upgrade, the rollback, and
+clusters with a past (members that joined as learners, authentication, leases, a compacted and defragmented store), each
+with working clients. Then programs over the whole API, with nodes of both versions.
 
 Exit status: 0 no bug found, 1 not safe, 2 not known.
 

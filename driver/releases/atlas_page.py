@@ -14,8 +14,8 @@ from raftmon.driver.scenarios.status import BugStatus, format_status, link_statu
 _SINCE = ("first with it", "first without it")
 _FACTS = ("needs", "control", *_SINCE, "status")
 _BUGS_LEGEND = (
-    "m of n: m of n attempts showed the bug. The status links to the fix, the report or the documentation. Not with "
-    "TCP alone: no real network causes it. It needs raftmon to reorder or duplicate messages."
+    "A cell such as 2 of 3 counts the attempts that showed the bug. The status links to the fix, the report or the "
+    "documentation. Not with TCP alone: no real network causes it. It needs raftmon to reorder or duplicate messages."
 )
 _FAULTS_LEGEND = (
     "Valid: clients saw what the system promises with these settings. Silent: the longest time without an answer to "

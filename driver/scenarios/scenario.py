@@ -60,11 +60,11 @@ class CouldNotSetUp(Exception):
 class Scenario:
     """What a scenario reproduces, and where: ``title`` in a few words, ``sources`` (addresses of reports).
 
-    ``name`` is by default that of its file, and ``system`` that of the folder in ``adapters`` with raftmon's own ones.
+    ``name`` defaults to the file's name. For a built-in scenario, ``system`` defaults to its folder in ``adapters``.
 
     The cluster has ``nodes`` nodes and ``client_hosts`` hosts of clients.
     ``system`` may be an adapter's ``.py`` file, and ``codecs`` are files that read its messages; their paths, and those
-    of a ``workload`` and of ``rules`` files, are seen from the scenario's own folder. ``rule_options`` are
+    of a ``workload`` and of ``rules`` files, are relative to the scenario's folder. ``rule_options`` are
     NAME=VALUE texts for those ``rules`` files.
     ``affected`` and ``control`` are server specifications (``etcd@3.4.23``), the default one first; a system of one's
     own needs none. Where every version that can be had is affected, ``control`` is empty and ``why_no_control`` says
@@ -72,15 +72,15 @@ class Scenario:
     ``control``, that is the affected version with these.
     ``control_without`` names what ``play`` leaves out on the control, by ``stage.on_control``.
     ``disks``, ``client_traffic`` and ``spares`` say what its faults need (FaultKind).
-    ``leader`` is the node that is to lead when it begins: until then nobody else's vote requests arrive.
+    ``leader`` is the node that leads at the start. Until then, the other nodes' vote requests are dropped.
     ``start_timeout_s`` is how long the nodes may take to start.
-    ``alone`` keeps its attempts from being made beside others (``--jobs``), where load would change what comes of them.
+    ``alone`` prevents parallel attempts (``--jobs``), for a scenario whose result depends on the load.
     ``seen`` is what a client or the wire shows, ``needs`` the events required; it begins with "not with TCP alone" if
     no real network can cause them.
     ``fixed_in`` has the releases with the fix as the project says, the first of each line (``("3.4.38", "3.5.22")``);
     ``fixed_source`` is the address of the project's own text: a change log, pull request, commit or its source.
     ``fixed`` is what else is known, such as a setting that avoids the bug.
-    ``report`` is the address of the original report, and ``proposed_fix`` that of a fix which is not released.
+    ``report`` is the address of the original report, and ``proposed_fix`` links to an unreleased fix.
     ``related_report`` is the address of a report of the same cause elsewhere, or of a similar bug.
     ``documented`` says that the system's documentation allows the behaviour.
     ``found_with_raftmon`` says that no report or fix is known from before raftmon showed the bug.

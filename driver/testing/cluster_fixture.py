@@ -172,7 +172,7 @@ class TestCluster:
         return eventually(self.inner.leader, "a leader", timeout_s)
 
     def followers(self) -> list[str]:
-        """Return the living nodes except the leader, in order."""
+        """Return the running nodes except the leader, in order."""
         leader = self.leader()
         return [node for node in self.inner.alive() if node != leader]
 
@@ -332,7 +332,7 @@ class TestCluster:
 
 
 class TestMonitor(MonitorClient):
-    """The fixture ``monitor``: rules and counters of the running monitor, by a connection of its own."""
+    """The fixture ``monitor``: rules and counters of the running monitor, over its own connection."""
 
     __test__ = False
 

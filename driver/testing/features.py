@@ -82,7 +82,7 @@ class Feature:
         raise NotImplementedError
 
     def withdraw(self, through: Host) -> None:
-        """Take away, with one entry of the log, something that the first change has given, such as a lease."""
+        """Revoke, with a single log entry, something that the first change granted, such as a lease."""
         not_applicable("the feature has nothing to withdraw")
 
     def use_withdrawn(self, node: Host) -> None:

@@ -171,7 +171,7 @@ class Load:
 
         The system is not blamed (RuleBroken) while your rules hinder it. If the cluster was started with rules, they
         are lifted after 10 s, until the next fault. Otherwise the error is NotSetUp, and names them.
-        In a thorough test, the wait also ends when the oracle of progress finds the cluster stuck (RuleBroken).
+        In a thorough test, the wait also ends when the progress check finds the cluster stuck (RuleBroken).
         """
         inner = self._cluster.inner
         watch = RuleWatch(inner.monitor)

@@ -121,14 +121,14 @@ class MonitorClient:
         return int(self._ask("heal"))
 
     def lift(self, keep: Iterable[str] = ()) -> list[dict[str, str]]:
-        """Remove all rules but ``keep`` until ``restore``, also scripts and those of triggers that are still to fire.
+        """Remove all rules except ``keep`` until ``restore``, including scripts and the rules of pending triggers.
 
         Return the ``name`` and the text (``rule``, empty for Python) of each that could still have acted.
         """
         return list(self._ask("lift", keep=list(keep)))
 
     def restore(self) -> None:
-        """Put the lifted rules back. Their ``count``, ``after`` and ``for`` begin anew."""
+        """Put the lifted rules back. Their ``count``, ``after`` and ``for`` start over."""
         self._ask("restore")
 
     def stats(self) -> dict[str, Any]:

@@ -168,11 +168,11 @@ TRIGGERS: tuple[TriggerWord, ...] = (
         "a node whose acknowledged index is behind by more than this (default 100) is sent entries or a snapshot",
         _parse_catching_up,
     ),
-    TriggerWord("term", "term > 5", "a message of such a term is seen; also >= and =", _parse_term),
+    TriggerWord("term", "term > 5", "a message with a matching term is seen. You can also use >= and =", _parse_term),
     TriggerWord(  # the last row, for every text that no other row accepts
         "message",
         "MsgSnap -> n3",
-        "such a message is seen (also MsgSnap from n3); any condition of the rule language that names a message",
+        "a matching message is seen. Any condition on messages works, such as MsgSnap from n3",
         _parse_message,
     ),
 )

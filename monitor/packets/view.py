@@ -259,12 +259,12 @@ class PacketView:
 
     @property
     def source_address(self) -> str | None:
-        """The packet's source address. On arrival, it is the sender's real one."""
+        """The packet's source address. On arrival, it is the sender's real address."""
         return self._address(12, 8)
 
     @property
     def target_address(self) -> str | None:
-        """The packet's target address. On arrival, it is the one that the sender knows (it may be presented)."""
+        """The packet's target address. On arrival, this is the address that the sender knows (may be presented)."""
         return self._address(16, 24)
 
     @property

@@ -95,7 +95,7 @@ def rewrite(payload: bytes | Callable[[bytes], bytes | None] | None = None, **fi
 def forge(
     kind: str, *, term: int = 0, index: int = 0, log_term: int = 0, commit: int = 0, reject: bool = False
 ) -> Action:
-    """In ``message(view)``: send a further message of this kind (of raftpb, else InputError) on the link."""
+    """In ``message(view)``: send an extra message on the link. Raises InputError unless raftpb has this kind."""
     matching = [name for name in kinds_named(kind) if name in KINDS]
     if not matching:
         raise InputError(f"there is no message kind {kind!r}; the kinds are {', '.join(KINDS)}")

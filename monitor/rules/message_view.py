@@ -43,11 +43,11 @@ class MessageView:
     rewrites the message.
 
     - ``kind``: raftpb's name, such as ``MsgApp``
-    - ``entries``: the number of entries. ``logged`` has their operations, and ``operations`` the names of these
-    - ``keys``, ``values``: those of the operations that have a key, in the same order
+    - ``entries``: the number of entries. ``logged`` has their operations, and ``operations`` the operations' names
+    - ``keys``, ``values``: the keys and values of the operations that have a key, in the same order
     - ``size``: in bytes, with the framing of the stream and without a snapshot's database
     - ``now_ns``: CLOCK_MONOTONIC
-    - ``leader``: the last leader that was seen on links with rules on messages; None before the first
+    - ``leader``: the last leader that was seen on links with message rules; None before the first
     """
 
     link: Link

@@ -7,8 +7,8 @@ the exception ends the node.
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
-    title="nodes end by themselves after a leader change",
-    seen="one to three of three nodes end with: BUG: revision N not locked",
+    title="nodes crash after a leader change",
+    seen="up to all three nodes exit with: BUG: revision N not locked",
     needs="transactions are under way while the leader changes",
     affected=("antietcd@1.3.1",),
     options={"stale_read": False},

@@ -7,7 +7,7 @@ from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
     title="after a power cut no server starts again",
-    seen="every server ends by itself, since its file node-id is empty",
+    seen="every server exits, because its node-id file is empty",
     needs="a power cut of all servers soon after their first start",
     affected=("consul@1.8.7",),
     options={"node_id": "file"},

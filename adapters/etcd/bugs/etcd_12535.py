@@ -7,7 +7,7 @@ from raftmon.scenario import Scenario, without
 
 SCENARIO = Scenario(
     title="members differ after a lease with a negative id",
-    seen="a linearizable read at one member misses an acknowledged write, for good",
+    seen="a linearizable read at one member permanently misses an acknowledged write",
     needs="a lease whose id is negative, then a restart of a member",
     affected=("etcd@3.5.1",),
     control=("etcd@3.5.16",),

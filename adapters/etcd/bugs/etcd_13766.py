@@ -8,7 +8,7 @@ from raftmon.scenario import Scenario, Stage
 SCENARIO = Scenario(
     title="members differ after a crash",
     seen="one member's revision differs from the others' at the same applied index",
-    needs="a member is killed while it catches up, again and again",
+    needs="a member is repeatedly killed while it catches up",
     affected=("etcd@3.5.1",),
     control=("etcd@3.5.16",),
     fixed_in=("3.5.3", "3.6.0"),
@@ -17,7 +17,7 @@ SCENARIO = Scenario(
     alone=True,
     report="https://github.com/etcd-io/etcd/issues/13766",
     newest_tried="3.5.16",
-    promise="All operations on keys take effect in one total order, which the store's revision tells.",
+    promise="All operations on keys take effect in one total order, given by the store's revision.",
     promise_source="https://etcd.io/docs/v3.5/learning/api_guarantees/#strict-serializability",
 )
 ROUNDS = 8

@@ -11,8 +11,8 @@ from raftmon.adapters.etcd.members import needs_snapshot, reads_differ
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    title="members differ after a change of permissions",
-    seen="a linearizable read at one member misses an acknowledged write, for good",
+    title="members differ after a permission change",
+    seen="a linearizable read at one member permanently misses an acknowledged write",
     needs="authentication; a permission is granted while a member is behind, which a snapshot then restores",
     affected=("etcd@3.5.1",),
     control=("etcd@3.5.16",),

@@ -8,7 +8,7 @@ from raftmon.scenario import Scenario
 
 SCENARIO = Scenario(
     title="a watch's progress is ahead of its events",
-    seen="a watch says that it has given everything up to a revision, and then gives earlier events",
+    seen="a watch reports progress up to a revision, and then delivers earlier events",
     needs="no fault: a new watch from an old revision is asked for its progress",
     affected=("etcd@3.4.23", "etcd@3.5.1"),
     control=("etcd@3.5.16",),

@@ -12,9 +12,9 @@ from typing import Any
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
-    title="a watch gives an event twice",
+    title="a watch delivers an event twice",
     seen="etcdctl prints an event again after its member was restarted",
-    needs="a notification of progress to the watch, then a broken connection",
+    needs="a progress notification to the watch, then a broken connection",
     affected=("etcd@3.4.23", "etcd@3.5.1"),
     control=("etcd@3.5.16",),
     fixed_in=("3.4.24", "3.5.8", "3.6.0"),

@@ -5,7 +5,7 @@ from raftmon.scenario import Scenario, without
 
 SCENARIO = Scenario(
     title="a watch goes back in time",
-    seen="a watch gives revisions again that it gave before",
+    seen="a watch repeats revisions that it has already delivered",
     needs="a member is cut off until it must be restored by a snapshot",
     affected=("etcd@3.4.23", "etcd@3.5.1"),
     control=("etcd@3.5.16",),

@@ -8,9 +8,9 @@ from raftmon.adapters.etcd.bugs import DELETE, PUT
 from raftmon.scenario import Scenario, without
 
 SCENARIO = Scenario(
-    title="a member's revision falls back",
+    title="a member's revision goes backwards",
     seen="one member's revision differs from the others' at the same applied index",
-    needs="a compaction at a delete, the newest revision; a member is killed soon after (flags make that span long)",
+    needs="a compaction at a delete, the newest revision; a member is killed soon after (flags widen that window)",
     affected=("etcd@3.5.1",),
     control=("etcd@3.5.16",),
     fixed_in=("3.4.32", "3.5.14", "3.6.0"),

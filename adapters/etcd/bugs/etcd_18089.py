@@ -5,7 +5,7 @@ from raftmon.scenario import Scenario
 
 SCENARIO = Scenario(
     title="a watch from the compacted revision misses a delete",
-    seen="the watch gives the put and not the delete before it",
+    seen="the watch delivers the put but not the delete before it",
     needs="no fault: a compaction at the revision of a delete",
     affected=("etcd@3.4.23", "etcd@3.5.1"),
     control=("etcd@3.5.16",),

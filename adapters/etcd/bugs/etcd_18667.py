@@ -7,7 +7,7 @@ from raftmon.scenario import Scenario, without
 
 SCENARIO = Scenario(
     title="members differ after one failed transaction",
-    seen="a linearizable read gives another value at each member",
+    seen="a linearizable read returns a different value at each member",
     needs="no fault: a compaction, then one transaction that reads before it",
     affected=("etcd@3.4.23", "etcd@3.5.1", "etcd@3.5.16"),
     control=("etcd@3.7.4",),

@@ -9,8 +9,8 @@ from raftmon.scenario import Scenario, without
 
 SCENARIO = Scenario(
     title="a watch misses a delete after an interrupted compaction",
-    seen="a watch from the compacted revision does not give the delete",
-    needs="a compaction at a delete; a member is restarted between two batches of it (flags make that span long)",
+    seen="a watch from the compacted revision does not deliver the delete",
+    needs="a compaction at a delete; a member is restarted between two batches of it (flags widen that window)",
     affected=("etcd@3.5.16",),
     control=("etcd@3.5.30",),
     fixed_in=("3.4.36", "3.5.18", "3.6.0"),

@@ -10,8 +10,8 @@ from raftmon.adapters.etcd.members import needs_snapshot
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
-    title="a watch from a later revision gives earlier events",
-    seen="a watch gives an event of before the revision that it was to begin with",
+    title="a watch from a future revision delivers earlier events",
+    seen="a watch delivers an event that is older than its start revision",
     needs="a watch at a member that is behind, which a snapshot then restores",
     affected=("etcd@3.5.16",),
     control=("etcd@3.5.30",),

@@ -12,8 +12,8 @@ from raftmon.adapters.etcd.members import needs_snapshot, reads_differ
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
-    title="a member loses what a snapshot gave it",
-    seen="a linearizable read at a restarted member misses acknowledged writes, for good",
+    title="a member loses data that it received in a snapshot",
+    seen="a linearizable read at a restarted member permanently misses acknowledged writes",
     needs="defragmentation of a member while a snapshot restores it, then its restart",
     affected=("etcd@3.5.16",),
     control=("etcd@3.5.30",),

@@ -27,7 +27,7 @@ SCENARIO = Scenario(
     report="https://github.com/etcd-io/etcd/pull/20590",
     newest_tried="3.7.4",
     sources=("https://github.com/etcd-io/etcd/pull/20616",),
-    promise="A revoked lease is over, and its keys are deleted. What a renewal after that is answered is not said.",
+    promise="A revoked lease is over, and its keys are deleted. The response to a later renewal is not specified.",
     promise_source="https://etcd.io/docs/v3.5/learning/api/#lease-api",
 )
 TTL_S = 600

@@ -6,7 +6,7 @@ etcd 3.7 answers such a read from its index, which does not have the leases.
 from raftmon.scenario import Scenario
 
 SCENARIO = Scenario(
-    title="a read of names alone lacks the leases",
+    title="a keys-only read omits the leases",
     seen="with keys_only, a key that belongs to a lease is returned with the lease 0",
     needs="a key with a lease, and a read with keys_only",
     affected=("etcd@3.7.4",),

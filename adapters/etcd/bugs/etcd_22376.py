@@ -9,8 +9,11 @@ from raftmon.scenario import Scenario, without
 
 SCENARIO = Scenario(
     title="a compaction removes a key's current value",
-    seen="the members end when a client reads the key, and have no keys after their restart",
-    needs="a transaction that deletes all keys from one on and writes it again; a compaction of this revision",
+    seen="the members crash when a client reads the key, and have no keys after their restart",
+    needs=(
+        "a transaction that deletes an open-ended range of keys and writes its first key again; a compaction of this "
+        "revision"
+    ),
     affected=("etcd@3.7.4",),
     control=("etcd@3.5.1",),
     report="https://github.com/etcd-io/etcd/issues/22376",

@@ -8,8 +8,11 @@ from raftmon.scenario import Scenario, without
 
 SCENARIO = Scenario(
     title="a watch misses half of a transaction",
-    seen="a watch from the compacted revision gives the delete and not the put before it",
-    needs="no fault: a transaction that writes a key and deletes all keys from it on; a compaction of this revision",
+    seen="a watch from the compacted revision delivers the delete but not the put before it",
+    needs=(
+        "no fault: a transaction that writes a key and deletes the open-ended range that starts with it; a compaction "
+        "of this revision"
+    ),
     affected=("etcd@3.7.4",),
     control_without="the compaction",
     report="https://github.com/etcd-io/etcd/issues/22445",

@@ -7,9 +7,9 @@ import time
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    title="nobody is served after a partial partition has healed",
+    title="no client is served after a partial partition has healed",
     seen="no operation of any client succeeds for a second or more, and the term rises",
-    needs="one follower is cut off from the leader for 4 s, and then no more",
+    needs="one follower is cut off from the leader for 4 s, and then reconnected",
     affected=("etcd@3.4.23",),
     control=("etcd@3.5.30",),
     fixed_in=("3.5.0",),

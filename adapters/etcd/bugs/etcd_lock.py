@@ -15,8 +15,8 @@ SCENARIO = Scenario(
     documented=True,
     newest_tried="3.7.4",
     promise=(
-        "Nothing. The documentation says that holding a lock, or its lease, does not exclude others by itself, "
-        "and has writes check the lock's revision."
+        "Nothing. The documentation says that holding a lock, or its lease, does not exclude others by itself, and "
+        "that writes must check the lock's revision."
     ),
     promise_source="https://etcd.io/docs/v3.5/learning/why/#notes-on-the-usage-of-lock-and-lease",
 )

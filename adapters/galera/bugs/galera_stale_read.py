@@ -5,7 +5,7 @@ from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
     title="a read through another node misses a write that was acknowledged",
-    seen="a read returns the value before the one whose write had ended",
+    seen="a read returns the old value after a write has completed",
     needs="no fault: a write through one node, then a read through another",
     affected=("galera@10.11",),
     options={"sync_wait": 0},

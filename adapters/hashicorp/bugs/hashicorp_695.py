@@ -13,7 +13,7 @@ from raftmon.setup.errors import RaftmonError
 SCENARIO = Scenario(
     system="hashicorp-raft",
     title="two nodes store different entries at one index and term",
-    seen="two nodes' logs differ in an entry of one index and term; reads give another value with each leader",
+    seen="two nodes' logs differ in an entry of one index and term; reads return a different value under each leader",
     needs=(
         "the connections of two leaders stall: the old leader gets only a heartbeat of the new one, and then clients "
         "write to it"

@@ -4,9 +4,9 @@ from raftmon.adapters.kafka.logs import LOST, find_anomaly, state_at
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
-    title="one node's power cut takes records that three nodes had",
+    title="one node's power cut loses records that three nodes had",
     seen="records that three nodes had when they were acknowledged are gone from all of them",
-    needs="nobody copies from the leader for some seconds; then it alone loses power",
+    needs="no follower fetches from the leader for some seconds; then it alone loses power",
     affected=("kafka@4.0.1",),
     control=("kafka@4.1.1",),
     fixed_in=("4.1.0",),

@@ -15,8 +15,8 @@ SCENARIO = Scenario(
     newest_tried="2.15.3",
     sources=("https://jepsen.io/analyses/nats-2.12.1",),
     promise=(
-        "With sync_interval: always, what is acknowledged is on disk. Without it, too, only a failure of the "
-        "operating system is said to lose anything."
+        "With sync_interval: always, what is acknowledged is on disk. Even without it, only an operating system "
+        "failure is documented to lose data."
     ),
 )
 _PUBLISH = {"request": "publish", "arguments": {"subject": "a", "size": 0, "rollup": False}}

@@ -10,7 +10,7 @@ from nats.js.api import AckPolicy, ConsumerConfig, RetentionPolicy
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    title="a work queue loses messages that nobody acknowledged",
+    title="a work queue loses unacknowledged messages",
     seen="messages that were delivered as often as allowed, and never acknowledged, are gone from the stream",
     needs="a consumer that acknowledges a newer message, then a change of the stream's leader",
     affected=("nats@2.12.4",),

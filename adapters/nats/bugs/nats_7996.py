@@ -10,7 +10,7 @@ from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
     title="a stream does not listen to a subject that it is configured with",
-    seen="a message on a subject of the stream has no responders, for good",
+    seen="a message on a subject of the stream permanently gets no responders",
     needs="an update to one replica without the subject, then one to three replicas with it",
     affected=("nats@2.12.4",),
     control=("nats@2.12.7",),

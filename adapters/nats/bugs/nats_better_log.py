@@ -10,9 +10,11 @@ from raftmon.adapters.nats.group import leader_of, led_term, stream_group
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
-    title="a better log is refused a vote",
-    seen="on the wire, a node refuses its vote to the newer log, and nobody leads though a majority is connected",
-    needs="an old leader with entries that reached nobody; its successor is killed",
+    title="a candidate with a newer log is refused a vote",
+    seen=(
+        "on the wire, a node refuses its vote to the newer log, and there is no leader although a majority is connected"
+    ),
+    needs="an old leader with entries that reached no follower; its successor is killed",
     affected=("nats@2.9.10",),
     control=("nats@2.10.27",),
     fixed_in=("2.9.15", "2.10.0"),

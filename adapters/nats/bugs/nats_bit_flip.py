@@ -7,9 +7,9 @@ from raftmon.adapters.nats.group import leader_of, step_down, stream_group
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    title="one inverted bit on one node loses acknowledged writes",
+    title="one flipped bit on one node loses acknowledged writes",
     seen="a read misses a write that all nodes had, once the damaged node leads",
-    needs="one bit of one node's stream is inverted while the node is down; later it leads",
+    needs="one bit of one node's stream is flipped while the node is down; later it leads",
     affected=("nats@2.10.27", "nats@2.15.1", "nats@2.9.10"),
     control=("nats@2.10.7",),
     report="https://github.com/nats-io/nats-server/issues/7549",

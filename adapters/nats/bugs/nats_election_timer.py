@@ -8,8 +8,11 @@ from raftmon.adapters.nats.group import leader_of, stream_group
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    title="any vote request puts an election off",
-    seen="no node leads for 10 s or more: the follower that could win stands later than its timeout of 4 to 9 s",
+    title="any vote request postpones an election",
+    seen=(
+        "no node leads for 10 s or more: the follower that could win starts its election later than its timeout of 4 "
+        "to 9 s"
+    ),
     needs="one follower is cut off from the leader, and behind; then the leader dies",
     affected=("nats@2.9.10",),
     control=("nats@2.10.27",),

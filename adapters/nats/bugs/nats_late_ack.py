@@ -9,8 +9,11 @@ from raftmon.adapters.nats.group import LAST_DROPPED_INDEX, leader_of, led_term,
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    title="a late answer commits an entry of an earlier term",
-    seen="on the wire, a leader commits an entry of an earlier term while none of its own has reached anybody",
+    title="a late response commits an entry of an earlier term",
+    seen=(
+        "on the wire, a leader commits an entry of an earlier term while no entry of its own term has reached a "
+        "follower"
+    ),
     needs="a partition deposes the leader, and it leads again; meanwhile the connection of one follower stalls",
     affected=("nats@2.12.1", "nats@2.10.27", "nats@2.9.10"),
     control=("nats@2.12.6",),
@@ -19,7 +22,7 @@ SCENARIO = Scenario(
     newest_tried="2.15.3",
     sources=("https://raft.github.io/raft.pdf",),
     promise=(
-        "Writes are linearizable, and replicated by a variant of Raft. Raft has a leader count copies only of "
+        "Writes are linearizable, and replicated by a variant of Raft. In Raft, a leader counts replicas only for "
         "entries of its own term."
     ),
 )

@@ -20,7 +20,10 @@ SCENARIO = Scenario(
     documented=True,
     newest_tried="2.15.3",
     sources=("https://jepsen.io/analyses/nats-2.12.1",),
-    promise="Nothing by default. The documentation describes this very loss, and has sync_interval: always against it.",
+    promise=(
+        "Nothing by default. The documentation describes exactly this loss, and offers sync_interval: always to "
+        "prevent it."
+    ),
 )
 WRITES = 20
 RESPONSE_OF_NODE = """SELECT id FROM messages

@@ -3,7 +3,7 @@
 from raftmon.scenario import Scenario
 
 SCENARIO = Scenario(
-    title="a crash takes an acknowledged message, below both limits of its stream",
+    title="a crash loses an acknowledged message although the stream is under both limits",
     seen="the only message of a subject is gone, on every server",
     needs="a stream with max_msgs and max_msgs_per_subject; then all servers are killed and started",
     affected=("nats@2.15.3", "nats@2.14.10"),

@@ -5,7 +5,7 @@ from raftmon.scenario import Scenario, Stage
 SCENARIO = Scenario(
     title="a node's commit index goes back",
     seen="on the wire, a leader commits an entry, and announces an older commit index when it leads again",
-    needs="messages that tell of the newest commit are lost; the leader is deposed and elected again",
+    needs="messages that announce the newest commit are lost; the leader is deposed and elected again",
     affected=("pysyncobj@0.3.11",),
     control=("pysyncobj@0.3.12",),
     fixed_in=("0.3.12",),

@@ -3,7 +3,7 @@
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
-    title="the term is forgotten over a restart",
+    title="the term is forgotten after a restart",
     seen="on the wire, a node is in an earlier term after the restart (rule term_remembered)",
     needs="all nodes are restarted at once, in a term beyond the first",
     affected=("pysyncobj@0.3.11",),
@@ -13,7 +13,7 @@ SCENARIO = Scenario(
     report="https://github.com/bakwc/PySyncObj/issues/84",
     newest_tried="0.3.17",
     sources=("https://github.com/bakwc/PySyncObj/issues/201",),
-    promise="The library replicates by the Raft protocol, in which a node remembers its term over a restart.",
+    promise="The library replicates by the Raft protocol, in which a node remembers its term across a restart.",
 )
 TERM = 20
 

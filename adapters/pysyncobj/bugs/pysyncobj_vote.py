@@ -3,7 +3,7 @@
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
-    title="term and vote are forgotten over a restart",
+    title="term and vote are forgotten after a restart",
     seen="on the wire, terms begin again after the restart: two leaders of one term",
     needs="all nodes are restarted at once",
     affected=("pysyncobj@0.3.11",),
@@ -14,7 +14,7 @@ SCENARIO = Scenario(
     newest_tried="0.3.17",
     sources=("https://github.com/bakwc/PySyncObj/issues/201",),
     promise=(
-        "The library replicates by the Raft protocol, in which a node remembers its term and its vote over a restart."
+        "The library replicates by the Raft protocol, in which a node remembers its term and its vote across a restart."
     ),
 )
 

@@ -3,7 +3,7 @@
 from raftmon.scenario import Scenario
 
 SCENARIO = Scenario(
-    title="a crash of all brokers takes every confirmed message of a new quorum queue",
+    title="a crash of all brokers loses every confirmed message of a new quorum queue",
     seen="the queue is empty; each broker logs that it was not found there, and starts it as a new one",
     needs="all brokers are killed within half a second of the declaration of a quorum queue that got messages",
     affected=("rabbitmq@3.10.8", "rabbitmq@sid"),

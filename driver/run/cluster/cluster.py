@@ -283,7 +283,7 @@ class Cluster(StartedCluster):
         return sum(counter["packets"] for counter in counts), sum(counter["hits"] for counter in counts)
 
     def message_reach(self, links: Collection[Link]) -> Reach:
-        """Return how many of the messages on these links could be read so far by rules on messages."""
+        """Return how many of the messages on these links message rules could read so far."""
         return reach_of(self._require_monitor().stats(), links)
 
     def flush_held(self) -> int:

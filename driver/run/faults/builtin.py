@@ -383,7 +383,7 @@ FAULTS: dict[str, FaultKind] = {
         "cuts the leader off from one follower; both still reach the rest", random=True, leader=True
     ),
     "halves": partition("splits the cluster into two halves", random=True),
-    "majority-ring": partition("every node reaches a majority, no two nodes the same one", least_nodes=4),
+    "majority-ring": partition("every node reaches a majority, and each node's majority is different", least_nodes=4),
     "bridge": partition("two halves, connected by one node", least_nodes=3),
     "one-way": partition("drops what the leader sends; it still receives", random=True, leader=True),
     "client-from-node": partition("cuts the clients off from one node", least_nodes=1, client_traffic=True),

@@ -157,7 +157,7 @@ EXPERIMENTS: tuple[Experiment, ...] = (
     Experiment(
         "cloudflare-2020",
         3,
-        "the same link, cut for 2 s and joined for 2 s, again and again",
+        "the same link, repeatedly cut for 2 s and restored for 2 s",
         CLOUDFLARE,
         (Step("intermittent-partial(mtbf=2s)"),),
     ),
@@ -187,11 +187,11 @@ EXPERIMENTS: tuple[Experiment, ...] = (
         (Step("L2 L3 L4"),),
     ),
     Experiment("mute-leader", 3, "nothing that the leader sends arrives", ONE_WAY, (Step("mute"),)),
-    Experiment("deaf-leader", 3, "nothing that the leader is sent arrives", ONE_WAY, (Step("deaf"),)),
+    Experiment("deaf-leader", 3, "the leader receives nothing", ONE_WAY, (Step("deaf"),)),
     Experiment(
         "fail-slow-leader",
         3,
-        "300 ms more on all links of the leader",
+        "300 ms of extra latency on all of the leader's links",
         SLOW,
         (Step("slow-node(delay=300ms,where={leader})"),),
     ),
@@ -205,7 +205,7 @@ EXPERIMENTS: tuple[Experiment, ...] = (
     Experiment(
         "disjoint-majorities",
         5,
-        "every node reaches a majority, no two nodes the same one",
+        "every node reaches a majority, and each node's majority is different",
         RING,
         (Step("majority-ring"),),
     ),

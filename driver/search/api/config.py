@@ -47,7 +47,7 @@ class ApiSearchConfig:
     """Whether to be ``fresh``, and to hide all known bugs."""
 
     output: Path | None = None
-    """The scenario file of the first finding. Those of later ones get numbers."""
+    """The scenario file of the first finding. Later findings get numbered files."""
     report: Path | None = None
     """The Markdown report of the first finding, if one is wanted."""
     origin: str = ""

@@ -29,7 +29,7 @@ class Detour(NamedTuple):
 
 
 class NodeClient:
-    """A recorded client of ``node``. Unless it ``may_search`` for the leader, it is told to ask no other node.
+    """A recorded client of ``node``. Unless it ``may_search`` for the leader, it must ask no other node.
 
     A client without the capability OneNode may do so nevertheless. ``detours`` has the requests that it sent elsewhere.
     """
@@ -48,7 +48,7 @@ class NodeClient:
 
     @property
     def served_by(self) -> str:
-        """The node that got the last request: the one that the client reports, else the last one that it dialled."""
+        """The node that got the last request: as reported by the client, or else the last node that it dialled."""
         reported = getattr(self._inner, "served_by", None)
         return reported if isinstance(reported, str) else self._last_dialled
 

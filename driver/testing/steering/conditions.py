@@ -9,7 +9,7 @@ ASKS = "(MsgVote or MsgPreVote)"
 LEADS = "(MsgApp or MsgHeartbeat)"
 """The messages that a leader sends all the time."""
 FOLLOWS = "(MsgAppResp or MsgHeartbeatResp)"
-"""The responses to them."""
+"""The responses to a leader's appends and heartbeats."""
 
 
 def pre_votes(candidate: str, *voters: str) -> str:

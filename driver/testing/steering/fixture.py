@@ -295,7 +295,8 @@ class TestRaft(SteeredNetwork):
         """Wait until a candidate that cannot win has reached a term.
 
         A node that connects again and waits for a greeting sends nothing while all its peers are paused. Its term is
-        then estimated from its timer: the wait is rather too long if it ``may_exceed`` the term, else too short.
+        then estimated from its timer: the wait errs on the long side with ``may_exceed``, and on the short side without
+        it.
         """
         requests = f"source {node} MsgVote"
         has_listener = set(self.cluster.inner.alive()) - self._paused - {node}
@@ -314,7 +315,8 @@ class TestRaft(SteeredNetwork):
     def elect(self, node: str, *voters: str, also: Sequence[str] = ()) -> int:
         """Make a node the leader by the votes of ``voters`` (default: all), and return its term.
 
-        The node stands by its own timer. Afterwards its heartbeats to the voters arrive, and what ``also`` allows.
+        The node's own timer starts the election. Afterwards only its heartbeats to the voters and the messages that
+        ``also`` allows are delivered.
         """
         others = [other for other in self.cluster.inner.alive() if other != node]
         voters = voters or tuple(others)
@@ -332,7 +334,7 @@ class TestRaft(SteeredNetwork):
     # Operations of clients. The history records all of them.
 
     def new_key(self) -> str:
-        """Return a key that was not used, and that is no part of another one."""
+        """Return an unused key that is not a substring of any other key."""
         key = f"key{next(self._numbers):05}"
         self.keys.append(key)
         return key

@@ -129,7 +129,7 @@ class SteeredNetwork:
         self.until(lambda: any(held["rule"] == name for held in self.monitor.held()), "a message to hold")
 
     def release(self, name: str) -> None:
-        """Deliver what a ``hold`` has, as soon as it has a message. Later messages are held again."""
+        """Wait until a ``hold`` has a message, and deliver what it holds. Later messages are held again."""
         self.wait_held(name)
         self._step_ns = self.now()
         self.monitor.release(name, _ALL_HELD)

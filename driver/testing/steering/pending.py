@@ -14,7 +14,7 @@ from raftmon.setup.util.waiting import MISTAKES
 class Pending:
     """A call on its own thread. Once it has ended, ``result`` is what it returned, or ``error`` what it raised.
 
-    ``duration_s`` is how long it took, or 0 while it goes on.
+    ``duration_s`` is how long it took, or 0 while it is running.
     """
 
     def __init__(self, call: Callable[[], Any]) -> None:

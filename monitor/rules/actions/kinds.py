@@ -159,7 +159,7 @@ class Corrupt(Action):
 class Rate(Action):
     """Limit each link to ``kbit_s``, with a token bucket of ``burst_bytes``.
 
-    Packets share it if a user's function returns equal rates for them. Packets above the rate wait. If more than
+    Packets share a bucket if your function returns the same rate for them. Packets above the rate wait. If more than
     ``queue_bytes`` would wait, the packet is dropped (tail drop).
     """
 
@@ -332,7 +332,7 @@ class Freeze(Pause):
 class Replay(Action):
     """Accept messages, and deliver the newest ``last`` again each time the trigger ``when`` (as text) fires.
 
-    For each ``when``, other messages are remembered. Triggers only see the links that rules cover.
+    Each ``when`` remembers its own messages. Triggers only see the links that rules cover.
     """
 
     stage: ClassVar[Literal["packet", "message"]] = "message"

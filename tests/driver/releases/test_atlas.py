@@ -258,7 +258,7 @@ def test_tables_of_two_machines_become_one_page_without_measuring(tmp_path, monk
     assert nats.columns == ("nats@2.9.10", "nats@2.10.27", "nats@2.12.5")
     assert [nats.rows[0].cells[name].said for name in nats.columns] == ["first", "second", "second"]
     assert (nats.measured, nats.runs, nats.seconds) == (("one machine", "another"), 9, 180.0)
-    assert nats.rows[0].about == "a late answer commits an entry of an earlier term"
+    assert nats.rows[0].about == "a late response commits an entry of an earlier term"
     assert nats.rows[0].promise_source.startswith("https://docs.nats.io/")
     assert etcd.rows[0].about == "old words"
     assert nats.rows[0].needs.startswith("a partition deposes the leader")

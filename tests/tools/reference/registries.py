@@ -47,9 +47,9 @@ def describe_anomalies() -> Iterator[str]:
     """Yield the paragraphs of the page on anomalies. The texts are those of the checkers' test histories."""
     yield "# Anomalies"
     yield (
-        "These names appear in the findings of [checkers](checkers.md). Those of transactions are from Adya (1999) and "
-        "Elle, and registers share most of them with lists. The endings `-process` and `-realtime` mean that a cycle "
-        "also needs the order of one process's transactions, or real time."
+        "These names appear in the findings of [checkers](checkers.md). The transaction anomalies are from Adya "
+        "(1999) and Elle, and registers share most of them with lists. The endings `-process` and `-realtime` mean "
+        "that a cycle also needs the order of one process's transactions, or real time."
     )
 
     for title, _, examples in GROUPS:

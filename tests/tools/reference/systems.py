@@ -44,9 +44,9 @@ def describe_systems() -> Iterator[str]:
 
     yield "# Systems: features and options"
     yield (
-        "Rules on packets, partitions, and faults of links, processes, disks and clocks need no support by an adapter. "
-        "The table shows what does, with default options. [Adapters](../adapters.md) has notes on each system, and "
-        "[step](../step.md#systems) and [captures](../captures.md) list the systems that they support."
+        "Packet rules, partitions, and link, process, disk and clock faults work with every adapter. The table shows "
+        "the features that depend on the adapter, with default options. [Adapters](../adapters.md) has notes on each "
+        "system, and [step](../step.md#systems) and [captures](../captures.md) list the systems that they support."
     )
     rows = [_list_features(name, adapter) for name, adapter in adapters.items() if hooks(adapter).nodes_needed]
     yield format_table(_COLUMNS, rows)

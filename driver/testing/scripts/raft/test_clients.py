@@ -23,7 +23,7 @@ def _count_entries(appends: list[Message], key: str) -> int:
 
 
 def test_forwarded_write_appended_once(raft: TestRaft) -> None:
-    """A follower that forwards a write does not make two commands of it (6.2, 6.3)."""
+    """A follower that forwards a write does not turn it into two commands (6.2, 6.3)."""
     leader, follower, _ = raft.nodes
     if not raft.follower_serves(follower, lambda client: client.write(raft.new_key(), 1)):
         not_applicable("a follower does not forward writes")

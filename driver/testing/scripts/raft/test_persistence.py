@@ -81,7 +81,7 @@ def test_own_term_is_durable(raft: TestRaft) -> None:
 
 
 def test_learned_term_is_durable(raft: TestRaft) -> None:
-    """A node stores a later term before it responds in it, also if it neither votes nor appends (3.8)."""
+    """A node stores a later term before it responds in it, even if it neither votes nor appends (3.8)."""
     voter, candidate, third = raft.nodes
     leave_orphans(raft)  # so that the voter refuses
     raft.get_ahead(candidate, voter, terms=3)
@@ -112,7 +112,7 @@ def test_vote_is_durable(raft: TestRaft) -> None:
 
 
 def test_vote_in_known_term_is_durable(raft: TestRaft) -> None:
-    """A node stores its vote also if it knew the term before, so that the vote is all that changes (3.8)."""
+    """A node stores its vote even if it knew the term before, so that the vote is all that changes (3.8)."""
     require_pre_vote(raft)
     require_late_delivery(raft)
     voter, first, second = raft.nodes

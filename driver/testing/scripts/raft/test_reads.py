@@ -99,7 +99,7 @@ def test_deposed_leader_reads_nothing(raft: TestRaft) -> None:
 
 @pytest.mark.cluster(nodes=5)
 def test_minority_reads_nothing(raft: TestRaft) -> None:
-    """A majority must confirm the leader for a read, also for one through a follower. Each node counts once (6.4)."""
+    """A majority must confirm the leader for a read, even a read through a follower. Each node counts once (6.4)."""
     require_all_vote(raft)
     old, follower, new, *others = raft.nodes
     key = raft.write(old, value=_OLD)

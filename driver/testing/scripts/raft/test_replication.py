@@ -168,7 +168,7 @@ def test_leader_keeps_its_entries(raft: TestRaft) -> None:
 
 
 def test_lost_append_is_repeated(raft: TestRaft) -> None:
-    """A leader sends an entry again until every follower has it, also after the commit (3.5)."""
+    """A leader sends an entry again until every follower has it, even after the commit (3.5)."""
     index = _lose_append(raft)
     ack = raft.sent(f"source {raft.nodes[1]} MsgAppResp index >= {index}", accepted, within_s=raft.patience_s)
     if ack is not None and ack.index > index:  # an entry that the system appended by itself revealed the loss

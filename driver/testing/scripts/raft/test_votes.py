@@ -68,7 +68,7 @@ def test_candidate_votes_for_itself(raft: TestRaft) -> None:
 
 
 def test_vote_outlasts_leader(raft: TestRaft) -> None:
-    """A node keeps its vote for the whole term, also when it becomes a follower again (figure 2, votedFor)."""
+    """A node keeps its vote for the whole term, even when it becomes a follower again (figure 2, votedFor)."""
     _require_follower_to_decide(raft)
     if raft.has_pre_vote:
         voter, winner, rival = raft.nodes

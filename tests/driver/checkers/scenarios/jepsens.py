@@ -20,7 +20,7 @@ ROWS = [
 SUBKEYS = [
     scenario(
         "later-without-earlier",
-        "Of 4's subkeys, inserted one after the other, the last was there, and then not the one before it.",
+        "The subkeys of key 4 were inserted in order. A read saw the last subkey, and then missed an earlier subkey.",
         *steps('0 write 4 @0-3; 1 read [4, ["4_2", null, "4_0"]] @1-4'),
     ),
 ]
@@ -44,10 +44,10 @@ DIRTY = [
         *steps("0 write 1 @0-2 !; 1 read [0, 1, 0] @1-3"),
         also=["mixed-rows"],
     ),
-    scenario("dirty-read", "A row was read that no node has once all is quiet.", *steps("1 read 1; 0 strong-read [2]")),
+    scenario("dirty-read", "A row was read that no node has at the end.", *steps("1 read 1; 0 strong-read [2]")),
     scenario(
         "nodes-disagree",
-        "Once all is quiet two nodes hold different rows.",
+        "At the end, two nodes hold different rows.",
         *steps("1 read 2; 0 strong-read [2]; 1 strong-read [1, 2] @2-3"),
     ),
 ]

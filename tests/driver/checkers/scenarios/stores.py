@@ -11,7 +11,7 @@ from tests.driver.checkers.scenarios.scenario import scenario
 SETS = [
     scenario(
         "lost",
-        "An element was acknowledged, and from some read on it is gone for good.",
+        "An element was acknowledged, and later disappeared permanently.",
         *steps("0 add 1; 1 read [1]; 1 read []"),
     ),
     scenario(
@@ -21,11 +21,11 @@ SETS = [
     ),
     scenario(
         "never-read",
-        "Nobody read after the element was acknowledged: nothing is known of it. Not a violation.",
+        "No read followed the element's acknowledgement, so its fate is unknown. Not a violation.",
         *steps("1 read []; 0 add 1"),
     ),
     scenario("duplicated", "An element is twice in one read.", *steps("0 add 1; 1 read [1, 1]")),
-    scenario("unexpected", "An element that nobody added.", *steps("1 read [9]")),
+    scenario("unexpected", "An element that no client added.", *steps("1 read [9]")),
     scenario("resurrected", "An element whose add certainly failed.", *steps("0 add 1 !; 1 read [1]")),
     scenario("premature", "An element was read before its add was called.", *steps("1 read [1]; 0 add 1; 1 read [1]")),
 ]
@@ -36,7 +36,7 @@ BANKS = [
     scenario("nil-balance", "An account has no balance.", op(0, "read", {"a": None, "b": 10}, 0, 1)),
     scenario("missing-account", "An account is not there.", op(0, "read", {"a": 10}, 0, 1)),
     scenario("unexpected-account", "An account that was never opened.", op(0, "read", {"a": 5, "b": 5, "c": 0}, 0, 1)),
-    scenario("unreadable", "A read that is no mapping of accounts to numbers.", op(0, "read", "all", 0, 1)),
+    scenario("unreadable", "A read that is not a mapping of accounts to numbers.", op(0, "read", "all", 0, 1)),
 ]
 
 
@@ -48,7 +48,7 @@ LOCKS = [
     lock("overlap", "Two processes held the lock at one time.", "0 acquire; 1 acquire; 0 release; 1 release"),
     lock(
         "overlap-by-revision",
-        "By time it may have been right; by revisions one got its token within the other's hold.",
+        "The times show no overlap, but the revisions show that a process got its token while another held the lock.",
         "0 acquire 10 @0-1; 0 release 20 @2-5; 1 acquire 15 @3-6; 1 release 22 @7-8",
     ),
     lock("double-acquire", "A process got the lock that it held already.", "0 acquire; 0 acquire; 0 release"),
@@ -84,7 +84,7 @@ LEASES = [
     lease("survives-revoke", "A key was there after its lease had been revoked.", 10, "0 revoke @4-5; 1 read 1 @6-7"),
     lease(
         "expired-early",
-        "The lease was said to be gone while it was still promised.",
+        "The lease was reported as gone before its time to live had passed.",
         10,
         "1 read 1 @4-5; 0 keepalive 0 @6-7",
     ),
@@ -95,7 +95,7 @@ LEASES = [
         "0 revoke @4-5; 1 read @6-7; 0 keepalive 10 @8-9",
     ),
     lease("resurrected", "A key that was gone came back without a write.", 1, "1 read @2000-2001; 1 read 1 @2002-2003"),
-    lease("duplicate-lease", "Two leases of one name.", 10, "1 grant 10 @4-5; 1 read 1 @6-7"),
+    lease("duplicate-lease", "Two leases have the same id.", 10, "1 grant 10 @4-5; 1 read 1 @6-7"),
 ]
 
 

@@ -41,7 +41,7 @@ WATCHES = [
     ),
     scenario(
         "not-resumed",
-        "A watch that was to go on from a revision left out its first events.",
+        "A watch that resumed from a revision skipped its first events.",
         put(0, 1, 2),
         put(2, 2, 3),
         watch(4, batch(3, event(3, 2))),
@@ -76,14 +76,14 @@ WATCHES = [
     ),
     scenario(
         "disagree",
-        "Two watches were told different things of one revision.",
+        "Two watches got different events for the same revision.",
         put(0, 1, 2),
         put(2, 2, 4),
         watch(4, batch(2, event(2, 1)), batch(4, event(3, 1), event(4, 2))),
         watch(6, batch(2, event(2, 1)), batch(4, event(3, 2), event(4, 2))),
     ),
     scenario(
-        "phantom", "A value that nobody wrote.", put(0, 1, 2), watch(4, batch(2, event(2, 1)), batch(3, event(3, 9)))
+        "phantom", "A value that no client wrote.", put(0, 1, 2), watch(4, batch(2, event(2, 1)), batch(3, event(3, 9)))
     ),
     scenario(
         "wrong-key",
@@ -128,7 +128,7 @@ WIRES = [
     wire("failed-but-committed", "A write that certainly failed was committed.", [(1, 1)], write(0, 1, outcome=FAIL)),
     wire("read-never-committed", "A value was read that was never committed.", [(1, 1)], write(0, 1), read(2, 5)),
     wire("committed-before-call", "An entry was committed before its write was called.", [(1, 1, 2)], write(5, 1)),
-    wire("phantom-commit", "An entry was committed that nobody wrote.", [(1, 1), (2, 7)], write(0, 1)),
+    wire("phantom-commit", "An entry was committed that no client wrote.", [(1, 1), (2, 7)], write(0, 1)),
     wire(
         "index-contradicted",
         "Two entries were committed at one index.",
@@ -162,7 +162,7 @@ WIRES = [
     ),
     wire(
         "order-contradicted",
-        "Two writes, one after the other, stand in the log the other way round.",
+        "Two sequential writes appear in the log in reverse order.",
         [(1, 2), (2, 1)],
         write(0, 1),
         write(2, 2),

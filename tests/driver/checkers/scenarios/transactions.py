@@ -81,7 +81,7 @@ LISTS = [
     ),
     scenario(
         "incompatible-order",
-        "Incompatible order: two reads of a list, neither the beginning of the other. One must have been undone.",
+        "Incompatible order: two reads of a list, and neither is a prefix of the other. One must have been undone.",
         txn(0, 0, 5, "a x 1"),
         txn(1, 1, 6, "a x 2"),
         txn(2, 2, 7, "r x 1 2"),
@@ -101,7 +101,7 @@ LISTS = [
         txn(0, 0, 1, "a x 1"),
         txn(1, 2, 3, "r x 1 1"),
     ),
-    scenario("garbage-read", "Garbage read: an element that nobody appended.", txn(0, 0, 1, "r x 9")),
+    scenario("garbage-read", "Garbage read: an element that no client appended.", txn(0, 0, 1, "r x 9")),
 ]
 
 # name, what it means, and operations as a function of the process of the later one

@@ -34,7 +34,7 @@ class SnapshotBreak(enum.StrEnum):
 class HandoverBreak(enum.StrEnum):
     """Where the transfer of the leadership breaks."""
 
-    TARGET_LOST = "the target is lost for good before TimeoutNow arrives"
+    TARGET_LOST = "the target fails permanently before TimeoutNow arrives"
     REQUESTS_LOST = "the target starts an election, and its requests are lost"
 
 
