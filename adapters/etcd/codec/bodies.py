@@ -111,7 +111,7 @@ class Frames:
         source = labels[message.sender]
         target = labels[message.to]
         channel = self.channel
-        if channel.source != source and source is not None:
+        if source is not None and (channel.source != source or channel.target is None):
             source, target = self._identify_ends(message)
         elif channel.target is None:
             channel.target = target
@@ -157,6 +157,9 @@ class Frames:
             host, _, port = channel.source_address.rpartition(":")
             out.directory.seen(message.sender, host, int(port))
             out.directory.seen(message.to, channel.target_address.rpartition(":")[0], None)
+        else:
+            host, _, port = channel.target_address.rpartition(":")
+            out.directory.seen(message.to, host, int(port))
         channel.source = out.directory.labels[message.sender]
         channel.target = out.directory.labels[message.to]
         return channel.source, channel.target

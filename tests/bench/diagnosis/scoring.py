@@ -9,7 +9,7 @@ from tests.bench.diagnosis.recording import Truth
 
 _CAUSES = {
     "dead": (Cause.UNREACHABLE, Cause.DEAD),
-    "loss": (Cause.ONE_WAY_LOSS, Cause.PACKET_LOSS),
+    "loss": (Cause.ONE_WAY_LOSS, Cause.ONE_WAY_LOSS),
     "slow": (Cause.SLOW_LINK, Cause.SLOW_LINK),
     "narrow": (Cause.NARROW_LINK, Cause.NARROW_LINK),
     "follower-disk": (Cause.SLOW_DISK, Cause.SLOW_DISK),

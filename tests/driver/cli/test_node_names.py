@@ -13,6 +13,7 @@ from raftmon.driver.cli.message_source import parse_node_names
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.directory import Directory
+from tests.monitor.raft.wire import A, B, Wire, chunk, frame, raftpb
 
 CAPTURE = str(Path(__file__).parents[1] / "analysis" / "messages" / "data" / "removed-member.pcap.gz")
 """tcpdump's, in mid-stream. The members at 10.77.1.2 and 10.77.2.2 refuse the removed member at 10.77.3.2."""
@@ -48,6 +49,22 @@ def test_filters_take_the_address_and_the_member_id(database, capsys):
     assert list_senders(capsys, database, "--from", member_id) == {"10.77.2.2"}
     for condition in ("10.77.2.2->berlin", "from = 10.77.2.2", f'from = "{member_id}"'):
         assert list_senders(capsys, database, "--where", condition) == {"10.77.2.2"}
+
+
+@pytest.mark.parametrize("is_stream", [True, False])
+def test_a_member_that_only_receives_is_named_by_its_address(is_stream):
+    wire = Wire(syn=not is_stream)
+    directory = wire.decoder.directory
+    heartbeat = raftpb(8)
+    if is_stream:
+        directory.seen(A, "10.77.1.2", 2380)  # from the sender's stream to another member
+        wire.server(chunk(frame(heartbeat)))
+    else:
+        head = f"POST /raft HTTP/1.1\r\nX-Server-From: {A:x}\r\nContent-Length: {len(heartbeat)}\r\n\r\n"
+        wire.client(head.encode() + heartbeat)
+
+    directory.name_by_addresses()
+    assert directory.renamed[f"{B:x}"] == ("10.77.2.2" if is_stream else "10.77.1.2")
 
 
 def test_members_on_one_host_differ_by_port():
