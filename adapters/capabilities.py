@@ -77,6 +77,14 @@ class OneNode(Protocol):
 
 
 @runtime_checkable
+class ConfirmedWrites(Protocol):
+    """Capability of a client whose server answers a write before it is committed. ``raftmon test raft`` uses it."""
+
+    def confirm_writes(self) -> None:
+        """Let each later write return only when it has been applied. If that is not seen, it raises Indefinite."""
+
+
+@runtime_checkable
 class Append(Protocol):
     """Capability: atomic appends to lists."""
 

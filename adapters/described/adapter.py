@@ -79,9 +79,13 @@ class DescribedAdapter:
             if operation in self._values:
                 with self.description.locating(operation):
                     requests[operation] = self._parse_request(self._values[operation].strip(), {})
-        only_leader_answers = self._values.get("only_leader_answers", False)
-        has_local_reads = self.raft_traits.reads == "local"
-        self._protocol = ClientProtocol(requests, self.description.patterns, only_leader_answers, has_local_reads)
+        self._protocol = ClientProtocol(
+            requests,
+            self.description.patterns,
+            only_leader_answers=self._values.get("only_leader_answers", False),
+            has_local_reads=self.raft_traits.reads == "local",
+            answers_before_commit=self._values.get("answers_before_commit", False),
+        )
 
     def _parse_request(self, template: str, lists: Words) -> Request:
         """Return the request of a template: ``METHOD http://…``, ``tcp://…``, ``grpc://…``, or else a command line.

@@ -16,11 +16,13 @@ from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.clients.leader_search import find_writable_node
 from raftmon.adapters.described.templates import Words
 from raftmon.adapters.described.transports import Request, Response
+from raftmon.adapters.polling import ask_until
 from raftmon.setup.topology import Host
 from raftmon.setup.util.marked_values import find_marked, mark_value
 
 _SHOWN_CHARACTERS = 200
 _MAX_CLIENT_ID = 2**31 - 1
+_CONFIRM_POLL_S = 0.1
 _PROMPT_REFUSAL_S = 1.0
 """A later refusal may come from a deposed leader that has appended the write."""
 
@@ -33,6 +35,7 @@ class ClientProtocol:
     patterns: Mapping[str, re.Pattern[str]]
     only_leader_answers: bool = False
     has_local_reads: bool = False
+    answers_before_commit: bool = False
 
     def matches(self, pattern: str, response: Response) -> bool:
         """Whether the pattern of this name is found in a response."""
@@ -63,6 +66,7 @@ class DescribedClient:
         self._timeout_s = timeout_s
         self._leader: Host | None = None
         self._stays_at_node = False
+        self._confirms_writes = False
         self._reads_at_own_node = protocol.only_leader_answers and protocol.has_local_reads
         self._channels: dict[str, Any] = {}
         self._id = 1 + secrets.randbelow(_MAX_CLIENT_ID)
@@ -111,6 +115,18 @@ class DescribedClient:
     def write(self, key: str, value: Any) -> None:
         """Write the value, marked with its key."""
         self._require_success("put", self._request("put", key=key, value=mark_value(key, value)))
+        self._await_applied(key, value)
+
+    def confirm_writes(self) -> None:
+        """See ``ConfirmedWrites``. This changes nothing unless the file has ``answers_before_commit``."""
+        self._confirms_writes = self._protocol.answers_before_commit
+
+    def _await_applied(self, key: str, value: Any) -> None:
+        read = self.read_local if self._stays_at_node else self.read
+        if self._confirms_writes and not ask_until(
+            lambda _left_s: read(key) == value, self._timeout_s, _CONFIRM_POLL_S
+        ):
+            raise Indefinite(f"{self.served_by} accepted the write, but did not apply it within {self._timeout_s:g} s")
 
     def stay_at_node(self) -> None:
         """See ``OneNode``."""
@@ -205,6 +221,7 @@ class DescribedCasClient(DescribedClient):
         if self._protocol.matches("mismatch", response) or self._protocol.matches("missing", response):
             raise Definite(self._quote("cas", response))
         self._require_success("cas", response)
+        self._await_applied(key, new)
 
 
 def _parse_value(content: bytes) -> Any:

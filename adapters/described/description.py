@@ -38,6 +38,7 @@ KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
     "failed": (str, '"timeout"'),
     "maelstrom": (str, '"./node"'),
     "only_leader_answers": (bool, "true"),
+    "answers_before_commit": (bool, "true"),
     "reads": (str, '"local"'),
     "survives": (list, '["crash"]'),
     "election_timeout_ms": (list, "[150, 300]"),
@@ -62,7 +63,8 @@ _DEFAULT_PATTERNS = {
 _NEVER = "(?!)"
 _REQUIRED = ("node", "put", "get")
 REQUESTS = ("put", "get", "local_get", "cas")
-_NOT_WITH_MAELSTROM = ("node", "init", "join", *REQUESTS, *_DEFAULT_PATTERNS, "peer", "separator", "files", "headers")
+_OF_NODES = ("node", "init", "join", "peer", "separator", "files")
+_NOT_WITH_MAELSTROM = (*_OF_NODES, *REQUESTS, *_DEFAULT_PATTERNS, "headers", "answers_before_commit")
 _USED_AS_WRITTEN = (*REQUESTS, "peer", "separator", *_DEFAULT_PATTERNS)
 """Keys in which a pasted space gets a warning. In a command, it is refused when the command is split."""
 _CORRECTIONS = ("fields", "messages", "outcomes", "first_index")

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 from typing import Any, NamedTuple, TypeVar
 
 from raftmon.adapters.base import NoConnection
-from raftmon.adapters.capabilities import OneNode
+from raftmon.adapters.capabilities import ConfirmedWrites, OneNode
 from raftmon.driver.testing.cluster_fixture import TestCluster
 
 T = TypeVar("T")
@@ -45,6 +45,8 @@ class NodeClient:
         self._inner = self._recorded.inner
         if isinstance(self._inner, OneNode) and not may_search:
             self._inner.stay_at_node()
+        if isinstance(self._inner, ConfirmedWrites):
+            self._inner.confirm_writes()
 
     @property
     def served_by(self) -> str:

@@ -214,3 +214,14 @@ def test_a_follower_that_fails_local_reads_leaves_them_to_the_leader_but_not_its
     assert client.read("k") == 1
     with pytest.raises(Definite, match="n1 answered get with '500'"):
         client.read_local("k")
+
+
+def test_a_confirmed_write_succeeds_only_if_it_is_read_back(answering):
+    client, _ = answering((200, mark_value("k", 1)), answers_before_commit=True)
+    client.write("k", 2)
+    client.confirm_writes()
+    client.write("k", 1)
+
+    client._timeout_s = 0.2
+    with pytest.raises(Indefinite):
+        client.write("k", 2)

@@ -83,8 +83,9 @@ def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
 
 def _need_open(raft: TestRaft, write: Proposal) -> None:
     """Raise NotSetUp if a write is committed before the decision under test. That breaks another test's rule."""
-    is_committed = write.succeeded() or raft.sent(f"{LEADS} commit >= {write.index}", after=write.append)
-    raft.need(not is_committed, f"{raft.leader} was done with entry {write.index} before the decision under test")
+    too_early = f"{raft.leader} was done with entry {write.index} before the decision under test"
+    raft.need(not raft.sent(f"{LEADS} commit >= {write.index}", after=write.append), too_early)
+    raft.need(not write.succeeded(), f"{too_early}\nif it is meant to, set answers_before_commit = true")
 
 
 def test_rejection_is_no_ack(raft: TestRaft) -> None:

@@ -37,7 +37,9 @@ def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
     raft.begin_write(leader)  # some leaders read the term only in responses to entries
     request = raft.expect(f"{leader}->{ahead} {LEADS}", delivered)
     later_terms = f"{ahead}->{leader} {FOLLOWS} term > {raft.term}"
-    if raft.traits.refuses_silently and not raft.sent(later_terms, within_s=raft.quiet_s):
+    if not raft.sent(later_terms, within_s=raft.quiet_s if raft.traits.refuses_silently else raft.patience_s):
+        is_silent = raft.traits.refuses_silently or _ignores_leader(raft, ahead)
+        raft.need(is_silent, f"{leader} got no response of a later term from {ahead}")
         not_applicable("a node does not respond to the leader of an earlier term")
     response = raft.expect(later_terms, delivered)
 
@@ -47,6 +49,14 @@ def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
         raft.need(len(responses) >= _MANY_MESSAGES, f"{leader} is neither leader nor candidate")
         raft.broken(f"{leader} still leads term {raft.term} after {len(responses)} responses of a later one", response)
     raft.kept(f"{leader} left term {raft.term} at a response of term {response.term}", request, response, stood)
+
+
+def _ignores_leader(raft: TestRaft, node: str) -> bool:
+    """Whether a node that runs has responded to none of many messages of the leader."""
+    arrived = raft.messages(f"{raft.leader}->{node} {LEADS}", delivered)
+    if len(arrived) < _MANY_MESSAGES or raft.messages(f"source {node} {FOLLOWS}"):
+        return False
+    return bool(raft.messages(f"source {node} {ASKS}", after=arrived[_MANY_MESSAGES - 1]))
 
 
 def test_leader_follows_later_leader(raft: TestRaft) -> None:
