@@ -29,6 +29,8 @@ class RaftTraits:
         whether a leader appends a write while an earlier one is not committed
     ``blocks_store``
         whether a node's own store cannot be read (``Inspect``) while the node has an uncommitted write
+    ``bisects_log``
+        whether a new leader searches a follower's last matching entry from the middle of the log, not from its end
     ``reads``
         ``linearizable``, or ``local`` if reads may be stale
     ``append_entries``, ``append_bytes``
@@ -52,6 +54,7 @@ class RaftTraits:
     refuses_silently: bool = False
     concurrent_writes: bool = True
     blocks_store: bool = False
+    bisects_log: bool = False
     reads: str = "linearizable"
     append_entries: int | None = None
     append_bytes: int | None = None

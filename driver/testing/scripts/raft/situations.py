@@ -13,6 +13,7 @@ from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.pending import Proposal
 
+_BISECTION_MARGIN = 24  # a leader may round the middle of its log down
 NS_PER_S = 1_000_000_000
 
 
@@ -41,6 +42,11 @@ def leave_orphans(raft: TestRaft, count: int = 1, value: object = 1) -> Orphans:
     request, *_ = raft.stand(*raft.nodes)
     last_sent = max(append.last_index for append in raft.messages(f"source {leader} MsgApp", after=0))
     return Orphans(first.index, max(request.index, last_sent), writes)
+
+
+def count_padding(raft: TestRaft) -> int:
+    """Return how many further entries make a new leader's first append begin behind the entries that all nodes have."""
+    return raft.index + _BISECTION_MARGIN if raft.traits.bisects_log else 0
 
 
 def _append_write(raft: TestRaft, index: int, value: object, *, wait: bool) -> Proposal:

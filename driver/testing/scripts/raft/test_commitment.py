@@ -7,6 +7,7 @@ import pytest
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
     commit_in_new_term,
+    count_padding,
     find_commit,
     is_lost,
     leave_orphans,
@@ -73,6 +74,9 @@ def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
     second = raft.propose(leader)
     _need_open(raft, second)
     raft.release(late)
+    if raft.has_calls:
+        is_committed = first.succeeded(raft.patience_s / 4)
+        raft.need(is_committed, f"the first write was not committed: the call of {leader} may have timed out")
     raft.until(first.succeeded, "the commit of the first write")
 
     ack = raft.expect(acks, after=0)
@@ -99,7 +103,8 @@ def test_rejection_is_no_ack(raft: TestRaft) -> None:
     # A leader that does not wait for responses sends an append after the lost one. All others do when elected again.
     beyond_log = f"{leader}->{follower} MsgApp index >= {write.index}"
     raft.only(raft.heartbeats(leader), beyond_log, refusals)
-    raft.begin_write(leader)
+    for _ in range(1 + count_padding(raft)):
+        raft.begin_write(leader)
     _check_uncommitted(raft, write, follower)
 
     raft.stand(*raft.nodes)
@@ -160,7 +165,8 @@ def _prepare_old_entries(raft: TestRaft) -> tuple[int, int, str]:
         return write.index, end.index, "entries = 0"
 
     # The follower refuses the append at the end of the log, and then gets one that is full of old entries.
-    return orphans.first, orphans.last, f"(index < {orphans.first} or index >= {orphans.last})"
+    probed = (orphans.first + orphans.last) // 2 if traits.bisects_log else orphans.first
+    return orphans.first, orphans.last, f"(index < {probed} or index >= {orphans.last})"
 
 
 @pytest.mark.cluster(nodes=5)

@@ -8,6 +8,7 @@ from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
     await_repair,
     commit_in_new_term,
+    count_padding,
     is_lost,
     leave_orphans,
     require_late_delivery,
@@ -35,7 +36,7 @@ _MANY_RESPONSES = 20
 def test_gap_refused(raft: TestRaft) -> None:
     """A follower refuses an append if it lacks the entry before it (figure 2, AppendEntries 2)."""
     leader, follower, third = raft.nodes
-    orphans = leave_orphans(raft)
+    orphans = leave_orphans(raft, 1 + count_padding(raft))
 
     beyond_log = f"{leader}->{follower} {LEADS} index >= {orphans.first}"
     raft.elect(leader, third, also=[beyond_log, replication(leader, third)])
@@ -47,11 +48,13 @@ def test_previous_term_checked(raft: TestRaft) -> None:
     if not raft.traits.concurrent_writes:
         not_applicable("a leader has at most one uncommitted write")
     follower, second, leader = raft.nodes
-    orphans = leave_orphans(raft, _ORPHANS)
+    orphans = leave_orphans(raft, _ORPHANS + count_padding(raft))
 
     # The first append of the third leader follows an entry of the second one.
     with raft.paused(follower):
         commit_in_new_term(raft, second, leader)
+        for _ in range(count_padding(raft)):
+            raft.write(second)
     conflicting = f"{leader}->{follower} {LEADS} log_term > {raft.term} index <= {orphans.last}"
     raft.elect(leader, second, also=[conflicting, replication(leader, second)])
     _check_refused(raft, conflicting, f"which has term {raft.term} in its log")
