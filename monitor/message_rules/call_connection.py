@@ -232,6 +232,7 @@ class CallConnection:
     def __init__(self, owner: CallStage, link: Link, ports: tuple[int, int], *, joined: bool) -> None:
         self.editor: CallEditor | None = None
         self.is_foreign = joined  # whether it cannot be read, as when its start was not seen
+        self.is_lingering = False  # whether the caller's FIN waits, so that the server handles a late request
         client_port, self.server_port = ports
         self.directions = (
             CallDirection(owner, self, link, forth=True),
@@ -246,7 +247,7 @@ class CallConnection:
 
     def _has_waiting(self, forth: bool) -> bool:
         direction = self.directions[not forth]
-        return bool(direction.lanes or direction.outbox)
+        return bool(direction.lanes or direction.outbox or (forth and self.is_lingering))
 
     def identify(self, start: bytearray) -> None:
         """Choose the editor by the opener's first bytes, unless that was done."""

@@ -31,6 +31,7 @@ from raftmon.setup.topology import Link
 
 _MAX_CONNECTIONS = 4096
 _FAILURE_NS = 20_000_000  # until the call of a dropped message fails; some callers try again without a pause
+_LINGER_NS = 500_000_000  # some servers discard a request if the end of its connection follows at once
 _RETRY_NS = 20_000_000
 _REDIAL_NS = 10_000_000_000  # how long a one-way message waits for its link's next connection
 _PATIENCE_NS = 2_000_000_000  # for a unit that may never end
@@ -269,6 +270,13 @@ class CallRules(SplicingRules):
         elif not is_copy and direction.forth and (direction.ended or not has_lane):
             # Only requests count. A response to a caller that has given up is too late on any network.
             self.undeliverable += 1
+        elif direction.forth and not editor.is_one_way and direction.connection.splicer.is_ending(forth=True):
+            direction.connection.is_lingering = True
+            self._schedule(self._now_ns + _LINGER_NS, partial(self._stop_lingering, direction.connection))
+
+    def _stop_lingering(self, connection: CallConnection) -> None:
+        connection.is_lingering = False
+        self._active_connections.add(connection)
 
     def _deliver_on_any(self, waiting: WaitingPiece, until_ns: int) -> None:
         """Deliver a one-way message on its own connection, or else on the newest one of its link."""

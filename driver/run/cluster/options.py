@@ -83,6 +83,8 @@ def spoken_codec(adapter: object, codecs: Iterable[str] = ()) -> Codec | None:
     codec = available[0] if names_raft_codec(speaks) else codec_of(getattr(adapter, "name", None), available, speaks)
     if codec is None and codecs:  # a file whose ``systems`` do not name the adapter
         codec = available[0]
+    elif codec is not None and codecs and codec in BUILT_IN:
+        notify_once(f"--codec {codecs[0]} does not name this adapter in its systems, so {codec.name} reads the nodes")
     return None if hooks(adapter).peers_use_tls else codec
 
 
@@ -96,13 +98,14 @@ def list_codecs(adapter: object, given: tuple[str, ...]) -> tuple[str, ...]:
         return given
 
     declared = "" if speaks == NAME else parse_settings(speaks).codec
-    if not declared and not given:
+    candidates = all_codecs([declared] if declared else given)
+    # Prefer a file or an installed codec that names the adapter.
+    fitting = codec_of(getattr(adapter, "name", None), candidates)
+    own = None if declared or fitting in BUILT_IN else fitting
+    if own is None and not declared and not given:
         return (speaks,)
 
-    candidates = all_codecs([declared] if declared else given)
-    # Of several files, prefer the codec that names the adapter.
-    fitting = codec_of(getattr(adapter, "name", None), candidates)
-    chosen = candidates[0] if fitting is None or fitting in BUILT_IN else fitting
+    chosen = own or candidates[0]
     if declared and given and declared not in given:
         notify_once(f"the system names the codec {chosen.name}, so --codec {given[0]} reads only other connections")
 

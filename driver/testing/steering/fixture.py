@@ -265,7 +265,7 @@ class TestRaft(SteeredNetwork):
             candidate = self.expect(f"target {node} MsgVote term > {own[-1].term}").source
             refusals = f"{candidate}->{node} {FOLLOWS} term > {own[-1].term}"
             self.only(f"{node}->{candidate} {LEADS} term = {own[-1].term}", refusals)
-            self.expect(f"({refusals}) or (source {node} MsgVote)", lambda sent: sent.source == node or delivered(sent))
+            self.expect(f"source {node} {ASKS}")  # a single refusal may arrive after its call has timed out
             self.only()
             return
 

@@ -85,6 +85,19 @@ def test_json_on_a_path_like_etcds_is_read_by_names(network, path):
     network.expect_held()
 
 
+@pytest.mark.slow
+def test_a_late_request_is_followed_by_the_end_of_its_connection(network):
+    (_, request), _ = post("/vote", VOTE, {})
+    caller, server = network.connect()
+    caller.sendall(request)
+    caller.close()
+    network.expect_held()
+
+    network.relay.load()
+    expect(server, request)
+    assert server.recv(1) == b""
+
+
 def test_a_rule_that_the_library_does_not_support_is_reported(network):
     network.relay.load("twice: MsgVote duplicate")
     transmit(*network.connect(), HASHICORP_VOTE)

@@ -203,7 +203,10 @@ class Vocabulary:
         flat: dict[str, Any] = {}
         for short, path, value in sorted(found, key=lambda item: (item[1][:-1] in positions, len(item[1]))):
             name = self._find_described(path) or short
-            flat[".".join(path) if name in flat else name] = value
+            if name not in flat:
+                flat[name] = value
+            elif self._may_be_position(path):  # otherwise the envelope only repeats a field of its message
+                flat[".".join(path)] = value
         return flat
 
     def flatten_entry(self, content: Mapping[Any, Any]) -> Mapping[str, Any]:
@@ -212,6 +215,9 @@ class Vocabulary:
             return content
         leaves = (leaf for name, value in content.items() for leaf in list_leaves((str(name),), value))
         return {self._find_described(path) or ".".join(path): value for path, value in leaves}
+
+    def _may_be_position(self, path: FieldPath) -> bool:
+        return len(path) > 1 and normalise(path[-2]) not in _ENVELOPES and self.role_of("", path[-1]) in ("term", None)
 
     def _find_described(self, path: FieldPath) -> str | None:
         """Return the longest end of a path whose meaning the user gave, if it has at least two parts."""

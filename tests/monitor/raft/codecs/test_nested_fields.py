@@ -130,3 +130,9 @@ def test_pasted_advice_leads_to_the_reading_of_the_usual_names(form):
         messages, inferences = read(talk, **parse_toml("\n".join(lines)))
 
     assert summarize(messages) == summarize(read(ELECTION + replicate())[0])[: len(talk)], lines
+
+
+def test_an_envelope_may_repeat_fields_of_its_message():
+    shared = {"term": 3, "group": 7}
+    (message,), inferences = read([asks({"type": "RequestVote", **shared, "payload": shared})])
+    assert (message.term, message.group, inferences.doubts) == (3, "7", {})
