@@ -38,14 +38,14 @@ def catch_up_by_snapshot(crossing, monitor, follower):
 
     def find_snapshot_or_pad():
         snapshot = until(lambda: find_snapshot(cluster, follower, index), SNAPSHOT_S)
-        if not snapshot:  # the leader may have put off its compaction
+        if not snapshot:  # the leader has put off its compaction, or has sent an older snapshot
             pad()
         return snapshot
 
     cluster.isolate(follower, "reject")
     leader = crossing.find_leader(but=follower)
+    pad()  # first, so that the snapshot can meet what the change has left unfinished
     index = crossing.change(leader)
-    pad()
 
     # The leader may still have appends in its queues, or the entries in its log.
     with monitor.rule(f"target {follower} MsgApp index < {index} drop"):
