@@ -33,6 +33,8 @@ class RaftTraits:
         whether a new leader searches a follower's last matching entry from the middle of the log, not from its end
     ``reads``
         ``linearizable``, or ``local`` if reads may be stale
+    ``relays_reads``
+        whether a former leader passes a follower's request for a read index on to the new leader
     ``append_entries``, ``append_bytes``
         the most entries, or bytes of entries, in one append; None if there is no such limit
     ``timeout_now``
@@ -56,6 +58,7 @@ class RaftTraits:
     blocks_store: bool = False
     bisects_log: bool = False
     reads: str = "linearizable"
+    relays_reads: bool = False
     append_entries: int | None = None
     append_bytes: int | None = None
     timeout_now: bool = False

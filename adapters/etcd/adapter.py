@@ -162,6 +162,7 @@ class EtcdAdapter:
             check_quorum=True,
             leader_stickiness=True,
             reads="local" if self._serializable else "linearizable",
+            relays_reads=True,
             append_bytes=1 << 20,
             timeout_now=True,
             changes_voters=True,

@@ -7,6 +7,7 @@ import pytest
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
+    explain_failure,
     need_in_office,
     require_all_vote,
     require_late_delivery,
@@ -215,6 +216,32 @@ def test_old_read_index_not_used(raft: TestRaft) -> None:
     request = raft.expect(f"source {follower} MsgReadIndex", after=began_ns)
     raft.release(late)
     reader.check(read, "when the index for an earlier read arrived", old_index, request)
+
+
+def test_old_leader_relays_read(raft: TestRaft) -> None:
+    """A former leader that gets a follower's request for a read index passes it on to the new leader (6.4)."""
+    if not raft.traits.relays_reads:
+        not_applicable("a former leader may ignore a request for a read index (trait relays_reads)")
+    require_late_delivery(raft)
+    old, follower, leader = raft.nodes
+    requests = f"{follower}->{old} MsgReadIndex"
+    late = raft.hold(requests)
+    Reader(raft, follower, raft.new_key(), is_served=False).begin()
+    request = raft.expect(requests)
+
+    term = raft.elect(leader, old)
+    follows = raft.expect(f"source {old} {FOLLOWS} term >= {term}")
+    raft.release(late)
+
+    # A relayed request may still name the follower as its sender, which does not know the new leader.
+    relayed = raft.sent(f"target {leader} MsgReadIndex", within_s=raft.patience_s)
+    if relayed is None:
+        with explain_failure(f"{old} got a request for a read index while it followed {leader}", request):
+            raft.expect(f"source {old} {FOLLOWS}", after=raft.now())
+        raft.need(not raft.sent(f"source {old} {ASKS}", after=follows), f"{old} lost its leader too early")
+        raft.need(not raft.monitor.stats()["messages"]["undeliverable"], "the request could not be delivered")
+        raft.broken(f"{old} did not pass a request for a read index on to {leader}", request, follows)
+    raft.kept(f"{old} passed a request for a read index on to {leader}", request, follows, relayed)
 
 
 def test_read_waits_for_apply(raft: TestRaft) -> None:
