@@ -13,6 +13,7 @@ from raftmon.monitor.raft.codecs.base import MIN_SNIFFED, Codec, guess
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision
 from raftmon.monitor.rules.rule import Rule, RuleGate, RuleSet
 from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.names import by_name
 from raftmon.setup.topology import Link
 
 _MAX_OPENINGS = 1024
@@ -53,6 +54,10 @@ class RecognizingStage:
         self._openings: dict[Connection, _Opening] = {}
         self._edited: set[Connection] = set()  # these stay with ``generic``, which may have shifted their bytes
         self._generic_effect: ActionEffect | None = None
+
+        for codec in codecs:
+            if codec.editable:
+                by_name(codec.editor)  # an import on the packet path may exceed the watchdog's limit
 
     def check(self, rules: RuleSet) -> None:
         """See ``MessageRules.check``."""
