@@ -32,6 +32,8 @@ pytestmark = pytest.mark.cluster(nodes=3, unless=_why_not_linearizable, thorough
 
 _OLD = 1
 _NEW = 2
+_RESPONSES_WITHOUT_RELAY = 80
+"""A node that has answered this many heartbeats since a request has ignored the request."""
 
 
 class Reader:
@@ -234,10 +236,15 @@ def test_old_leader_relays_read(raft: TestRaft) -> None:
     raft.release(late)
 
     # A relayed request may still name the follower as its sender, which does not know the new leader.
-    relayed = raft.sent(f"target {leader} MsgReadIndex", within_s=raft.patience_s)
-    if relayed is None:
-        with explain_failure(f"{old} got a request for a read index while it followed {leader}", request):
-            raft.expect(f"source {old} {FOLLOWS}", after=raft.now())
+    relays = f"target {leader} MsgReadIndex"
+
+    def is_decided() -> bool:
+        has_waited = len(raft.messages(f"source {old} {FOLLOWS}")) >= _RESPONSES_WITHOUT_RELAY
+        return has_waited or bool(raft.messages(f"({relays}) or (source {old} {ASKS})"))
+
+    with explain_failure(f"{old} got a request for a read index while it followed {leader}", request):
+        raft.until(is_decided, f"{old} to relay a request")
+    if (relayed := raft.sent(relays)) is None:
         raft.need(not raft.sent(f"source {old} {ASKS}", after=follows), f"{old} lost its leader too early")
         raft.need(not raft.monitor.stats()["messages"]["undeliverable"], "the request could not be delivered")
         raft.broken(f"{old} did not pass a request for a read index on to {leader}", request, follows)
