@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import html
 import math
+import re
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
@@ -121,8 +122,14 @@ def runs_page(runs: Sequence[Mapping[str, Any]], where: str, error: str | None, 
         time = str(run.get("time"))
         with contextlib.suppress(ValueError):  # another name
             time = datetime.strptime(time, _FOLDER_TIME).strftime(_SHOWN_TIME)
-        rows.append((run, run_name(run), time))
+        rows.append((run, run_name(run), time, _name_faults(str(run.get("fault") or ""))))
     return render("serve/web/runs.html", runs=rows, where=where, error=error, total=total)
+
+
+def _name_faults(schedule: str) -> str:
+    """Return the faults of a schedule without their options and times, such as ``halves, kill-leader``."""
+    entries = re.sub(r"\([^()]*\)", "", schedule).split(",")
+    return ", ".join(dict.fromkeys(entry.partition("@")[0].strip() for entry in entries))
 
 
 def run_page(

@@ -1,7 +1,8 @@
 """Opening and panning the report of a large run in Chromium: ``python -m tests.bench.report_page``.
 
 Makes a run of 100,000 operations and 500,000 messages, writes its report, opens it and pans and zooms it. Prints JSON:
-seconds to write, size in MB, ms until the page is drawn, and the ms a frame takes (median and 99th percentile).
+seconds to write, size in MB, ms until the charts are drawn and the messages are listed, and the ms that a filter and
+a frame take (median and 99th percentile).
 """
 
 from __future__ import annotations
@@ -27,12 +28,20 @@ _PAN = """(() => {
     for (let n = 0; n < 25; n++) {
       const span = limits.span * share;
       const began = performance.now();
-      raftmonStory.view({from: limits.from + (limits.span - span) * n / 25, span});
+      const from = limits.from + (limits.span - span) * n / 25, {diagram} = raftmonStory.inspector;
+      raftmonStory.setView({from, span});
+      diagram.scrollTo(diagram.findTime(from));
       raftmonStory.draw();
       times.push(performance.now() - began);
     }
   }
   return times;
+})()"""
+_FILTER = """(() => {
+  const began = performance.now();
+  document.getElementById("member").value = "n2";
+  raftmonStory.inspector.refresh();
+  return performance.now() - began;
 })()"""
 
 
@@ -52,7 +61,9 @@ def large_run(folder: Path, operations: int, messages: int) -> None:
     for number in range(messages):
         kind, source = ("MsgApp", "n1") if number % 2 == 0 else ("MsgAppResp", f"n{2 + number % 4 // 3}")
         target = f"n{2 + number % 4 // 2}" if source == "n1" else "n1"
-        one = message(kind, source, target, 2)
+        index = number // 4 + 1
+        entries = [(2, index, b"")] if kind == "MsgApp" else []
+        one = message(kind, source, target, 2, index=index - len(entries), entries=entries, packet=number + 1)
         one.time_ns = number * (60_000_000_000 // messages)
         record.add(one)
         if number % 20_000 == 0:
@@ -79,17 +90,22 @@ def measure(operations: int = 100_000, messages: int = 500_000) -> dict[str, Any
             page.goto(report.as_uri())
             page.wait_for_function("window.raftmonStory !== undefined")
             opened = page.evaluate("performance.now()")
+            listed = page.evaluate("raftmonStory.ready.then(() => performance.now())")
             frames = sorted(page.evaluate(_PAN))
-            counts = page.evaluate("raftmonStory.counts()")
+            drawn_operations = page.evaluate("raftmonStory.operations.length")
+            drawn_messages = page.evaluate("raftmonStory.inspector.table.length")
+            filtered = page.evaluate(_FILTER)
             browser.close()
         return {
             "operations": operations,
             "messages": messages,
-            "drawn_operations": counts["operations"],
-            "drawn_messages": counts["messages"],
+            "drawn_operations": drawn_operations,
+            "drawn_messages": drawn_messages,
             "write_s": round(wrote, 2),
             "size_mb": round(report.stat().st_size / 1e6, 2),
             "open_ms": round(opened),
+            "listed_ms": round(listed),
+            "filter_ms": round(filtered),
             "frame_ms_p50": round(statistics.median(frames), 1),
             "frame_ms_p99": round(frames[int(len(frames) * 0.99)], 1),
         }

@@ -1,4 +1,4 @@
-"""Builds the data of the report's time axis: operations, faults, leaders, rates and messages, as one JSON value.
+"""Builds the data of the report's time axis: operations, faults, leaders, elections and rates, as one JSON value.
 
 Times are seconds from the clients' first operation. If there is too much data for one page, it is thinned, and
 ``notes`` reports how much is shown. Rates and quantiles include all data. Missing or damaged data is left out.
@@ -9,7 +9,9 @@ from __future__ import annotations
 import contextlib
 import math
 import os
+import re
 import sqlite3
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -27,25 +29,20 @@ from raftmon.driver.histories.readers.pairing import pair
 from raftmon.driver.storage.run_folder import NODE_ENDS, RunFolder, json_object, json_objects
 from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.raft.database.query import busiest_group
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.store import KEPT_VALUE, open_store
+from raftmon.monitor.raft.tracker import SUPERSEDED
 from raftmon.setup.errors import RaftmonError
 
-MAX_MESSAGES = 16_000  # arrows on the page
+_ROUND_NS = 100_000_000  # a candidate sends one round of requests within this time
+_MAX_VOTES = 4_000
+_MAX_VIOLATIONS = 20
+_INDEX_SAMPLES = 700  # of each node: about one for two pixels
 _MAX_STATES = 4_000
 _MAX_ELECTIONS = 500
 _MAX_INDEXES = 300_000
-_RARE = 2_000  # kinds with fewer messages are shown completely
+_KEY_PREFIX = re.compile(r"^.*[./]")  # some systems log the key k1 as $KV.bucket.k1 or /folder/k1
 _BINS = 300
 _MAX_LIVE = 200_000  # the newest messages of a run that goes on
-_MAX_PER_MOMENT = 600  # messages around a fault or an election
-_BEFORE_MOMENT_NS = 30_000_000
-_AFTER_MOMENT_NS = 300_000_000
-_MAX_ENTRY_LABELS = 8_000
-_COLUMNS = (
-    "id, time_ns, kind, source, target, term, log_index, log_term, commit_index, entries, first_index, last_index, "
-    "reject, last_packet, verdict, delivered, size, action"
-)
-"""The fields of each message in the story, in this order."""
 
 
 def text_of(value: Any) -> str:
@@ -57,14 +54,11 @@ def text_of(value: Any) -> str:
     return orjson.dumps(value, default=str, option=orjson.OPT_NON_STR_KEYS).decode()
 
 
-def message_story(
-    path: Path, began_ns: int, moments: list[float], notes: list[str], *, live: bool = False
-) -> dict[str, Any]:
-    """Return ``messages``, ``rates``, ``states``, ``elections`` and ``indexes``.
+def message_story(path: Path, began_ns: int, notes: list[str], *, live: bool = False) -> dict[str, Any]:
+    """Return ``elections``, ``votes``, ``violations``, ``states``, ``rates`` and ``indexes``.
 
-    ``indexes`` maps (key, value) of a write to its log index. Messages around ``moments`` (in s) are kept when others
-    are thinned. If the run is ``live``, only its newest messages count. The result is empty if nothing was decoded, or
-    if the file cannot be read.
+    ``indexes`` maps (key, value) of a write to its log index. If the run is ``live``, only its newest messages count.
+    The result is empty if nothing was decoded, or if the file cannot be read.
     """
     if not path.is_file():
         return {}
@@ -75,12 +69,12 @@ def message_story(
                 first = (record.execute("SELECT max(id) FROM messages").fetchone()[0] or 0) - _MAX_LIVE
                 for table, number in (("messages", "id"), ("entries", "message")):
                     record.execute(f"CREATE TEMP VIEW {table} AS SELECT * FROM main.{table} WHERE {number} > {first}")
-            elections = _read_elections(record, began_ns)
-            around = sorted([*moments, *(row["start"] for row in elections)])
+            group = busiest_group(record)
             return {
-                "elections": elections,
-                "states": _read_states(record, began_ns, notes),
-                "messages": _read_messages(record, began_ns, around, notes),
+                "elections": _read_elections(record, began_ns, group),
+                "votes": _read_vote_requests(record, began_ns, group),
+                "violations": _read_violations(record, began_ns),
+                "states": _thin_states(list(_read_states(record, began_ns, group)), notes),
                 "rates": _count_message_rates(record, began_ns),
                 "indexes": _read_log_indexes(record),
             }
@@ -89,121 +83,121 @@ def message_story(
         return {}
 
 
-def _read_elections(record: sqlite3.Connection, began_ns: int) -> list[dict[str, Any]]:
+def _read_elections(record: sqlite3.Connection, began_ns: int, group: str) -> list[dict[str, Any]]:
+    """Return the elections of a Raft group. Each starts with its pre-vote, if it had any."""
     query = (
-        "SELECT term, candidate, start_ns, cause, silent_ms, end_ns, winner, votes FROM elections "
-        f"ORDER BY start_ns LIMIT {_MAX_ELECTIONS}"
+        "SELECT term, candidate, start_ns, pre_vote_ns, cause, silent_ms, end_ns, winner, votes "
+        f"FROM elections WHERE grp = ? ORDER BY start_ns LIMIT {_MAX_ELECTIONS}"
     )
     elections = []
-    for term, candidate, start_ns, cause, silent_ms, end_ns, winner, votes in record.execute(query):
-        silence = f" after {silent_ms:.0f} ms of silence" if silent_ms is not None else ""
-        text = f"{cause}{silence}; votes of {', '.join(orjson.loads(votes)) or 'nobody'}"
-        start = _to_seconds(start_ns, began_ns)
-        stop = _to_seconds(end_ns, began_ns)
-        elections.append(
-            {"term": term, "candidate": candidate, "start": start, "stop": stop, "winner": winner, "text": text}
-        )
+    rows = record.execute(query, (group,))
+    for term, candidate, vote_ns, pre_vote_ns, cause, silent_ms, end_ns, winner, votes in rows:
+        start_ns = _find_last_pre_vote(record, group, candidate, pre_vote_ns, vote_ns)
+        silence = f" (leader last heard {silent_ms:,.0f} ms earlier)" if silent_ms is not None else ""
+        text = f"{cause}{silence}; votes from {', '.join(orjson.loads(votes)) or 'no other node'}"
+        times = {"start": _to_seconds(start_ns, began_ns), "stop": _to_seconds(end_ns, began_ns)}
+        elections.append({"group": group, "term": term, "candidate": candidate, "winner": winner, "text": text} | times)
     return elections
 
 
-def _read_states(record: sqlite3.Connection, began_ns: int, notes: list[str]) -> list[list[Any]]:
-    """Return (time, node, term, role, commit, match, leader) per change. Only changes of term or role are not thinned.
-
-    If there are several Raft groups, the states are those of the group that the clients' writes go through.
-    """
-    role_changes: list[list[Any]] = []
-    index_changes: list[list[Any]] = []
-    last: dict[str, tuple[Any, ...]] = {}
+def _find_last_pre_vote(
+    record: sqlite3.Connection, group: str, candidate: str, first_ns: int | None, vote_ns: int
+) -> int:
+    """Return when the round of pre-votes began that led to a vote. Earlier rounds may have failed long before."""
     query = (
-        "SELECT time_ns, node, term, role, commit_index, match_index, leader FROM states WHERE grp = ? ORDER BY time_ns"
+        "SELECT MAX(time_ns) FROM messages WHERE kind = 'MsgPreVote' AND grp = ? AND source = ? "
+        "AND time_ns BETWEEN ? AND ? GROUP BY target"
     )
-    for time_ns, node, *values in record.execute(query, (busiest_group(record),)):
-        before = last.get(node)
-        if before == tuple(values):
-            continue
-        row = [round((time_ns - began_ns) / 1e9, 4), node, *values]
-        last[node] = tuple(values)
-        # The first two values are the term and the role.
-        if before is None or before[:2] != last[node][:2]:
-            role_changes.append(row)
-        else:
-            index_changes.append(row)
+    times = [time_ns for (time_ns,) in record.execute(query, (group, candidate, first_ns, vote_ns))]
+    return min((time_ns for time_ns in times if max(times) - time_ns < _ROUND_NS), default=vote_ns)
 
-    step = _thinning_step(len(index_changes), _MAX_STATES)
-    if step > 1:
-        notes.append(f"match and commit are drawn at every {step}th change; terms and roles at each (up to 4,000)")
-    return sorted(role_changes[:_MAX_STATES] + index_changes[::step], key=lambda row: row[0])
+
+def _read_vote_requests(record: sqlite3.Connection, began_ns: int, group: str) -> list[dict[str, Any]]:
+    fields = ("kind", "source", "target", "term", "action", "delivered")
+    query = (
+        f"SELECT time_ns, {', '.join(fields)} FROM messages WHERE kind IN ('MsgVote', 'MsgPreVote') AND grp = ? "
+        f"ORDER BY time_ns LIMIT {_MAX_VOTES}"
+    )
+    return [
+        {"t": _to_seconds(time_ns, began_ns), **dict(zip(fields, values, strict=True))}
+        for time_ns, *values in record.execute(query, (group,))
+    ]
+
+
+def _read_violations(record: sqlite3.Connection, began_ns: int) -> list[dict[str, Any]]:
+    """Return the first violations of Raft's rules, each with the ``times`` of the messages that prove it."""
+    query = f"SELECT time_ns, invariant, sentence, witnesses FROM violations ORDER BY id LIMIT {_MAX_VIOLATIONS}"
+    violations = []
+    for time_ns, rule, sentence, witnesses in record.execute(query):
+        times = [_to_seconds(witness.get("time_ns", time_ns), began_ns) for witness in orjson.loads(witnesses)]
+        violations.append({"start": _to_seconds(time_ns, began_ns), "rule": rule, "text": sentence, "times": times})
+    return violations
+
+
+def _read_states(record: sqlite3.Connection, began_ns: int, group: str) -> Iterator[list[Any]]:
+    """Yield (time, node, term, role, commit, match, leader) whenever the state of a node changes.
+
+    The recorder samples the states at intervals. ``changes`` and the messages supply the times in between.
+    """
+    updates: dict[tuple[int, str], dict[str, Any]] = defaultdict(dict)
+    query = "SELECT time_ns, node, what, value FROM changes WHERE grp = ? AND what IN ('term', 'role') ORDER BY rowid"
+    for time_ns, node, field, value in record.execute(query, (group,)):
+        updates[time_ns, node][field] = int(value) if field == "term" else value
+
+    fields = ("term", "role", "commit_index", "match_index", "leader")
+    query = f"SELECT time_ns, node, {', '.join(fields)} FROM states WHERE grp = ?"
+    for time_ns, node, *values in record.execute(query, (group,)):
+        updates[time_ns, node].update(zip(fields, values, strict=True))
+
+    for time_ns, node, index in _sample_log_ends(record, group):
+        updates[time_ns, node]["reached"] = index
+
+    last: dict[str, dict[str, Any]] = {}
+    for (time_ns, node), update in sorted(updates.items()):
+        state = last.get(node, {}) | update
+        if "match_index" not in state:  # before the node's first sample
+            continue
+        state["match_index"] = max(state["match_index"], state.pop("reached", 0))
+        if state != last.get(node):
+            last[node] = state
+            yield [_to_seconds(time_ns, began_ns), node, *(state[field] for field in fields)]
+
+
+def _sample_log_ends(record: sqlite3.Connection, group: str) -> sqlite3.Cursor:
+    """Return (time, node, index) with the last entry that a node sent or acknowledged in each short interval."""
+    query = f"""
+        SELECT time_ns, source, MAX(coalesce(last_index, log_index)) FROM messages
+        WHERE kind IN ('MsgApp', 'MsgAppResp') AND NOT reject AND source IS NOT NULL AND grp = ?
+        GROUP BY source, time_ns / (SELECT (MAX(time_ns) - MIN(time_ns)) / {_INDEX_SAMPLES} + 1 FROM messages)
+    """
+    return record.execute(query, (group,))
+
+
+def _thin_states(states: list[list[Any]], notes: list[str]) -> list[list[Any]]:
+    """Return the changes of term or role, and each node's last state in every short interval.
+
+    A node that stalls thus keeps the index at which it stopped.
+    """
+    if len(states) <= _MAX_STATES:
+        return states
+
+    interval_s = (states[-1][0] - states[0][0]) / _INDEX_SAMPLES or 1.0
+    role_changes = []
+    samples: dict[tuple[str, float], int] = {}
+    roles: dict[str, tuple[int, str]] = {}
+    for position, (at_s, node, term, role, *_) in enumerate(states):
+        samples[node, at_s // interval_s] = position
+        if roles.get(node) != (term, role):
+            roles[node] = (term, role)
+            role_changes.append(position)
+
+    notes.append(f"log indexes are drawn every {interval_s:.2g} s, and the first {_MAX_STATES:,} role changes exactly")
+    return [states[position] for position in sorted({*role_changes[:_MAX_STATES], *samples.values()})]
 
 
 def _thinning_step(count: int, limit: int) -> int:
     """Return the smallest k for which every k-th of ``count`` items makes at most ``limit``."""
     return max(1, math.ceil(count / max(limit, 1)))
-
-
-def _read_messages(record: sqlite3.Connection, began_ns: int, around: list[float], notes: list[str]) -> dict[str, Any]:
-    """Return the messages to draw as arrows. Of too many, those near the times ``around`` (in s) are preferred."""
-    kinds = dict(record.execute("SELECT kind, COUNT(*) FROM messages GROUP BY kind"))
-    total = sum(kinds.values())
-    if total <= MAX_MESSAGES:
-        chosen = None
-    else:
-        rare_kinds = [kind for kind, count in kinds.items() if count <= _RARE]
-        chosen = _choose_messages(record, began_ns, around, rare_kinds, total)
-        notes.append(
-            f"{len(chosen):,} of {total:,} messages are drawn: rare kinds, undelivered ones and those around faults "
-            "and elections first, then every k-th; rates count all of them (raftmon messages lists each)"
-        )
-
-    names: dict[str, int] = {}
-    rows = []
-    with_entries = set()
-    columns = _COLUMNS.split(", ")
-    for number, time_ns, *values in record.execute(f"SELECT {_COLUMNS} FROM messages ORDER BY id"):
-        if chosen is None or number in chosen:
-            message: dict[str, Any] = dict(zip(columns, (number, _to_seconds(time_ns, began_ns), *values), strict=True))
-            # To keep the page small, texts become positions in ``names``.
-            for column in ("kind", "source", "target", "verdict", "action"):
-                message[column] = names.setdefault(message[column] or "", len(names))
-            rows.append(list(message.values()))
-            if message["entries"]:
-                with_entries.add(number)
-    return {"rows": rows, "names": list(names), "count": total, "entries": _label_first_entries(record, with_entries)}
-
-
-def _label_first_entries(record: sqlite3.Connection, message_ids: set[int]) -> dict[int, str]:
-    """Return a label such as ``put k1 = 5`` for the first operation of each of these messages."""
-    entries: dict[int, str] = {}
-    query = "SELECT message, operation, key, value FROM entries WHERE position = 0 AND part = 0 ORDER BY message"
-    for number, operation, key, value in record.execute(query):
-        if number in message_ids and len(entries) < _MAX_ENTRY_LABELS:
-            text = "" if value is None else f" = {text_of(value)[:32]}"
-            entries[number] = f"{operation} {text_of(key or '')[:32]}{text}"
-    return entries
-
-
-def _choose_messages(
-    record: sqlite3.Connection, began_ns: int, around: list[float], rare: list[str], total: int
-) -> set[int]:
-    """Return the ids to draw: a third for notable messages, a third around events, and a sample of the others."""
-    placeholders = ", ".join("?" * len(rare))
-    query = (
-        f"SELECT id FROM messages WHERE kind IN ({placeholders}) OR delivered = 0 OR reject = 1 OR action IS NOT NULL"
-    )
-    notable = [row[0] for row in record.execute(query, rare)]
-    chosen = set(notable[:: _thinning_step(len(notable), MAX_MESSAGES // 3)])
-
-    per_moment = min(_MAX_PER_MOMENT, (MAX_MESSAGES // 3) // max(len(around), 1))
-    for moment in around:
-        middle = int(moment * 1e9) + began_ns
-        rows = record.execute(
-            "SELECT id FROM messages WHERE time_ns BETWEEN ? AND ? ORDER BY id LIMIT ?",
-            (middle - _BEFORE_MOMENT_NS, middle + _AFTER_MOMENT_NS, per_moment),
-        )
-        chosen.update(row[0] for row in rows)
-
-    step = _thinning_step(total, MAX_MESSAGES - len(chosen))
-    chosen.update(row[0] for row in record.execute("SELECT id FROM messages WHERE id % ? = 0", (step,)))
-    return chosen
 
 
 def _count_message_rates(record: sqlite3.Connection, began_ns: int) -> dict[str, Any]:
@@ -220,7 +214,8 @@ def _count_message_rates(record: sqlite3.Connection, began_ns: int) -> dict[str,
         for table, name in ((kinds, kind), (links, f"{source}->{target}")):
             bins = table.setdefault(name, [0] * _BINS)
             bins[min(bin_number, _BINS - 1)] += count
-    return {"start": (first - began_ns) / 1e9, "bin": width / 1e9, "kinds": kinds, "links": links}
+    times = {"start": _to_seconds(first, began_ns), "stop": _to_seconds(last, began_ns)}
+    return {**times, "bin": width / 1e9, "kinds": kinds, "links": links}
 
 
 def _read_log_indexes(record: sqlite3.Connection) -> dict[tuple[str, str], int]:
@@ -229,8 +224,14 @@ def _read_log_indexes(record: sqlite3.Connection) -> dict[tuple[str, str], int]:
     query = "SELECT key, value, MIN(log_index) FROM entries WHERE key IS NOT NULL AND log_index > 0 GROUP BY 1, 2"
     for key, value, index in record.execute(f"{query} LIMIT {_MAX_INDEXES}"):
         if value is not None:
-            indexes.setdefault((text_of(key), text_of(value)), index)
+            indexes[text_of(key), _normalize_value(value)] = index
+            indexes.setdefault((_KEY_PREFIX.sub("", text_of(key)), _normalize_value(value)), index)
     return indexes
+
+
+def _normalize_value(value: Any) -> str:
+    """Return a value in a form that history and log share. The log quotes texts, and keeps only their beginning."""
+    return text_of(value).strip('"')[: KEPT_VALUE - 2]
 
 
 MAX_OPERATIONS = 12_000  # dots on the page
@@ -254,14 +255,26 @@ def build_story(folder: Path, results: StoredResults, *, live: bool = False) -> 
         return _assemble_story(folder, {}, live=live)
 
 
+def find_zero_ns(folder: Path, results: StoredResults) -> int:
+    """Return the time from which the seconds of a run's pages count."""
+    began_ns = results.get("began_ns")
+    return began_ns if isinstance(began_ns, int) else RunFolder(folder).zero_ns()
+
+
+def list_moments(story: dict[str, Any]) -> list[float]:
+    """Return the times of a story's anomalies, findings, faults and elections."""
+    periods = [period for name in ("violations", "findings", "faults", "elections") for period in story.get(name, ())]
+    moments = [period[end] for period in periods for end in ("start", "stop") if period.get(end) is not None]
+    operations = story.get("operations", {}).get("rows", ())
+    return moments + [at_s for at_s, _, outcome, *_ in operations if outcome == _IN_ANOMALY]
+
+
 def _assemble_story(folder: Path, results: StoredResults, *, live: bool) -> dict[str, Any]:
     """Read the run's history, events and messages, and combine them into the data of the report's time axis."""
     results = by_one_clock(results)
-    began_ns = results.get("began_ns")
+    began_ns = find_zero_ns(folder, results)
     columns = None
     notes = list[str]()
-    if not isinstance(began_ns, int):
-        began_ns = RunFolder(folder).zero_ns()
     with contextlib.suppress(RaftmonError, OSError):
         path = folder / "history.jsonl"
         columns = _read_newest(path) if live else read_history(path).columns
@@ -272,15 +285,14 @@ def _assemble_story(folder: Path, results: StoredResults, *, live: bool) -> dict
         events = list(events_of(lines[-_MAX_EVENTS:], began_ns))
     faults = _collect_faults(folder, results, events, began_ns)
 
-    moments = [time for fault in faults for time in (fault["start"], fault["stop"]) if time is not None]
     outages = [(outage["start_s"], outage["ms"] / 1e3) for outage in results.get("outages") or []]
-    story: dict[str, Any] = {"faults": faults}
+    story: dict[str, Any] = {"faults": faults, "members": _list_members(folder)}
     story["outages"] = [{"start": start, "stop": start + lasted} for start, lasted in outages]
     # "said" has what the nodes reported about themselves.
     story["said"] = [event for event in events if event["event"] == "status"]
     story["events"] = [event for event in events if event["event"] != "status"]
 
-    story |= message_story(folder / "messages.sqlite", began_ns, moments, notes, live=live)
+    story |= message_story(folder / "messages.sqlite", began_ns, notes, live=live)
     if story.get("states"):
         story["states"] = _add_downtimes(story["states"], events)
     log_indexes = story.pop("indexes", {})
@@ -294,6 +306,12 @@ def _assemble_story(folder: Path, results: StoredResults, *, live: bool) -> dict
     story["notes"] = notes
     story["end"] = _find_axis_end(story)
     return story
+
+
+def _list_members(folder: Path) -> list[str]:
+    """Return the names of the configured nodes, which include those that never sent a message."""
+    nodes = json_object(folder / "config.json").get("nodes")
+    return list(nodes) if isinstance(nodes, dict) else []
 
 
 def _collect_faults(
@@ -326,8 +344,7 @@ def _read_newest(path: Path) -> Columns:
 def _add_downtimes(states: list[list[Any]], events: Iterable[dict[str, Any]]) -> list[list[Any]]:
     """Return the states, with ``down`` from a node's end to its next start, which messages do not show.
 
-    After a restart, a state that equals the last one of the node's earlier life is ignored until a different one
-    follows.
+    A restarted node is a follower until its messages show a term or a role that it did not have before.
     """
     role_after = {**dict.fromkeys(NODE_ENDS, "down"), "node started": "follower"}
     process_events = [
@@ -340,6 +357,7 @@ def _add_downtimes(states: list[list[Any]], events: Iterable[dict[str, Any]]) ->
 
     last_states: dict[str, list[Any]] = {}
     before_restart: dict[str, tuple[Any, Any]] = {}  # term and role
+    down: set[str] = set()
     merged = []
     for at_s, node, term, role, *progress in rows:
         if term is None:  # a process event changes only the role
@@ -347,10 +365,13 @@ def _add_downtimes(states: list[list[Any]], events: Iterable[dict[str, Any]]) ->
                 continue
             term, last_role, *progress = last_states[node]
             before_restart.setdefault(node, (term, last_role))
-        elif before_restart.get(node) == (term, role):
-            continue
-        else:
-            before_restart.pop(node, None)
+            down = down | {node} if role == "down" else down - {node}
+        elif node in before_restart:
+            # A node becomes superseded without sending a message, so that role is no sign of life.
+            is_stale = role == SUPERSEDED or (before_restart[node] == (term, role) and role != "follower")
+            if is_stale or node in down:
+                continue
+            del before_restart[node]
         last_states[node] = [term, role, *progress]
         merged.append([at_s, node, term, role, *progress])
     return merged
@@ -455,7 +476,7 @@ def _build_operation_dots(
         # To keep the page small, the node, the function and the key become positions in ``texts``.
         positions = [texts.setdefault(text, len(texts)) for text in (text_of(node or ""), f, text_of(key)[:60])]
         error = text_of(columns.rare.get(row, {}).get("error") or "")[:120]
-        log_index = None if f == "read" else indexes.get((text_of(key), text_of(written)))
+        log_index = None if f == "read" else indexes.get((text_of(key), _normalize_value(written)))
         table.append([at_s, latency_ms, outcome, process, *positions, text_of(value)[:60], error, log_index])
     return {"rows": table, "texts": list(texts), "count": count}
 
@@ -472,18 +493,17 @@ def _bin_operations(columns: Columns, began_ns: int) -> dict[str, Any]:
     succeeded = (codes == OUTCOME_OK) & (columns.return_ns != NEVER)
     latency_ms = (columns.return_ns[succeeded] - columns.call_ns[succeeded]) / 1e6
     bin_number = np.minimum(np.searchsorted(edges, call_s[succeeded], side="right") - 1, BINS - 1)
-    # Sort the latencies by their bin, and cut them where the next bin starts.
-    order = np.argsort(bin_number, kind="stable")
-    bin_starts = np.searchsorted(bin_number[order], np.arange(1, BINS))
-    latencies_by_bin = np.split(latency_ms[order], bin_starts)
+    sorted_ms = latency_ms[np.lexsort((latency_ms, bin_number))]  # by bin, and within each bin by latency
+    sizes = np.bincount(bin_number, minlength=BINS)
+    bin_starts = np.cumsum(sizes) - sizes
 
     service: dict[str, Any] = {"start": start, "bin": (end - start) / BINS, "counts": counts}
     service["answered"] = np.histogram(call_s[find_answered(columns)], edges)[0].tolist()
     for percentile in (50, 99):
-        service[f"p{percentile}"] = [
-            round(float(np.percentile(latencies, percentile)), 3) if len(latencies) else None
-            for latencies in latencies_by_bin
-        ]
+        ranks = bin_starts + (sizes - 1) * percentile / 100
+        values = np.interp(ranks, np.arange(len(sorted_ms)), sorted_ms) if len(sorted_ms) else ranks
+        pairs = zip(values.round(3).tolist(), sizes, strict=True)
+        service[f"p{percentile}"] = [value if size else None for value, size in pairs]
     return service
 
 
@@ -492,9 +512,8 @@ def _find_axis_end(story: dict[str, Any]) -> float:
     times = [1.0]
     with contextlib.suppress(KeyError, IndexError):
         times.append(story["service"]["start"] + story["service"]["bin"] * BINS)
-    if messages := story.get("messages", {}).get("rows"):
-        _, last_message_s, *_ = messages[-1]
-        times.append(last_message_s)
+    if rates := story.get("rates"):
+        times.append(rates["stop"])
     times += [fault["stop"] or fault["start"] for fault in story["faults"]]
     times += [row["t"] for row in story["said"]]
     times += [bar["stop"] for bar in story.get("holders", ())]

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from markupsafe import escape
 
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.analysis.report.timeline import build_story
@@ -82,6 +83,8 @@ def test_results_summary_and_report_have_the_blame_where_there_is_one(tmp_path, 
     assert [one["checker"] for one in results.explanations] == (["register"] if second_expected == 1 else [])
     page = render_report(folder.path)
     assert ("Causes of anomalies" in page) == (second_expected == 1)
+    assert ("<figcaption>The operations of the anomaly" in page) == (second_expected == 1)
+    assert all(page.count(escape(row["blame"])) == 1 for row in results.explanations)
     assert box(results, "x", verbose=True)
 
 

@@ -13,11 +13,12 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.analysis.messages.formatting import format_context
-from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.driver.analysis.report.inspection import build_inspection
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import RunFolder
+from tests.driver.analysis.report.failover import unpack_column
 from tests.monitor.raft.wire import GOLDEN
 
 TRUTH = GOLDEN.with_name("etcd-3.4.23.truth.json")
@@ -128,7 +129,7 @@ def test_a_run_that_announced_no_workload_counts_from_the_first_call_in_every_co
     assert main(["timeline", str(run)]) == 0
     assert "+0.000 s  fault   fault started: kill-one" in capsys.readouterr().out
     assert RunFolder(run).zero_ns() == first_call_ns
-    assert build_story(run, {})["messages"]["rows"][0][1] == -0.3
+    assert unpack_column(build_inspection(run, {})["messages"]["messages"], "microseconds")[0] == -300_000
 
 
 @pytest.mark.slow

@@ -9,7 +9,9 @@ import uvicorn
 
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.serve.app import application
+from raftmon.driver.storage.run_folder import RunFolder
 from tests.browsing import browser, serious
+from tests.driver.analysis.report.failover import record_failover
 from tests.driver.analysis.report.test_web import hostile_run
 from tests.driver.serve.test_app import TOKEN, at, made
 from tests.driver.serve.test_campaigns import explored, swept
@@ -27,6 +29,9 @@ def server(tmp_path_factory):
     hostile_run(runs[0].path)
     runs[0].save("config.json", saved)
     write_report(runs[0].path)
+    failover = RunFolder.create(store, "failover")
+    record_failover(failover.path)
+    failover.save("results.json", failover.load("results.json") | {"valid": "invalid"})
     swept(store)
     explored(store)
     listening = socket.create_server(("127.0.0.1", 0))
@@ -43,6 +48,8 @@ def server(tmp_path_factory):
         "its report": f"{at(runs[0])}/report",
         "its linearization": f"{at(runs[0])}/linearization",
         "its live page": f"{at(runs[0])}/live",
+        "its messages": f"{at(runs[0])}/messages",
+        "a failover": at(failover),
         "two runs": f"/compare?{named}",
         "campaigns": "/campaigns",
         "a sweep": "/campaign/nightly",
@@ -107,6 +114,38 @@ def test_the_list_of_runs_is_searched_sorted_and_opened_by_keyboard(context, ser
     page.focus("#runs tbody a")
     page.keyboard.press("Enter")
     page.wait_for_url("**/run/**")
+    page.close()
+
+
+def test_the_server_filters_the_message_list_and_points_at_an_error(browser, server):
+    with contextlib.closing(browser.new_context()) as usual:
+        page = usual.new_page()
+        page.goto(f"{server[0]}{server[1]['a failover']}?token={TOKEN}")
+        page.fill("[name=where]", "kind ~ Vote and from = n3")
+        page.keyboard.press("Enter")
+        page.wait_for_selector("#count:text-is('2 messages')")
+        assert page.locator(".message .kind").all_inner_texts() == ["MsgPreVoteResp", "MsgVoteResp"]
+
+        page.fill("#where", "trem > 2")
+        page.keyboard.press("Enter")
+        assert "trem" in page.wait_for_selector("#where-error").inner_text()
+        assert page.inner_text("#count") == "2 messages"
+
+        page.fill("#where", "")
+        page.keyboard.press("Enter")
+        page.wait_for_selector("#count:text-is('237 messages')")
+        assert page.is_hidden("#where-error")
+
+
+def test_the_live_page_follows_the_newest_messages_until_a_row_is_selected(context, server):
+    page = context.new_page()
+    page.goto(f"{server[0]}{server[1]['a failover']}/live")
+    page.wait_for_selector("#over:not([hidden])")
+    assert page.locator(".message .time").last.inner_text() == "2.505500"
+
+    page.press("#space", "Home")
+    page.evaluate("raftmonFilter.reload()")
+    assert page.inner_text("[aria-selected=true] .time") == "0.001000"
     page.close()
 
 

@@ -441,6 +441,11 @@ _DRAW_BY_CHECKER: Mapping[str, Callable[[Sequence[Operation], _Examples, int | N
 _OF_TRANSACTIONS = ("list-append", "rw-register")
 
 
+def draws_history(checker: str) -> bool:
+    """Whether the picture of this checker needs the history."""
+    return checker in _DRAW_BY_CHECKER
+
+
 def picture(result: Mapping[str, Any], history: History | None, zero_ns: int | None = None) -> str:
     """Return the HTML of the picture for one checker's result (``Result.as_json``). Empty if its kind has none.
 

@@ -25,19 +25,6 @@ const Axis = {
     return Axis.zoom(view, limits, 1, share >= 0 && share <= 1 ? share : 0.5, factor);
   },
 
-  /** A view of the time `seconds` and of the `count` messages from then on. `messages` are sorted by their time `t`. */
-  readable(messages, seconds, count) {
-    const first = Axis.lowerBound(messages, (m) => m.t, seconds);
-    const last = messages.slice(first, first + count).pop();
-    return Axis.around(seconds, last ? last.t : seconds + 0.1);
-  },
-
-  /** A view of the times from `start` to `stop`, with room for the label of a message at `stop`. */
-  around(start, stop) {
-    const length = Math.max(stop - start, 1e-4);
-    return { from: start - length * 0.03, span: length * 1.12 };
-  },
-
   /** The view moved so that nothing outside of the limits shows. */
   clamp(view, limits) {
     const span = Math.min(view.span, limits.span);
@@ -78,11 +65,12 @@ const Axis = {
     bars.forEach((bar, n) => {
       const [x, to] = [Math.max(bar.x, 0), Math.min(bar.to, width)];
       const next = n + 1 < bars.length ? Math.min(bars[n + 1].x, width) : width;
-      for (const text of bar.texts) {
+      // A label before its bar is the last resort, because it seems to belong to the previous bar.
+      for (const [text, mayPrecede] of [false, true].flatMap((may) => bar.texts.map((each) => [each, may]))) {
         const wide = measure(text) + 8;
-        const at = wide <= to - x ? x : to + wide <= next ? to : x - wide >= taken ? x - wide : null;
+        const at = wide <= to - x ? x : to + wide <= next ? to : mayPrecede && x - wide >= taken ? x - wide : null;
         if (at === null) continue;
-        found.push({ text, x: at + 4, inside: at === x && wide <= to - x });
+        found.push({ text, bar, x: at + 4, to: at + wide, inside: at === x && wide <= to - x });
         taken = Math.max(to, at + wide);
         return;
       }
@@ -138,7 +126,7 @@ function treatment(action, delivered) {
  * acknowledgement of it from each node, and the first message that tells each node of its commit.
  * `list` holds {id, t, kind, source, target, index, commit, first, last, reject}, in the order of time.
  */
-function messagesOf(list, logIndex, callSeconds) {
+function messagesOf(list, logIndex, callSeconds, returnSeconds = callSeconds) {
   const found = new Set();
   const acknowledged = new Set();
   const told = new Set();
@@ -155,7 +143,7 @@ function messagesOf(list, logIndex, callSeconds) {
       told.add(one.target);
       found.add(one.id);
     }
-    if (one.t > callSeconds + 1) break; // what catches a node up later is another story
+    if (one.t > returnSeconds + 1) break; // what catches a node up later is another story
   }
   return found;
 }

@@ -1,10 +1,10 @@
 // The rows of the time axis for applications: which instance acted as a lock's holder, and the leases.
 "use strict";
-/* global Axis */
+/* global Axis, formatTime */
 
-/** Return the rows of holders and of leases, if the story has any. `page` is as for storyRows. */
+/** Return the rows of holders and of leases, if the story has any. `page` is the StoryPage. */
 function holderRows(page) {
-  const { story, ink, seconds } = page;
+  const { story, ink } = page;
   const LANE = 22;
   const MOST_LANES = 12;
   const REACH = 6; // pixels around a mark in which the pointer selects it
@@ -62,7 +62,7 @@ function holderRows(page) {
         const conflict = conflictsOf(lane).find((each) => Math.abs(each.t - time) <= reach);
         if (conflict) return `two holders: ${conflict.text}`;
         const bar = barsOf(lane).find((each) => each.start - reach <= time && time <= (each.stop ?? story.end) + reach);
-        return bar && `${bar.text}\n${seconds(bar.start)} to ${bar.stop === null ? "the end" : seconds(bar.stop)}`;
+        return bar && `${bar.text}\n${formatTime(bar.start)} to ${bar.stop === null ? "the end" : formatTime(bar.stop)}`;
       },
     };
   }

@@ -1,6 +1,17 @@
 // The row of the time axis that shows who led: a lane a node with its roles and terms, votes asked for as arrows.
 "use strict";
-/* global Axis */
+/* global Axis, strokeLine, treatment */
+
+const ROLE_BAR = 20;
+const FINDING_BAR = 17;
+const MOST_FINDING_BARS = 3; // below each other, for one member
+/** For each role: the colours of its bar and of its text, and its name in the legend. */
+const ROLE_STYLES = new Map([
+  ["leader", ["good", "paper", "leader"]], ["follower", ["line", "ink", "follower"]],
+  ["candidate", ["violet", "paper", "candidate"]], ["pre-candidate", ["violet", "paper", "candidate"]],
+  ["down", ["ink", "paper", "down"]], ["paused", ["faint", "paper", "paused"]],
+]);
+const getRoleStyle = (role) => ROLE_STYLES.get(role) ?? ["soft", "faint", "role not known"];
 
 /** Where a node that led stopped leading: {t, term it had, term it was told of}, from its stretches of "role term". */
 function stepDowns(stretches) {
@@ -26,122 +37,144 @@ function votesAsked(messages) {
   });
 }
 
-/** The row, for `page` = {story, nodes, messages, ink, view()}; null where no node's state is known. */
+/** The periods in which a node was paused or dead. Findings count where raftmon did not control the process. */
+function listHalts(story, node, end) {
+  const events = (story.events ?? []).filter((event) => event.node === node && event.event.startsWith("node "));
+  if (events.length) {
+    const stretches = Axis.stretches(events.map(({ t, event }) => [t, event]), end);
+    return stretches.filter(({ value }) => value === "node paused").map(({ from, to }) => ({ from, to, role: "paused" }));
+  }
+  return (story.findings ?? [])
+    .filter(({ member, cause, alternatives }) => member === node && !alternatives.length && ["dead", "paused"].includes(cause))
+    .map(({ start, stop, cause }) => ({ from: start, to: stop, role: cause === "dead" ? "down" : "paused" }));
+}
+
+/** A lane for each node. Its `stretches` {from, to, role, term} come from the wire, or else from the node's own status. */
+function buildLanes(story, nodes) {
+  const end = story.recorded ?? story.end; // what follows the newest message of a live run is not known yet
+  return nodes.map((node) => {
+    const states = (story.states ?? []).filter((state) => state[1] === node);
+    const said = (story.said ?? []).filter((status) => status.node === node);
+    const changes = states.length
+      ? states.map(([t, , term, role]) => [t, `${role} ${term || ""}`])
+      : said.map(({ t, term, role }) => [t, `${role} ${term ?? ""}`]);
+    const roles = Axis.stretches(changes, end);
+
+    let stretches = roles.map(({ from, to, value }) => ({ from, to, role: value.split(" ")[0], term: value.split(" ")[1] }));
+    if (!stretches.length) stretches = [{ from: 0, to: end, role: "no message seen" }];
+    for (const halt of listHalts(story, node, end)) {
+      const before = stretches.filter(({ from }) => from < halt.from).map((each) => ({ ...each, to: Math.min(each.to, halt.from) }));
+      const after = stretches.filter(({ to }) => to > halt.to).map((each) => ({ ...each, from: Math.max(each.from, halt.to) }));
+      stretches = [...before, halt, ...after];
+    }
+    return { node, states, said, stretches, stepDowns: stepDowns(roles) };
+  });
+}
+
+function findStretch(lane, t) {
+  return lane.stretches[Axis.lowerBound(lane.stretches, ({ from }) => from, t) - 1];
+}
+
+function describeStretch({ role, term }) {
+  if (role === "superseded") return "replaced, silent since";
+  return term && role !== "down" ? `${role}, term ${term}` : role;
+}
+
+/** Draw a bar, with the first of its texts that fits. */
+function drawLaneBar(pen, page, width, { from, to, top, height, colours, texts }) {
+  const left = Math.max(Axis.x(page.view(), width, from), -1);
+  const right = Math.min(Axis.x(page.view(), width, to), width + 1);
+  if (right < 0 || left > width) return;
+  pen.fillStyle = page.ink[colours[0]];
+  pen.fillRect(left + 1, top, Math.max(right - left - 1, 1.5), height);
+
+  const text = texts.find((each) => each && pen.measureText(each).width + 10 < right - left);
+  pen.fillStyle = page.ink[colours[1]];
+  if (text) pen.fillText(text, left + 6, top + height / 2 + 4);
+}
+
+function drawVote(pen, ink, x, fromY, toY, isLost) {
+  const colour = isLost ? ink.bad : ink.violet;
+  pen.fillStyle = pen.strokeStyle = colour;
+  strokeLine(pen, colour, [[x, fromY], [x, toY]], { width: 1.5 });
+  if (isLost) pen.stroke(new Path2D(`M${x - 4} ${toY - 4}l8 8m0 -8l-8 8`));
+  else pen.fill(new Path2D(`M${x} ${toY}l-4 ${toY > fromY ? -7 : 7}h8z`));
+}
+
+function drawStepDown(pen, ink, x, y) {
+  pen.fillStyle = ink.bad;
+  pen.fill(new Path2D(`M${x} ${y + 4}l-5 -8h10z`));
+}
+
+/** The legend has only the signs that occur. */
+function listLaneSigns(ink, lanes, votes) {
+  const fill = (colour) => (pen, x, y) => {
+    pen.fillStyle = ink[colour];
+    pen.fillRect(x - 9, y - 5, 18, 10);
+  };
+  const stretches = lanes.flatMap((lane) => lane.stretches).filter(({ role, from, to }) => ROLE_STYLES.has(role) || to - from > 0.1);
+  const signs = new Map(stretches.map(({ role }) => getRoleStyle(role)).map(([colour, , name]) => [name, fill(colour)]));
+  if (lanes.some((lane) => lane.findings.length)) signs.set("finding", fill("warning"));
+  if (lanes.some((lane) => lane.stepDowns.length)) signs.set("steps down", (pen, x, y) => drawStepDown(pen, ink, x, y));
+  for (const isLost of new Set(votes.map(({ how }) => how === "dropped")))
+    signs.set(isLost ? "dropped request" : "vote request", (pen, x, y) => drawVote(pen, ink, x + 4, y - 7, y + 5, isLost));
+  return [...signs];
+}
+
+/** The row with the lanes of `page.nodes`, or null if there are no nodes. A member's findings are below its roles. */
 function leadersRow(page) {
-  const LANE = 46;
   const { story, ink } = page;
-  const lanes = page.nodes.map((node) => {
-    const states = (story.states || []).filter((one) => one[1] === node);
-    // what follows the newest message of a live run is not known yet
-    const wire = Axis.stretches(states.map((one) => [one[0], `${one[3]} ${one[2]}`]), story.recorded ?? story.end);
-    return { node, states, wire, said: (story.said || []).filter((one) => one.node === node), downs: stepDowns(wire) };
-  }).filter((lane) => lane.states.length || lane.said.length);
+  let height = 3;
+  const lanes = buildLanes(story, page.nodes).map((lane) => {
+    const findings = (story.findings ?? []).filter(({ member }) => member === lane.node);
+    const labels = [...new Set(findings.map(({ label }) => label))].slice(0, MOST_FINDING_BARS);
+    const top = height;
+    height += ROLE_BAR + 6 + labels.length * FINDING_BAR;
+    return { ...lane, findings, labels, top, bottom: height };
+  });
   if (!lanes.length) return null;
-  const votes = votesAsked(page.messages);
-  const at = (node) => lanes.findIndex((lane) => lane.node === node) * LANE + 10;
-  const SHORT = { leader: "L", candidate: "C", "pre-candidate": "P", precandidate: "P", follower: "", superseded: "" };
+  const votes = votesAsked((story.votes ?? []).map((vote) => ({ ...vote, how: treatment(vote.action, vote.delivered) })));
+  const tops = new Map(lanes.map(({ node, top }) => [node, top]));
 
-  function bars(pen, width, lane, top) {
-    for (const one of lane.wire) {
-      const [told, term] = one.value.split(" ");
-      const role = told === "superseded" ? "follower" : told; // another leads: it may be down or cut off
-      if (role === "down") continue;
-      const x = Math.max(Axis.x(page.view(), width, one.from), -1);
-      const to = Math.min(Axis.x(page.view(), width, one.to), width + 1);
-      if (to < 0 || x > width) continue;
-      pen.fillStyle = role === "leader" ? ink.good : role === "follower" ? ink.line : ink.unsure;
-      pen.fillRect(x, top, Math.max(to - x, 1.5), 17);
-      if (role !== "follower" && x > 0) { // a new term begins: seen where many follow each other
-        pen.fillStyle = ink.paper;
-        pen.fillRect(x, top, 1.5, 17);
-      }
-      const words = to - x > 150 ? ({ leader: "leads term ", candidate: "candidate, term ", follower: "term " })[role] : null;
-      if (to - x > 16) {
-        pen.fillStyle = role === "follower" ? ink.ink : ink.paper;
-        pen.fillText(`${words ?? (SHORT[role] ? `${SHORT[role]} ` : SHORT[role] === "" ? "" : `${role} `)}${term}`, x + 4, top + 13);
-      }
+  function drawLane(pen, width, { stretches, findings, labels, stepDowns, top }) {
+    for (const stretch of stretches) {
+      const texts = [describeStretch(stretch), stretch.role];
+      drawLaneBar(pen, page, width, { ...stretch, top, height: ROLE_BAR, colours: getRoleStyle(stretch.role), texts });
     }
-  }
-
-  function said(pen, width, lane, top) {
-    const write = Axis.writer(pen, lane.said.map((one) => Axis.x(page.view(), width, one.t)));
-    for (const one of lane.said) {
-      const x = Axis.x(page.view(), width, one.t);
-      if (x < -50 || x > width + 50) continue;
-      pen.fillStyle = one.role === "leader" ? ink.good : one.role === "silent" ? ink.bad : ink.faint;
-      pen.fillRect(x - 1, top + 19, 2, 9);
-      write(one.role === "silent" ? "silent" : `says ${one.role} ${one.term ?? ""}`, x + 4, top + 28);
+    for (const { start, stop, label, cause } of findings.filter((finding) => labels.includes(finding.label))) {
+      const place = { from: start, to: stop, top: top + ROLE_BAR + labels.indexOf(label) * FINDING_BAR + 1, height: FINDING_BAR - 1 };
+      drawLaneBar(pen, page, width, { ...place, colours: ["warning", "ink"], texts: [label, cause] });
     }
-  }
-
-  function vote(pen, width, m) {
-    const x = Axis.x(page.view(), width, m.t);
-    if (x < -20 || x > width + 20 || at(m.source) < 0 || at(m.target) < 0) return;
-    const down = at(m.target) > at(m.source);
-    const y = at(m.source) + (down ? 17 : 0);
-    const lost = m.how === "dropped";
-    const end = at(m.target) + (down ? 0 : 17);
-    const toY = lost ? y + (end - y) * 0.6 : end;
-    pen.strokeStyle = pen.fillStyle = lost ? ink.bad : ink.violet;
-    pen.lineWidth = 2;
-    pen.beginPath();
-    pen.moveTo(x, y);
-    pen.lineTo(x, toY);
-    pen.stroke();
-    pen.beginPath();
-    if (lost) {
-      pen.moveTo(x - 4, toY - 4); pen.lineTo(x + 4, toY + 4); pen.moveTo(x + 4, toY - 4); pen.lineTo(x - 4, toY + 4);
-      pen.stroke();
-    } else {
-      const way = down ? -7 : 7;
-      pen.moveTo(x, toY); pen.lineTo(x - 4, toY + way); pen.lineTo(x + 4, toY + way);
-      pen.fill();
-    }
-    pen.lineWidth = 1;
-  }
-
-  function fallen(pen, width, lane, top) {
-    const write = Axis.writer(pen);
-    for (const one of lane.downs) {
-      const x = Axis.x(page.view(), width, one.t);
-      if (x < -20 || x > width + 20) continue;
-      pen.strokeStyle = pen.fillStyle = ink.bad;
-      pen.lineWidth = 3;
-      pen.beginPath();
-      pen.moveTo(x, top - 3); pen.lineTo(x, top + 20);
-      pen.stroke();
-      pen.lineWidth = 1;
-      write(`▼ steps down: told of term ${one.told}`, x + 5, top - 1);
-    }
+    for (const { t } of stepDowns) drawStepDown(pen, ink, Axis.x(page.view(), width, t), top + 1);
   }
 
   return {
-    title: "who led (upper: wire, lower: said)",
-    height: lanes.length * LANE + 4,
-    names: lanes.map((lane) => [lane.node, at(lane.node) + 13]),
+    title: "Roles",
+    height,
+    names: lanes.map(({ node, top }) => [node, top + 14]),
+    legend: listLaneSigns(ink, lanes, votes),
     draw(pen, width) {
-      for (const lane of lanes) bars(pen, width, lane, at(lane.node));
-      for (const m of votes) vote(pen, width, m);
-      for (const lane of lanes) {
-        said(pen, width, lane, at(lane.node));
-        fallen(pen, width, lane, at(lane.node));
+      for (const lane of lanes) drawLane(pen, width, lane);
+      for (const { t, source, target, how } of votes) {
+        const [from, to] = [tops.get(source), tops.get(target)];
+        drawVote(pen, ink, Axis.x(page.view(), width, t), from + ROLE_BAR / 2, to + (to > from ? 4 : ROLE_BAR - 4), how === "dropped");
       }
     },
     pick(t, y, width) {
-      const near = votes.find((m) => {
-        const span = [at(m.source), at(m.target)].sort((a, b) => a - b);
-        return Math.abs(((m.t - t) / page.view().span) * width) < 5 && y > span[0] + 17 && y < span[1];
-      });
-      if (near) return `${near.source} asks ${near.target} for its vote in term ${near.term} (${near.kind})\n${near.t.toFixed(4)} s, ${near.verdict || "delivered"}`;
-      const lane = lanes[Math.floor((y - 4) / LANE)];
-      if (!lane) return null;
-      const one = lane.wire.find((each) => each.from <= t && t < each.to);
-      const log = lane.states.filter((each) => each[0] <= t).pop();
-      const heard = lane.said.filter((each) => each.t <= t).pop();
-      return `${lane.node} at ${t.toFixed(4)} s\nwire: ${one ? one.value : "nothing seen"}${log ? `, commit ${log[4]}, match ${log[5]}` : ""}` +
-        `\nsaid: ${heard ? `${heard.role} ${heard.term ?? ""} (${heard.t.toFixed(4)} s)` : "nothing"}`;
+      const lane = lanes.find(({ bottom }) => y < bottom);
+      const label = lane.labels[Math.floor((y - lane.top - ROLE_BAR) / FINDING_BAR)];
+      const finding = lane.findings.find((each) => each.label === label && each.start <= t && t <= each.stop);
+      if (finding) return page.subjects.findings[story.findings.indexOf(finding)];
+      const election = page.subjects.elections.find((each) => Math.abs(each.t - t) < (5 / width) * page.view().span);
+      if (election) return election;
+
+      const stretch = findStretch(lane, t);
+      const status = lane.said.findLast((each) => each.t <= t);
+      const reported = status ? `
+its own status at ${status.t.toFixed(4)} s: ${describeStretch(status)}` : "";
+      return stretch && `${lane.node} since ${stretch.from.toFixed(4)} s: ${describeStretch(stretch)}${reported}`;
     },
   };
 }
 
-if (typeof module !== "undefined") module.exports = { stepDowns, votesAsked, leadersRow };
+if (typeof module !== "undefined") module.exports = { stepDowns, votesAsked, buildLanes, leadersRow };

@@ -35,9 +35,9 @@
     resume: () => control("resume"),
     add: () => control("add", element("rule").value),
     deliver: () => {
-      const chosen = window.raftmonStory?.chosen();
+      const chosen = window.raftmonStory.inspector.chosen;
       if (chosen) control("deliver", chosen.id);
-      else say("click a message in the diagram first");
+      else say("select a message in the list first");
     },
   };
   for (const button of document.querySelectorAll("[data-do]"))
@@ -51,7 +51,6 @@
     }));
   }
 
-  let story = null;
   let before = null;
   function status(state) {
     const stats = state.stats;
@@ -64,9 +63,6 @@
       const count = stats?.rules[rule.name];
       return `${rule.name}: ${rule.match || ""} ${rule.action || ""}${count ? ` (acted on ${count.hits})` : ""}`;
     }));
-    const latest = story.messages || { rows: [], names: [] };
-    lines("latest", latest.rows.slice(-8).reverse().map((m) =>
-      `${m[1].toFixed(3)} s ${latest.names[m[2]]} ${latest.names[m[3]]} → ${latest.names[m[4]]} term ${m[5]} index ${m[6]}`));
   }
 
   async function poll() {
@@ -76,13 +72,14 @@
       const answer = await fetch(`${here}/state`);
       if (!answer.ok) throw new Error(`the server answered ${answer.status}`);
       const state = await answer.json();
-      story = state.story;
+      const { story } = state;
       if (state.live) { // these are known when the run has ended
         story.elections = electionsOf(story.states || []);
         story.outages = story.service ? outagesOf(story.service) : [];
-        story.recorded = story.messages?.rows.at(-1)?.[1] ?? null;
+        story.recorded = story.rates?.stop ?? null;
       }
-      window.raftmonShow(story);
+      window.raftmonStory.setStory(story);
+      await window.raftmonFilter.reload();
       status(state);
       const behind = (story.recorded ?? null) === null ? 0 : story.end - story.recorded;
       const late = behind < 2 ? "" : `; the newest message is of ${story.recorded.toFixed(1)} s, ${behind.toFixed(0)} s ago`;

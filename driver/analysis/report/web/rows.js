@@ -1,264 +1,243 @@
-// The rows of the time axis but for who led (leaders.js): faults, operations, rates, logs, elections, events.
-// One canvas of our own: bands, role bars and arrows are no chart types, so a chart library would draw 3 of some 14 rows;
-// uPlot draws scattered points four times slower, and ECharts weighs more than a whole report.
+// The rows of the time charts (chart.js), except for the lanes of nodes (leaders.js) and of applications (holders.js).
 "use strict";
-/* global Axis, holderRows, leadersRow */
+/* global Axis, OUTCOMES, Subjects, formatDuration, formatTime, holderRows, leadersRow, strokeLine */
 
-/**
- * Rows {title, height, draw(pen, width), pick(t, y, width), click?} for `page` = {story, ink, nodes, messages, operations,
- * view(), operation(), chooseOperation(o), operationText(o), seconds(t)}.
- */
-function storyRows(page) {
-  const { story, ink, nodes, operations, seconds } = page;
-  const rows = [];
-  const row = (title, height, draw, pick) => rows.push({ title, height, draw, pick });
-  const hues = (n) => [ink.blue, ink.violet, ink.good, ink.unsure, ink.bad, ink.faint][n % 6];
-  const across = (x, width) => x > -50 && x < width + 50;
+const BAR_LANE = 20;
+const MOST_BAR_LANES = 6;
+const DASHES = [[], [7, 3], [2, 3], [9, 3, 2, 3]];
 
-  if ((story.faults || []).length || (story.outages || []).length) {
-    const list = [
-      ...(story.faults || []).map((f) => ({ ...f, stop: f.stop ?? story.end, fault: true })),
-      ...(story.outages || []).map((o) => ({ ...o, name: "outage", did: "no operation succeeded", receipt: "" })),
-    ];
-    const lanes = [...new Set(list.map((one) => one.name))].slice(0, 8);
-    row("faults, outages", 18 * lanes.length + 4, (pen, width) => {
-      const bars = lanes.map(() => []);
-      for (const one of list) {
-        const lane = lanes.indexOf(one.name);
-        if (lane < 0) continue;
-        const x = Math.max(Axis.x(page.view(), width, one.start), -2);
-        const to = Math.min(Axis.x(page.view(), width, one.stop), width + 2);
-        if (to < 0 || x > width) continue;
-        pen.fillStyle = one.fault ? ink.bad : ink.unsure;
-        pen.fillRect(x, lane * 18 + 2, Math.max(to - x, 2), 14);
-        const receipt = one.receipt ? ` (${one.receipt})` : "";
-        const did = (one.did || "").replace(`${one.name}: `, "");
-        bars[lane].push({ x, to: Math.max(to, x + 2), texts: [`${one.name}${receipt}: ${did}`, one.name] });
-      }
-      bars.forEach((listed, lane) => {
-        listed.sort((a, b) => a.x - b.x);
-        for (const label of Axis.labels(listed, width, (text) => pen.measureText(text).width)) {
-          pen.fillStyle = label.inside ? ink.paper : ink.ink;
-          pen.fillText(label.text, label.x, lane * 18 + 13);
-        }
-      });
-    }, (t, y) => {
-      const one = list.find((each) => lanes.indexOf(each.name) === Math.floor((y - 2) / 18) && each.start <= t && t <= each.stop);
-      return one && `${one.name}: ${seconds(one.start)} to ${seconds(one.stop)}\n${one.did || ""}\n${one.receipt ? `receipt: ${one.receipt}` : ""}`;
+/** A row of labelled bars {start, stop, colour, texts, subject}. Bars that overlap get lanes of their own. */
+function makeBarRow(page, title, bars) {
+  if (!bars.length) return null;
+  const lanes = [];
+  for (const bar of bars.sort((a, b) => a.start - b.start)) {
+    const free = lanes.find((lane) => lane.at(-1).stop <= bar.start) ?? lanes[MOST_BAR_LANES - 1];
+    if (free) free.push(bar);
+    else lanes.push([bar]);
+  }
+
+  const place = (lane, width) => {
+    const placed = lane.map((bar) => {
+      const x = Axis.x(page.view(), width, bar.start);
+      return { ...bar, x, to: Math.max(Axis.x(page.view(), width, bar.stop), x + 4) };
     });
-  }
-
-  rows.push(...holderRows(page));
-
-  const leaders = leadersRow(page);
-  if (leaders) rows.push(leaders);
-
-  if (operations.length) {
-    const highest = Math.log10(Math.max(10, ...operations.map((o) => o[1] || 0)));
-    const lowest = -1;
-    const y = (ms) => 124 - ((Math.log10(Math.max(ms, 0.1)) - lowest) / (highest - lowest)) * 112;
-    const place = (o) => (o[1] === null ? 8 : y(o[1]));
-    row("latency (ms), a dot an operation", 132, (pen, width) => {
-      for (let power = 0; power <= highest; power++) {
-        pen.strokeStyle = ink.line;
-        pen.beginPath();
-        pen.moveTo(0, y(10 ** power));
-        pen.lineTo(width, y(10 ** power));
-        pen.stroke();
-        pen.fillStyle = ink.faint;
-        pen.fillText(`${10 ** power} ms`, 2, y(10 ** power) - 2);
-      }
-      const start = Axis.lowerBound(operations, (o) => o[0], page.view().from - page.view().span * 0.01);
-      for (let n = start; n < operations.length && operations[n][0] < page.view().from + page.view().span; n++) {
-        const o = operations[n];
-        const x = Axis.x(page.view(), width, o[0]);
-        dot(pen, x, place(o), o[2], o === page.operation() ? 6 : 2);
-      }
-    }, (t, yy, width) => {
-      const o = nearestOperation(t, yy, width, place);
-      return o && page.operationText(o);
-    });
-    rows[rows.length - 1].click = (t, yy, width) => {
-      const o = nearestOperation(t, yy, width, place);
-      if (o) page.chooseOperation(o);
-    };
-  }
-
-  function dot(pen, x, y, code, size) {
-    pen.fillStyle = pen.strokeStyle = [ink.blue, ink.unsure, ink.violet, ink.bad][code];
-    if (code === 0) pen.fillRect(x - size / 2, y - size / 2, size, size);
-    else if (code === 1) pen.strokeRect(x - 1.5, y - 1.5, 3, 3); // hollow: refused
-    else if (code === 2) { // a cross: nobody knows
-      pen.beginPath();
-      pen.moveTo(x - 3, y - 3); pen.lineTo(x + 3, y + 3); pen.moveTo(x + 3, y - 3); pen.lineTo(x - 3, y + 3);
-      pen.stroke();
-    } else { // a triangle: part of an anomaly
-      pen.beginPath();
-      pen.moveTo(x, y - 6); pen.lineTo(x + 6, y + 5); pen.lineTo(x - 6, y + 5);
-      pen.fill();
-    }
-  }
-
-  function nearestOperation(t, yy, width, place) {
-    const reach = (8 / width) * page.view().span;
-    let best = null;
-    let distance = 14;
-    for (let n = Axis.lowerBound(operations, (o) => o[0], t - reach); n < operations.length && operations[n][0] <= t + reach; n++) {
-      const o = operations[n];
-      const away = Math.hypot(((o[0] - t) / page.view().span) * width, place(o) - yy);
-      if (away < distance) { distance = away; best = o; }
-    }
-    return best;
-  }
-
-  const steps = (pen, width, start, bin, values, top, height, most, colour) => {
-    pen.strokeStyle = colour;
-    pen.lineWidth = 1.5;
-    pen.beginPath();
-    let pending = true;
-    values.forEach((value, n) => {
-      if (value === null) { pending = true; return; }
-      const x = Axis.x(page.view(), width, start + (n + 0.5) * bin);
-      const y = top + height - (value / most) * height;
-      if (pending) pen.moveTo(x, y); else pen.lineTo(x, y);
-      pending = false;
-    });
-    pen.stroke();
-    pen.lineWidth = 1;
+    return placed.filter(({ x, to }) => to >= 0 && x <= width);
   };
+  const labels = []; // of each lane, as last drawn
 
-  function lines(title, height, start, bin, series, unit) {
-    const most = Math.max(1e-9, ...series.flatMap((one) => one.values.map((value) => value ?? 0)));
-    row(title, height, (pen, width) => {
-      series.forEach((one, n) => {
-        pen.setLineDash(n % 3 === 1 ? [5, 3] : n % 3 === 2 ? [2, 2] : []);
-        steps(pen, width, start, bin, one.values, 14, height - 18, most, one.colour || hues(n));
-      });
-      pen.setLineDash([]);
-      pen.fillStyle = ink.faint;
-      const limit = `${Number(most.toPrecision(3))} ${unit}  `;
-      pen.fillText(limit, 2, 11);
-      let place = 2 + pen.measureText(limit).width;
-      series.slice(0, 8).forEach((one, n) => { // the legend
-        pen.fillStyle = one.colour || hues(n);
-        const label = `${["—", "- -", "···"][n % 3]} ${one.name.slice(0, 24)}  `;
-        pen.fillText(label, place, 11);
-        place += pen.measureText(label).width;
-      });
-    }, (t) => {
-      const n = Math.floor((t - start) / bin);
-      const told = series.filter((one) => one.values[n]).map((one) => `${one.name}: ${Number(one.values[n].toPrecision(4))} ${unit}`);
-      return told.length ? `${seconds(t)}\n${told.slice(0, 12).join("\n")}` : null;
-    });
-  }
-
-  const service = story.service;
-  if (service) {
-    const each = (code) => service.counts[code].map((count) => count / service.bin);
-    lines("operations/s", 60, service.start, service.bin, [
-      { name: "ok", values: each(0) }, { name: "fail", values: each(1) }, { name: "unknown", values: each(2) }], "/s");
-    lines("p50, p99", 50, service.start, service.bin, [{ name: "p50", values: service.p50 }, { name: "p99", values: service.p99 }], "ms");
-  }
-
-  if ((story.states || []).length) {
-    const terms = story.states.map((one) => one[2]);
-    const top = Math.max(...terms);
-    row("term", 60, (pen, width) => {
-      nodes.forEach((node, n) => {
-        pen.strokeStyle = hues(n);
-        pen.lineWidth = 2;
-        pen.setLineDash([[], [6, 3], [2, 2]][n % 3]);
-        pen.beginPath();
-        let before = null;
-        for (const one of story.states) {
-          if (one[1] !== node) continue;
-          const x = Axis.x(page.view(), width, one[0]);
-          const y = 54 - (one[2] / top) * 38 + n * 2;
-          if (before === null) pen.moveTo(x, y);
-          else { pen.lineTo(x, before); pen.lineTo(x, y); }
-          before = y;
+  return {
+    title,
+    height: lanes.length * BAR_LANE,
+    draw(pen, width) {
+      lanes.forEach((lane, n) => {
+        const placed = place(lane, width);
+        for (const { x, to, colour } of placed) {
+          pen.fillStyle = page.ink[colour];
+          pen.fillRect(x, n * BAR_LANE + 1, to - x, BAR_LANE - 2);
         }
-        if (before !== null) pen.lineTo(Axis.x(page.view(), width, story.recorded ?? story.end), before);
-        pen.stroke();
-        if (before !== null) { pen.fillStyle = hues(n); pen.fillText(node, width - 20 - 22 * (nodes.length - n), before - 5); }
-      });
-      pen.setLineDash([]);
-      pen.lineWidth = 1;
-      pen.fillStyle = ink.faint;
-      pen.fillText(`term ${top}`, 2, 10);
-    }, (t) => nodes.map((node) => {
-      const last = story.states.filter((one) => one[1] === node && one[0] <= t).pop();
-      return last ? `${node}: term ${last[2]}` : null;
-    }).filter(Boolean).join("\n"));
-    const indexTop = Math.max(1, ...story.states.map((one) => Math.max(one[4], one[5])));
-    row("match, commit (dashed)", 60, (pen, width) => {
-      nodes.forEach((node, n) => {
-        for (const [field, dash] of [[5, []], [4, [4, 3]]]) {
-          pen.strokeStyle = hues(n);
-          pen.setLineDash(dash);
-          pen.beginPath();
-          let began = false;
-          for (const one of story.states) {
-            if (one[1] !== node) continue;
-            const x = Axis.x(page.view(), width, one[0]);
-            const y = 56 - (one[field] / indexTop) * 50;
-            if (began) pen.lineTo(x, y); else pen.moveTo(x, y);
-            began = true;
-          }
-          pen.stroke();
+        labels[n] = Axis.labels(placed, width, (text) => pen.measureText(text).width);
+        for (const { text, x, inside } of labels[n]) {
+          pen.fillStyle = inside ? page.ink.paper : page.ink.ink;
+          pen.fillText(text, x, n * BAR_LANE + 14);
         }
       });
-      pen.setLineDash([]);
-      pen.fillStyle = ink.faint;
-      pen.fillText(`index ${indexTop}`, 2, 10);
-    }, (t) => nodes.map((node) => {
-      const last = story.states.filter((one) => one[1] === node && one[0] <= t).pop();
-      return last ? `${node}: match ${last[5]}, commit ${last[4]}` : null;
-    }).filter(Boolean).join("\n"));
-  }
-
-  if ((story.elections || []).length) {
-    row("elections", 24, (pen, width) => {
-      const write = Axis.writer(pen, story.elections.map((one) => Axis.x(page.view(), width, one.start)));
-      for (const one of story.elections) {
-        const x = Axis.x(page.view(), width, one.start);
-        if (!across(x, width)) continue;
-        pen.fillStyle = one.winner ? ink.good : ink.bad;
-        pen.beginPath();
-        pen.moveTo(x, 3); pen.lineTo(x + 5, 12); pen.lineTo(x - 5, 12);
-        pen.fill();
-        const told = `${one.candidate} → ${one.term}`;
-        const open = typeof story.recorded === "number" && one === story.elections[story.elections.length - 1];
-        if (one.winner || open || !write(`${told} no winner`, x + 7, 13)) write(told, x + 7, 13);
-      }
-    }, (t, _y, width) => {
-      const near = story.elections.find((one) => Math.abs(((one.start - t) / page.view().span) * width) < 12);
-      return near && `election of term ${near.term} by ${near.candidate}\n${near.text}\n` +
-        (near.winner ? `${near.winner} led ${((near.stop - near.start) * 1e3).toFixed(1)} ms later` : "no winner was seen");
-    });
-  }
-
-  if ((story.events || []).length) {
-    row("events", 20, (pen, width) => {
-      pen.fillStyle = ink.ink;
-      for (const one of story.events) {
-        const x = Axis.x(page.view(), width, one.t);
-        if (across(x, width)) pen.fillRect(x - 1, 3, 2, 14);
-      }
-    }, (t, _y, width) => {
-      const near = story.events.filter((one) => Math.abs(((one.t - t) / page.view().span) * width) < 5);
-      return near.length ? near.slice(0, 6).map((one) => `${seconds(one.t)} ${one.event} ${one.node} ${one.text}`).join("\n") : null;
-    });
-  }
-
-  const rates = story.rates || {};
-  for (const [title, table] of [["messages/s, by kind", rates.kinds], ["messages/s, by link", rates.links]]) {
-    if (!table || !Object.keys(table).length) continue;
-    const series = Object.entries(table).map(([name, values]) => ({ name, values: values.map((v) => v / rates.bin) }));
-    series.sort((a, b) => Math.max(...b.values) - Math.max(...a.values));
-    lines(title, 64, rates.start, rates.bin, series.slice(0, 12), "/s");
-  }
-  return rows;
+    },
+    pick(t, y, width) {
+      const n = Math.floor(y / BAR_LANE);
+      const pointer = Axis.x(page.view(), width, t);
+      const isHit = ({ x, to }) => x - 4 <= pointer && pointer <= to + 4;
+      return (place(lanes[n], width).find(isHit) ?? labels[n]?.find(isHit)?.bar)?.subject;
+    },
+  };
 }
 
-if (typeof module !== "undefined") module.exports = { storyRows };
+function listShortenings(text) {
+  return [text, ...[80, 45, 30].filter((length) => length < text.length - 8).map((length) => `${text.slice(0, length)}…`)];
+}
+
+function makeFaultRow(page) {
+  return makeBarRow(page, "Faults", page.story.faults.map(({ name, start, stop, did, receipt }) => ({
+    start, stop: stop ?? page.story.end, colour: "bad", texts: [...listShortenings(`${name}: ${did.replace(`${name}: `, "")}`), name],
+    subject: Subjects.fromMoment(`${name} begins`, start, [["until", stop && formatTime(stop)], ["effect", did], ["receipt", receipt]]),
+  })));
+}
+
+function makeOutageRow(page) {
+  return makeBarRow(page, "Outages", (page.story.outages ?? []).map(({ start, stop }) => {
+    const lasted = formatDuration((stop - start) * 1000);
+    const text = `no client served for ${lasted}`;
+    return { start, stop, colour: "unsure", texts: [text, lasted], subject: Subjects.fromMoment(text, start) };
+  }));
+}
+
+function makeElectionRow(page) {
+  return makeBarRow(page, "Elections", (page.story.elections ?? []).map(({ start, stop, winner, term }, n) => {
+    const subject = page.subjects.elections[n];
+    return { start, stop: stop ?? start, colour: winner ? "violet" : "faint", texts: [subject.title, `term ${term}`], subject };
+  }));
+}
+
+function makeAnomalyRow(page) {
+  const anomalies = page.subjects.anomalies.filter((subject) => subject.find);
+  return makeBarRow(page, "Anomalies", anomalies.map((subject) => (
+    { start: subject.t, stop: subject.t, colour: "bad", texts: [subject.title], subject })));
+}
+
+function makeEventRow(page) {
+  return makeBarRow(page, "Events", page.story.events.map(({ t, event, node, text }) => ({
+    start: t, stop: t, colour: "faint", texts: [event], subject: Subjects.fromMoment(event, t, [["node", node], ["details", text]]),
+  })));
+}
+
+/** The row that marks which period the message list shows. */
+function makeListedRow(page) {
+  return {
+    title: "",
+    height: BAR_LANE,
+    draw(pen, width) {
+      const period = page.inspector.diagram.getPeriod();
+      if (!period) return;
+      const bar = { start: period.from, stop: period.from + period.span, colour: "blue", texts: ["messages listed below"] };
+      makeBarRow(page, "", [bar]).draw(pen, width);
+    },
+    pick: (t) => `list the messages at ${formatTime(t)}`,
+  };
+}
+
+function drawOperation(pen, ink, outcome, x, y) {
+  const colour = { ok: ink.blue, fail: ink.unsure, unknown: ink.violet, anomaly: ink.bad }[outcome];
+  pen.fillStyle = pen.strokeStyle = colour;
+  if (outcome === "ok") pen.fillRect(x - 1.25, y - 1.25, 2.5, 2.5);
+  else if (outcome === "fail") pen.strokeRect(x - 2, y - 2, 4, 4);
+  else if (outcome === "unknown") pen.stroke(new Path2D(`M${x - 3} ${y - 3}l6 6m0 -6l-6 6`));
+  else pen.fill(new Path2D(`M${x} ${y - 7}l7 12h-14z`));
+}
+
+/** A mark for each operation, on a logarithmic scale. Operations without a response are above the scale. */
+function makeLatencyRow(page) {
+  const { operations, ink } = page;
+  if (!operations.length) return null;
+  const latencies = operations.filter(({ ms }) => ms !== null).map(({ ms }) => Math.max(ms, 0.1));
+  const lowest = Math.floor(Math.log10(Math.min(1, ...latencies)));
+  const highest = Math.ceil(Math.log10(Math.max(10, ...latencies)));
+  const hasUnanswered = latencies.length < operations.length;
+  const toY = (ms) => (ms === null ? 7 : 88 - ((Math.log10(Math.max(ms, 0.1)) - lowest) / (highest - lowest)) * (hasUnanswered ? 66 : 80));
+  const between = (start, stop) => operations.slice(...[start, stop].map((t) => Axis.lowerBound(operations, (each) => each.t, t)));
+  const words = { ok: "operation succeeded", fail: "failed", unknown: "outcome unknown", anomaly: "part of an anomaly" };
+  const outcomes = OUTCOMES.filter((outcome) => operations.some((operation) => operation.outcome === outcome));
+  const powers = Array.from({ length: highest - lowest + 1 }, (_, n) => 10 ** (lowest + n));
+
+  return {
+    title: "Client latency",
+    height: 94,
+    legend: outcomes.map((outcome) => [words[outcome], (pen, x, y) => drawOperation(pen, ink, outcome, x, y)]),
+    scale: () => [
+      ...powers.map((ms) => [ms < 1000 ? `${ms} ms` : `${ms / 1000} s`, toY(ms)]), ...(hasUnanswered ? [["no response", toY(null)]] : []),
+    ],
+    draw(pen, width) {
+      const view = page.view();
+      const shown = between(view.from, view.from + view.span);
+      for (const { outcome, t, ms } of [...shown, ...shown.filter((operation) => operation.outcome === "anomaly")])
+        drawOperation(pen, ink, outcome, Axis.x(view, width, t), toY(ms));
+
+      const selected = page.inspector.subject?.operation;
+      pen.strokeStyle = ink.ink;
+      if (selected) pen.strokeRect(Axis.x(view, width, selected.t) - 6, toY(selected.ms) - 6, 12, 12);
+    },
+    pick(t, y, width) {
+      const pixel = page.view().span / width;
+      const distance = (operation) => Math.hypot((operation.t - t) / pixel, toY(operation.ms) - y);
+      const [nearest] = between(t - 8 * pixel, t + 8 * pixel).sort((a, b) => distance(a) - distance(b));
+      return nearest && distance(nearest) < 10 ? Subjects.fromOperation(nearest) : null;
+    },
+  };
+}
+
+/** The corners of a line that keeps each value of `points` ([time, value]) until the next point, or until `end`. */
+function listStepCorners(points, end) {
+  return points.flatMap(([t, value], n) => [[t, value], [points[n + 1]?.[0] ?? end, value]]);
+}
+
+/** A chart of series {name, points} as steps. Its scale fits the values in view. A value of null is a gap. */
+function makeStepRow(page, title, series, { end, unit = "", fromZero = true }) {
+  if (!series.length) return null;
+  const stroke = (pen, n, points) => strokeLine(
+    pen, page.ink[["blue", "unsure", "violet", "good", "bad"][n % 5]], points, { width: 1.8, dash: DASHES[n % DASHES.length] });
+  const findPoint = (points, t) => Axis.lowerBound(points, ([time]) => time, t) - 1;
+  const format = (value) => value.toLocaleString("en", { maximumFractionDigits: 1 }) + unit;
+
+  function fitScale() {
+    const { from, span } = page.view();
+    const values = series.flatMap(({ points }) =>
+      points.slice(Math.max(findPoint(points, from), 0), findPoint(points, from + span) + 1).map(([, value]) => value ?? 0));
+    const least = fromZero || !values.length ? 0 : Math.min(...values);
+    const range = { from: least, span: Math.max(Math.max(...values) - least, 5) };
+    return { ticks: Axis.ticks(range, 5).times, toY: (value) => 82 - Axis.x(range, 76, value) };
+  }
+
+  return {
+    title,
+    height: 88,
+    legend: series.map(({ name }, n) => [name.slice(0, 30), (pen, x, y) => stroke(pen, n, [[x - 9, y], [x + 9, y]])]),
+    scale() {
+      const { ticks, toY } = fitScale();
+      return ticks.map((value) => [format(value), toY(value)]);
+    },
+    draw(pen, width) {
+      const { toY } = fitScale();
+      const toX = (t) => Math.min(Math.max(Axis.x(page.view(), width, t), -5), width + 5);
+      series.forEach(({ points }, n) => {
+        const pieces = [[]];
+        for (const [t, value] of listStepCorners(points, end)) {
+          if (value === null) pieces.push([]);
+          else pieces.at(-1).push([toX(t), toY(value)]);
+        }
+        for (const piece of pieces) stroke(pen, n, piece);
+      });
+    },
+    pick(t) {
+      const values = series.map(({ name, points }) => [name, points[findPoint(points, t)]?.[1] ?? null]);
+      return [formatTime(t), ...values.filter(([, value]) => value !== null).map(([name, value]) => `${name}: ${format(value)}`)].join("\n");
+    },
+  };
+}
+
+/** A chart of one column of the nodes' states. An index is 0 until a message shows it. */
+function makeStateRow(page, title, column) {
+  const series = page.lanes.map(({ node, states }) => (
+    { name: node, points: states.filter((state) => state[column]).map((state) => [state[0], state[column]]) }));
+  const end = page.story.recorded ?? page.story.end;
+  return makeStepRow(page, title, series.filter(({ points }) => points.length), { end, fromZero: false });
+}
+
+/** A chart of values per bin, by name. With the unit "/s" they are counts, and become rates. */
+function makeBinRow(page, title, { start, bin }, valuesByName, unit) {
+  const largest = Object.entries(valuesByName).sort(([, a], [, b]) => Math.max(...b) - Math.max(...a)).slice(0, 12);
+  const series = largest.map(([name, values]) => (
+    { name, points: values.map((value, n) => [start + n * bin, unit === "/s" ? value / bin : value]) }));
+  return makeStepRow(page, title, series, { end: start + bin * series[0].points.length, unit });
+}
+
+/** The rows that are always shown. */
+function listMainRows(page) {
+  return [
+    makeFaultRow(page), makeOutageRow(page), makeAnomalyRow(page), ...holderRows(page), makeElectionRow(page), leadersRow(page),
+    makeStateRow(page, "Last log index", 5), makeLatencyRow(page), page.story.rates?.kinds && makeListedRow(page),
+  ].filter(Boolean);
+}
+
+/** The rows under "More charts". */
+function listFoldedRows(page) {
+  const { service, rates } = page.story;
+  const [ok, failed, unknown] = service?.counts ?? [];
+  return [
+    service && makeBinRow(page, "Throughput", service, { ok, failed, unknown }, "/s"),
+    service && makeBinRow(page, "Latency", service, { p50: service.p50, p99: service.p99 }, " ms"),
+    makeStateRow(page, "Term", 2), makeStateRow(page, "Commit index", 4),
+    rates?.kinds && makeBinRow(page, "Message kinds", rates, rates.kinds, "/s"),
+    rates?.links && makeBinRow(page, "Links", rates, rates.links, "/s"),
+    makeEventRow(page),
+  ].filter(Boolean);
+}
+
+if (typeof module !== "undefined") module.exports = { listStepCorners, listMainRows, listFoldedRows };

@@ -121,7 +121,7 @@ def test_the_report_leads_to_the_two_holders(tmp_path, browser):
     moment = page.inner_text("#moment option:last-child")
     assert moment.endswith("two holders")
     page.evaluate(
-        "t => { raftmonStory.view({ from: t - 1, span: 5 }); raftmonStory.draw(); }", float(moment.split()[0])
+        "t => { raftmonStory.setView({ from: t - 1, span: 5 }); raftmonStory.draw(); }", float(moment.split()[0])
     )
 
     labels_width = 118

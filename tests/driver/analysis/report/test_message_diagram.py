@@ -1,70 +1,142 @@
-"""The report's message diagram in Chromium: where it opens, and what stays in view."""
+"""The report's message inspector in Chromium: where it opens, what a click selects, filters, folds and keys."""
 
 import pytest
 
+from raftmon.driver.analysis.findings.record import Cause, Diagnosis, Finding
+from raftmon.driver.analysis.report import inspection, message_list
 from raftmon.driver.analysis.report.report import write_report
-from raftmon.monitor.raft.database.store import MessageStore
-from tests.browsing import browser
-from tests.driver.analysis.report.test_report import whole_run
-from tests.monitor.raft.wire import message
+from tests.browsing import browser, serious
+from tests.driver.analysis.report.failover import ELECTION, record_failover
+from tests.driver.analysis.report.test_report import MS
+from tests.driver.analysis.report.test_web import HOSTILE
 
 __all__ = ["browser"]
 
 pytestmark = pytest.mark.browser
 
+SILENT = Finding(Cause.ONE_WAY_LOSS, "n3", 100 * MS, 950 * MS, "n3 is silent.", HOSTILE, "Check it.", ("n3", "n1"))
 
-@pytest.fixture
-def page(tmp_path, browser):
-    """The report of a run with 2,000 messages, of which one is a vote."""
-    whole_run(tmp_path)
-    store = MessageStore(tmp_path / "messages.sqlite")
-    for number in range(2000):
-        store.add(message("MsgVote" if number == 1500 else "MsgHeartbeat", "n1", "n2", 2, at_ms=number))
-    store.flush()
 
+@pytest.fixture(scope="module")
+def report(tmp_path_factory):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(inspection, "diagnose_folder", lambda _folder: Diagnosis([SILENT]))
+        patch.setattr(message_list, "_BLOCK_ROWS", 50)
+        return write_report(record_failover(tmp_path_factory.mktemp("failover")))
+
+
+@pytest.fixture(scope="module")
+def tab(browser):
     opened = browser.new_page()
-    opened.goto(write_report(tmp_path).as_uri())
-    opened.wait_for_function("window.raftmonStory !== undefined")
     yield opened
     opened.close()
+
+
+@pytest.fixture
+def page(tab, report):
+    errors = []
+    tab.on("pageerror", lambda error: errors.append(str(error)))
+    tab.set_viewport_size({"width": 1400, "height": 900})
+    tab.goto(report.as_uri())
+    tab.evaluate("raftmonStory.ready")
+    yield tab
+    assert errors == []
 
 
 def shows(view, seconds):
     return view["from"] <= seconds <= view["from"] + view["span"]
 
 
-def list_shown_messages(page):
-    view = page.evaluate("raftmonStory.detail()")
-    return [
-        row
-        for row in page.evaluate("raftmonStory.messages.map(({id, t, kind}) => ({id, t, kind}))")
-        if shows(view, row["t"])
-    ]
+def read_cells(page, selector):
+    """Read in one step, because scrolling replaces the rows."""
+    return page.evaluate("css => [...document.querySelectorAll(css)].map((cell) => cell.textContent)", selector)
 
 
-def test_the_diagram_opens_on_few_messages_and_the_overview_on_the_whole_run(page):
-    first_page = list_shown_messages(page)
-    assert 10 <= len(first_page) <= 25
+def click_chart(page, title, seconds, y):
+    locate = """([title, t, y]) => {
+      const [chart] = raftmonStory.charts;
+      return {x: GUTTER + chart.toX(t), y: chart.rows.find((row) => row.title === title).top + y};
+    }"""
+    page.click("#rows", position=page.evaluate(locate, [title, seconds, y]))
+
+
+def test_the_diagram_opens_on_the_election_and_the_overview_on_the_whole_run(page):
+    assert read_cells(page, ".marked .kind") == ELECTION
+    assert read_cells(page, ".marked .content")[2:5] == ["last log term 2", "granted", "entry 2: put key2 = v"]
+    assert {"no message for 900 ms", "n2 is the leader of term 3"} <= set(read_cells(page, ".note .text"))
+    assert 10 <= len(read_cells(page, ".message")) <= 30
     assert page.evaluate("raftmonStory.view()") == page.evaluate("raftmonStory.limits")
 
-    page.click("#space-later")
-    assert list_shown_messages(page)[0]["id"] == first_page[-1]["id"] + 1
+
+def test_every_member_has_a_lane_and_a_dead_member_is_drawn_as_dead(page):
+    assert read_cells(page, ".heading .link span") == ["n1", "n2", "n3", "n4"]
+    roles = page.evaluate("[...document.querySelectorAll('.marked .lifeline')].map((line) => line.dataset.role)")
+    assert roles[-4:] == ["down", "leader", "follower", "no message seen"]
 
 
-@pytest.mark.parametrize("prefix", ["", "space-"])
-def test_zooming_keeps_the_selected_event_in_both_pictures(page, prefix):
-    page.select_option(f"#{prefix}moment", index=1)
-    event_s = float(page.inner_text(f"#{prefix}moment option:checked").split()[0])
-    span_before = page.evaluate("raftmonStory.detail().span")
+def test_a_click_on_a_finding_an_election_or_an_operation_selects_its_messages(page):
+    page.click(".finding button")
+    assert page.inner_text("#subject") == "n3: one-way loss, n3 → n1 · 9 messages"
+
+    click_chart(page, "Elections", 2.1, y=10)  # on its label
+    assert read_cells(page, ".marked .kind") == ELECTION
+
+    click_chart(page, "Client latency", 0, y=56)
+    assert page.inner_text("#details h3") == "operation: write k 0 (ok)"
+    assert read_cells(page, ".message.marked .content") == ["entry 1: put k = 0", "accepted"] * 2
+
+
+def test_zooming_keeps_the_selected_event_in_both_pictures(page):
+    page.select_option("#moment", label="1.000 s partition begins")
     for _ in range(5):
-        page.click(f"#{prefix}closer")
+        page.click("#closer")
 
-    assert page.evaluate("raftmonStory.detail().span") < span_before
-    assert shows(page.evaluate("raftmonStory.detail()"), event_s)
-    assert shows(page.evaluate("raftmonStory.view()"), event_s)
+    assert page.evaluate("raftmonStory.view().span") < 0.2
+    assert shows(page.evaluate("raftmonStory.view()"), 1.0)
+    assert shows(page.evaluate("raftmonStory.inspector.diagram.getPeriod()"), 1.0)
 
 
 def test_a_filter_moves_the_diagram_to_its_messages(page):
-    assert "MsgVote" not in [row["kind"] for row in list_shown_messages(page)]
-    page.select_option("#kind", "MsgVote")
-    assert "MsgVote" in [row["kind"] for row in list_shown_messages(page)]
+    page.fill("#key", "key9")
+    assert read_cells(page, ".message .content") == ["entry 9: put key9 = v"]
+    page.fill("#key", "ey10")
+    assert read_cells(page, ".message .content") == [f"entry {n}: put key{n} = v" for n in (10, 100, 101)]
+    page.fill("#key", "")
+
+    page.select_option("#kind", "MsgAppResp")
+    page.fill("#term", "2")
+    assert read_cells(page, ".message .kind") == ["MsgAppResp"] * 2
+    page.select_option("#member", "n3")
+    assert page.inner_text("#count") == "1 of 237 messages"
+    page.select_option("#peer", "n2")
+    assert read_cells(page, ".rows .row") == []
+
+
+def test_a_lost_message_is_marked_and_shows_the_rule(page):
+    page.check("#troubled")
+    assert read_cells(page, ".message:has(.shaft.lost.leftward) .fate") == ["lost"]
+    page.click(".message")
+    assert "drop MsgProp term 0 index 0" in read_cells(page, "#details dd")
+
+
+def test_the_keyboard_reaches_both_ends_and_unfolds_heartbeats(page):
+    page.press("#space", "End")
+    assert page.inner_text("#details h3") == "message 237: MsgAppResp n3 → n2"
+    for key in ("Home", *["ArrowDown"] * 5):
+        page.keyboard.press(key)
+    assert read_cells(page, ".fold[aria-selected=true] .content") == ["9 to n2, 9 back; 9 to n3, 0 back (802 ms)"]
+    assert "MsgHeartbeat" not in read_cells(page, ".kind")
+
+    page.keyboard.press("Enter")
+    page.keyboard.press("ArrowDown")
+    assert page.inner_text("#details h3") == "message 6: MsgHeartbeat n1 → n2"
+
+
+@pytest.mark.parametrize(("scheme", "width"), [("dark", 800), ("light", 1400)])
+def test_the_inspector_is_accessible_and_fits_the_window(page, scheme, width):
+    page.emulate_media(color_scheme=scheme)
+    page.set_viewport_size({"width": width, "height": 900})
+    page.press("#space", "ArrowDown")
+    assert page.evaluate("document.documentElement.scrollWidth") <= width
+    assert page.evaluate("[window.broken, document.images.length]") == [None, 0]
+    assert serious(page) == []

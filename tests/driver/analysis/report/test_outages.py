@@ -2,7 +2,6 @@
 
 from raftmon.driver.analysis.report.report import outage_sentences
 
-NAMES = ["", "MsgVote", "n1", "n2", "n3", "MsgVoteResp"]
 FAULT = {"name": "partial-partition", "start": 4.0, "stop": 8.0}
 
 
@@ -10,26 +9,8 @@ def state(at_s, node, term, role):
     return [at_s, node, term, role, 1, 1, None]
 
 
-def vote(at_s, source, target, term, delivered=1, kind=1):
-    return [
-        1,
-        at_s,
-        kind,
-        NAMES.index(source),
-        NAMES.index(target),
-        term,
-        0,
-        0,
-        0,
-        0,
-        None,
-        None,
-        0,
-        9,
-        0,
-        delivered,
-        60,
-    ]
+def vote(at_s, source, target, term, delivered=1):
+    return {"t": at_s, "kind": "MsgVote", "source": source, "target": target, "term": term, "delivered": delivered}
 
 
 STATES = [state(-1, "n2", 2, "leader"), state(6, "n1", 3, "candidate"), state(9.65, "n2", 5, "follower")]
@@ -38,7 +19,7 @@ LED = [state(10.9, "n2", 6, "leader")]
 
 def said(states, messages, faults=(FAULT,), events=()):
     story = {"outages": [{"start": 9.6, "stop": 11.0}], "states": states, "faults": list(faults), "events": events}
-    return outage_sentences(story | {"messages": {"rows": messages, "names": NAMES}})[0]
+    return outage_sentences(story | {"votes": messages})[0]
 
 
 def test_a_leader_that_steps_down_after_the_heal():
@@ -46,7 +27,7 @@ def test_a_leader_that_steps_down_after_the_heal():
         vote(6, "n1", "n3", 3),
         vote(9.64, "n1", "n3", 5),
         vote(9.645, "n1", "n2", 5),
-        vote(9.646, "n2", "n1", 5, 1, 5),
+        vote(9.646, "n2", "n1", 5),
     ]
     assert said(STATES + LED, votes) == (
         "From 9.6 s no operation succeeded for 1.4 s. n2, which led term 2, stepped down at 9.65 s when n1 asked for "
@@ -67,6 +48,11 @@ def test_what_is_not_known_is_not_said():
     assert killed.startswith("From 9.6 s, during kill-leader, no operation succeeded for 1.4 s.")
     assert said([], []) == "From 9.6 s no operation succeeded for 1.4 s."
     assert outage_sentences({}) == []
+
+
+def test_a_fault_that_begins_just_after_the_last_success_is_named():
+    faults = [{"name": "slow-disk", "start": 9.7, "stop": 12.0}, {"name": "later", "start": 11.5, "stop": None}]
+    assert said([], [], faults) == "From 9.6 s, during slow-disk, no operation succeeded for 1.4 s."
 
 
 def test_a_leader_that_was_killed_did_not_step_down():

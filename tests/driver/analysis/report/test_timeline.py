@@ -3,9 +3,11 @@
 import orjson
 import pytest
 
-from raftmon.driver.analysis.report import timeline
+from raftmon.driver.analysis.report import message_list, timeline
+from raftmon.driver.analysis.report.inspection import build_inspection
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.monitor.raft.database.store import MessageStore
+from tests.driver.analysis.report.failover import record_failover, unpack_column
 from tests.driver.analysis.report.test_report import MS, whole_run
 from tests.monitor.raft.wire import message
 
@@ -26,42 +28,45 @@ def results(folder):
 def test_a_small_run_is_shown_whole_with_seconds_from_its_first_operation(tmp_path):
     whole_run(tmp_path)
     record(tmp_path, 50)
-    found = build_story(tmp_path, results(tmp_path))
+    found = build_inspection(tmp_path, results(tmp_path))
     assert found["notes"] == []
     assert found["operations"]["count"] == len(found["operations"]["rows"]) == 300
     assert sum(map(sum, found["service"]["counts"])) == 300
-    assert [row[1] for row in found["messages"]["rows"][:2]] == [0.001, 0.002]
+    assert set(found["service"]["p99"]) == {3.0, None}
+    assert unpack_column(found["messages"]["messages"], "microseconds") == list(range(1000, 51_000, 1000))
     assert (found["faults"][0]["start"], found["faults"][0]["stop"]) == (1.0, 2.0)
     assert len(found["faults"]) == 1  # the one that never started has no place on the axis
 
 
 def test_what_is_too_much_is_thinned_and_said_and_undelivered_messages_stay(tmp_path, monkeypatch):
     monkeypatch.setattr(timeline, "MAX_OPERATIONS", 120)
-    monkeypatch.setattr(timeline, "MAX_MESSAGES", 300)
-    monkeypatch.setattr(timeline, "_RARE", 5)
+    monkeypatch.setattr(message_list, "MAX_MESSAGES", 300)
     whole_run(tmp_path)
-    record(tmp_path, 3000, dropped={17, 1999})
-    found = build_story(tmp_path, results(tmp_path))
-    shown = {row[0] for row in found["messages"]["rows"]}
-    assert {17, 1999} <= shown
-    assert len(shown) <= 400
+    record(tmp_path, 3000, dropped={17, 1500, 1999})
+    found = build_inspection(tmp_path, results(tmp_path))
+    shown = set(unpack_column(found["messages"]["messages"], "id"))
+    assert {17, 1500, 1999} <= shown
+    assert set(range(980, 1020)) <= shown, "an unbroken excerpt around the start of the fault"
+    assert len(shown) <= 300
     assert len(found["operations"]["rows"]) <= 130
     assert sum(map(sum, found["service"]["counts"])) == 300
     assert sum(found["rates"]["kinds"]["MsgApp"]) == 3000
     assert [note.split(" are drawn")[0].split(" of ")[1] for note in found["notes"]] == [
-        "3,000 messages",
         "300 operations",
+        "3,000 messages",
     ]
 
 
 def test_of_a_live_run_the_newest_part_is_read(tmp_path, monkeypatch):
     monkeypatch.setattr(timeline, "_MAX_LIVE_BYTES", 10_000)
     monkeypatch.setattr(timeline, "_MAX_LIVE", 40)
+    monkeypatch.setattr(message_list, "MAX_LIVE_MESSAGES", 40)
     whole_run(tmp_path)
     record(tmp_path, 100)
     found = build_story(tmp_path, {}, live=True)
-    assert [row[0] for row in found["messages"]["rows"]] == list(range(61, 101))
-    assert sum(found["rates"]["kinds"]["MsgApp"]) == found["messages"]["count"] == 40
+    listed = message_list.pack_messages(tmp_path, 0, live=True)
+    assert unpack_column(listed["messages"], "id") == list(range(61, 101))
+    assert sum(found["rates"]["kinds"]["MsgApp"]) == listed["count"] == 40
     whole = build_story(tmp_path, {})
     assert 10 < found["operations"]["count"] < whole["operations"]["count"] == 300
     assert found["operations"]["rows"][-1][0] == whole["operations"]["rows"][-1][0]
@@ -116,6 +121,26 @@ def test_a_node_that_ended_leads_no_more_until_it_speaks_again():
     events = [{"t": 3.0, "event": "node killed", "node": "n1"}, {"t": 4.0, "event": "node started", "node": "n1"}]
     lane = [(one[0], one[3]) for one in timeline._add_downtimes(states, events) if one[1] == "n1"]
     assert lane == [(1.0, "leader"), (3.0, "down"), (4.0, "follower"), (6.0, "follower")]
+
+
+def test_a_failover_has_exact_times_and_the_killed_leader_stays_down(tmp_path):
+    story = build_story(record_failover(tmp_path), results(tmp_path))
+    assert [(row["start"], row["stop"]) for row in story["elections"]] == [(2.0, 2.01)]
+    assert [(at_s, role) for at_s, node, _, role, *_ in story["states"] if node == "n1"][-1] == (1.0, "down")
+    assert next(at_s for at_s, node, _, role, *_ in story["states"] if (node, role) == ("n2", "leader")) == 2.01
+    assert next(at_s for at_s, node, *_, match, _ in story["states"] if (node, match) == ("n3", 20)) == 2.1005
+
+
+def test_thinning_keeps_the_index_at_which_a_follower_stalled():
+    states = [
+        [index / 100, node, 2, "follower", index, index, None]
+        for index in range(5000)
+        for node in ("n2", "n3")
+        if node == "n2" or index <= 1234
+    ]
+    thinned = timeline._thin_states(states, [])
+    assert len(thinned) < 1000
+    assert {node: match for _, node, *_, match, _ in thinned} == {"n2": 4999, "n3": 1234}
 
 
 def test_a_fault_that_comes_twice_is_shown_twice() -> None:

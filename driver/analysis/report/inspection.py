@@ -1,0 +1,67 @@
+"""Completes a run's story with its findings and its messages, for the report and for ``raftmon serve``."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+from typing import Any
+
+from raftmon.driver.analysis.findings.diagnose import diagnose_folder
+from raftmon.driver.analysis.findings.record import Cause, Finding
+from raftmon.driver.analysis.report.message_list import pack_messages
+from raftmon.driver.analysis.report.timeline import build_story, find_zero_ns, list_moments
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.stored_results import StoredResults
+from raftmon.setup.errors import RaftmonError
+
+_LABELS = {
+    Cause.REFUSED: "refuses connections",
+    Cause.RESET: "connections are reset",
+    Cause.ONE_WAY_LOSS: "one-way loss",
+    Cause.MTU: "large packets vanish (MTU)",
+    Cause.CLUSTER_ID: "cluster ID mismatch",
+    Cause.VERSION: "version mismatch",
+    Cause.SNAPSHOT: "snapshot does not complete",
+    Cause.ELECTIONS: "keeps starting elections",
+    Cause.LEARNER: "learner does not catch up",
+    Cause.TRANSFER: "failed leadership transfer",
+}
+"""The text on a member's lane, for the causes whose name is not clear by itself."""
+
+
+def build_inspection(folder: Path, results: StoredResults) -> dict[str, Any]:
+    """Return ``build_story`` with ``findings``, ``examined``, ``unseen`` and, if they can be read, ``messages``."""
+    zero_ns = find_zero_ns(folder, results)
+    diagnosis = diagnose_folder(folder)
+    # Findings may be on the capture's clock. If clients ran, both zeros are the same moment.
+    findings_zero_ns = zero_ns if RunFolder(folder).began_ns() is None else diagnosis.zero_ns
+
+    story = build_story(folder, results) | {
+        "command_run": shlex.quote(str(folder)),
+        "findings": [_place_finding(finding, findings_zero_ns) for finding in diagnosis.findings],
+        "examined": diagnosis.examined,
+        "unseen": diagnosis.unseen,
+    }
+    story["end"] = max([story["end"], *(finding["stop"] for finding in story["findings"])])
+
+    try:
+        story["messages"] = messages = pack_messages(folder, zero_ns, list_moments(story))
+    except RaftmonError as error:
+        story["notes"].append(f"No messages are listed: {error}")
+        return story
+
+    if messages["listed"] < messages["count"]:
+        story["notes"].append(
+            f"{messages['listed']:,} of {messages['count']:,} messages are drawn: unusual messages, and excerpts "
+            "around events. Filters in raftmon serve and raftmon messages search all of them"
+        )
+    return story
+
+
+def _place_finding(finding: Finding, zero_ns: int) -> dict[str, Any]:
+    """Return a finding with its period on the page's time axis, and a short label."""
+    label = " or ".join(_LABELS.get(cause, cause.replace("-", " ")) for cause in (finding.cause, *finding.alternatives))
+    if finding.link:
+        label += f", {' → '.join(finding.link)}"
+    period = {"start": (finding.start_ns - zero_ns) / 1e9, "stop": (finding.end_ns - zero_ns) / 1e9}
+    return finding.to_json(zero_ns) | period | {"label": label}

@@ -1,0 +1,171 @@
+"""Packs recorded messages and their entries for the message list of a page. ``web/messages.js`` unpacks them.
+
+A table is a list of blocks. A block is base64 of zlib of the JSON ``{"length": N, "columns": {NAME: COLUMN}}``. A
+column is ``{"values": [...]}``, ``{"same": VALUE}``, or ``{"steps": [...]}`` with the differences between neighbours.
+"""
+
+from __future__ import annotations
+
+import base64
+import math
+import sqlite3
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, TypedDict
+
+import numpy as np
+import orjson
+
+from raftmon.driver.analysis.messages.arrivals import Arrivals
+from raftmon.driver.analysis.messages.formatting import format_context, format_operation
+from raftmon.driver.analysis.messages.recorded_names import RecordedNames
+from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
+from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.monitor.packets.capture_reader import is_capture
+from raftmon.monitor.raft.database.query import Filter, read_meta
+from raftmon.monitor.raft.database.store import open_store, text_of
+from raftmon.monitor.raft.database.where import parse_where
+from raftmon.monitor.raft.message import STEADY_KINDS
+from raftmon.setup.errors import InputError
+
+MAX_MESSAGES = 600_000  # browsers limit the height of a list
+MAX_LIVE_MESSAGES = 20_000
+_MAX_CAPTURE_BYTES = 256 << 20  # a larger capture is not searched for the retransmissions of dropped messages
+_BLOCK_ROWS = 10_000
+_MESSAGES = "messages m LEFT JOIN channels c ON c.id = m.channel"
+_RISING = frozenset({"id", "microseconds", "first_packet", "last_packet", "message"})
+
+
+class MessageList(TypedDict):
+    """The packed tables. They hold ``listed`` of the ``count`` messages that match the filter ``where``."""
+
+    count: int
+    listed: int
+    where: str
+    messages: list[str]
+    entries: list[str]
+
+
+def pack_messages(
+    folder: Path, zero_ns: int, moments: Sequence[float] = (), *, where: str = "", live: bool = False
+) -> MessageList:
+    """Return the messages of a run that match ``where`` (docs/filters.md), with times that count from ``zero_ns``.
+
+    If there are too many, the list has those around ``moments`` (in s), or the newest if the run is ``live``. Raises
+    InputError for an invalid filter or an unreadable recording.
+    """
+    path = folder / "messages.sqlite"
+    if not path.is_file():
+        return MessageList(count=0, listed=0, where=where, messages=[], entries=[])
+
+    capture = folder / "packets.pcapng"
+    try:
+        with closing(open_store(path)) as record:
+            if where:
+                parse_where(where, check_name=RecordedNames(MessageSource(record, folder), lambda _note: None).check)
+            count = _list_matching(record, where, zero_ns, limit=MAX_LIVE_MESSAGES if live else -1)
+            if count > MAX_MESSAGES:
+                _keep_excerpts(record, [zero_ns + int(at_s * 1e9) for at_s in moments])
+
+            reads_capture = not live and is_capture(capture) and capture.stat().st_size <= _MAX_CAPTURE_BYTES
+            arrivals = Arrivals(record, capture if reads_capture else None)
+            return MessageList(
+                count=count,
+                listed=record.execute("SELECT COUNT(*) FROM listed").fetchone()[0],
+                where=where,
+                messages=list(_pack_message_blocks(record, zero_ns, arrivals)),
+                entries=list(_pack_entry_blocks(record)),
+            )
+    except (sqlite3.Error, TypeError, ValueError, AttributeError) as error:
+        raise InputError(f"{path} cannot be read ({error}); decode its capture again") from error
+
+
+def _list_matching(record: sqlite3.Connection, where: str, zero_ns: int, limit: int) -> int:
+    """Put the ids of the newest ``limit`` matches (-1: all) into the temporary table ``listed``, and count them."""
+    condition = Filter(where or None).condition(zero_ns)
+    record.execute("CREATE TEMP TABLE listed (id INTEGER PRIMARY KEY)")
+    query = f"INSERT INTO listed SELECT m.id FROM {_MESSAGES} WHERE {condition.sql} ORDER BY m.id DESC LIMIT {limit}"
+    return record.execute(query, condition.parameters).rowcount
+
+
+def _keep_excerpts(record: sqlite3.Connection, moments_ns: Sequence[int]) -> None:
+    """Reduce ``listed`` to unusual messages, and to unbroken excerpts at both ends and around the given times."""
+    query = (
+        f"SELECT id FROM listed JOIN messages USING (id) WHERE kind NOT IN ({', '.join('?' * len(STEADY_KINDS))}) "
+        "OR delivered = 0 OR reject = 1 OR action IS NOT NULL"
+    )
+    unusual = [number for (number,) in record.execute(query, STEADY_KINDS)]
+    kept = set(unusual[:: math.ceil(len(unusual) / (MAX_MESSAGES // 3)) or 1])
+
+    centres = set(record.execute("SELECT MIN(id), MAX(id) FROM listed").fetchone())
+    for time_ns in moments_ns:
+        query = "SELECT id FROM messages WHERE time_ns >= ? ORDER BY time_ns LIMIT 1"
+        centres.update(record.execute(query, (time_ns,)).fetchone() or ())
+
+    reach = (MAX_MESSAGES - len(kept)) // (2 * len(centres))
+    for centre in centres:
+        for side in ("id < ? ORDER BY id DESC", "id >= ? ORDER BY id"):
+            query = f"SELECT id FROM listed WHERE {side} LIMIT ?"
+            kept.update(number for (number,) in record.execute(query, (centre, reach)))
+
+    record.execute("DELETE FROM listed")
+    record.executemany("INSERT INTO listed VALUES (?)", zip(kept))
+
+
+def _pack_message_blocks(record: sqlite3.Connection, zero_ns: int, arrivals: Arrivals) -> Iterator[str]:
+    cursor = record.execute(
+        f"SELECT m.*, c.name AS stream FROM {_MESSAGES} WHERE m.id IN (SELECT id FROM listed) ORDER BY m.id"
+    )
+    names = [name for name, *_ in cursor.description]
+    while rows := cursor.fetchmany(_BLOCK_ROWS):
+        columns: dict[str, Sequence[Any]] = dict(zip(names, zip(*rows, strict=True), strict=True))
+        columns["microseconds"] = [(time_ns - zero_ns + 500) // 1000 for time_ns in columns.pop("time_ns")]
+
+        contexts = {context: format_context(context.hex()) for context in set(columns["context"]) if context}
+        columns["context"] = list(map(contexts.get, columns["context"]))
+        columns["snapshot"] = [
+            index and format_snapshot(index, measure_snapshot(record, row))
+            for index, row in zip(columns.pop("snapshot_index"), rows, strict=True)
+        ]
+
+        fates = list(map(arrivals.find, rows))
+        columns["arrival"] = [arrival and arrival.fate for arrival in fates]
+        columns["late_ms"] = [arrival and round(arrival.late_ns / 1e6) for arrival in fates]
+        yield _pack_block(columns, len(rows))
+
+
+def _pack_entry_blocks(record: sqlite3.Connection) -> Iterator[str]:
+    """Yield a row for each operation in the entries of the listed messages."""
+    members = read_meta(record).get("names", {})
+
+    @lru_cache(maxsize=_BLOCK_ROWS)  # every follower gets the same entries
+    def describe(operation: str, key: str | None, value: bytes | None, detail: str | None) -> str:
+        text = text_of(value) if key is not None and value else None
+        member = members.get(key, key)
+        return format_operation({"op": operation, "key": key, "value": text, "detail": detail, "member": member})
+
+    cursor = record.execute(
+        "SELECT message, log_index, term, operation, key, value, detail FROM entries "
+        "WHERE message IN (SELECT id FROM listed) ORDER BY message, position, part"
+    )
+    while rows := cursor.fetchmany(_BLOCK_ROWS):
+        messages, indexes, terms, operations, keys, values, details = zip(*rows, strict=True)
+        texts = list(map(describe, operations, keys, values, details))
+        yield _pack_block({"message": messages, "index": indexes, "term": terms, "key": keys, "text": texts}, len(rows))
+
+
+def _pack_block(columns: Mapping[str, Sequence[Any]], length: int) -> str:
+    packed: dict[str, Any] = {}
+    for name, values in columns.items():
+        if name in _RISING:
+            packed[name] = {"steps": np.diff(np.array(values, dtype=np.int64), prepend=0)}
+        elif values.count(values[0]) == length:
+            packed[name] = {"same": values[0]}
+        else:
+            packed[name] = {"values": values}
+
+    text = orjson.dumps({"length": length, "columns": packed}, option=orjson.OPT_SERIALIZE_NUMPY)
+    return base64.b64encode(zlib.compress(text, 3)).decode()

@@ -1,0 +1,144 @@
+// The message inspector: the filters, the selected subject and the details around the sequence diagram.
+"use strict";
+/* global MessageTable, SequenceDiagram, buildRows, describeFate, summarizeFold, formatCount, formatTime, makeElement */
+
+const FILTERS = { node: "member", peer: "peer", kind: "kind", term: "term", key: "key" }; // and the ids of their controls
+const CONTEXT_ROWS = 7; // above a subject
+const byId = (id) => document.getElementById(id);
+
+/** Replace all options but the first by these [text, value]. An open menu closes only if they have changed. */
+function setOptions(select, options) {
+  const { value } = select;
+  if (String([...select.options].slice(1).map((option) => [option.text, option.value])) === String(options)) return;
+  select.replaceChildren(select.options[0], ...options.map((option) => new Option(...option)));
+  select.value = options.some((option) => option[1] === value) ? value : "";
+}
+
+function showDetails(title, fields) {
+  const list = makeElement("dl", "");
+  for (const [name, value] of fields)
+    if ((value ?? "") !== "") list.append(makeElement("dt", "", name), makeElement("dd", "", value));
+  byId("details").replaceChildren(makeElement("h3", "", title), list);
+}
+
+function listFields(message, operations, run) {
+  const { firstPacket, packet } = message;
+  return [
+    ["time", `${message.t.toFixed(6)} s`], ["fate", describeFate(message).text || "passed"], ["monitor", message.verdict],
+    ["term", message.term], ["index", message.index], ["log term", message.logTerm], ["commit", message.commit],
+    ["rejected", message.reject ? `yes, hint ${message.hint}` : "no"], ["context", message.context],
+    ["snapshot", message.snapshot && `${message.snapshot}, term ${message.snapshotTerm}`], ["group", message.group],
+    ["stream", message.stream], ["size", formatCount(message.size, "byte")],
+    ["packets", firstPacket === packet ? packet : `${firstPacket} to ${packet}`], ["entries", message.entries],
+    ...operations.map(({ index, term, text }) => (index ? [`entry ${index}`, `${text} (term ${term})`] : ["entry", text])),
+    ["Wireshark", `frame.number == ${packet}`], ["command", `raftmon messages ${run ?? "latest"} --where "packet = ${packet}"`],
+  ];
+}
+
+class Inspector {
+  /** `onChange` is called when other messages come into view, or another subject is selected. */
+  constructor(onChange) {
+    this.table = new MessageTable();
+    this.context = { lanes: [], notes: [] };
+    this.subject = null;
+    this.subjectIds = new Set();
+    this.chosen = null; // the message of the selected row
+    this.openFolds = new Set();
+    this.diagram = new SequenceDiagram(byId("space"), {
+      select: (row) => this.showRow(row), toggle: (fold) => this.toggleFold(fold), scroll: onChange,
+    });
+
+    for (const id of [...Object.values(FILTERS), "troubled"])
+      byId(id).addEventListener("input", () => {
+        byId("only").checked = false; // a filter searches the whole run
+        this.refresh();
+      });
+    for (const id of ["fold", "only"]) byId(id).addEventListener("input", () => this.refresh());
+    byId("clear").addEventListener("click", () => this.select(null));
+    byId("space").addEventListener("keydown", (event) => event.key === "Escape" && this.select(null));
+  }
+
+  /** Show other messages, and keep the reader's place. `context` is {lanes, notes, run}. */
+  setTable(table, context) {
+    const isNewFilter = table.where !== this.table.where;
+    Object.assign(this, { table, context });
+    for (const id of ["member", "peer"]) setOptions(byId(id), context.lanes.map(({ node }) => [node, node]));
+    setOptions(byId("kind"), [...new Set(table.columns.kind)].sort().map((kind) => [kind, kind]));
+    if (isNewFilter) this.select(null);
+    else this.refresh();
+  }
+
+  /** Whether the reader has selected nothing, and has not scrolled away from the newest message. */
+  get isAtEnd() {
+    const { top, pageRows, rows } = this.diagram;
+    return !this.chosen && !this.subject && top + pageRows >= rows.length - 1;
+  }
+
+  /** Build the rows again. The list stays at the same time. */
+  refresh() {
+    const { table, diagram, subjectIds } = this;
+    const period = diagram.getPeriod();
+    const isNarrowed = byId("only").checked;
+    const conditions = Object.fromEntries(Object.entries(FILTERS).map(([name, id]) => [name, byId(id).value.trim()]));
+    const positions = table.filter({ ...conditions, troubled: byId("troubled").checked, ids: isNarrowed ? subjectIds : null });
+    const rows = buildRows(table, positions, this.context.notes, byId("fold").checked && !conditions.kind ? this.openFolds : null);
+
+    diagram.setRows(table, rows, this.context.lanes, isNarrowed ? new Set() : subjectIds);
+    diagram.cursor = this.chosen ? rows.indexOf(table.columns.id.indexOf(this.chosen.id)) : -1;
+    diagram.scrollTo(period ? diagram.findTime(period.from) : 0);
+
+    const share = positions.length < table.length ? `${positions.length.toLocaleString("en")} of ` : "";
+    const omitted = table.count > table.length ? ` (${(table.count - table.length).toLocaleString("en")} more are left out)` : "";
+    byId("count").textContent = share + formatCount(table.length, "message") + omitted;
+    diagram.body.dataset.empty = table.length || table.where ? "No message matches the filter." : "No messages were decoded.";
+  }
+
+  /** Select a subject's messages, or nothing. If they do not fit on one page, the list hides the other messages. */
+  select(subject) {
+    const { diagram } = this;
+    const messages = (subject?.find?.(this.table) ?? []).sort((a, b) => a.id - b.id);
+    this.subject = subject;
+    this.subjectIds = new Set(messages.map((message) => message.id));
+    this.chosen = null;
+    byId("only").checked = false;
+    byId("selection").hidden = !subject?.find;
+    if (subject?.find) {
+      for (const id of Object.values(FILTERS)) byId(id).value = "";
+      byId("troubled").checked = false;
+      byId("subject").textContent = `${subject.title} · ${formatCount(this.subjectIds.size, "message")}`;
+    }
+    showDetails(subject?.title ?? "Select a row to see its fields", subject?.fields ?? []);
+    this.refresh();
+    if (!subject) return;
+
+    const first = diagram.findTime(messages[0]?.t ?? subject.t);
+    const spareRows = diagram.pageRows - (diagram.findTime((messages.at(-1)?.t ?? subject.t) + 4e-6) - first);
+    if (spareRows >= 0) return diagram.scrollTo(first - Math.min(spareRows, CONTEXT_ROWS));
+
+    byId("only").checked = true;
+    this.refresh();
+    diagram.scrollTo(0);
+  }
+
+  showRow(row) {
+    this.chosen = typeof row === "number" ? this.table.read(row) : null;
+    if (this.chosen) {
+      const { id, kind, source, target } = this.chosen;
+      const fields = listFields(this.chosen, this.table.readOperations(id), this.context.run);
+      showDetails(`message ${id}: ${kind} ${source ?? "?"} → ${target ?? "?"}`, fields);
+    } else if (row.positions) {
+      const { content, fate } = summarizeFold(this.table, row.positions);
+      showDetails(`${row.positions.length} heartbeats and responses`, [["from", formatTime(row.t)], ["sent", content], ["fate", fate.text]]);
+    } else showDetails(row.text, [["time", formatTime(row.t)]]);
+  }
+
+  toggleFold(fold) {
+    const { cursor, top } = this.diagram;
+    if (!this.openFolds.delete(fold.id)) this.openFolds.add(fold.id);
+    this.refresh();
+    this.diagram.cursor = cursor;
+    this.diagram.scrollTo(top);
+  }
+}
+
+if (typeof module !== "undefined") module.exports = { Inspector };

@@ -1,0 +1,148 @@
+// The things that a reader can select, and which messages belong to each.
+// A subject is {title, t, fields, find(table)}. `find` returns messages, and is missing for a mere moment.
+"use strict";
+/* global messagesOf, formatDuration */
+
+const OUTCOMES = ["ok", "fail", "unknown", "anomaly"];
+const LONGEST_WAIT_S = 5; // for the messages of an operation or an election that has no end
+const formatTime = (t) => `${t.toFixed(4)} s`;
+const involves = (message, node) => message.source === node || message.target === node;
+
+/** The operations of a story as objects, by the time of their call. */
+function readOperations(story) {
+  const { rows = [], texts } = story.operations ?? {};
+  return rows.map(([t, ms, code, process, node, f, key, value, error, logIndex]) => ({
+    t, ms, outcome: OUTCOMES[code], process, node: texts[node], text: `${texts[f]} ${texts[key]} ${value}`, error, logIndex,
+  })).sort((a, b) => a.t - b.t);
+}
+
+/** The messages from the proposal of a write to its commit. Without a log entry: those of its node while it ran. */
+function findOperation(table, operation) {
+  const { t, ms, logIndex, node } = operation;
+  const end = t + (ms === null ? LONGEST_WAIT_S : ms / 1000);
+  const nearby = [...table.readBetween(t, end + 1)];
+  const ids = logIndex ? messagesOf(nearby, logIndex, t, end) : new Set();
+  const append = nearby.find((message) => ids.has(message.id));
+  if (!append) return nearby.filter((message) => message.t <= end && (!node || involves(message, node)));
+
+  const entry = table.readOperations(append.id).filter(({ index }) => index === logIndex);
+  const proposes = (message) => message.kind === "MsgProp" && message.id < append.id && entry.length &&
+    entry.every(({ text }) => table.readOperations(message.id).some((proposed) => proposed.text === text));
+  return nearby.filter((message) => ids.has(message.id) || proposes(message));
+}
+
+/** The pre-votes and votes of an election, and the winner's first append to each follower with its response. */
+function findElection(table, election) {
+  const { candidate, term, group, start, stop } = election;
+  const seen = new Set();
+  const isFirst = (key) => !seen.has(key) && seen.add(key);
+  return [...table.readBetween(start, stop === null ? start + LONGEST_WAIT_S : stop + 0.5)].filter((message) => {
+    const { kind, source, target } = message;
+    const isResponse = kind.endsWith("Resp");
+    if ((isResponse ? target : source) !== candidate || (group !== undefined && message.group !== group)) return false;
+
+    // A refusal carries the term of the voter, so a response is matched with its request.
+    const request = isResponse ? `${kind.slice(0, -4)} ${source}` : `${kind} ${target}`;
+    if (isResponse) return seen.has(request) && isFirst(`${kind} ${source}`);
+    if (kind === "MsgPreVote") return message.term <= term && isFirst(request);
+    return (kind === "MsgVote" || kind === "MsgApp") && message.term === term && isFirst(request);
+  });
+}
+
+/** The messages between `nodes` in a period. A finding may start with a retransmission, after the first stuck message. */
+function findTrouble(table, nodes, start, stop) {
+  const messages = [];
+  for (const message of table.readBetween(start - 1, stop + 0.1))
+    if (nodes.every((node) => involves(message, node)) && (messages.length || message.arrival || message.t >= start - 0.05))
+      messages.push(message);
+  return messages;
+}
+
+const Subjects = {
+  fromOperation(operation) {
+    const { t, ms, process, node, error, logIndex } = operation;
+    return {
+      title: `operation: ${operation.text} (${operation.outcome})`, t, operation,
+      fields: [
+        ["called", formatTime(t)], ["latency", ms === null ? "never answered" : `${ms} ms`], ["process", process],
+        ["node", node], ["error", error],
+        ["log index", logIndex ?? "none found, so all messages of its node during the call are selected"],
+      ],
+      find: (table) => findOperation(table, operation),
+    };
+  },
+
+  fromAnomaly(operations) {
+    return {
+      title: "the operations of the anomaly", t: operations[0].t,
+      fields: operations.map(({ t, text, process, logIndex }) =>
+        [formatTime(t), `process ${process}: ${text}${logIndex ? `, entry ${logIndex}` : ""}`]),
+      find: (table) => operations.slice(0, 50).flatMap((operation) => findOperation(table, operation)),
+    };
+  },
+
+  fromViolation({ rule, text, start, times }) {
+    return {
+      title: `violation of ${rule}`, t: start, fields: [["evidence", text]],
+      find: (table) => times.flatMap((t) => [...table.readBetween(t, t)]),
+    };
+  },
+
+  fromElection(election) {
+    const { candidate, winner, term, start, stop } = election;
+    return {
+      title: `${candidate} ${winner === candidate ? "wins" : "runs for"} term ${term}`, t: start,
+      fields: [
+        ["started", formatTime(start)], ["cause", election.text],
+        ["result", winner ? `${winner} leads after ${formatDuration((stop - start) * 1000)}` : "no winner was seen"],
+      ],
+      find: (table) => findElection(table, election),
+    };
+  },
+
+  fromFinding({ member, link, label, start, stop, symptom, packets }) {
+    return {
+      title: `${member}: ${label}`, t: start, fields: [["finding", symptom], ["packets", packets.join(", ")]],
+      find: (table) => findTrouble(table, link ?? [member], start, stop),
+    };
+  },
+
+  fromMoment(title, t, fields = []) {
+    return { title, t, fields: [["time", formatTime(t)], ...fields] };
+  },
+};
+
+/** The subjects of a story by kind. */
+function listSubjects(story, operations) {
+  const anomalous = operations.filter((operation) => operation.outcome === "anomaly");
+  return {
+    anomalies: [
+      ...(story.violations ?? []).map(Subjects.fromViolation),
+      ...(anomalous.length ? [Subjects.fromAnomaly(anomalous)] : []),
+      ...(story.conflicts ?? []).map(({ t, text }) => Subjects.fromMoment("two holders", t, [["evidence", text]])),
+    ],
+    findings: (story.findings ?? []).map(Subjects.fromFinding),
+    elections: (story.elections ?? []).map(Subjects.fromElection),
+    faults: story.faults.flatMap(({ name, start, stop, did }) => [
+      Subjects.fromMoment(`${name} begins`, start, [["effect", did]]),
+      ...(stop === null ? [] : [Subjects.fromMoment(`${name} ends`, stop)]),
+    ]),
+  };
+}
+
+/** The events that stand between the messages of the list, by time. */
+function listNotes(story) {
+  const notes = [];
+  for (const { name, start, stop, did } of story.faults) {
+    notes.push({ t: start, style: "injected", text: `${name} begins: ${did.replace(`${name}: `, "")}` });
+    if (stop !== null) notes.push({ t: stop, style: "injected", text: `${name} ends` });
+  }
+  const isPartOfFault = (t) => story.faults.some(({ start }) => Math.abs(start - t) < 0.005);
+  for (const { t, event, node } of story.events)
+    if (node && event.startsWith("node ") && !isPartOfFault(t)) notes.push({ t, style: "injected", text: node + event.slice(4) });
+  for (const { stop, winner, term } of story.elections ?? [])
+    if (winner) notes.push({ t: stop, style: "elected", text: `${winner} is the leader of term ${term}` });
+  return notes.sort((a, b) => a.t - b.t);
+}
+
+if (typeof module !== "undefined") module.exports = { readOperations, listSubjects, listNotes };
