@@ -62,7 +62,7 @@ def _is_starting(traffic: Traffic, member: str, period: Period) -> bool:
     if not life or life.period.start_s < period.start_s or period.length_s > _START_S:
         return False
     is_new_peer = period.start_s > traffic.period.start_s + STALL_S or member == traffic.capture_point
-    is_new_cluster = bool(traffic.replications) and not traffic.find_leaders(Period(-np.inf, period.start_s + STALL_S))
+    is_new_cluster = bool(traffic.replications) and not traffic.find_leaders(Period(-np.inf, period.end_s - 0.2))
     return is_new_peer or is_new_cluster
 
 

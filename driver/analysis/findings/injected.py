@@ -9,7 +9,7 @@ from raftmon.driver.analysis.findings.record import Finding
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.storage.run_folder import RunFolder
 
-_MARGIN_NS = 500_000_000
+_MARGIN_NS = 2_000_000_000
 
 
 class Injection(NamedTuple):
@@ -42,8 +42,15 @@ def describe_injections(finding: Finding, injections: list[Injection]) -> str | 
     texts = [
         injection.text
         for injection in injections
-        if injection.start_ns <= finding.end_ns
-        and (injection.stop_ns is None or injection.stop_ns + _MARGIN_NS >= finding.start_ns)
+        if _coincides(injection, finding)
         and (not injection.nodes or not injection.nodes.isdisjoint((finding.member, *(finding.link or ()))))
     ]
     return "; ".join(dict.fromkeys(texts)) or None
+
+
+def _coincides(injection: Injection, finding: Finding) -> bool:
+    """Whether both began together, or the injection was in force in the middle of the finding."""
+    middle_ns = (finding.start_ns + finding.end_ns) // 2
+    if injection.start_ns > middle_ns:
+        return False
+    return injection.start_ns >= finding.start_ns - _MARGIN_NS or (injection.stop_ns or middle_ns) >= middle_ns

@@ -39,14 +39,16 @@ def find_slow_links(traffic: Traffic) -> Iterator[Suspicion]:
             slow = trips.during(period)
             if period.length_s < 1.5 * STALL_S or slow.count_ticks() < _MIN_SAMPLES:
                 continue
-            if not _are_acks_delayed(traffic, link, period, slow):
+            if not _may_be_the_host(traffic, link, period, slow):
                 yield _describe_slow_link(traffic, link, period, slow, usual_s)
 
 
-def _are_acks_delayed(traffic: Traffic, link: Link, period: Period, slow: Delays) -> bool:
-    """Whether the receiver may have held its acknowledgements back, as it does while its process is silent."""
+def _may_be_the_host(traffic: Traffic, link: Link, period: Period, slow: Delays) -> bool:
+    """Whether a busy host explains the delays: they scatter, or its kernel held acknowledgements back."""
     if slow.quantile(0.1) >= _SLOW_S:
         return False
+    if period.length_s < 3 * STALL_S or slow.quantile(0.75) > 2 * slow.quantile(0.1):
+        return True
     return not traffic.is_etcd or traffic.writes[link[::-1]].during(period).count_ticks() < slow.count_ticks() / 2
 
 
@@ -94,10 +96,12 @@ def _measure_one_way(traffic: Traffic, link: Link, period: Period, total_s: floa
 
 def find_narrow_links(traffic: Traffic) -> Iterator[Suspicion]:
     """Yield the periods in which segments queued on a link, and left it at a fixed number of bytes per second."""
+    # etcd's streams carry data one way, so their receivers do not hold acknowledgements back for a reply.
+    limit_s = _NOTICEABLE_S if traffic.is_etcd else _SLOW_S
     for (source, target), sent in traffic.links.items():
         transit_s = np.nan_to_num(sent.queued_s) + sent.round_trip_s
         transits = Delays(sent.time_s, sent.packet, transit_s)
-        for queued in transits[transit_s >= _NOTICEABLE_S].split(KEEPALIVE_S):
+        for queued in transits[transit_s >= limit_s].split(KEEPALIVE_S):
             period = queued.period
             if period.length_s < STALL_S or queued.count_ticks() < max(_MIN_SAMPLES, period.length_s):
                 continue
@@ -140,7 +144,7 @@ def _measure_pace(sent: Segments) -> float | None:
     arrived_s = sent.acked_s[rows]
 
     spacing_s = np.diff(arrived_s)
-    was_queued = (left_s[1:] < arrived_s[:-1]) & (spacing_s > 0)
+    was_queued = (left_s[1:] < arrived_s[:-1]) & (spacing_s > 0) & (arrived_s - left_s >= _SLOW_S)[1:]
 
     # A full queue drops packets, and those take no time on the link.
     next_arrival_s = np.append(arrived_s, np.inf)[rows.searchsorted(np.arange(len(sent)))]

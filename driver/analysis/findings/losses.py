@@ -143,7 +143,8 @@ def _find_size_limits(
         small = arrived.during(Period(start_s, end_s - STALL_S / 2))
         if end_s - start_s < STALL_S or small.count_ticks() < _MIN_LOSSES or small.replaces_loss.mean() >= 0.05:
             continue
-        if not small.during(Period(start_s + _IN_FLIGHT_S, max(last_s, start_s + KEEPALIVE_S))):
+        meanwhile_s = last_s if run.is_repeat.all() else max(last_s, start_s + KEEPALIVE_S)
+        if small.during(Period(start_s + _IN_FLIGHT_S, meanwhile_s)).count_ticks() < 2:
             continue  # the link lost everything at that time
 
         reason = (

@@ -14,15 +14,17 @@ from raftmon.driver.analysis.findings.record import Cause
 from raftmon.driver.analysis.findings.replication import Replication, measure_delays
 from raftmon.driver.analysis.findings.series import Delays, Period, Series
 from raftmon.driver.analysis.findings.traffic import (
+    DEAD_ADVICE,
     KEEPALIVE_S,
     STALL_S,
+    STREAMS,
     Suspicion,
     Traffic,
     format_delay,
     format_evidence,
     merge_series,
 )
-from raftmon.monitor.packets.view import SYN
+from raftmon.monitor.packets.view import FIN, RST, SYN
 
 _SLOW_SYNC_S = 0.015  # etcd's FAQ asks for less than 10 ms
 _VERY_SLOW_S = 0.05
@@ -49,6 +51,12 @@ def find_pauses(traffic: Traffic) -> Iterator[Suspicion]:
             ignored = delivered.during(gap.widen(-STALL_S / 8))
             if not ignored or not _had_to_write(traffic, member, gap, ignored):
                 continue
+            if closed := _find_restart(traffic, member, Period(gap.start_s - 0.1, ignored.period.end_s)):
+                if gap.start_s > traffic.period.start_s:  # else it starts for the first time
+                    reason = f"{member} restarted: its connections closed at packet {closed.first_packet}."
+                    yield Suspicion(Cause.DEAD, gap, reason, DEAD_ADVICE.format(member), (closed.first_packet,), member)
+                continue
+
             is_brief = gap.length_s < KEEPALIVE_S
             reason = (
                 f"the process of {member} is paused or frozen{', or waits for its disk' if is_brief else ''}: it sends "
@@ -60,6 +68,17 @@ def find_pauses(traffic: Traffic) -> Iterator[Suspicion]:
             yield Suspicion(
                 Cause.PAUSED, gap, reason, advice, (ignored.first_packet,), member, alternatives=alternatives
             )
+
+
+def _find_restart(traffic: Traffic, member: str, period: Period) -> Series | None:
+    """Return the signs that a member's process ended. Its successor listens for a while before it responds."""
+    for link in traffic.links:
+        if link[0] == member:
+            sent = traffic.links[link].during(period)
+            closed = sent[sent.has(FIN | RST) & (sent.time_s == sent.closed_s)]
+            if len(closed) >= STREAMS:
+                return closed
+    return None
 
 
 def _had_to_write(traffic: Traffic, member: str, gap: Period, delivered: Series) -> bool:

@@ -10,7 +10,7 @@ import numpy as np
 
 from raftmon.driver.analysis.findings.record import Cause
 from raftmon.driver.analysis.findings.replication import Replication
-from raftmon.driver.analysis.findings.series import Period
+from raftmon.driver.analysis.findings.series import Period, quantile
 from raftmon.driver.analysis.findings.traffic import (
     KEEPALIVE_S,
     RETRY_S,
@@ -81,7 +81,8 @@ def find_repeated_elections(traffic: Traffic) -> Iterator[Suspicion]:
     for member, messages in _group_messages(requests, "source").items():
         sent = traffic.to_series(messages)
         campaigns = sent[np.diff(sent.time_s // 0.25, prepend=-np.inf) > 0]
-        for run in campaigns.split(_CAMPAIGNS_WITHIN_S):
+        rhythm_s = quantile(np.diff(campaigns.time_s), 0.5)
+        for run in campaigns.split(min(max(2.5 * rhythm_s, 4 * STALL_S), _CAMPAIGNS_WITHIN_S)):
             period = run.period
             rounds = run.count_ticks(STALL_S)
             if rounds < _MIN_CAMPAIGNS or period.length_s < 2 * STALL_S:

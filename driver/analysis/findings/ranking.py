@@ -145,7 +145,7 @@ def _is_explained(suspicion: Suspicion, causes: _ByTime) -> bool:
         if other.member in (suspicion.member, suspicion.witness) or is_same_link:
             if other.cause is Cause.REMOVED_MEMBER:
                 return True  # it exits when it learns of that
-            margin_s = min(KEEPALIVE_S, other.period.length_s / 2)
+            margin_s = min(STALL_S if suspicion.cause is Cause.SLOW_LINK else KEEPALIVE_S, other.period.length_s / 2)
             covered_s += max(other.period.widen(margin_s).overlap_s(period), 0)
     return covered_s > period.length_s / 2
 
@@ -157,6 +157,7 @@ def _find_tier(suspicion: Suspicion, causes: _ByTime) -> int:
         other
         for other in causes.find(period)
         if _PRECEDENCE.index(other.cause) < _PRECEDENCE.index(Cause.SNAPSHOT)
+        and (other.member == suspicion.member or other.period.start_s <= period.start_s)
         and other.period.overlap_s(period) >= min(period.length_s / 2, KEEPALIVE_S)
     ]
     if suspicion.cause in _STATED:
