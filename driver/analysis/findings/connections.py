@@ -78,7 +78,8 @@ def _explain_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterato
     later_half = Period(period.start_s + period.length_s / 2, period.end_s - 0.2)
     onset = Period(period.start_s - KEEPALIVE_S, period.end_s - 0.1)
     closed = traffic.find_exit((member, dialler), onset)
-    alive = life.during(later_half)
+    sent = traffic.links[link].during(later_half)
+    alive = life.during(later_half) or sent[sent.is_new_data & (sent.wait_s < STALL_S)]  # it still has a connection
     has_exited = len(closed) >= STREAMS and period.length_s < _START_S and period.end_s < traffic.period.end_s - 0.25
     if alive and not has_exited:
         if period.length_s >= KEEPALIVE_S:

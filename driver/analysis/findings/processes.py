@@ -76,7 +76,8 @@ def _find_restart(traffic: Traffic, member: str, period: Period) -> Series | Non
         if link[0] == member:
             sent = traffic.links[link].during(period)
             closed = sent[sent.has(FIN | RST) & (sent.time_s == sent.closed_s)]
-            if len(closed) >= STREAMS:
+            accepted = sent[sent.has(SYN) & ~sent.is_dial]
+            if len(closed) >= STREAMS and accepted.during(Period(closed.period.start_s, period.end_s)):
                 return closed
     return None
 

@@ -169,11 +169,11 @@ def find_stuck_learners(traffic: Traffic) -> Iterator[Suspicion]:
 
 def find_stragglers(traffic: Traffic) -> Iterator[Suspicion]:
     """Yield the followers that were silent or stayed behind. Any other finding about them replaces this."""
+    if traffic.links and not any(traffic.round_trips.values()):
+        return  # the capture has only one direction
     for replication in traffic.replications:
         member = replication.follower
         advice = f"Read the log of {member}, and capture on both {member} and {replication.leader}."
-        if not traffic.links.get((member, replication.leader), True):
-            continue  # the capture has only one direction
         for period, fact, packet in _list_arrears(traffic, replication):
             reason = f"unknown. {fact} from packet {packet} on, and the packets do not show why."
             yield Suspicion(Cause.BEHIND, period, reason, advice, (packet,), member)

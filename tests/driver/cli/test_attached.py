@@ -64,6 +64,7 @@ def test_a_cluster_of_somebody_else_is_decoded_ruled_and_asked(tmp_path):
 
         monitor.send_signal(signal.SIGINT)
         assert monitor.wait(30) == 0, monitor.stdout.read()
+        assert "examined: " in raftmon("explain", out).stdout
 
         def read():
             with suppress(Definite):  # a busy cluster may be choosing another leader

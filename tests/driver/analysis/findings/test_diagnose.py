@@ -1,0 +1,236 @@
+"""``data/`` has excerpts of tcpdump's captures on one member of etcd 3.5.30. In ``*.zst``, nK is 10.77.K.2."""
+
+import json
+import re
+import struct
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from raftmon.driver.analysis.findings import diagnose
+from raftmon.driver.analysis.findings.record import INDISTINGUISHABLE, Cause
+from raftmon.driver.cli import main
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.packets.view import RST, SYN
+from raftmon.monitor.recorder.message_sink import decode_capture
+
+DATA = Path(__file__).parent / "data"
+NAMES = {f"10.77.{number}.2": f"n{number}" for number in range(1, 6)}
+NODES = [f"--node={name}={address}" for address, name in NAMES.items()]
+FLAGS = 33  # their offset in a packet
+TROUBLES = {
+    "dead": ("n2", "dead", None),
+    "unreachable": ("n2", "unreachable", None),
+    "paused": ("n3", "paused", None),
+    "paused-leader": ("n1", "paused", None),
+    "refused": ("n3", "refused", ["n1", "n3"]),
+    "refused-long": ("n3", "refused", ["n1", "n3"]),
+    "silent-follower": ("n3", "refused", ["n1", "n3"]),
+    "reset": ("n1", "reset", None),
+    "one-way": ("n3", "one-way-loss", ["n2", "n3"]),
+    "lossy": ("n3", "one-way-loss", ["n3", "n2"]),
+    "mtu-sender": ("n2", "mtu", ["n3", "n2"]),
+    "mtu-receiver": ("n2", "mtu", ["n3", "n2"]),
+    "slow-to": ("n3", "slow-link", ["n1", "n3"]),
+    "slow-from": ("n2", "slow-link", ["n2", "n1"]),
+    "narrow": ("n3", "narrow-link", ["n2", "n3"]),
+    "narrow-bursts": ("n3", "narrow-link", ["n1", "n3"]),
+    "follower-disk": ("n2", "slow-disk", None),
+    "follower-stall": ("n3", "slow-disk", None),
+    "leader-disk": ("n1", "slow-leader-disk", None),
+    "leader-stall": ("n1", "slow-leader-disk", None),
+    "throttled": ("n3", "slow-process", None),
+    "cluster-id-mismatch": ("n3", "cluster-id", ["n3", "n1"]),
+    "removed": ("n3", "removed-member", ["n3", "n4"]),
+    "version": ("n1", "version", ["n1", "n2"]),
+    "snapshot": ("n1", "snapshot", ["n3", "n1"]),
+    "elections": ("n2", "elections", None),
+    "learner": ("n4", "learner", None),
+    "transfer": ("n2", "transfer", None),
+    "tls-paused": ("n3", "paused", None),
+    "tls-rejected": ("n3", "rejected", ["n1", "n3"]),
+}
+STOPPED_IN_CONTROLS = {
+    "idle": [],
+    "saturated": [],
+    "join": [],
+    "handover": [],
+    "failover": ["n1"],
+    "tls-rolling-restart": ["n1", "n2"],
+}
+
+
+def find_capture(name):
+    return next(DATA.glob(f"{name}.pcap.*"))
+
+
+def summarize(finding):
+    return finding["member"], finding["cause"], finding["link"]
+
+
+@pytest.fixture
+def explain(capsys):
+    def run(path, nodes=NODES):
+        assert main(["explain", str(path), "--json", *nodes]) == 0
+        return json.loads(capsys.readouterr().out)
+
+    return run
+
+
+@pytest.fixture
+def rewrite(tmp_path):
+    """Copy a capture, and replace each IP packet by the list that a function returns."""
+
+    def run(name, change):
+        records = [struct.pack("<IHHiIII", 0xA1B23C4D, 2, 4, 0, 0, 1 << 18, 101)]
+        for packet in read_capture(find_capture(name)):
+            for data in change(packet.data):
+                records.append(struct.pack("<4I", *divmod(packet.time_ns, 10**9), len(data), len(data)) + data)
+        (tmp_path / "changed.pcap").write_bytes(b"".join(records))
+        return tmp_path / "changed.pcap"
+
+    return run
+
+
+@pytest.mark.parametrize("name", TROUBLES)
+def test_the_first_finding_names_the_member_and_the_cause(name, explain):
+    capture = find_capture(name)
+    first = explain(capture, NODES if capture.suffix == ".zst" else ())["findings"][0]
+
+    assert summarize(first) == TROUBLES[name]
+    assert first["symptom"].startswith(first["member"])
+    assert f"packet {first['packets'][0]}" in first["reason"]
+    assert all({first["cause"], other} in INDISTINGUISHABLE for other in first["alternatives"])
+
+
+@pytest.mark.parametrize("name", STOPPED_IN_CONTROLS)
+def test_a_control_shows_only_the_members_that_were_stopped(name, explain):
+    findings = explain(find_capture(name))["findings"]
+    assert sorted(map(summarize, findings)) == [(member, "dead", None) for member in STOPPED_IN_CONTROLS[name]]
+
+
+def test_the_evidence_of_a_refusal_is_the_refused_syn(explain):
+    (finding,) = explain(find_capture("refused"))["findings"]
+    packets = list(read_capture(find_capture("refused")))
+    assert packets[finding["packets"][0] - 1].data[FLAGS] == SYN
+
+
+def test_a_healthy_cluster_gets_what_was_examined(capsys):
+    assert main(["explain", str(find_capture("idle"))]) == 0
+    verdict, examined, unseen, *_ = capsys.readouterr().out.splitlines()
+    assert verdict.startswith("no problem found")
+    assert "10.77.1.2" in examined
+    assert "no entry was replicated" in unseen
+
+
+def test_with_tls_members_have_addresses_and_the_limits_are_stated(explain):
+    diagnosis = explain(find_capture("tls-paused"), ())
+    assert diagnosis["findings"][0]["member"] == "10.77.3.2"
+    assert 0 < diagnosis["findings"][0]["start_s"] < 2
+    assert "TLS hides" in diagnosis["unseen"][0]
+
+
+def test_the_timeline_has_the_findings(capsys):
+    assert main(["timeline", str(find_capture("silent-follower"))]) == 0
+    assert re.search(r"\+23\.\d+ s +finding n3 answered no heartbeat of n1 .* to the end", capsys.readouterr().out)
+
+
+def test_faults_of_the_capture_are_not_faults_of_the_cluster(explain, rewrite):
+    random = Random(1)
+    assert not explain(rewrite("saturated", lambda data: [data] * (random.random() > 0.1)))["findings"]
+    assert not explain(rewrite("idle", lambda data: [data, data]))["findings"]  # -i any on a bridge
+    assert not explain(rewrite("idle", lambda data: [data] * (data[14] == 3)))["findings"]  # one direction
+
+
+def test_a_short_snap_length_still_shows_the_network(explain, rewrite):
+    findings = explain(rewrite("mtu-sender", lambda data: [data[:68]]))["findings"]
+    assert summarize(findings[0]) == TROUBLES["mtu-sender"]
+
+
+def test_ipv6(explain, rewrite):
+    def to_ipv6(data):
+        prefix = b"\xfd" + bytes(14)
+        header = struct.pack(">IHBB", 6 << 28, len(data) - 20, 6, 64)
+        return [header + prefix + data[14:15] + prefix + data[18:19] + data[20:]]
+
+    findings = explain(rewrite("slow-to", to_ipv6), ())["findings"]
+    assert summarize(findings[0]) == ("fd00::3", "slow-link", ["fd00::1", "fd00::3"])
+
+
+def test_sequence_numbers_may_wrap(explain, rewrite):
+    origins = {}
+
+    def shift(data):
+        sequence, ack = struct.unpack_from(">II", data, 24)
+        ports = struct.unpack_from(">HH", data, 20)
+        sequence -= origins.setdefault(ports, sequence + 500)
+        ack -= origins.setdefault(ports[::-1], ack + 500) if ack else 0
+        return [data[:24] + struct.pack(">II", sequence % 2**32, ack % 2**32) + data[32:]]
+
+    assert summarize(explain(rewrite("slow-to", shift))["findings"][0]) == TROUBLES["slow-to"]
+
+
+def test_an_icmp_error_is_a_refusal(explain, rewrite):
+    def to_icmp(data):
+        if not data[FLAGS] & RST:
+            return [data]
+        quoted = data[:12] + data[16:20] + data[12:16] + data[22:24] + data[20:22] + bytes(4)
+        return [data[:9] + b"\1" + data[10:20] + b"\3\3" + bytes(6) + quoted]
+
+    assert summarize(explain(rewrite("refused", to_icmp))["findings"][0]) == TROUBLES["refused"]
+
+
+def test_damaged_packets_do_not_hide_a_trouble(explain, rewrite):
+    random = Random(2)
+
+    def add_noise(data):
+        kept = random.randrange(20)
+        return [data, data[:kept] + random.randbytes(random.randrange(80))]
+
+    assert summarize(explain(rewrite("paused", add_noise))["findings"][0]) == TROUBLES["paused"]
+
+
+def test_a_capture_without_members_is_refused(rewrite, capsys):
+    assert main(["explain", str(rewrite("idle", lambda data: []))]) == 64
+    assert "no traffic between members" in capsys.readouterr().err
+
+
+def test_without_packets_the_cause_is_unknown(explain, tmp_path):
+    decode_capture(find_capture("paused"), tmp_path / "messages.sqlite", NAMES)
+    assert summarize(explain(tmp_path / "messages.sqlite", ())["findings"][0]) == ("n3", "behind", None)
+
+
+@pytest.fixture
+def paused_run(tmp_path):
+    folder = RunFolder.create(tmp_path, "run")
+    capture = folder.path / "packets.pcapng"
+    capture.write_bytes(find_capture("paused").read_bytes())
+    decode_capture(capture, folder.path / "messages.sqlite", NAMES)
+
+    start_ns = next(read_capture(capture)).time_ns + 10**9
+    pause = {"name": "pause", "did": "paused n3", "nodes": ["n3"], "start_ns": start_ns, "stop_ns": None}
+    elsewhere = pause | {"did": "paused n1", "nodes": ["n1"]}
+    earlier = pause | {"did": "paused n3 earlier", "start_ns": 1, "stop_ns": 2}
+    folder.save("config.json", {"config": {"workload": "register"}})
+    folder.save("results.json", {"valid": "unknown", "error": "no clients", "faults": [earlier, elsewhere, pause]})
+    return folder.path
+
+
+def test_a_run_names_the_injected_fault_and_keeps_its_json(explain, paused_run):
+    assert explain(paused_run, ["--findings"])["findings"][0]["injected"] == "pause: paused n3"
+    assert explain(paused_run, ()) == []
+
+
+def test_only_explain_examines_a_large_run(explain, paused_run, monkeypatch):
+    assert diagnose.diagnose_folder(paused_run).findings
+    monkeypatch.setattr(diagnose, "LARGE_CAPTURE_BYTES", 1000)
+    assert diagnose.diagnose_folder(paused_run).is_skipped
+    assert explain(paused_run, ["--findings"])["findings"]
+
+
+def test_the_manual_lists_every_cause_and_every_pair():
+    page = (Path(__file__).parents[4] / "docs" / "causes.md").read_text().partition("## JSON")[0]
+    assert set(re.findall(r"^\| `([\w-]+)` \|", page, re.MULTILINE)) == set(Cause)
+    assert set(map(frozenset, re.findall(r"^\| `([\w-]+)`, `([\w-]+)` \|", page, re.MULTILINE))) == INDISTINGUISHABLE
