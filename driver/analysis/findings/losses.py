@@ -17,7 +17,6 @@ from raftmon.driver.analysis.findings.series import Period, quantile
 from raftmon.driver.analysis.findings.tcp import Segments
 from raftmon.driver.analysis.findings.traffic import (
     DEAD_ADVICE,
-    KEEPALIVE_S,
     RETRY_S,
     STALL_S,
     STREAMS,
@@ -143,7 +142,7 @@ def _find_size_limits(
         small = arrived.during(Period(start_s, end_s - STALL_S / 2))
         if end_s - start_s < STALL_S or small.count_ticks() < _MIN_LOSSES or small.replaces_loss.mean() >= 0.05:
             continue
-        meanwhile_s = last_s if run.is_repeat.all() else max(last_s, start_s + KEEPALIVE_S)
+        meanwhile_s = last_s if run.is_repeat.all() else max(last_s, start_s + RETRY_S)
         if small.during(Period(start_s + _IN_FLIGHT_S, meanwhile_s)).count_ticks() < 2:
             continue  # the link lost everything at that time
 
