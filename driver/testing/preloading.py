@@ -10,12 +10,18 @@ import pytest
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import SYSTEMS, system, with_server
 from raftmon.driver.testing.options import cluster_options
+from raftmon.monitor.raft.codecs.table import ENTRY_POINTS, codec_of
 from raftmon.setup.disks import disk
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.network.firewall import import_iptc
+from raftmon.setup.plugins.names import by_name
+from raftmon.setup.plugins.user_code import added
 from raftmon.setup.process.forking import preload
+from raftmon.setup.process.limits import uncollected
+from raftmon.setup.speedups.loader import twin
 
 
+@uncollected()
 def preload_for(test: pytest.Item) -> None:
     """Import the libraries and programs for tests that have the options of ``test``."""
     with contextlib.suppress(RaftmonError):  # the firewall has another backend
@@ -30,6 +36,7 @@ def preload_for(test: pytest.Item) -> None:
 
     if not (options["rules"] or options.get("codecs")):  # a user's code gets a new interpreter
         _preload_programs()
+        _preload_codec(name)
 
 
 def _preload_programs() -> None:
@@ -38,3 +45,16 @@ def _preload_programs() -> None:
     preload("raftmon.monitor.recorder")
     if disk.why_not() is None:
         preload("raftmon.setup.disks")
+
+
+def _preload_codec(system_name: str) -> None:
+    """Read the installed packages' entry points, and import the parts that the system's codec loads on demand."""
+    added(ENTRY_POINTS)
+    if (codec := codec_of(system_name)) is None:
+        return
+    if codec.editable:
+        by_name(codec.editor)
+    if codec.heads:
+        by_name(codec.heads)
+    if codec.packets:
+        twin(codec.packets)
