@@ -16,13 +16,13 @@ from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.clients.leader_search import find_writable_node
 from raftmon.adapters.described.templates import Words
 from raftmon.adapters.described.transports import Request, Response
-from raftmon.adapters.polling import ask_until
 from raftmon.setup.topology import Host
 from raftmon.setup.util.marked_values import find_marked, mark_value
+from raftmon.setup.util.waiting import attempt
 
 _SHOWN_CHARACTERS = 200
 _MAX_CLIENT_ID = 2**31 - 1
-_CONFIRM_POLL_S = 0.1
+_LONGEST_POLL_S = 0.8
 _PROMPT_REFUSAL_S = 1.0
 """A later refusal may come from a deposed leader that has appended the write."""
 
@@ -122,11 +122,16 @@ class DescribedClient:
         self._confirms_writes = self._protocol.answers_before_commit
 
     def _await_applied(self, key: str, value: Any) -> None:
+        if not self._confirms_writes:
+            return
+
         read = self.read_local if self._stays_at_node else self.read
-        if self._confirms_writes and not ask_until(
-            lambda _left_s: read(key) == value, self._timeout_s, _CONFIRM_POLL_S
-        ):
-            raise Indefinite(f"{self.served_by} accepted the write, but did not apply it within {self._timeout_s:g} s")
+        began_s = time.monotonic()
+        while attempt(lambda: read(key))[0] != value:
+            waited_s = time.monotonic() - began_s
+            if waited_s > self._timeout_s:
+                raise Indefinite(f"{self.served_by} accepted the write, but did not apply it in {self._timeout_s:g} s")
+            time.sleep(min(waited_s, _LONGEST_POLL_S))  # the pauses double, because a test may block many writes
 
     def stay_at_node(self) -> None:
         """See ``OneNode``."""
