@@ -38,6 +38,7 @@ _PRECEDENCE = (
 """A cause can produce the signs of those after it. For example, a narrow link drops and delays packets."""
 _OPERATIONS = (Cause.SNAPSHOT, Cause.LEARNER, Cause.TRANSFER)
 """These stay in the list beside their underlying cause, as do elections."""
+_SLOWNESS = (Cause.SLOW_DISK, Cause.SLOW_LEADER_DISK, Cause.SLOW_PROCESS, Cause.BEHIND)
 _BUCKET_S = 30.0
 
 
@@ -146,6 +147,8 @@ def _is_explained(suspicion: Suspicion, causes: _ByTime) -> bool:
             if other.cause is Cause.REMOVED_MEMBER:
                 return True  # it exits when it learns of that
             margin_s = min(STALL_S if suspicion.cause is Cause.SLOW_LINK else KEEPALIVE_S, other.period.length_s / 2)
+            if other.cause is Cause.DEAD and suspicion.cause in _SLOWNESS and other.period.overlap_s(period) > -STALL_S:
+                margin_s = RETRY_S  # Raft stops before the port closes, and resumes well after it has opened
             covered_s += max(other.period.widen(margin_s).overlap_s(period), 0)
     return covered_s > period.length_s / 2
 

@@ -58,6 +58,7 @@ STOPPED_IN_CONTROLS = {
     "join": [],
     "handover": [],
     "failover": ["n1"],
+    "slow-restart": ["n2"],
     "tls-rolling-restart": ["n1", "n2"],
 }
 
