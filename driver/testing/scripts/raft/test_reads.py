@@ -231,7 +231,8 @@ def test_old_leader_relays_read(raft: TestRaft) -> None:
     Reader(raft, follower, raft.new_key(), is_served=False).begin()
     request = raft.expect(requests)
 
-    term = raft.elect(leader, old)
+    raft.intercept(f"{leader}->{follower} {LEADS}", "drop")
+    term = raft.elect(leader)
     follows = raft.expect(f"source {old} {FOLLOWS} term >= {term}")
     raft.release(late)
 
