@@ -101,7 +101,7 @@ const formatDuration = (ms) => (ms < 1000 ? `${Number(ms.toPrecision(3))} ms` : 
 /** What became of a message: {style, text}. The receiver's TCP acknowledgement counts more than the monitor's action. */
 function describeFate(message) {
   if (message.arrival === "lost") return { style: "lost", text: "lost" };
-  if (message.arrival === "late") return { style: "late", text: `${formatDuration(message.lateMs)} late` };
+  if (message.arrival === "late") return { style: "late", text: `${message.lateMs ? formatDuration(message.lateMs) : "<1 ms"} late` };
   if (message.how === "passed") return message.arrival ? { style: "late", text: "unknown" } : { style: "", text: "" };
   return { style: { dropped: "lost", delayed: "late", held: "late" }[message.how] ?? "changed", text: message.how };
 }
@@ -110,7 +110,7 @@ function describeFate(message) {
 function describeContent(message, operations) {
   const { kind } = message;
   const parts = [];
-  if (message.first) parts.push(message.entries > 1 ? `entries ${message.first}–${message.last}:` : `entry ${message.first}:`);
+  if (message.first) parts.push(message.last > message.first ? `entries ${message.first}–${message.last}:` : `entry ${message.first}:`);
   if (operations.length) parts.push(operations.slice(0, 6).map((operation) => operation.text).join("; "));
 
   if (kind === "MsgVote" || kind === "MsgPreVote") parts.push(`last log term ${message.logTerm}`, message.context);
