@@ -36,7 +36,7 @@ def build_inspection(folder: Path, results: StoredResults) -> dict[str, Any]:
     # Findings may be on the capture's clock. If clients ran, both zeros are the same moment.
     findings_zero_ns = zero_ns if RunFolder(folder).began_ns() is None else diagnosis.zero_ns
 
-    story = build_story(folder, results) | {
+    story: dict[str, Any] = build_story(folder, results) | {
         "command_run": shlex.quote(str(folder)),
         "findings": [_place_finding(finding, findings_zero_ns) for finding in diagnosis.findings],
         "examined": diagnosis.examined,
