@@ -97,7 +97,8 @@ def test_the_live_page_and_its_state_are_of_the_run(store):
     assert HOSTILE not in page.text
     state = there.get(f"{base}/state").json()
     assert state["live"] is False
-    assert [state["story"][name]["count"] for name in ("operations", "messages")] == [1, 1]
+    assert state["story"]["operations"]["count"] == 1
+    assert there.get(f"{base}/messages.json").json()["count"] == 1
     assert state["story"]["operations"]["rows"][0][7] == "<b>"
 
 
@@ -123,7 +124,8 @@ def test_seconds_count_anew_when_the_clients_begin(store):
     run.history.write_bytes(called)
     (run.path / "events.jsonl").write_bytes(b'{"event":"workload began","begin_ns":4,"time_ns":4}\n')
     story = there.get(address).json()["story"]
-    assert [story[name]["count"] for name in ("operations", "messages")] == [1, 1]
+    assert story["operations"]["count"] == 1
+    assert there.get(address.removesuffix("state") + "messages.json").json()["count"] == 1
 
 
 def test_the_newest_live_run_is_found_or_said_to_be_missing(store):

@@ -1,5 +1,6 @@
 """The start of a cluster does not wait for a node whose peers cannot start."""
 
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -29,6 +30,7 @@ def test_a_node_that_ends_ends_the_wait_for_the_others(tmp_path):
         check_alive=lambda: None,
     )
     waiting._check_nodes = lambda: StartedCluster._check_nodes(waiting)
+    waiting._wait_ready = partial(StartedCluster._wait_ready, waiting)
     try:
         with pytest.raises(RaftmonError, match=f"(?s){second} ended with exit code 3 before it was ready.*no space"):
             StartedCluster.wait_ready(waiting, timeout_s=60.0)

@@ -139,7 +139,7 @@ def test_a_csv_file_gives_back_what_was_written():
     assert read_csv(write_csv(PLAYED), "x.csv") == PLAYED
     older = "\n".join(line.rpartition(",")[0] for line in write_csv(PLAYED[1:]).splitlines())
     assert read_csv(older, "x.csv") == PLAYED[1:]
-    with pytest.raises(InputError, match=r"x\.csv is no table"):
+    with pytest.raises(InputError, match=r"x\.csv is not a table"):
         read_csv("a,b\n1,2\n", "x.csv")
     with pytest.raises(InputError, match=r"x\.csv, line 2"):
         read_csv(write_csv(PLAYED).replace("1500.0", "long"), "x.csv")
