@@ -74,7 +74,7 @@ class Step:
 
     The step of a message rule names its message by ``kind``, ``term`` and ``index`` (None: not in its header).
     ``ordinal`` counts the messages of the packet that have all three in common. A step on the packet has no ``kind``.
-    ``delay_ms`` is the time for which the step delayed the packet.
+    ``delay_ms`` is the time for which the step delayed the packet. ``rejects`` is whether it answered with a reset.
     """
 
     effect: Effect
@@ -84,6 +84,7 @@ class Step:
     index: int | None = None
     ordinal: int = 1
     delay_ms: float = 0.0
+    rejects: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,5 +133,5 @@ def _parse_step(part: str) -> Step:
 
     for effect, pattern in _PACKET_STEPS.items():
         if step := pattern.fullmatch(words):
-            return Step(effect, part, delay_ms=float(step.groupdict().get("ms") or 0))
+            return Step(effect, part, delay_ms=float(step.groupdict().get("ms") or 0), rejects=words == "reject")
     return Step(Effect.OTHER, part)

@@ -189,7 +189,7 @@ def _make_ip_header(source: int, target: int, tcp_bytes: int) -> bytes:
 
 def _is_rejected(comment: str) -> bool:
     """Whether the monitor answered the packet with a reset, which it does not record."""
-    return "reject" in comment and any(step.text == "reject" for step in parse_treatment(comment).steps)
+    return any(step.rejects for step in parse_treatment(comment).steps)
 
 
 def _read_age(packet: CapturedPacket) -> float:
