@@ -124,7 +124,7 @@ def find_black_holes(traffic: Traffic) -> Iterator[Suspicion]:
             yield from _find_size_limits(traffic, link, gaps, sent[sent.size > 0], size, fact)
         elif repeats := sent[is_stuck & sent.is_repeat & (sent.size >= _LARGE_BYTES)]:
             delivered = sent[(sent.size > 0) & (sent.wait_s >= 0) & (sent.wait_s < STALL_S / 2)]
-            fact = f"packets of {quantile(repeats.ip_size, 0.5):,.0f} B are retransmitted in vain"
+            fact = f"packets of {quantile(repeats.ip_size, 0.5):,.0f} B are retransmitted without success"
             yield from _find_size_limits(traffic, link, repeats, delivered, quantile(repeats.size, 0.5), fact)
 
 

@@ -168,7 +168,7 @@ def find_stuck_learners(traffic: Traffic) -> Iterator[Suspicion]:
 
 
 def find_stragglers(traffic: Traffic) -> Iterator[Suspicion]:
-    """Yield the followers that were silent or stayed behind. Any other finding about them replaces this."""
+    """Yield the followers that were silent or stayed behind. A finding about them or their leader replaces this."""
     if traffic.links and not any(traffic.round_trips.values()):
         return  # the capture has only one direction
     for replication in traffic.replications:
@@ -176,7 +176,7 @@ def find_stragglers(traffic: Traffic) -> Iterator[Suspicion]:
         advice = f"Read the log of {member}, and capture on both {member} and {replication.leader}."
         for period, fact, packet in _list_arrears(traffic, replication):
             reason = f"unknown. {fact} from packet {packet} on, and the packets do not show why."
-            yield Suspicion(Cause.BEHIND, period, reason, advice, (packet,), member)
+            yield Suspicion(Cause.BEHIND, period, reason, advice, (packet,), member, witness=replication.leader)
 
 
 def _list_arrears(traffic: Traffic, replication: Replication) -> Iterator[tuple[Period, str, int]]:

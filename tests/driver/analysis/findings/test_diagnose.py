@@ -112,6 +112,12 @@ def test_a_control_shows_only_the_members_that_were_stopped(name, explain):
     assert sorted(map(summarize, findings)) == [(member, "dead", None) for member in STOPPED_IN_CONTROLS[name]]
 
 
+def test_a_follower_is_not_accused_of_ignoring_an_isolated_leader(explain):
+    """This excerpt is from the monitor, which also records the packets that it drops."""
+    findings = explain(find_capture("isolated-leader"))["findings"]
+    assert {finding["member"] for finding in findings} == {"n1"}
+
+
 def test_the_evidence_of_a_refusal_is_the_refused_syn(explain):
     (finding,) = explain(find_capture("refused"))["findings"]
     packets = list(read_capture(find_capture("refused")))
