@@ -28,6 +28,7 @@ from raftmon.setup.util.eventlog import RULES_LIFTED, RULES_RESTORED
 
 _Line = tuple[int, str, str]
 _LINES_PER_TOPIC = 20
+_LEASE_LINES_OF_A_TEST = 1  # the test scripts revoke leases all the time
 _BECAME = {
     SUPERSEDED: "is superseded: another node leads a newer term",
     PRE_CANDIDATE: "is a pre-candidate: it asks for pre-votes, and stays in its term",
@@ -148,12 +149,14 @@ def _list_elections(connection: sqlite3.Connection, leaders: dict[tuple[str, str
 
 def _list_milestones(source: MessageSource, *, verbose: bool) -> Iterator[_Line]:
     """Yield the milestones. Unless ``verbose``, a frequent topic is cut short, so that it does not bury elections."""
+    is_test = source.folder is not None and "test" in RunFolder(source.folder).results()
     counts: Counter[str] = Counter()
     for milestone in find_milestones(source.connection):
         counts[milestone.topic] += 1
-        if verbose or counts[milestone.topic] <= _LINES_PER_TOPIC:
+        limit = _LEASE_LINES_OF_A_TEST if is_test and milestone.topic == "leases" else _LINES_PER_TOPIC
+        if verbose or counts[milestone.topic] <= limit:
             yield milestone.time_ns, "wire", milestone.text
-        elif counts[milestone.topic] == _LINES_PER_TOPIC + 1:
+        elif counts[milestone.topic] == limit + 1:
             yield milestone.time_ns, "wire", f"further lines about {milestone.topic} are left out; -v prints all"
 
 

@@ -119,6 +119,7 @@ class Tracker:
         self._undecided: dict[tuple[str, int], Election] = {}  # the newest candidacy of each term without a leader
         self._candidacies: dict[tuple[str, int, str], Election] = {}  # every candidacy: its last votes may still come
         self._pre_votes: dict[tuple[str, str], int] = {}  # (group, node) -> when it began to request pre-votes
+        self._pre_vote_terms: dict[tuple[str, str], int] = {}  # by (group, node): the term in its latest pre-vote
         self._leader_heard: dict[tuple[str, str], int] = {}  # (group, node) -> when it last heard from a leader
 
     def feed(self, message: RaftMessage, *, delivered: bool = True) -> list[ClusterChange]:
@@ -283,6 +284,9 @@ class Tracker:
     ) -> None:
         """Make the sender of a request for a vote a candidate, and record its election at the first request."""
         if message.kind == "MsgPreVote":
+            if node.role == "leader" and message.term <= self._pre_vote_terms.get((group.name, node.name), -1):
+                return  # it belongs to the election that the node has won, and TCP delivers it late
+            self._pre_vote_terms[group.name, node.name] = message.term
             self._pre_votes.setdefault((group.name, node.name), message.time_ns)
             self._set_role(node, PRE_CANDIDATE, message, changes)  # it stays in its term, and no node votes yet
             return

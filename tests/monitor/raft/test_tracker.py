@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.tracker import ClusterChange, Tracker
 from tests.monitor.raft.wire import message
@@ -135,3 +137,14 @@ def test_a_leader_steps_down_for_an_answer_of_a_newer_term_and_not_for_a_vote_re
     told, changes = _tracked(*ELECTION, message("MsgAppResp", "n1", "n2", 5, index=3))
     assert told.groups[""].nodes["n2"].role == "follower"
     assert ("n2", "follower") in [(c.node, c.value) for c in changes if c.what == "role"]
+
+
+@pytest.mark.parametrize("term", [2, 3], ids=["its own term", "the next term"])
+def test_a_pre_vote_that_a_partition_delayed_does_not_depose_its_sender(term: int) -> None:
+    tracker, _ = _tracked(ELECTION[0], message("MsgPreVote", "n2", "n3", term), *ELECTION[1:])
+    leader = tracker.groups[""].nodes["n2"]
+
+    tracker.feed(message("MsgPreVote", "n2", "n1", term, at_ms=5000))
+    assert leader.role == "leader"
+    tracker.feed(message("MsgPreVote", "n2", "n1", term + 1, at_ms=9000))
+    assert leader.role == "pre-candidate"
