@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.findings.record import Finding
+from raftmon.driver.analysis.results.rule_outcomes import describe_rules, is_user_rule
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.storage.run_folder import RunFolder
 
@@ -23,7 +24,8 @@ class Injection(NamedTuple):
 
 def read_injections(folder: RunFolder, offset_ns: int) -> list[Injection]:
     """Return the faults that took effect, and the user's rules that acted."""
-    rules = [window for window in rule_windows(folder.read("monitor.json")) if window["hits"]]
+    counters = folder.read("monitor.json")
+    rules = [window for window in rule_windows(counters) if window["hits"]]
     rows: list[Mapping[str, Any]] = [*folder.results().get("faults", ()), *rules]
 
     injections = []
@@ -34,6 +36,11 @@ def read_injections(folder: RunFolder, offset_ns: int) -> list[Injection]:
         stop_ns = row["stop_ns"] + offset_ns if row.get("stop_ns") else None
         nodes = {*row.get("nodes", ()), *(node for link in row.get("links", ()) for node in link.split("->"))}
         injections.append(Injection(text, row["start_ns"] + offset_ns, stop_ns, frozenset(nodes)))
+
+    for span in counters.get("rule_hits") or ():  # rules in Python and rules with a count have no window
+        if is_user_rule(span["name"]):
+            period = (span["first_ns"] + offset_ns, span["last_ns"] + offset_ns)
+            injections.append(Injection(describe_rules([span]), *period, nodes=frozenset()))
     return injections
 
 

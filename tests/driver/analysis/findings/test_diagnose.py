@@ -230,6 +230,15 @@ def test_a_run_names_the_injected_fault_and_keeps_its_json(explain, paused_run):
     assert explain(paused_run, ()) == []
 
 
+def test_a_run_names_the_python_rule_that_acted_meanwhile(explain, paused_run):
+    start_ns = explain(paused_run, ["--findings"])["findings"][0]["start_ns"]
+    mine = {"name": "mine", "rule": None, "hits": 2, "first_ns": start_ns, "last_ns": start_ns + 1}
+    earlier = mine | {"name": "earlier", "first_ns": 1, "last_ns": 2}
+    RunFolder(paused_run).save("monitor.json", {"rule_hits": [earlier, mine | {"name": "fault-1"}, mine]})
+
+    assert explain(paused_run, ["--findings"])["findings"][0]["injected"] == "pause: paused n3; rule mine"
+
+
 def test_only_explain_examines_a_large_run(explain, paused_run, monkeypatch):
     assert diagnose.diagnose_folder(paused_run).findings
     monkeypatch.setattr(diagnose, "LARGE_CAPTURE_BYTES", 1000)
