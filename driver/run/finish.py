@@ -13,6 +13,7 @@ import ctypes
 import os
 import shutil
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from raftmon.driver.analysis.report.report import write_report
@@ -23,18 +24,28 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.faults.base import Effect
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord
+from raftmon.driver.run.interruption import limit_time
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder, json_objects
 from raftmon.setup.util.eventlog import EventLog
 
+_EXIT_S = 1.5  # to print the verdict and exit
 
-def conclude(folder: RunFolder, facts: RunFacts, log: EventLog, *, keep_data: bool) -> Results:
-    """Check a run that ended, save its results, and return them. Remove a valid run's data unless ``keep_data``."""
+
+def conclude(
+    folder: RunFolder, facts: RunFacts, log: EventLog, *, keep_data: bool, deadline_s: float | None = None
+) -> Results:
+    """Check a run that ended, save its results, and return them. Remove a valid run's data unless ``keep_data``.
+
+    The report is left out if it would keep an interrupted run from ending by ``deadline_s`` (CLOCK_MONOTONIC).
+    """
     results = judge_run(folder, facts)
     folder.save(RESULTS, results.to_json())
     try:
-        write_report(folder.path)
+        with limit_time(None if deadline_s is None else deadline_s - _EXIT_S):
+            write_report(folder.path)
     except Exception as error:  # the verdict stands without it
         log.error("no report", error=f"{type(error).__name__}: {error}")
+        results = replace(results, warnings=[*results.warnings, f"the report was not written: {error}"])
     tidy(folder, valid=results.valid is Valid.YES, keep=keep_data, hurry=facts.interrupted)
     return results
 

@@ -8,6 +8,7 @@ import os
 import signal
 import stat
 import threading
+import time
 from collections.abc import Callable, Iterator
 from functools import partial
 from types import FrameType
@@ -41,6 +42,29 @@ def end_as_by_ctrl_c() -> None:
             signal.signal(number, signal.default_int_handler)
 
 
+class OutOfTime(Exception):
+    """An optional step was cut short, so that an interrupted run can end in time."""
+
+
+@contextlib.contextmanager
+def limit_time(deadline_s: float | None) -> Iterator[None]:
+    """Raise OutOfTime in the block at ``deadline_s`` (CLOCK_MONOTONIC), if there is a deadline. For the main thread."""
+    if deadline_s is None:
+        yield
+        return
+
+    def expire(_number: int, _frame: FrameType | None) -> None:
+        raise OutOfTime("the interrupted run had no time left")
+
+    previous_handler = signal.signal(signal.SIGALRM, expire)
+    try:
+        signal.setitimer(signal.ITIMER_REAL, max(deadline_s - time.monotonic(), 0.001))  # 0 would disarm the timer
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        signal.signal(signal.SIGALRM, previous_handler)
+
+
 class Interruption:
     """A context manager for the main thread. Inside it, the first signal raises KeyboardInterrupt.
 
@@ -57,6 +81,8 @@ class Interruption:
         self._leave = leave
         self._previous_handlers: dict[signal.Signals, Any] = {}
         self._timer: threading.Timer | None = None
+        self.deadline_s: float | None = None
+        """When the process is ended by force (CLOCK_MONOTONIC). None until there is a signal."""
 
     @property
     def came(self) -> bool:
@@ -111,6 +137,7 @@ class Interruption:
         if self._timer is not None:
             self._end(f"a second {signal.Signals(number).name}")
             return False
+        self.deadline_s = time.monotonic() + self._end_s
         self._timer = threading.Timer(self._end_s, self._end, (f"it did not end within {self._end_s:g} s",))
         self._timer.daemon = True
         self._timer.start()

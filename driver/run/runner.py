@@ -139,7 +139,7 @@ class Run:
             except BaseException as error:
                 self._give_up(error)
                 raise
-            return self._folder, self._verdict()
+            return self._folder, self._verdict(interruption.deadline_s)
 
     def _run_workload(self) -> None:
         """Start the cluster, run the clients and the faults, read the final data, and stop the cluster."""
@@ -321,14 +321,16 @@ class Run:
         if not hurry:
             ask_stores(cluster, op_timeout_s)
 
-    def _verdict(self) -> Results:
+    def _verdict(self, deadline_s: float | None) -> Results:
         """Mark the run as no longer live, check it, and return its saved results."""
         self._folder.withdraw()
         self._progress.phase("judging")
         from raftmon.driver.run.finish import conclude
 
         try:
-            results = conclude(self._folder, self._collect_facts(), self._log, keep_data=self._config.keep_data)
+            results = conclude(
+                self._folder, self._collect_facts(), self._log, keep_data=self._config.keep_data, deadline_s=deadline_s
+            )
         except KeyboardInterrupt as error:
             self._give_up(error)
             raise

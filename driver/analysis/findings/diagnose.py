@@ -30,6 +30,7 @@ from raftmon.monitor.raft.database.reading import TABLES, open_store
 from raftmon.setup.errors import InputError
 
 LARGE_CAPTURE_BYTES = 64 << 20
+_LARGE_IF_INTERRUPTED_BYTES = 4 << 20  # an interrupted run has only seconds for its report
 _DETECTORS = (
     connections.find_refusals,
     connections.find_filtered_ports,
@@ -65,7 +66,7 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
 
     A large run is skipped without ``any_size``, so that its report and its timeline do not have to wait.
     """
-    if source.folder and source.capture and not any_size and source.capture.stat().st_size > LARGE_CAPTURE_BYTES:
+    if not any_size and _is_large_run(source):
         return Diagnosis(unseen=[_TOO_LARGE], zero_ns=source.zero_ns, is_skipped=True)
 
     traffic = read_traffic(source)
@@ -80,6 +81,13 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
 
     unseen = [traffic.names.shorten(limit) for limit in _list_unseen(traffic)]
     return Diagnosis(findings, _describe_examined(traffic), unseen, traffic.zero_ns)
+
+
+def _is_large_run(source: MessageSource) -> bool:
+    if source.folder is None or source.capture is None:
+        return False
+    is_interrupted = RunFolder(source.folder).results().get("interrupted")
+    return source.capture.stat().st_size > (_LARGE_IF_INTERRUPTED_BYTES if is_interrupted else LARGE_CAPTURE_BYTES)
 
 
 def diagnose_folder(folder: Path, *, any_size: bool = False) -> Diagnosis:
