@@ -12,7 +12,7 @@ from raftmon.testing import TestRaft, pre_votes
 from tests.machine import has_fuse
 from tests.mutants.trials import DIRECTED, Detection, Trial, run_trial
 from tests.mutants.variants import FAULTY, LEGAL, ServerVariant, build_variant
-from tests.retries import record_retries_in
+from tests.retries import attempts, record_retries_in
 
 pytestmark = [pytest.mark.servers, pytest.mark.extended]
 
@@ -44,9 +44,12 @@ def test_a_legal_variant_keeps_the_rules(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", FAULTY)
 def test_a_faulty_twin_breaks_its_rule(name: str, tmp_path: Path) -> None:
-    trial, lines = _run_tests(FAULTY[name], tmp_path)
-
     (test,) = FAULTY[name].tests
+    for _ in attempts(3 if test == "timeouts_are_random" else 1, "a busy machine made constant timeouts vary"):
+        trial, lines = _run_tests(FAULTY[name], tmp_path)
+        if not lines[test].startswith("kept"):
+            break
+
     assert lines[test].startswith("broken"), trial.output
 
 

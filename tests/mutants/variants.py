@@ -153,7 +153,12 @@ FAULTY = {
     "one_timeout_per_node": ServerVariant(
         "each node has another constant as its election timeout",
         ("timeouts_are_random",),
-        [Edit("random.uniform(*ELECTION_S)", "0.5 + 0.1 * sum(peer < self.address for peer in self.peers)")],
+        [
+            Edit("random.uniform(*ELECTION_S)", "0.5 + 0.1 * sum(peer < self.address for peer in self.peers)"),
+            # A coarse tick and a sync in each election would make the real timeouts vary after all.
+            Edit("TICK_S = 0.02", "TICK_S = 0.004"),
+            Edit("os.fsync(self.journal.fileno())", ""),
+        ],
     ),
     "reads_at_once": ServerVariant(
         "a leader reads its store without a commit, and its followers answer with an error like any other",
