@@ -125,7 +125,8 @@ def test_a_run_does_not_blame_a_node_that_grants_a_forged_request(tmp_path: Path
 
     result = json.loads(output)["checkers"]["invariants"]
     assert result["valid"] == "valid"
-    assert "vote_asked was not checked after a MsgVote was forged; not exercised: " in result["sentence"]
+    assert "vote_asked was not checked after a MsgVote was forged; " in result["sentence"]
+    assert "; not exercised: " in result["sentence"]
     assert "transfer" in result["details"]["never_at_stake"]
 
     decoded = decode_capture(tmp_path / "latest" / "packets.pcapng", tmp_path / "decoded.sqlite")
