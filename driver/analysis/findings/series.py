@@ -20,6 +20,7 @@ class Period(NamedTuple):
 
     @property
     def length_s(self) -> float:
+        """The duration in seconds."""
         return self.end_s - self.start_s
 
     def widen(self, margin_s: float) -> Period:
@@ -63,6 +64,7 @@ class Series:
 
     @property
     def first_packet(self) -> int:
+        """The number of the first row's packet in the capture."""
         return int(self.packet[0])
 
     def during(self, period: Period) -> Self:

@@ -46,10 +46,12 @@ class Segments(Series):
 
     @property
     def is_dial(self) -> Column:
+        """For each segment, whether it requests a new connection."""
         return np.asarray(self.flags & (SYN | ACK) == SYN)
 
     @property
     def is_new_data(self) -> Column:
+        """For each segment, whether it carries data and is not a retransmission."""
         return np.asarray(self.is_new & (self.size > 0))
 
     @property

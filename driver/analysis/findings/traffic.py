@@ -64,6 +64,7 @@ class Traffic:
 
     @cached_property
     def members(self) -> list[str]:
+        """The names of the members that appear in the recording."""
         pairs = [*self.links, *((each.leader, each.follower) for each in self.replications)]
         return sorted({member for pair in pairs for member in pair} - {UNKNOWN_PEER})
 
@@ -75,6 +76,7 @@ class Traffic:
 
     @cached_property
     def is_encrypted(self) -> bool:
+        """Whether TLS hides the messages between the members."""
         return not self.replications and any(segments.is_tls.any() for segments in self.links.values())
 
     @cached_property
@@ -136,6 +138,7 @@ class Traffic:
         return changes
 
     def to_seconds(self, time_ns: int) -> float:
+        """Return a time of the message database as seconds after ``zero_ns``."""
         return (time_ns - self.zero_ns) / 1e9
 
     def select_messages(self, *kinds: str, during: Period | None = None) -> list[sqlite3.Row]:
