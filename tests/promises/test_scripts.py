@@ -38,6 +38,7 @@ def _said(name: str, folder: Path, *words: str | Path) -> str:
         text=True,
         timeout=300,
         check=False,
+        start_new_session=True,  # Linux shares the CPUs by session, and each node of the other tests has its own
     )
     assert done.stderr == ""
     return done.stdout
