@@ -131,11 +131,11 @@ def test_every_option_that_a_sentence_names_is_there() -> None:
     assert [(page, piece) for page, piece, option in options if option and option[0] not in known] == []
 
 
-def test_the_tutorial_builds_the_example() -> None:
-    page = (ROOT / "docs" / "tutorial.md").read_text()
-    tutorial = "\n\n".join(re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL))
+def test_the_guide_to_a_first_test_builds_the_example() -> None:
+    page = (ROOT / "docs" / "first-test.md").read_text()
+    shown = "\n\n".join(re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL))
     example = (ROOT / "examples" / "tests" / "test_register.py").read_text()
-    assert example.partition('"""\n\n')[2] == tutorial
+    assert example.partition('"""\n\n')[2] == shown
 
 
 def test_the_causes_of_unknown_have_messages_of_today() -> None:
@@ -146,3 +146,8 @@ def test_the_causes_of_unknown_have_messages_of_today() -> None:
     messages = [message for row in re.findall(r"^\| (`.+?) \|", page, re.MULTILINE) for message in INLINE.findall(row)]
     assert len(messages) > 10
     assert [one for one in messages if not re.search(re.escape(one).replace("…", ".+"), code)] == []
+
+
+def test_every_picture_is_shown_on_a_page() -> None:
+    text = "".join(page.read_text() for page in PAGES)
+    assert [path.name for path in (ROOT / "docs" / "pictures").iterdir() if f"pictures/{path.name}" not in text] == []

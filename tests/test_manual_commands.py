@@ -122,6 +122,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     (made / "my_system.py").symlink_to(ROOT / "examples" / "systems" / "my_system.py")
     (made / "faults.toml").write_text(next(block for page, block in blocks("toml") if page == "faults"))
     (made / "slow_link.py").write_text(PYTHON["README"])
+    (made / "black_hole.py").write_text(PYTHON["tutorial"])
     (made / "messages.sqlite").symlink_to(run / "messages.sqlite")
     (made / "history.jsonl").symlink_to(run / "history.jsonl")
     assert main(["convert", str(run / "history.jsonl"), str(made / "history.edn")]) == 0

@@ -1,4 +1,4 @@
-"""The test of docs/tutorial.md: ``pytest examples/tests/test_register.py --system nats --server nats@2.9.10``."""
+"""From docs/first-test.md: ``pytest examples/tests/test_register.py --system nats --server nats@2.9.10``."""
 
 from raftmon.testing import eventually
 

@@ -1,4 +1,4 @@
-"""The tutorial's test passes on etcd, and finds the bug that the tutorial shows in an old nats-server."""
+"""The test of docs/first-test.md passes on etcd, and finds the bug that the page shows in an old nats-server."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Tries the committed raftmon on other hosts and Pythons (``make hosts``). Needs root and apt, and installs its tools.
 
-debian-12, debian-13   `make run` and the tutorial in a minimal Debian, from a new clone
+debian-12, debian-13   `make run` and docs/first-test.md in a minimal Debian, from a new clone
 no-apt                 the same in a Debian 13 without apt and dpkg, as a user, in a path with a space
 debian-13-kernel       `make run` and `make doctor` as a user, on Debian's own kernel, under QEMU without a network
 the path of a Python   `make check` with that Python, in a new clone on this host
@@ -33,7 +33,7 @@ CHECKOUT = Path(__file__).resolve().parents[2]
 CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
 APT_INSTALL = "apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends"
 NETWORK_SETTINGS = (*PROXIES, "PIP_INDEX_URL", "GOPROXY")
-TUTORIAL_PACKAGES = ("sid/etcd-server", "bookworm/nats-server", "trixie/nats-server")
+GUIDE_PACKAGES = ("sid/etcd-server", "bookworm/nats-server", "trixie/nats-server")
 ENDLESS_COMMANDS = ("raftmon serve", "raftmon bisect")
 # The run comes first, so that it finds no module loaded. Emulation is too slow for the default rate and timeouts.
 EMULATED_SCRIPT = """uname -r; id; cd /src/raftmon; export RAFTMON_INTERPRETED=1
@@ -88,10 +88,10 @@ def create_root(root: Path, suite: str) -> None:
     run_inside(root, "useradd --create-home guest")
 
 
-def build_tutorial_script() -> str:
-    """Return a script that follows docs/tutorial.md, beginning in a checkout. The old NATS must show its bug."""
+def build_guide_script() -> str:
+    """Return a script that follows docs/first-test.md, beginning in a checkout. The old NATS must show its bug."""
     lines = [". .venv/bin/activate", 'cd "$(mktemp -d)"']
-    page = (CHECKOUT / "docs/tutorial.md").read_text()
+    page = (CHECKOUT / "docs/first-test.md").read_text()
     for language, block in re.findall(r"^```(python|sh)\n(.*?)^```", page, re.MULTILINE | re.DOTALL):
         if language == "python":
             lines.append(f"printf '%s\\n' {shlex.quote(block)} >> test_register.py")
@@ -108,14 +108,14 @@ def build_tutorial_script() -> str:
 def try_debian(root: Path, suite: str) -> None:
     create_root(root, suite)
     run_inside(root, "cd /src/raftmon; make run")
-    run_inside(root, f"cd /src/raftmon; {build_tutorial_script()}")
+    run_inside(root, f"cd /src/raftmon; {build_guide_script()}")
 
 
 @contextlib.contextmanager
 def serve_mirror(folder: Path) -> Iterator[str]:
-    """Yield the address of a mirror on loopback with the tutorial's packages, which this host's apt fetches."""
+    """Yield the address of a mirror on loopback with the guide's packages, which this host's apt fetches."""
     pins = json.loads(PINS.read_text())
-    for key in TUTORIAL_PACKAGES:
+    for key in GUIDE_PACKAGES:
         for path, digest in pins[key][ARCHITECTURES[platform.machine()]]["files"].items():
             (folder / path).parent.mkdir(parents=True, exist_ok=True)
             download_packages(archive(), {path: digest}, (folder / path).parent)
@@ -138,7 +138,7 @@ def try_without_apt(root: Path) -> None:
     with serve_mirror(root / "srv/mirror") as mirror:
         start = f"export {MIRROR_VARIABLE}={mirror} no_proxy=127.0.0.1,$no_proxy; cd '/src/my raftmon'"
         run_inside(root, f"{start}; make run", "guest")
-        run_inside(root, f"{start}; {build_tutorial_script()}", "guest")
+        run_inside(root, f"{start}; {build_guide_script()}", "guest")
 
 
 def try_debian_kernel(root: Path) -> None:
