@@ -146,7 +146,7 @@ class RecognizingStage:
         return None
 
     def _hand_over(self, library: Codec, current_packet: PacketView) -> None:
-        """Move the rules and the triggers to the library's stage, and show it the beginnings of the connections."""
+        """Move the rules and the triggers to the library's stage, and show it the first bytes of each connection."""
         now_ns = current_packet.now_ns
         self.library = library.name
         self._edited = self._generic.list_edited()

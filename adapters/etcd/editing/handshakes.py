@@ -30,17 +30,17 @@ class Handshakes:
 
 def read_handshakes(capture: Path, peers: Mapping[str, tuple[str, int]]) -> Handshakes:
     """Return what the beginning of a capture shows. ``peers`` has each node's address and presumed port."""
-    found = Handshakes()
+    handshakes = Handshakes()
     with contextlib.suppress(InputError):  # nothing is recorded yet
         for packet in itertools.islice(read_capture(capture), _MAX_PACKETS):
             if _REQUEST in packet.data:
-                _add_request(found, PacketView(packet.data), peers)
-            if len(found.ids) == len(peers):
+                _add_request(handshakes, PacketView(packet.data), peers)
+            if len(handshakes.ids) == len(peers):
                 break
-    return found
+    return handshakes
 
 
-def _add_request(found: Handshakes, view: PacketView, peers: Mapping[str, tuple[str, int]]) -> None:
+def _add_request(handshakes: Handshakes, view: PacketView, peers: Mapping[str, tuple[str, int]]) -> None:
     nodes = [node for node, (address, _) in peers.items() if address == view.target_address]
     if len(nodes) > 1:  # nodes that share an address have known ports
         nodes = [node for node in nodes if peers[node][1] == view.target_port]
@@ -49,7 +49,7 @@ def _add_request(found: Handshakes, view: PacketView, peers: Mapping[str, tuple[
 
     headers = {name.lower(): value for name, value in _HEADER.findall(view.payload.decode("latin-1"))}
     with contextlib.suppress(KeyError, ValueError):
-        found.cluster = headers["x-etcd-cluster-id"]
-        found.version = headers["x-server-version"]
-        found.ids[nodes[0]] = int(headers["x-raft-to"], 16)
-        found.ports[nodes[0]] = view.target_port or 0
+        handshakes.cluster = headers["x-etcd-cluster-id"]
+        handshakes.version = headers["x-server-version"]
+        handshakes.ids[nodes[0]] = int(headers["x-raft-to"], 16)
+        handshakes.ports[nodes[0]] = view.target_port or 0

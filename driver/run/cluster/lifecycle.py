@@ -28,6 +28,7 @@ from raftmon.adapters.hooks import hooks
 from raftmon.adapters.readiness import Readiness, start_in_turn
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.checkers.peers import apart, apart_sentence
+from raftmon.driver.quantities import enumerated
 from raftmon.driver.run.applications.group import ApplicationGroup
 from raftmon.driver.run.cluster.joining import JoinWatch
 from raftmon.driver.run.cluster.leadership import LeaderFinder
@@ -75,8 +76,7 @@ def describe_split(cluster: StartedCluster) -> str:
 
 
 def _list_names(nodes: Sequence[Host]) -> str:
-    *leading, last = (node.name for node in nodes)
-    return f"{', '.join(leading)} and {last}" if leading else last
+    return enumerated([node.name for node in nodes])
 
 
 class StartedCluster(LeaderFinder):

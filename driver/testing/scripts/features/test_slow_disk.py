@@ -47,19 +47,19 @@ def call_while_busy(crossing, leader, call):
     Return its result, and how many writes began and were acknowledged within its last ``CHANGE_S``.
     """
     device = crossing.cluster.inner.disk(leader.name)
-    beginnings_s = []
+    start_times_s = []
 
     def write():
         began_s = time.monotonic()
         crossing.declared.pad(crossing.cluster, leader, 1)
-        beginnings_s.append(began_s)
+        start_times_s.append(began_s)
 
     with ThreadPoolExecutor(MOST_WRITERS) as pool:
         device.behave(disk.Behaviour(fsync_ms=SYNC_MS))
         calling = pool.submit(call)
         while wait([calling], WRITE_EVERY_S).not_done:
             pool.submit(write)
-        recent_writes = sum(began_s > time.monotonic() - CHANGE_S for began_s in beginnings_s)
+        recent_writes = sum(began_s > time.monotonic() - CHANGE_S for began_s in start_times_s)
         device.behave(disk.Behaviour())
     return calling.result(), recent_writes
 

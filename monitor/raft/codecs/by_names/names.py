@@ -194,14 +194,14 @@ class Vocabulary:
         ``{"Vote": {"term": 3}}`` becomes ``{"term": 3}``, with the label ``Vote``. A field has a path as its name, such
         as ``prev.index``, if it is part of a position in the log, if the user gave that path, or if its name is taken.
         """
-        found = list(self._walk(content, (), labels))
-        if all(len(path) == 1 for _, path, _ in found):
-            return {name: value for name, _, value in found}
+        leaves = list(self._walk(content, (), labels))
+        if all(len(path) == 1 for _, path, _ in leaves):
+            return {name: value for name, _, value in leaves}
 
         # The outermost field keeps the name. A term beside an index is probably not the message's own.
-        positions = {path[:-1] for _, path, _ in found if len(path) > 1 and normalise(path[-1]) == "index"}
+        positions = {path[:-1] for _, path, _ in leaves if len(path) > 1 and normalise(path[-1]) == "index"}
         flat: dict[str, Any] = {}
-        for short, path, value in sorted(found, key=lambda item: (item[1][:-1] in positions, len(item[1]))):
+        for short, path, value in sorted(leaves, key=lambda item: (item[1][:-1] in positions, len(item[1]))):
             name = self._find_described(path) or short
             if name not in flat:
                 flat[name] = value

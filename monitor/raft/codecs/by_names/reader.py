@@ -155,12 +155,12 @@ class NamedReader:
 
     def _doubt_message(self, labels: list[str], content: Mapping[str, Any]) -> None:
         """Exclude the rules that an unrecognised message may affect from the checks, with advice for the user."""
-        stated = self._vocabulary.assign("", content).values.get("type")
+        fields = self._vocabulary.assign("", content)
+        stated = fields.values.get("type")
         label = names.last_part(str(labels[0] if stated is None else stated)) if labels else ""
         subject = f"the message {label}" if label else "a message"
         reason = f"{subject} with the fields {', '.join(content)} is not understood"
-        unknown = self._vocabulary.assign("", content).unknown
-        self._inferences.doubt(doubts.OF_UNKNOWN_MESSAGES, reason, advice.name_message(label, unknown))
+        self._inferences.doubt(doubts.OF_UNKNOWN_MESSAGES, reason, advice.name_message(label, fields.unknown))
 
     # Requests.
 
