@@ -88,7 +88,7 @@ def measure(operations: int = 100_000, messages: int = 500_000) -> dict[str, Any
             browser = playwright.chromium.launch(executable_path=path, args=["--no-sandbox"])
             page = browser.new_page(viewport={"width": 1400, "height": 1000})
             page.goto(report.as_uri())
-            page.wait_for_function("window.raftmonStory !== undefined")
+            page.wait_for_function("() => window.raftmonStory !== undefined")
             opened = page.evaluate("performance.now()")
             listed = page.evaluate("raftmonStory.ready.then(() => performance.now())")
             frames = sorted(page.evaluate(_PAN))

@@ -168,7 +168,7 @@ def test_a_report_with_an_origin_of_its_own_draws_all_that_it_has(browser, serve
 
 def test_a_printed_page_has_no_controls_and_all_that_is_told(context, server):
     page = opened(context, server, "its report", [])
-    page.wait_for_function("window.raftmonStory !== undefined")
+    page.wait_for_function("() => window.raftmonStory !== undefined")
     page.emulate_media(media="print")
     assert page.locator("nav:visible, button:visible, select:visible, #tip:visible").count() == 0
     assert page.locator("h1:visible, #rows:visible, #space:visible, .verdict:visible").count() == 4

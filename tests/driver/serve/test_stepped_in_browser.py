@@ -63,10 +63,10 @@ def test_a_click_delivers_a_message(browser: Any, stepped: RunFolder, address: s
 
     page.wait_for_selector("#nodes tbody tr")
     click("write")
-    page.wait_for_function("document.querySelectorAll('#flight li').length === 2")
+    page.wait_for_function("() => document.querySelectorAll('#flight li').length === 2")
     assert page.locator("#space .message").count() == 2
     click("step")
-    page.wait_for_function("document.querySelectorAll('#space .message').length === 3")
+    page.wait_for_function("() => document.querySelectorAll('#space .message').length === 3")
     assert page.locator("#space .flying").count() == 2
     click("drop message 2")
     page.wait_for_selector("#space .lost")
@@ -79,14 +79,14 @@ def test_a_click_delivers_a_message(browser: Any, stepped: RunFolder, address: s
     page.set_viewport_size({"width": 390, "height": 800})
     click("step")
     page.wait_for_function(
-        "(() => { const space = document.querySelector('#space'), names = space.querySelector('.names');"
+        "() => { const space = document.querySelector('#space'), names = space.querySelector('.names');"
         " return space.scrollLeft > 0 && names.textContent === 'n1n2n3'"
-        " && names.getBoundingClientRect().x === space.getBoundingClientRect().x; })()"
+        " && names.getBoundingClientRect().x === space.getBoundingClientRect().x; }"
     )
-    page.wait_for_function("document.querySelector('#said').textContent.includes('there is no command')")
+    page.wait_for_function("() => document.querySelector('#said').textContent.includes('there is no command')")
     assert serious(page) == []
     click("quit")
-    page.wait_for_function("document.querySelector('#word').textContent.includes('judged')")
+    page.wait_for_function("() => document.querySelector('#word').textContent.includes('judged')")
     assert wrong == []
     context.close()
 
