@@ -50,11 +50,11 @@ class Overtaken(Exception):
 class RequestKind:
     """A kind of request.
 
-    ``weight`` is how often it is drawn. A request with the weight 0 is for programs that are written manually.
-    ``arguments`` has the values of each argument, the simplest one first, or a function that draws one. ``reads`` is
-    whether it changes nothing. ``times`` are the possible numbers of requests in a row. With ``risky``, the object's
-    state is unknown after a request without a response, so the object is no longer checked. With ``private``, a finding
-    that needs it is to be reported privately.
+    ``weight`` is the relative frequency with which the search generates the request. A request with the weight 0 is for
+    programs that are written manually. ``arguments`` has the values of each argument, simplest first, or a function
+    that generates a random value. ``reads`` marks a read-only request. ``times`` are the possible numbers of requests
+    in a row. With ``risky``, the object's state is unknown after a request without a response, so the object is no
+    longer checked. With ``private``, a finding that depends on this request should be reported privately.
     """
 
     weight: float
@@ -97,7 +97,7 @@ class ApiClient(Protocol):
 
 
 class Observer(Protocol):
-    """Follows everything that happens during a program, as a watch on all keys at each node."""
+    """Follows everything that happens during a program, for example with a watch on all keys at each node."""
 
     def wrong(self) -> Iterable[str]:
         """Return one sentence per inconsistency that was observed. Call it when all nodes serve again."""
@@ -136,13 +136,13 @@ class Api:
 
     requests: Mapping[str, RequestKind] = {}
     shape: Mapping[str, Values] = {}
-    """The settings of an object: their values, the simplest one first."""
+    """The possible values of each setting of an object, simplest first."""
     thresholds: Mapping[str, Sequence[Any]] = {}
     """Settings of the servers that make rare code paths common, with their values."""
     together: Sequence[Sequence[tuple[str, Arguments, int]]] = ()
-    """Requests that find more if they follow each other: (request, some of its arguments, how many times)."""
+    """Requests that find more bugs in sequence: (request, some of its arguments, how many times)."""
     meanwhile: Mapping[str, Sequence[tuple[str, Arguments, int]]] = {}
-    """Requests that find more during a certain fault or operation, in the format of ``together``."""
+    """Requests that find more bugs during a certain fault or operation, in the format of ``together``."""
     operations: Mapping[str, float] = {}
     """Weights of operations on the cluster, such as a compaction (see ``operate``)."""
     faults: Mapping[str, float] | None = None
@@ -152,9 +152,16 @@ class Api:
     alarming: str = r"panic:|fatal error|SIGSEGV"
     """A regular expression for log lines that no node should write."""
     compared: Collection[str] | None = None
-    """The cells in which nodes must agree (None: all). Each node with other cells is compared with the model."""
+    """The cells in which nodes must agree (None: all).
+
+    A node that has additional cells is compared with the model individually.
+    """
     traits: Mapping[str, Callable[[str, Arguments], bool]] = {}
-    """Unusual uses of requests, by name. A wrong response that needs one is avoided by it, which hides few others."""
+    """Named predicates that recognize unusual uses of requests.
+
+    If a known wrong response depends on such a use, the search avoids only that use instead of the whole request, so
+    that it can still find other bugs.
+    """
     patience_s: float = 6.0
     """How long nodes may differ, without any change, before that counts as a finding."""
     settles_s: float = 0.0
@@ -166,7 +173,7 @@ class Api:
     separate: bool = True
     """Whether a damaged object leaves others intact, so that the cluster can be used after a finding."""
     reused: bool = True
-    """Whether a cluster runs several programs. If not, none depends on what an earlier one has left."""
+    """Whether a cluster runs several programs. If false, no program sees an earlier program's data."""
     clusters: int = 2
     """How many clusters a search runs per CPU. They mostly wait."""
     in_memory: bool = True  # whether a search keeps the nodes' data there, as servers would wait for the disk
@@ -202,7 +209,7 @@ class Api:
         return (False, 0) if leadership is None else (leadership.leads, leadership.term)
 
     def operate(self, operation: str, host: Host, hosts: Sequence[Host]) -> None:
-        """Carry out one of ``operations`` at a node. By default there is only ``transfer``: another node leads."""
+        """Carry out one of ``operations`` at a node. By default there is only ``transfer``, a leadership transfer."""
         leader = next(node for node in hosts if self.leads(self.adapter, node)[0])
         successor = next(node for node in hosts if node != leader)
         self.adapter.move_leader(leader, successor, _MOVE_S)
@@ -232,18 +239,18 @@ class Api:
         return {}
 
     def copied(self, state: State) -> State:
-        """Return a deep copy of a state. It may be shallow if ``model`` changes a state only by new values."""
+        """Return a deep copy of a state. It may be shallow if ``model`` changes a state only by replacing values."""
         copy: State = orjson.loads(orjson.dumps(state))
         return copy
 
     def fill(self, state: State, request: str, arguments: Arguments, number: int) -> Arguments:
-        """Return arguments with a meaning ("the right version") as values. ``number`` is that of the request."""
+        """Return the arguments with symbolic values ("the right version") resolved. ``number`` numbers the request."""
         return arguments
 
     def drift(
         self, state: State, request: str, arguments: Arguments, response: Any, began_s: float, ended_s: float
     ) -> Iterable[State]:
-        """Yield the states that this one may have become by itself, because data expire (UNIX time)."""
+        """Yield the states that ``state`` may have turned into because data expired. The times are UNIX times."""
         yield state
 
     def fading(self, state: State, now_s: float) -> Iterable[str]:

@@ -40,9 +40,9 @@ class Indefinite(Exception):
 class NodeCommand:
     """How to start one node: its argument vector, its environment, and the location of its data.
 
-    A node may have several programs. ``beside`` has the argument vectors of the others by name. They are started after
-    the main program, in the same environment, and killed, paused and restarted with it. Each has its own log,
-    ``NAME.log``.
+    A node may have several programs. ``beside`` has the argument vectors of the additional programs by name. They are
+    started after the main program, in the same environment, and killed, paused and restarted with it. Each has its own
+    log, ``NAME.log``.
     """
 
     argv: Sequence[str]

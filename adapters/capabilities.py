@@ -18,7 +18,7 @@ from raftmon.setup.topology import Host, Topology
 
 @runtime_checkable
 class Joinable(Protocol):
-    """A cluster whose nodes should start one after another, because a node may wait for one that only listens."""
+    """Capability: nodes start one at a time, because a node may block on a peer that listens but cannot answer yet."""
 
     def joinable(self, node: Host, timeout_s: float) -> bool:
         """Wait until ``node``, which just started, answers other nodes. Return False after the timeout."""
@@ -35,10 +35,13 @@ class Forming(Protocol):
     joins_in_turn: bool
 
     def found_cluster(self, topology: Topology, timeout_s: float) -> None:
-        """Initialize the first node, which listens. Raises Definite with the reason if that fails."""
+        """Initialize the first node, which is already listening. Raises Definite with the reason if that fails."""
 
     def join_cluster(self, node: Host, topology: Topology, timeout_s: float) -> None:
-        """Add a later node, which listens. The first node is ready. Raises Definite with the reason if that fails."""
+        """Add a later node, which is already listening. The first node is ready.
+
+        Raises Definite with the reason if that fails.
+        """
 
 
 @runtime_checkable
@@ -58,10 +61,10 @@ class Revision(Protocol):
 
 @runtime_checkable
 class KeyVersion(Protocol):
-    """Capability: the version of the key in the last operation, that is, which of its values was seen or written.
+    """Capability: the client reports which version of the key its last operation read or wrote.
 
-    1 is the key's first value, and 0 is none. ``synced`` is whether reads wait for everything that the cluster has
-    committed.
+    1 is the key's first value, and 0 means that it has no value. ``synced`` is whether reads wait for everything that
+    the cluster has committed.
     """
 
     key_version: int
@@ -70,7 +73,7 @@ class KeyVersion(Protocol):
 
 @runtime_checkable
 class OneNode(Protocol):
-    """Capability of a client that looks for the leader: it can be told not to. ``raftmon test raft`` needs that."""
+    """Capability of a client that looks for the leader: it can be pinned to one node, for ``raftmon test raft``."""
 
     def stay_at_node(self) -> None:
         """Send all later requests to the client's own node only, without a probe, and follow no redirect."""
@@ -81,7 +84,7 @@ class ConfirmedWrites(Protocol):
     """Capability of a client whose server answers a write before it is committed. ``raftmon test raft`` uses it."""
 
     def confirm_writes(self) -> None:
-        """Let each later write return only when it has been applied. If that is not seen, it raises Indefinite."""
+        """Make each later write wait until it is applied, and raise Indefinite if that cannot be confirmed."""
 
 
 @runtime_checkable
@@ -225,7 +228,10 @@ class Authentication(Protocol):
     login_option: str
 
     def enable_authentication(self, through: Host, timeout_s: float) -> str:
-        """Create the option's user, require logins, and return a description. Raises Definite without that option."""
+        """Create the user that ``login_option`` names, require logins, and return a description.
+
+        Raises Definite without that option.
+        """
 
 
 @runtime_checkable
@@ -275,7 +281,7 @@ class Defragment(Protocol):
 class Downgrade(Protocol):
     """Capability: the nodes' data can be converted for the previous version, whose servers then take over.
 
-    ``version`` is a line of versions, such as ``3.6``. The first two methods raise Definite if the system refuses.
+    ``version`` is a minor version, such as ``3.6``. The first two methods raise Definite if the system refuses.
     """
 
     def enable_downgrade(self, through: Host, version: str, timeout_s: float) -> str:
@@ -290,7 +296,7 @@ class Downgrade(Protocol):
 
 @runtime_checkable
 class MoveLeader(Protocol):
-    """Capability: the leader can transfer its leadership to another node, to ``to`` if the system allows a choice."""
+    """Capability: the leader can transfer its leadership to another node (``to``, if the system allows a choice)."""
 
     def move_leader(self, leader: Host, to: Host, timeout_s: float) -> str:
         """Transfer the leadership, and return a description with the new leader. Raises RaftmonError if refused."""
@@ -313,7 +319,10 @@ class Leadership(NamedTuple):
 
 @runtime_checkable
 class Leader(Protocol):
-    """Capability: nodes report whether they are the leader. A partitioned node may do so after its replacement."""
+    """Capability: nodes report whether they are the leader.
+
+    A deposed leader that is cut off may still claim to lead.
+    """
 
     def leadership(self, node: Host, timeout_s: float) -> Leadership | None:
         """Return the node's own view, or None if it does not answer. Never raises."""
@@ -321,7 +330,7 @@ class Leader(Protocol):
 
 @runtime_checkable
 class PastReads(Protocol):
-    """Capability: reads at a past revision, and of one node's own store; both set ``Revision``."""
+    """Capability: reads at a past revision, and reads from one node's own store. Both set ``Revision``."""
 
     def read_at(self, key: str, revision: int) -> Any:
         """Return the value at a revision. Raises Definite if the revision is compacted, or does not exist yet."""
@@ -384,7 +393,7 @@ def capability(thing: Any, kind: type) -> Any:
 
 @runtime_checkable
 class NodeClock(Protocol):
-    """Capability: a node's responses contain its time, which shows whether a fault of its clock took effect."""
+    """Capability: a node's responses contain its time, which shows whether a clock fault took effect."""
 
     def node_time(self, node: Host, timeout_s: float) -> float | None:
         """Return the node's wall clock (UNIX time, to the second), or None without an answer. Never raises."""
@@ -401,8 +410,8 @@ class Taken(NamedTuple):
 class Queues(Protocol):
     """Capability: first-in, first-out queues.
 
-    A client of a system that may deliver a value again without marking it has ``marks_redelivery = False``. Its
-    ``dequeue`` raises Indefinite if a request gets no response, since the first delivery of a value may be lost.
+    If the system may redeliver a value without marking it, set ``marks_redelivery = False`` on the client. Its
+    ``dequeue`` then raises Indefinite if a request gets no response, since the first delivery of a value may be lost.
     """
 
     def enqueue(self, queue: str, value: Any) -> None:

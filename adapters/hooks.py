@@ -24,7 +24,7 @@ LOCAL_READS = "local-reads"
 
 @dataclass(frozen=True, slots=True)
 class AdapterHooks:
-    """The hooks of one adapter.
+    """The optional attributes and methods of an adapter, with their defaults.
 
     ``nodes_needed``
         False if there are no nodes to start
@@ -42,7 +42,7 @@ class AdapterHooks:
         whether the leader is taken from the nodes' own reports (``Leader``), because the messages also show leaders of
         other groups
     ``promises``
-        checkers that match the system's promises, by the name of the stricter one that they replace
+        maps the name of a checker that is too strict for the system to the checker that matches its promises
     ``survives``
         the faults from which the system promises to recover without help, once its nodes are restarted: ``crash`` (of
         a minority), ``crash-of-most`` (also of all at once) and ``power-cut``; by default all three
@@ -60,7 +60,7 @@ class AdapterHooks:
     ``peers_use_tls``, ``clients_use_tls``
         whether that traffic is encrypted; everything that needs to read it is refused before any node starts
     ``environment_prefix``
-        how the names of the environment variables begin that configure the server (``raftmon.adapters.environment``)
+        the prefix of the environment variables that configure the server (``raftmon.adapters.environment``)
     ``cas_creates``
         False if a cas cannot expect a missing key; tests of that are not applicable
     ``features``

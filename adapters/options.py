@@ -16,7 +16,7 @@ _FLAGS = dict.fromkeys(("true", "1", "yes", "on"), True) | dict.fromkeys(("false
 
 
 class Options:
-    """Reads options one by one. ``done`` refuses unknown ones. Every error is an InputError."""
+    """Reads options one by one. ``done`` rejects unknown options. Every error is an InputError."""
 
     def __init__(self, system: str, given: Mapping[str, Any] | None) -> None:
         self._system = system

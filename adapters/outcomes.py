@@ -14,7 +14,7 @@ from raftmon.adapters.base import Definite, Indefinite
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A row of a table: whether an error is ``definite``, and ``why``.
+    """A row in an adapter's table of known errors: whether an error is ``definite``, and ``why``.
 
     It matches errors with this ``code`` whose message contains ``text``. A ``code`` of None matches every code, and an
     empty ``text`` every message. The first matching row decides.

@@ -30,7 +30,7 @@ class RaftTraits:
     ``blocks_store``
         whether a node's own store cannot be read (``Inspect``) while the node has an uncommitted write
     ``bisects_log``
-        whether a new leader searches a follower's last matching entry from the middle of the log, not from its end
+        whether a new leader searches for a follower's last matching entry from the middle of the log, not from its end
     ``reads``
         ``linearizable``, or ``local`` if reads may be stale
     ``relays_reads``
@@ -44,10 +44,10 @@ class RaftTraits:
     ``promotes_caught_up``
         whether ``promote`` refuses a learner that is far behind (4.2.1)
     ``snapshot_options``, ``snapshot_writes``
-        options of the adapter for early snapshots, and how many writes a follower must then miss to need one; None if
-        the system has no snapshots
+        the adapter options that make nodes take snapshots early, and how many writes a follower must then miss to need
+        a snapshot; None if the system has no snapshots
     ``options``
-        options of the adapter for steered clusters, such as short timeouts; the user's own take precedence
+        the adapter options for directed tests, such as short timeouts. The user's options take precedence
     """
 
     election_timeout_s: tuple[float, float] = (0.15, 2.0)

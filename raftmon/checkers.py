@@ -5,8 +5,8 @@
     result = check_safely(RegisterChecker(), read_history("history.jsonl"), timeout_s=60)
     print(result.valid, result.sentence)
 
-A checker of your own is an object with ``name`` and ``check(history) -> Result`` (docs/checkers.md); a model of your
-own has ``initial()`` and ``step(state, operation)``, and ``Linearizable(model)`` makes a checker of it.
+To write a checker, give an object a ``name`` and a method ``check(history) -> Result`` (docs/checkers.md). To write a
+model, define ``initial()`` and ``step(state, operation)``. ``Linearizable(model)`` turns the model into a checker.
 """
 
 from __future__ import annotations

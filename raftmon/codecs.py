@@ -1,7 +1,8 @@
-"""What a codec imports: ``from raftmon.codecs import Codec, RaftMessage`` (docs/raft.md).
+"""The interface for writing a codec: ``from raftmon.codecs import Codec, RaftMessage`` (docs/raft.md).
 
-A codec reads the Raft messages of one protocol from the bytes of its connections. Its row, a ``Codec``, is found by the
-entry point group ``raftmon.codecs`` or as ``CODEC`` of a ``.py`` file given with ``--codec``.
+A codec reads the Raft messages of one protocol from the bytes of its connections. It uses one *tap* for each direction
+of a connection: an object that receives the bytes and emits messages. Register your ``Codec`` in the entry point group
+``raftmon.codecs``, or name it ``CODEC`` in a ``.py`` file and pass that file to ``--codec``.
 """
 
 from __future__ import annotations

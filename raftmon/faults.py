@@ -1,4 +1,4 @@
-"""What a fault of your own imports: ``from raftmon.faults import Effect, FaultKind`` (docs/faults.md)."""
+"""The interface for writing a fault: ``from raftmon.faults import Effect, FaultKind`` (docs/faults.md)."""
 
 from __future__ import annotations
 

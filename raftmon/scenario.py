@@ -1,4 +1,4 @@
-"""What a scenario file imports: ``from raftmon.scenario import Scenario, CouldNotSetUp`` (docs/scenarios.md)."""
+"""The interface for scenario files: ``from raftmon.scenario import Scenario, CouldNotSetUp`` (docs/scenarios.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the declaration of a system's API imports: ``from raftmon.search import Api, RequestKind`` (docs/search.md)."""
+"""The interface for declaring a system's API: ``from raftmon.search import Api, RequestKind`` (docs/search.md)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""What an adapter imports: ``from raftmon.systems import Definite, NodeCommand`` (docs/adapters.md).
+"""The interface for writing an adapter: ``from raftmon.systems import Definite, NodeCommand`` (docs/adapters.md).
 
 An adapter says how to start one node of a system and how a client reads, writes and compares-and-sets on it. Everything
-else a system can do is a capability: a small Protocol that the client or the adapter may have, each of them named here.
+else a system can do is a capability: a small Protocol that the client or the adapter may implement. This page lists all
+capabilities.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a topology of your own imports: ``from raftmon.topologies import Placement`` (docs/topologies.md)."""
+"""The interface for writing a topology: ``from raftmon.topologies import Placement`` (docs/topologies.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a workload of your own imports: ``from raftmon.workloads import Call, WorkloadKind`` (docs/workloads.md)."""
+"""The interface for writing a workload: ``from raftmon.workloads import Call, WorkloadKind`` (docs/workloads.md)."""
 
 from __future__ import annotations
 

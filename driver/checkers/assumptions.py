@@ -69,12 +69,12 @@ class BrokenAssumption(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Assumptions:
-    """Checker of the assumptions: valid if all of them hold, otherwise unknown."""
+    """Checks what the other checkers assume about a history: valid if every assumption holds, otherwise unknown."""
 
     name: str = ASSUMPTIONS_NAME
     stops_by_itself: ClassVar[bool] = True
     linear: ClassVar[bool] = True
-    """It is much faster than reading the history, so ``check_safely`` runs it without another process."""
+    """The check is much faster than reading the history, so ``check_safely`` starts no child process for it."""
 
     def check(self, history: History) -> Result:
         """Check every assumption."""

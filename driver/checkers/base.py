@@ -63,11 +63,11 @@ BY_GRAVITY = (Valid.NO, Valid.UNKNOWN, Valid.YES)
 class Counterexample:
     """A minimal set of operations that cannot be linearized, with a description and a text timeline.
 
-    ``operations`` are those of the history, in order of call. ``sentence`` says why they contradict each other. ``key``
-    is their key, or None if keys do not matter. ``at_ns`` is when the contradiction first appeared (CLOCK_MONOTONIC),
-    or None if times are not meaningful. ``timeline`` is plain text of several lines, or empty. ``minimal`` is true only
-    if each operation was proved necessary, and the set was proved wrong on its own. ``anomaly`` names the kind of
-    contradiction, such as ``stale-read``, or is empty.
+    ``operations`` come from the history, ordered by call time. ``sentence`` says why they contradict each other.
+    ``key`` is their key, or None if keys do not matter. ``at_ns`` is when the contradiction first appeared
+    (CLOCK_MONOTONIC), or None if times are not meaningful. ``timeline`` is plain text of several lines, or empty.
+    ``minimal`` is true only if each operation was proved necessary, and the set was proved wrong on its own.
+    ``anomaly`` names the kind of contradiction, such as ``stale-read``, or is empty.
     """
 
     operations: tuple[Operation, ...]
@@ -220,8 +220,9 @@ class Checker(Protocol):
 def combine(results: Iterable[Result]) -> Valid:
     """Return the verdict over several results: invalid if any is invalid, else unknown if any is unknown, else valid.
 
-    Without any result except that of the assumptions, the verdict is unknown. If an assumption is broken, the verdict
-    is never valid. It is invalid only with FINDINGS_STAND, because otherwise the findings may be artefacts.
+    The verdict is unknown if no checker other than ``Assumptions`` has a result. If an assumption is broken, the
+    verdict is never valid. It can then be invalid only if the broken assumption cannot cause false findings
+    (``FINDINGS_STAND``).
     """
     listed = list(results)
     if any(result.checker in (*ABOUT_APPLICATIONS, TEST_NAME) and result.valid is Valid.NO for result in listed):

@@ -48,8 +48,8 @@ def check_safely(
 ) -> Result:
     """Return the result of ``checker.check(history)``, or *unknown* with the reason. Raises only KeyboardInterrupt.
 
-    ``timeout_s`` limits the elapsed time, and ``memory_mb`` the memory that the child may allocate after its start.
-    None means no limit. The result's ``seconds`` is the total time.
+    ``timeout_s`` limits the elapsed time, and ``memory_mb`` the memory that the checker's child process may allocate
+    after its start. None means no limit. The result's ``seconds`` is the total time.
     """
     start = time.perf_counter()
     result = _check_within_limits(checker, history, timeout_s, memory_mb)

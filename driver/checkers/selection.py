@@ -47,11 +47,12 @@ def _restricted_checker(name: str, level: str | None = None) -> Understanding:
 def checkers_for(
     workload: str, history: History | None = None, *, level: str | None = None, trusted: bool = False
 ) -> list[Checker]:
-    """Return the checker of assumptions, and the checkers for a workload's histories.
+    """Return the ``Assumptions`` checker, and the checkers for a workload's histories.
 
-    If no checker lists the workload, the history decides. Without a history, registers are assumed. ``level`` is the
-    isolation level for transactions. By default it is the one that the run's system promises. Raises InputError if a
-    checker does not exist, or if it is a Python file that the run names and the run is not ``trusted``.
+    If no checker lists the workload, the checkers are guessed from the history. Without a history, registers are
+    assumed. ``level`` is the isolation level for transactions. It defaults to the level that the run's system promises.
+    Raises InputError if a checker does not exist, or if it is a Python file that the run names and the run is not
+    ``trusted``.
     """
     # A system's "promises" replace a workload's usual checker by another one, such as local-reads for register.
     promised = {} if history is None or level is not None else history.meta.config.get("promises") or {}
@@ -67,7 +68,7 @@ def checkers_for(
 
 
 def checkers_for_history(history: History, *, level: str | None = None) -> list[Checker]:
-    """Return the checker of assumptions, and those guessed from the history's functions.
+    """Return the ``Assumptions`` checker, and the checkers guessed from the history's functions.
 
     If none fits, a checker is added that reports this.
     """

@@ -276,9 +276,9 @@ class Columns:
 class History:
     """Operations in order of call, with the problems found in their file, and their origin.
 
-    It is created by ``raftmon.driver.histories.read_history(path)`` or from operations: ``History(operations)``.
-    Iteration yields Operations. ``operations`` and ``columns`` are created once, on demand. ``problems`` are errors in
-    the file, and ``notes`` are unusual but harmless.
+    Create it with ``read_history(path)``, or from operations with ``History(operations)``. Iteration yields Operations.
+    ``operations`` and ``columns`` are created once, on demand. ``problems`` are errors in the file, and ``notes`` are
+    unusual but harmless.
     """
 
     def __init__(

@@ -71,12 +71,13 @@ class NamedProcess(int):
 class Operation:
     """An operation of one client process, from its call to its return.
 
-    ``process`` is the client, or a ``NamedProcess`` if it has a name. After an unknown outcome it continues under a new
-    number. ``outcome`` is OK, FAIL (it certainly had no effect) or INFO (unknown). Times are CLOCK_MONOTONIC.
-    ``return_ns`` is None if it never returned or its outcome is INFO; it may then take effect at any later time.
-    ``value`` is the value written or read, or ``(expected, new)`` of a cas; other workloads define their own. ``seen``
-    is the value that a failed cas, or an append, found, and is valid only if ``has_seen`` is true. ``node`` served it,
-    and ``host`` is the client's host. ``index`` is its position in the file, and ``extra`` has further fields.
+    ``process`` is the client, or a ``NamedProcess`` if it has a name. After an unknown outcome, the client continues
+    under a new number. ``outcome`` is OK, FAIL (it certainly had no effect) or INFO (unknown). Times are
+    CLOCK_MONOTONIC. ``return_ns`` is None if the operation never returned or its outcome is INFO. It may then take
+    effect at any later time. ``value`` is the value written or read, or ``(expected, new)`` of a cas; other workloads
+    define their own. ``seen`` is the value that a failed cas, or an append, found, and is valid only if ``has_seen`` is
+    true. ``node`` served the operation, and ``host`` is the client's host. ``index`` is the operation's position in the
+    file, and ``extra`` has further fields.
     """
 
     process: int

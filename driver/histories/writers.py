@@ -271,8 +271,8 @@ _ENDINGS = {".jsonl": "jsonl", ".json": "jsonl", ".edn": "edn", ".log": "jepsen-
 def write_history(history: History, path: Path | str, format: str = "auto") -> str:
     """Write ``history`` to ``path``, compressed if its name ends in .gz. Return the name of the format.
 
-    ``auto`` uses the extension: .jsonl, .edn, .log, .txt. Raises InputError if it is unknown, or if the file cannot be
-    written. A text log has no times, and loses the value that a failed cas found.
+    ``auto`` uses the extension: .jsonl, .edn, .log, .txt. Raises InputError if the format is unknown, or if the file
+    cannot be written. A text log has no times, and loses the value that a failed cas found.
     """
     path = Path(path)
     uncompressed = Path(path.stem) if path.suffix == ".gz" else path

@@ -58,36 +58,51 @@ class CouldNotSetUp(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """What a scenario reproduces, and where: ``title`` in a few words, ``sources`` (addresses of reports).
+    """Declares the bug that a scenario reproduces, and the cluster that it needs.
 
-    ``name`` defaults to the file's name. For a built-in scenario, ``system`` defaults to its folder in ``adapters``.
+    The bug:
 
-    The cluster has ``nodes`` nodes and ``client_hosts`` hosts of clients.
-    ``system`` may be an adapter's ``.py`` file, and ``codecs`` are files that read its messages; their paths, and those
-    of a ``workload`` and of ``rules`` files, are relative to the scenario's folder. ``rule_options`` are
-    NAME=VALUE texts for those ``rules`` files.
-    ``affected`` and ``control`` are server specifications (``etcd@3.4.23``), the default one first; a system of one's
-    own needs none. Where every version that can be had is affected, ``control`` is empty and ``why_no_control`` says
-    so. ``options`` are the adapter's; ``control_options`` are added on the control, where a setting mends it: without a
-    ``control``, that is the affected version with these.
-    ``control_without`` names what ``play`` leaves out on the control, by ``stage.on_control``.
-    ``disks``, ``client_traffic`` and ``spares`` say what its faults need (FaultKind).
-    ``leader`` is the node that leads at the start. Until then, the other nodes' vote requests are dropped.
-    ``start_timeout_s`` is how long the nodes may take to start.
-    ``alone`` prevents parallel attempts (``--jobs``), for a scenario whose result depends on the load.
-    ``seen`` is what a client or the wire shows, ``needs`` the events required; it begins with "not with TCP alone" if
-    no real network can cause them.
-    ``fixed_in`` has the releases with the fix as the project says, the first of each line (``("3.4.38", "3.5.22")``);
-    ``fixed_source`` is the address of the project's own text: a change log, pull request, commit or its source.
-    ``fixed`` is what else is known, such as a setting that avoids the bug.
-    ``report`` is the address of the original report, and ``proposed_fix`` links to an unreleased fix.
-    ``related_report`` is the address of a report of the same cause elsewhere, or of a similar bug.
-    ``documented`` says that the system's documentation allows the behaviour.
-    ``found_with_raftmon`` says that no report or fix is known from before raftmon showed the bug.
-    ``newest_tried`` is the newest release on which the bug was looked for, such as ``3.7.4``.
-    ``formerly`` has the scenario's earlier names, which stay accepted.
-    ``promise`` is what the system's documentation promises there, or that it promises nothing, in your own words;
-    ``promise_source`` is the address of that very page, by default the one with all that the system promises.
+    - ``name``: defaults to the file's name. ``formerly`` lists earlier names, which are still accepted
+    - ``title``: the bug in a few words
+    - ``seen``: the symptom, as a client or the recorded messages show it
+    - ``needs``: the events that trigger the bug. Begin with "not with TCP alone" if no real network can cause them
+    - ``promise``: what the system's documentation promises in this situation, if anything, in your own words
+    - ``promise_source``: the URL of that promise. It defaults to the page with all of the system's guarantees
+    - ``documented``: whether the system's documentation allows the behaviour
+
+    The cluster (file paths are relative to the scenario's folder):
+
+    - ``system``: a system's name or an adapter's ``.py`` file. A built-in scenario defaults to its folder in
+      ``adapters``
+    - ``nodes``, ``client_hosts``: the number of nodes and of client hosts
+    - ``options``: the adapter's options
+    - ``codecs``: codec files that decode the system's messages
+    - ``workload``: a workload's name or file
+    - ``rules``, ``rule_options``: rules files, and NAME=VALUE options for them
+    - ``disks``, ``client_traffic``, ``spares``: what the scenario's faults need (see ``FaultKind``)
+    - ``leader``: the node that leads at the start. Until it is elected, the other nodes' vote requests are dropped
+    - ``start_timeout_s``: how long the nodes may take to start
+    - ``alone``: prevents parallel attempts (``--jobs``). Set it if the result depends on the machine's load
+
+    The versions and the control:
+
+    - ``affected``, ``control``: servers with and without the bug, such as ``etcd@3.4.23``. The first of each is the
+      default. Your own system needs neither
+    - ``why_no_control``: the reason if ``control`` is empty, for example that every available version is affected
+    - ``control_options``: adapter options that avoid the bug, which are added in control attempts. If ``control`` is
+      empty, the control is the affected version with these options
+    - ``control_without``: names the step that ``play`` skips when ``stage.on_control`` is true
+    - ``newest_tried``: the newest release that was tested for the bug, such as ``3.7.4``
+
+    Reports and fixes:
+
+    - ``sources``: the URLs of reports. ``report`` is the URL of the original report
+    - ``related_report``: the URL of a report on a similar bug, or on the same cause elsewhere
+    - ``found_with_raftmon``: whether raftmon showed the bug before any known report or fix
+    - ``fixed_in``: the first fixed release of each minor version, according to the project: ``("3.4.38", "3.5.22")``
+    - ``fixed_source``: the URL of the project's evidence for the fix: a changelog, pull request, commit or source file
+    - ``proposed_fix``: the URL of an unreleased fix
+    - ``fixed``: anything else that is known, such as a setting that avoids the bug
     """
 
     name: str = ""
@@ -149,7 +164,7 @@ class Scenario:
 
     @property
     def status_source(self) -> str:
-        """Return the address of the evidence for ``status``, or "" if there is none."""
+        """Return the URL of the evidence for ``status``, or "" if there is none."""
         sources = {
             BugStatus.FIXED: self.fixed_source,
             BugStatus.DOCUMENTED: self.promise_source,
@@ -160,6 +175,6 @@ class Scenario:
 
     @property
     def fix(self) -> str:
-        """Return the releases with the fix or else the status, and after a semicolon what else is known."""
+        """Return the fixed releases, or else the status. If ``fixed`` is set, it follows after a semicolon."""
         state = ", ".join(self.fixed_in) or self.status.value
         return f"{state}; {self.fixed}" if self.fixed else state

@@ -162,8 +162,8 @@ class Stage:
     ) -> list[str]:
         """Run clients for ``seconds`` under faults (as for ``--fault``). Return a sentence for each fault.
 
-        ``options`` are those of ``clients.working``: ``clients``, ``rate``, ``pin``, ``op_timeout_s``, the workload's.
-        Files of faults and workloads are seen from the scenario's folder.
+        ``options`` go to ``clients.working``: ``clients``, ``rate``, ``pin``, ``op_timeout_s`` and the workload's
+        parameters. Paths of fault and workload files are relative to the scenario's folder.
         """
         workload = whole_path(workload or self.scenario.workload, self._scenario_folder)
         faults = with_whole_paths(faults, self._scenario_folder)
@@ -198,9 +198,10 @@ class Stage:
         return self.cluster.leader(timeout_s)
 
     def until(self, ask: Callable[[], Any], what: str, timeout_s: float = 30.0) -> Any:
-        """Return the first true result of ``ask``. Raises CouldNotSetUp that says ``what`` did not come true.
+        """Return the first true result of ``ask``. After the timeout, raises CouldNotSetUp, which names ``what``.
 
-        An exception of ``ask``, such as a client's, counts as *not yet*; mistakes such as a NameError are raised.
+        An exception from ``ask``, such as a client error, counts as *not yet*. Programming mistakes such as a NameError
+        are raised.
         """
         last_error: Exception | None = None
 
@@ -216,7 +217,7 @@ class Stage:
             raise CouldNotSetUp(f"{error}{why}") from error
 
     def write(self, node: str, key: str, value: Any, timeout_s: float = 30.0) -> None:
-        """Write through a node until an attempt is acknowledged. Raises CouldNotSetUp if none is within the time."""
+        """Write through a node until an attempt is acknowledged. Raises CouldNotSetUp after ``timeout_s``."""
         client = self.client(node)
 
         def try_write() -> bool:
@@ -234,7 +235,7 @@ class Stage:
         return value
 
     def nobody_answers(self, seconds: float = 60.0, key: str = "x") -> str | None:
-        """Return None as soon as a node answers a read, or after ``seconds`` a message with the last error of each.
+        """Return None as soon as a node answers a read. If none does within ``seconds``, return their last errors.
 
         Use it for bugs that make a cluster unavailable, after all faults have ended. The history records the reads.
         """
@@ -302,7 +303,7 @@ class Stage:
         self.inner.start_as(node, server, flags, members)
 
     def why_down(self, node: str, timeout_s: float = 40.0) -> str | None:
-        """Return None as soon as a node serves clients. Otherwise return its last output, or that the time is over."""
+        """Return None as soon as a node serves clients. Otherwise return its last output, or a timeout message."""
         deadline = time.monotonic() + timeout_s
         while True:
             if (last_output := self.ended(node)) is not None:
@@ -344,7 +345,7 @@ class Stage:
         """Add a node to the cluster, and start it with an empty disk.
 
         The node was removed before, or is one of the scenario's ``spares`` (n4 in a cluster of three). A ``learner``
-        has no vote until it is promoted. Unless ``start``, the node becomes a member but does not run.
+        has no vote until it is promoted. If ``start`` is false, the node becomes a member but does not run.
         """
         members = self._member_changes("add", learners=learner)
         self._last_output_by_node.pop(node, None)

@@ -132,7 +132,10 @@ class TestCluster:
         return eventually(find, f"{'another' if other_than else 'a'} holder of {lock or 'a lock'}", timeout_s)
 
     def check_holders(self) -> Result:
-        """Check the holders so far. A test that gets an invalid result here and passes has expected it."""
+        """Check that no two programs have held the same lock at once, so far.
+
+        Assert on the result: once you have fetched a conflict here, it no longer fails the test automatically.
+        """
         result = check_holders(read_application_events(self.inner.folder.path))
         self.activity.checked_holders = result
         return result
@@ -144,7 +147,7 @@ class TestCluster:
         return applications
 
     def client(self, node: str) -> Client:
-        """Return a client of that node for the test's own thread. It is the same one each time.
+        """Return a client of that node for the test's own thread. Each call returns the same client.
 
         The history does not contain its operations, so a recorded client should not read what it wrote.
         """
@@ -202,7 +205,7 @@ class TestCluster:
             application.kill()  # its descendants may still run
 
     def start(self, *nodes: str) -> None:
-        """Start dead nodes on their own data, or the ended programs on client hosts."""
+        """Start dead nodes with their existing data, or restart the programs that have exited on client hosts."""
         for node in nodes:
             if node in self.client_hosts:
                 for application in self._find_applications(node):
@@ -227,7 +230,10 @@ class TestCluster:
                 self.inner.resume(node)  # a rule may have paused it
 
     def cut(self, left: Iterable[str] | str, right: Iterable[str] | str, how: str = "drop") -> None:
-        """Cut every link between two sides until ``heal``. ``leader`` and ``follower`` refer to the current ones."""
+        """Cut every link between two sides until ``heal``.
+
+        ``leader`` and ``follower`` select nodes by their current role.
+        """
         sides = [self._resolve_roles([side] if isinstance(side, str) else list(side)) for side in (left, right)]
         self._cut(between(*sides), how)
 
@@ -304,7 +310,7 @@ class TestCluster:
 
     @property
     def fault_count(self) -> int:
-        """The number of ``fault`` blocks and cuts that are in force."""
+        """The number of ``fault`` blocks and cuts that are active."""
         return len(self._faults_in_force) + len(self._injector.subjects("cut"))
 
     def receipt(self) -> Receipt:

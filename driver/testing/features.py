@@ -35,7 +35,10 @@ _POLL_S = 0.05
 
 
 class Anomaly(Exception):
-    """A node's response is wrong. The message names the node. ``symptom`` is the kind, which a ``KnownBug`` names."""
+    """A node's response is wrong.
+
+    The message names the node. ``symptom`` is the kind of anomaly, as listed in ``KnownBug.symptoms``.
+    """
 
     def __init__(self, symptom: str, message: str) -> None:
         super().__init__(message)
@@ -44,9 +47,10 @@ class Anomaly(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Occurrence:
-    """An event that has happened to ``node``. ``description`` continues "after …".
+    """An event that has happened to ``node``. ``description`` completes a phrase that begins with "after".
 
-    ``restarted`` are the nodes that have a new process. With ``by_snapshot``, a snapshot has brought the last change.
+    ``restarted`` are the nodes that have a new process. ``by_snapshot`` means that the node received the last change in
+    a snapshot.
     """
 
     node: str
@@ -56,7 +60,7 @@ class Occurrence:
 
 
 class Feature:
-    """The use of one feature in one test. ``name`` is unique on the cluster, which other tests use afterwards.
+    """Exercises one server feature in one test. ``name`` is unique, because later tests reuse the cluster.
 
     A test calls ``prepare``, then ``change`` and ``check`` around each of several events, and ``conclude`` at the end.
     Each may raise Anomaly, or NotSetUp.
@@ -86,7 +90,10 @@ class Feature:
         not_applicable("the feature has nothing to withdraw")
 
     def use_withdrawn(self, node: Host) -> None:
-        """Try to use what was withdrawn, at a new leader that has yet to apply that. Raises Anomaly if it works."""
+        """Try to use what was withdrawn, at a new leader that has not yet applied the withdrawal.
+
+        Raises Anomaly if it works.
+        """
 
     def close(self) -> None:
         """End the feature's threads and connections."""
@@ -107,10 +114,11 @@ class Traffic(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class KnownBug:
-    """A bug of released servers, which shows as one of ``symptoms`` in a test of one of ``features`` (empty: any).
+    """A known bug in released servers.
 
-    ``fixed_in`` has the first release with the fix in each line. Older lines have the bug, and newer ones do not.
-    ``newest_affected`` is for a bug without a fix: the newest release that is known to have it.
+    It appears as one of ``symptoms`` when one of ``features`` is tested (any feature, if ``features`` is empty).
+    ``fixed_in`` has the first fixed release of each minor version. Older minor versions have the bug, and newer minor
+    versions do not. ``newest_affected`` is for a bug without a fix: the newest release that is known to have it.
     """
 
     link: str
@@ -121,7 +129,7 @@ class KnownBug:
     newest_affected: str = ""
 
     def explains(self, anomaly: Anomaly, feature: str) -> bool:
-        """Whether the bug shows in this way."""
+        """Whether the bug explains this anomaly in a test of this feature."""
         return anomaly.symptom in self.symptoms and (not self.features or feature in self.features)
 
     def affects(self, version: str) -> bool:

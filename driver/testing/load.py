@@ -92,7 +92,7 @@ def under_load(cluster: TestCluster, clients: TestClients) -> Iterator[Load]:
     """Let clients work through every node during a block.
 
     After the block, all nodes must serve again, and every acknowledged write must be there. Raises RuleBroken if not,
-    and NotSetUp if a rule of yours hinders that. A thorough test also uses and checks the server's watches and leases.
+    and NotSetUp if one of your rules prevents it. A thorough test also uses and checks the server's watches and leases.
     """
     inner = cluster.inner
     client_count = _CLIENTS_PER_NODE * len(cluster.nodes)
@@ -169,9 +169,9 @@ class Load:
     def wait(self, condition: Callable[[], T | None], missing: str, error: type[Exception] = NotSetUp) -> T:
         """Return the first true result of ``condition``, or raise ``error`` with ``missing`` after ``patience_s``.
 
-        The system is not blamed (RuleBroken) while your rules hinder it. If the cluster was started with rules, they
-        are lifted after 10 s, until the next fault. Otherwise the error is NotSetUp, and names them.
-        In a thorough test, the wait also ends when the progress check finds the cluster stuck (RuleBroken).
+        RuleBroken is not raised while your own rules hinder the system. If the cluster was started with rules, they are
+        lifted after 10 s, until the next fault. Otherwise the error is NotSetUp, and names your rules. In a thorough
+        test, the wait also ends when the progress check finds the cluster stuck (RuleBroken).
         """
         inner = self._cluster.inner
         watch = RuleWatch(inner.monitor)
@@ -223,7 +223,7 @@ class Load:
         note(f"{lifted}, {reason}")
 
     def restore_rules(self) -> None:
-        """Put the rules back that a ``wait`` has lifted, if there are any."""
+        """Restore the rules that a ``wait`` has lifted, if there are any."""
         if self._has_lifted:
             self._has_lifted = False
             self._cluster.inner.restore_user_rules()
@@ -257,7 +257,7 @@ class Load:
 
     @contextlib.contextmanager
     def fault(self, text: str) -> Iterator[Effect]:
-        """Keep a fault in force during a block. Raises NotSetUp unless its receipt confirms that it acted.
+        """Keep a fault active during a block. Raises NotSetUp unless its receipt confirms that it acted.
 
         The test is not applicable if the fault is impossible on this system.
         """

@@ -76,7 +76,10 @@ class ThreadPlan(Protocol):
         """Return the next call. It depends only on the seed and on earlier arguments of ``observe``."""
 
     def observe(self, call: Call, outcome: Outcome, result: Any) -> None:
-        """Learn how a call ended. ``result`` was read, or found by a failed cas. The system may have set the key."""
+        """Learn how a call ended.
+
+        ``result`` is the value that a read returned or a failed cas found. The system may have set the key.
+        """
 
 
 class Plan:
@@ -104,10 +107,10 @@ class Workload(Protocol):
     needs: tuple[type, ...]
 
     def parameters(self) -> dict[str, Any]:
-        """Return everything in which two workloads of this kind can differ, as JSON values. It is part of the plan."""
+        """Return all parameters of this workload as JSON values. They are part of the run's plan."""
 
     def slot(self, slot: int, slots: int, random: Random) -> ThreadPlan:
-        """Return the generator of one of ``slots`` slots."""
+        """Return the call generator for client number ``slot``, out of ``slots`` clients."""
 
     def perform(self, client: Any, call: Call) -> Any:
         """Execute the call on an adapter's client. Return the value of the ``ok`` event, or an OperationResult.

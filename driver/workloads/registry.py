@@ -83,7 +83,7 @@ def check_needs(workload: Workload, adapter: Adapter) -> None:
 
 @dataclass(frozen=True, slots=True)
 class WorkloadKind:
-    """One row of the table of workloads."""
+    """The entry that registers a workload."""
 
     make: Callable[..., Workload]
     """The workload's class. Its keyword parameters are the options, with the types of their defaults."""

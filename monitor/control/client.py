@@ -49,7 +49,7 @@ class MonitorClient:
         return list(self._ask("rules"))
 
     def set(self, rules: Sequence[Rule]) -> list[str]:
-        """Replace all rules except those of user scripts. Return the names of all rules that are then active."""
+        """Replace all rules except user scripts. Return the names of all rules that are then active."""
         return list(self._ask("set", rules=list(rules)))
 
     def add(self, rule: Rule) -> str:
@@ -117,13 +117,13 @@ class MonitorClient:
         return list(self._ask("acts"))
 
     def heal(self) -> int:
-        """Remove all rules except those of user scripts, and return their number."""
+        """Remove all rules except user scripts, and return their number."""
         return int(self._ask("heal"))
 
     def lift(self, keep: Iterable[str] = ()) -> list[dict[str, str]]:
         """Remove all rules except ``keep`` until ``restore``, including scripts and the rules of pending triggers.
 
-        Return the ``name`` and the text (``rule``, empty for Python) of each that could still have acted.
+        Return the ``name`` and the text (``rule``, empty for Python) of each removed rule that could still have acted.
         """
         return list(self._ask("lift", keep=list(keep)))
 

@@ -264,7 +264,10 @@ class PacketView:
 
     @property
     def target_address(self) -> str | None:
-        """The packet's target address. On arrival, this is the address that the sender knows (may be presented)."""
+        """The packet's target address.
+
+        On arrival, this is the address that the sender dialled, which may be a presented address.
+        """
         return self._address(16, 24)
 
     @property

@@ -91,13 +91,13 @@ class Entry:
 
     @property
     def operations(self) -> tuple[LoggedOperation, ...]:
-        """Decode the entry's operations. A transaction also has those inside it. The result is never empty."""
+        """Decode the entry's operations. A transaction's nested operations are included. The result is never empty."""
         return self.reader(self.type, self.data)
 
 
 @dataclass(slots=True)
 class Channel:
-    """The connection of a message, with its framing and its two ends.
+    """The connection that carried a message, with its framing and its two ends.
 
     ``name`` is ``message``, ``msgapp``, ``pipeline`` or ``snapshot`` for etcd, ``route`` for nats, and usually ``peer``
     for other systems. ``system`` is the codec's name. ``ordered``, ``answers_bear_own_term``, ``stale_senders`` and
@@ -128,10 +128,10 @@ class RaftMessage:
     """One message between two nodes.
 
     ``source`` and ``target`` are node names, or ids as long as the names are unknown, or None if the sender or receiver
-    is unknown. ``index`` and ``log_term`` depend on the kind: for MsgApp they are those of the entry before
-    ``entries``, for MsgAppResp those of the follower's log. ``first_packet`` and ``last_packet`` contain the first and
-    the last byte. ``time_ns`` is the time of the last one. ``raw`` has the message's bytes with framing, without a
-    snapshot's database. ``size`` is their number in the stream.
+    is unknown. ``index`` and ``log_term`` depend on the kind: in a MsgApp they refer to the entry before ``entries``,
+    and in a MsgAppResp to the follower's log. ``first_packet`` and ``last_packet`` are the numbers of the packets with
+    the first and the last byte. ``time_ns`` is the time of the last packet. ``raw`` has the message's bytes with
+    framing, without a snapshot's database. ``size`` is the number of these bytes in the stream.
     """
 
     time_ns: int

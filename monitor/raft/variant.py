@@ -10,7 +10,7 @@ class Variant:
     """How one system implements Raft. With the defaults, the fewest rules are checked.
 
     - ``acks_match``: the response to an accepted append contains its term, and the index up to which the logs agree.
-    - ``rejects_name_append``: the index of a rejection is that of the entry before the rejected append.
+    - ``rejects_name_append``: a rejection carries the index of the entry before the rejected append.
     - ``heartbeats_commit``: a heartbeat contains the leader's full commit index, not what its receiver may commit.
     - ``empty_first``: a leader begins its term with an empty entry.
     - ``pre_vote``: pre-votes contain the term that they request, and so do the responses.
@@ -25,12 +25,13 @@ class Variant:
       per recording, and is not a violation.
     - ``in_sync``: named groups commit what all in-sync nodes have, including entries of earlier terms.
     - ``asks_voters``: a candidate asks only voters, and the voters change only by entries that ``changes_typed`` or
-      ``change_types`` identify. If False, a leader and any one other node pass as a majority.
+      ``change_types`` identify. If False, a leader and any one other node count as a majority.
     - ``acks_indexed``: a leader counts a copy only after a MsgAppResp with at least its index. ``acks_match`` implies
       this.
     - ``founding_term``: the term of the last entry in the logs of a new cluster (0 if they are empty), provided that
       all its first members vote.
-    - ``stores_before``: those of MsgVote, MsgPreVote and MsgApp that a node sends only when its log is on disk.
+    - ``stores_before``: the message kinds (among MsgVote, MsgPreVote and MsgApp) that a node sends only when its log is
+      on disk.
     - ``heartbeats_match``: a heartbeat's commit index is at most what its receiver has acknowledged.
     """
 

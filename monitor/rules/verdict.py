@@ -12,7 +12,7 @@ class Copy:
     """A copy of the packet to send at ``due_ns`` (CLOCK_MONOTONIC; 0 sends it immediately).
 
     ``data`` is the complete IP packet with its *arrival* addresses. Lengths and checksums are valid, unless a rule
-    wants them wrong. None means the unchanged bytes. The loop replaces the addresses with the presented ones
+    corrupts them on purpose. None means the unchanged bytes. The loop replaces the addresses with the presented ones
     afterwards.
     """
 
@@ -22,7 +22,7 @@ class Copy:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """Everything that is done because of one packet.
+    """Everything that the monitor does in response to one packet.
 
     ``copies`` is empty for a dropped packet and has several entries for a duplicated one. ``rule`` names the rule or
     rules that decided, joined by ``+``. ``comment`` is stored with the packet in packets.pcapng, and is empty for a
@@ -34,9 +34,9 @@ class Verdict:
     when it has ended or was abandoned. Without copies, the packet is dropped immediately. To hold or drop later packets
     too, a rule returns the same Task until ``task.ended``.
 
-    The monitor sets the last two fields itself. ``steps`` says in its own words what a verdict of your function does;
-    checks rely on that, never on your ``comment``. ``later`` is like ``inject``, for the packets that message rules
-    make of a packet that is held back.
+    The monitor sets the last two fields itself. ``steps`` is the monitor's own description of what your function's
+    verdict does. Checks rely on ``steps``, never on your ``comment``. ``later`` is like ``inject``, but holds the
+    packets that message rules derive from a held packet.
     """
 
     copies: tuple[Copy, ...]

@@ -104,11 +104,11 @@ def raft_by_names(
 ) -> str:
     """Return the value of an adapter's ``speaks`` for the codec ``raft`` with these settings.
 
-    ``descriptor`` is the compiled .proto of nodes that use gRPC. The others correct what the codec infers: ``fields``
-    maps names of fields to ``FIELD_ROLES``, ``messages`` maps methods, paths or types to ``MESSAGE_ROLES``, and
-    ``first_index`` is the index of a log's first entry. ``codec`` is the name or the file of the codec that reads the
-    messages. By default, a known library is recognized by its first bytes.
-    ``outcomes`` maps words or codes in responses to ``success`` or ``reject``. Raises InputError for a wrong setting.
+    ``descriptor`` is the compiled .proto of nodes that use gRPC. The other arguments correct what the codec infers:
+    ``fields`` maps names of fields to ``FIELD_ROLES``, ``messages`` maps methods, paths or types to ``MESSAGE_ROLES``,
+    and ``first_index`` is the index of a log's first entry. ``codec`` is the name or the file of the codec that reads
+    the messages. By default, a known library is recognized by its first bytes. ``outcomes`` maps words or codes in
+    responses to ``success`` or ``reject``. Raises InputError for a wrong setting.
     """
     settings = WireSettings(
         descriptor, _join_paths(fields or {}), _join_paths(messages or {}), first_index, codec, outcomes or {}

@@ -190,7 +190,10 @@ class SearchingChecker:
         return replace(self, explain_s=explain_s)  # type: ignore[type-var]
 
     def explanation_s(self, limits: Limits) -> float:
-        """Return the time for an explanation: a quarter of what remains, unless more than the default was requested."""
+        """Return the seconds to spend on an explanation.
+
+        This is ``explain_s``, capped at a quarter of the remaining time unless you requested more than the default.
+        """
         if self.timeout_s is None or self.explain_s > EXPLAIN_S:
             return self.explain_s
         return min(self.explain_s, max(0.05, limits.left_s() / 4))

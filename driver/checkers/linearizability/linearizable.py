@@ -85,7 +85,7 @@ def first_failure(results: dict[Hashable, Search]) -> Hashable:
 
 @dataclass(frozen=True, slots=True)
 class Linearizable(SearchingChecker):
-    """Checks linearizability under any model. If the search is given up, ``details`` has the longest prefix."""
+    """Checks linearizability under any model. If the search gives up, ``details`` has the longest prefix."""
 
     model: Model
     name: str = "linearizable"
@@ -95,7 +95,7 @@ class Linearizable(SearchingChecker):
 
     @property
     def stops_by_itself(self) -> bool:
-        """Whether the model is built in. Its steps then end, so the limits are respected (see ``runner.py``)."""
+        """Whether the model is built in. Its steps then always terminate, so the limits hold (see ``runner.py``)."""
         return type(self.model).__module__.startswith("raftmon.")
 
     def check(self, history: History) -> Result:

@@ -91,14 +91,17 @@ class Model:
 
     name = "model"
     functions: frozenset[str] = frozenset()
-    """The functions that the model knows, so that others can be reported. Empty if that is unspecified."""
+    """The functions that the model supports, used to report unsupported functions. Empty if unspecified."""
 
     def initial(self) -> Hashable:
         """Return the state before the first operation."""
         raise NotImplementedError
 
     def starting_at(self, value: Any) -> Model:
-        """Return the model with another initial value (``--initial``). Raises InputError if it has none to choose."""
+        """Return the model with another initial value (``--initial``).
+
+        Raises InputError if its initial value is fixed.
+        """
         raise InputError(f"a {self.name} has no initial value to choose: leave --initial out")
 
     def step(self, state: Any, operation: Any) -> Any:
@@ -128,12 +131,16 @@ class Model:
     def unnoticed(self, operation: Any, others: Sequence[Any]) -> bool:
         """Whether ``operation`` can be removed: if the others are valid with it, they are valid without it.
 
-        This is called to shrink a counterexample. Observations are removed without calling it. False is always safe.
+        This is called to shrink a counterexample. Read-only operations are removed without this call. False is always
+        safe.
         """
         return False
 
     def prune(self, definite: Sequence[Any], optional: Sequence[Any]) -> list[bool]:
-        """Return for each optional operation whether it can help another one. By default, all can."""
+        """Return whether to keep each ``optional`` operation, that is, each operation of unknown outcome.
+
+        Keep an operation if it may explain the result of another operation. By default, all are kept.
+        """
         return [True] * len(optional)
 
     def barren(self, definite: Sequence[Any], optional: Sequence[Any]) -> Callable[[Any], bool] | None:
@@ -145,7 +152,7 @@ class Model:
         return None
 
     def effects(self, definite: Sequence[Any], optional: Sequence[Any]) -> list[Effect] | None:
-        """Return the effects of the operations, the definite ones first, on an object's only value, or None."""
+        """Return each operation's effect on the model's single value (``definite`` first), or None."""
         return None
 
 
@@ -156,7 +163,7 @@ class ModelOfValue(Model):
         self.initial_value = freeze(initial_value)
 
     def starting_at(self, value: Any) -> Self:
-        """Return the same object with another initial value."""
+        """Return this model with a different initial value."""
         return type(self)(value)
 
     def initial(self) -> Hashable:

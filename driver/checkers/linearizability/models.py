@@ -290,7 +290,7 @@ class KeyValue(ModelOfValue):
         return operation[0] != APPEND_TO and _unseen_text(operation[1], _answers(others))
 
     def prune(self, definite: Sequence[tuple[str, Any]], optional: Sequence[tuple[str, Any]]) -> list[bool]:
-        """Return for each optional operation whether its text is in a result. Others cannot help."""
+        """Return whether to keep each operation of unknown outcome: true if some result contains its text."""
         seen = _answers(definite)
         return [not _unseen_text(value, seen) for _, value in optional]
 
@@ -299,7 +299,7 @@ class KeyValue(ModelOfValue):
     ) -> Callable[[Any], bool] | None:
         """Return a test for dead ends: if a text only grows, no get can succeed once it is not a prefix of any result.
 
-        Return None if there are other operations than gets and appends of texts.
+        Return None unless all operations are gets and appends of strings.
         """
         if any(f not in ("get", "append") or not isinstance(value, str) for f, value in (*definite, *optional)):
             return None
@@ -310,7 +310,7 @@ class KeyValue(ModelOfValue):
         return lambda state: not any(value.startswith(state) for value in seen)
 
     def effects(self, definite: Sequence[tuple[str, Any]], optional: Sequence[tuple[str, Any]]) -> list[Effect] | None:
-        """Return the effects if all values are texts, or all are lists, else None."""
+        """Return the effects if all values are strings, or all are lists, else None."""
         return text_effects((*definite, *optional), self.initial_value)
 
     def step(self, state: Any, operation: tuple[str, Any]) -> Any:
@@ -343,7 +343,10 @@ _SetStep = tuple[str, Any, bool | None]
 
 
 class SetModel(Model):
-    """``add``, ``remove`` and ``contains`` of an element, and ``read`` of all. Results may say whether it was there."""
+    """``add``, ``remove`` and ``contains`` of an element, and ``read`` of all.
+
+    A result may say whether the element was present.
+    """
 
     name = "set"
     functions = frozenset(("add", "remove", "contains", "read"))
@@ -386,7 +389,7 @@ class SetModel(Model):
     def barren(self, definite: Sequence[_SetStep], optional: Sequence[_SetStep]) -> Callable[[Any], bool] | None:
         """Return a test for dead ends: if a set only grows, no read can succeed once it is not a subset of any result.
 
-        Return None if there are other operations than reads and plain adds.
+        Return None unless all operations are reads and plain adds.
         """
         if any(f not in ("add", "read") or was_present is not None for f, _, was_present in (*definite, *optional)):
             return None
@@ -464,7 +467,10 @@ class Counter(ModelOfValue):
 
 
 class Lock(Model):
-    """``acquire`` and ``release`` by the value, or else the process. Only failures with ``mismatch`` found it held."""
+    """A lock with ``acquire`` and ``release``. The owner is the operation's value, or its process if it has no value.
+
+    A failed ``acquire`` proves that the lock was held only if it has the field ``mismatch``.
+    """
 
     name = "lock"
     functions = frozenset(("acquire", "release", "lock", "unlock"))

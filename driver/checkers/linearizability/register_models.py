@@ -31,7 +31,7 @@ from raftmon.driver.histories.operation import Operation, was_there
 
 
 class CasRegister(ModelOfValue):
-    """Read, write, cas and delete of one value. A prepared DELETE reported that there was a value."""
+    """Read, write, cas and delete of one value. After ``prepare``, DELETE is a delete that found a value."""
 
     name = "cas-register"
     kinds = frozenset((READ, WRITE, CAS, DELETE, EXISTS))
@@ -86,7 +86,7 @@ class CasRegister(ModelOfValue):
         return all(kind not in _NEEDING_ANOTHER_VALUE and (kind == WRITE or saw != wrote) for kind, saw, _ in others)
 
     def prune(self, definite: Sequence[tuple[int, Any, Any]], optional: Sequence[tuple[int, Any, Any]]) -> list[bool]:
-        """Return for each operation of unknown outcome whether to keep it: another one may have seen what it wrote."""
+        """Return whether to keep each operation of unknown outcome: true if its write may have been observed."""
         if any(kind in _NEEDING_ANOTHER_VALUE for kind, _, _ in definite):
             # An operation such as a failed cas may have seen any value.
             return [True] * len(optional)
@@ -146,7 +146,7 @@ _IMPOSSIBLE_VALUE = ("never",)
 class MultiRegister(Model):
     """Several registers that are read and written at once by a list of ``[f, key, value]``, where f is r or w.
 
-    A state has the value of each register, in the order in which ``prepare`` met them.
+    A state has the value of each register, in the order in which ``prepare`` first saw them.
     """
 
     name = "multi-register"
@@ -160,7 +160,7 @@ class MultiRegister(Model):
         self._initial_state: list[Any] = []  # the initial value of the register at each place
 
     def starting_at(self, value: Any) -> MultiRegister:
-        """Return the same registers with other initial values: a dict by register, or one for all."""
+        """Return the same registers with other initial values: a dict by register, or one value for all."""
         if isinstance(value, dict):
             # The keys of JSON are texts, but the registers may be named by numbers.
             numbers = {int(key): held for key, held in value.items() if isinstance(key, str) and key.isdecimal()}

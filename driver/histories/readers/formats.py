@@ -412,13 +412,14 @@ def read_history(
     memory_mb: float | None = None,
     read: str | None = None,
 ) -> History:
-    """Return the history in a file or folder (a run's, one of Jepsen's store, a report of etcd's robustness tests).
+    """Return the history in a file or folder.
 
-    Compressed files are decompressed. ``reading`` receives the progress. ``memory_mb`` limits the memory, by default to
-    what is free. ``read`` assigns roles to fields, as ``--read`` does.
+    The folder can be a raftmon run, a run in Jepsen's store, or a report from etcd's robustness tests. Compressed files
+    are decompressed. ``reading`` receives the progress. ``memory_mb`` limits the memory, by default to what is free.
+    ``read`` assigns roles to fields, as ``--read`` does.
 
     Raises InputError if the file is missing, unreadable or too large, or if none of its lines is an event. All other
-    problems, such as an empty file, are in ``problems`` of the history.
+    problems, such as an empty file, are listed in the history's ``problems``.
     """
     path = Path(path)
     if format != "auto" and format not in FORMATS:

@@ -79,14 +79,17 @@ class Application:
 
     @property
     def end(self) -> ApplicationEvent | None:
-        """The end of the latest process, or None if it runs. Raises RaftmonError if its output could not be saved."""
+        """The event that ended the latest process, or None if it is still running.
+
+        Raises RaftmonError if its output could not be saved.
+        """
         if self._failure is not None:
             raise RaftmonError(f"the output of {self.name} cannot be saved: {self._failure}") from self._failure
         return self._life.end
 
     @property
     def actions(self) -> int:
-        """How often the instance has reported an action as a holder."""
+        """How often the instance has reported an action as the holder of a lock."""
         return self._journal.count_actions(self.name)
 
     def output(self) -> str:
@@ -98,7 +101,7 @@ class Application:
         return eventually(lambda: self.end, f"the end of the program on {self.name}", timeout_s).status or 0
 
     def start(self) -> None:
-        """Start the program, unless it runs."""
+        """Start the program, unless it is already running."""
         self._processes.start()
 
     def pause(self) -> None:

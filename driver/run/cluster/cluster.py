@@ -206,7 +206,7 @@ class Cluster(StartedCluster):
         )
 
     def lift_user_rules(self, purpose: str) -> list[str]:
-        """Take the user's rules out of force, and ``revive`` the nodes. Those of faults and the topology stay.
+        """Suspend the user's rules, and ``revive`` the nodes. Fault rules and topology rules stay active.
 
         Return the names of the lifted rules. ``purpose`` ends the message about them, such as "for the final reads".
         """
@@ -223,7 +223,7 @@ class Cluster(StartedCluster):
         return [rule["name"] for rule in lifted]
 
     def restore_user_rules(self) -> None:
-        """Put the rules back that ``lift_user_rules`` took out of force."""
+        """Restore the rules that ``lift_user_rules`` suspended."""
         self._require_monitor().restore()
         self.log.info(RULES_RESTORED)
 
@@ -283,7 +283,7 @@ class Cluster(StartedCluster):
         return sum(counter["packets"] for counter in counts), sum(counter["hits"] for counter in counts)
 
     def message_reach(self, links: Collection[Link]) -> Reach:
-        """Return how many of the messages on these links message rules could read so far."""
+        """Return how many messages on these links were readable by message rules so far."""
         return reach_of(self._require_monitor().stats(), links)
 
     def flush_held(self) -> int:
@@ -365,7 +365,10 @@ class Cluster(StartedCluster):
         self.log.info("node started", node=node)
 
     def start_fresh(self, node: str, members: Sequence[str]) -> None:
-        """Start a node (or a spare) with an empty data folder, to join the cluster. ``members`` include it."""
+        """Start a node (or a spare) with an empty data folder, to join the cluster.
+
+        ``members`` must include the node.
+        """
         if node in self._nodes:
             self._nodes[node].kill()
             _empty_folder(self._data[node])
@@ -406,7 +409,7 @@ class Cluster(StartedCluster):
     def program(self, node: str) -> str | None:
         """Return the first words of a running node's command line, as reported by the kernel, or None if it is down.
 
-        They follow PYTHONPATH if it is set, because nothing else distinguishes the versions of PySyncObj.
+        The result begins with PYTHONPATH if that is set, because nothing else distinguishes the versions of PySyncObj.
         """
         pid = self._nodes[node].pid
         if pid is None:

@@ -184,8 +184,8 @@ class LeaderFinder:
     def find_leader(self, timeout_s: float = 1.0) -> LeaderSeen | None:
         """Return the leader of the newest term, according to recorded messages and running nodes, or None.
 
-        The nodes are queried because the recording lags by about 0.1 s, and they may know more directly after a kill or
-        a partition. ``timeout_s`` is the time limit for each node.
+        The nodes are queried because the recording lags by about 0.1 s, and they may have newer information right after
+        a kill or a partition. ``timeout_s`` is the time limit for each node.
         """
         alive = self.alive()
         statuses = self.statuses(timeout_s)

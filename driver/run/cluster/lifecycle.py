@@ -443,7 +443,7 @@ class StartedCluster(LeaderFinder):
 
     @property
     def node_processes(self) -> Mapping[str, NodeProcess]:
-        """The process of each node, also of those that are down."""
+        """The process of each node, including nodes that are down."""
         return self._nodes
 
     def alive(self) -> Sequence[str]:

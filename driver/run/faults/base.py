@@ -27,10 +27,10 @@ from raftmon.setup.util.waiting import until
 
 
 class Receipt(NamedTuple):
-    """Evidence from packets, processes or nodes on a fault's effect: the verdict, and the reason.
+    """Whether a fault had its effect, according to packets, processes or nodes: a verdict and its reason.
 
-    *Confirmed*: it was observed. *Mismatch*: it was not as it should have been. *Inconclusive*: nothing was affected,
-    or that could not be checked.
+    *Confirmed*: the effect was observed. *Mismatch*: the effect was not the intended effect. *Inconclusive*: nothing
+    was affected, or the effect could not be checked.
     """
 
     verdict: Literal["confirmed", "mismatch", "inconclusive"]
@@ -353,7 +353,8 @@ class FaultKind:
     """The properties of one kind of fault, and how to create it.
 
     - ``make``: called with the fault's name and each option by name; returns a new Fault, or raises InputError
-    - ``random``: whether ``--fault random`` draws it: a quorum must have a chance to recover by itself
+    - ``random``: whether ``--fault random`` may choose it. Set this only if a quorum can recover from the fault without
+      help
     - ``window``: its default times, as fractions of the run; None for the middle third
     - ``least_nodes``: the smallest number of nodes with which it makes sense; ``spares``: further hosts that it needs
     - ``client_traffic``: whether the traffic of clients must pass through the monitor

@@ -215,11 +215,11 @@ _TOML = "FILE.toml"
 
 @dataclass(frozen=True, slots=True)
 class TopologyKind:
-    """One row of the table of topologies.
+    """The entry that registers a topology.
 
     - ``place(topology, quality, argument)``: a pure function; ``topology`` has the hosts, ``quality`` comes from the
       options ``--link-…``, ``argument`` is the text after the colon of ``NAME:ARGUMENT``
-    - ``argument``: a placeholder for that text; empty if there can be none
+    - ``argument``: a placeholder for that text; empty if the topology takes no argument
     - ``client_host_a_node``: whether there are as many client hosts as nodes, whatever ``--client-hosts`` is
     """
 

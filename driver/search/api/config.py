@@ -42,7 +42,7 @@ class ApiSearchConfig:
     fresh: bool = False
     """Whether to ignore the findings of earlier searches in the store."""
     hide: tuple[str, ...] = ()
-    """Known bugs that only name what the search finds by itself."""
+    """Known bugs that the search must find without hints. It uses them only to name its findings."""
     blind: bool = False
     """Whether to be ``fresh``, and to hide all known bugs."""
 

@@ -45,11 +45,11 @@ ProgramFinding = Finding[ProgramCase, ProgramResult]
 
 @dataclass(frozen=True, slots=True)
 class FoundProgram:
-    """A short program, and how many of its equal objects showed the finding.
+    """A short program, and how many of its identical objects showed the finding.
 
-    ``control`` is the program without one thing that it needs, and ``without`` is this thing. ``known`` is the name of
-    a known bug with the same cause, or None. The search saw the finding in program ``number`` after ``after_s``. It
-    was confirmed after ``confirmed_s``, before the program was shortened.
+    ``control`` is the same program with one necessary ingredient removed, and ``without`` names that ingredient.
+    ``known`` is the name of a known bug with the same cause, or None. The search saw the finding in program ``number``
+    after ``after_s``. It was confirmed after ``confirmed_s``, before the program was shortened.
 
     ``file`` is the scenario file, unless the disk was full. ``report`` is the report's path, or why there is none.
     """
@@ -111,7 +111,10 @@ class OpenFailure:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApiSearchResult:
-    """The result of a search. The model could check ``judged`` of ``objects`` to the end."""
+    """The result of a search.
+
+    ``objects`` counts all objects, and ``judged`` counts the objects that the model could check to the end.
+    """
 
     server: str
     seed: int
@@ -121,16 +124,16 @@ class ApiSearchResult:
     judged: int = 0
     findings: list[FoundProgram] = field(default_factory=list)
     duplicates: int = 0
-    """The number of failures with the cause of an earlier finding, or like several that waited."""
+    """The number of failures that share an earlier finding's cause, or resemble several failures awaiting triage."""
     vanished: list[OpenFailure] = field(default_factory=list)
-    """Failures that did not show again."""
+    """Failures that could not be reproduced."""
     unconfirmed: list[OpenFailure] = field(default_factory=list)
-    """Failures for which no time was left."""
+    """Failures that the search had no time left to confirm."""
     failed: list[OpenFailure] = field(default_factory=list)
     """Failures of raftmon itself."""
     interrupted: bool = False
     log_folder: Path | None = None
-    """Has the traces and the nodes' logs, if any program failed."""
+    """The folder with the traces and the nodes' logs, if any program failed."""
 
     @property
     def open_failures(self) -> list[OpenFailure]:

@@ -21,10 +21,11 @@ def without(program: Mapping[str, Any], left_out: Mapping[str, Any]) -> dict[str
 
 
 def play_program(stage: Stage, program: Mapping[str, Any], control: Mapping[str, Any] | None = None) -> str | None:
-    """Run a program on the stage's cluster. Return what is wrong after it, with the number of objects, or None.
+    """Run a program on the stage's cluster. Return a description of the first failure, or None.
 
-    ``control`` runs instead if the attempt is on the control. If ``program`` has the entry ``finding``, only findings
-    of this kind count. Raises CouldNotSetUp if no object could be created, or kept until the end.
+    The description says how many objects failed. In a control attempt, ``control`` runs instead of ``program``. If
+    ``program`` has the entry ``finding``, only findings of this kind count. Raises CouldNotSetUp if no object could be
+    created, or kept until the end.
     """
     api = declared_api(stage.inner.system)
     chosen = control if control is not None and stage.on_control else program

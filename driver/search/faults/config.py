@@ -56,8 +56,8 @@ def trial_config(
 class FaultSearchConfig:
     """The options of ``raftmon explore``. ``run`` comes from ``trial_config``. Raises InputError for a wrong value.
 
-    With ``shrink_minutes``, faults that a repeatable violation does not need are removed for at most this time. With
-    ``output``, such a violation is written as a scenario file.
+    ``shrink_minutes`` is the time limit for shrinking a repeatable violation, which removes the faults that it does not
+    need. With ``output``, such a violation is written as a scenario file.
     """
 
     run: RunConfig
@@ -82,7 +82,7 @@ class FaultSearchConfig:
 
 @dataclass(slots=True)
 class FoundViolation:
-    """A violation. ``path`` is a run that shows it. It failed again in ``again`` of ``of`` separate runs.
+    """A violation. ``path`` is a run that shows it. ``of`` counts the reruns, and ``again`` the reruns that failed.
 
     ``cluster`` is the folder of the warm cluster on which it was first seen, or None if that was on a Dask worker.
     """
@@ -121,7 +121,7 @@ class FaultSearchResult:
 
     @property
     def exit_status(self) -> int:
-        """Return the command's exit status. A history proves a violation even if that does not show again."""
+        """Return the command's exit status. A history proves a violation even if it cannot be reproduced."""
         return exit_status(has_bug=bool(self.findings), is_inconclusive=bool(self.incidents))
 
     def to_json(self) -> dict[str, Any]:

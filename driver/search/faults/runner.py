@@ -35,7 +35,7 @@ from raftmon.setup.errors import InputError
 
 
 def search_faults(config: FaultSearchConfig, say: Say = say_nothing) -> FaultSearchResult:
-    """Search with schedules of faults, as ``raftmon explore`` does. ``say`` gets progress messages.
+    """Search with fault schedules, as ``raftmon explore`` does. ``say`` gets progress messages.
 
     Raises InputError if the configuration is impossible, and RaftmonError if no cluster starts.
     """

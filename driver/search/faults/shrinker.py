@@ -54,8 +54,9 @@ class ShrinkConfig:
 class ShrinkResult:
     """The result. ``path`` is the scenario file, and ``steps`` describes its lines.
 
-    The scenario failed in ``fails`` of ``of`` runs. ``curve`` has (description, failures, trials) for each prefix of
-    the schedule. ``runs`` counts all runs. ``why_not`` is the reason if there is no scenario, or None.
+    ``of`` counts the scenario's runs, and ``fails`` counts the runs that failed. ``curve`` has (description, failures,
+    trials) for each prefix of the schedule. ``runs`` counts all runs. ``why_not`` is the reason if there is no
+    scenario, or None.
     """
 
     path: str | None = None

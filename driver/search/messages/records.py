@@ -77,11 +77,12 @@ class ClusterRequest:
 
 @dataclass(slots=True)
 class FoundSchedule:
-    """A schedule that showed the violation ``sentence``, and showed it again in ``again`` of ``of`` repeats.
+    """A schedule that caused a violation, which ``sentence`` describes.
 
-    It was found after ``schedules`` schedules. Of its ``length`` steps, ``steps`` are left after shrinking, and
-    ``trace`` has their effects. ``beyond_tcp`` describes what they do to messages that TCP never does, or is empty.
-    ``scenario`` is the text of its scenario file, and ``file`` is where that was written.
+    ``of`` counts the repeats, and ``again`` counts the repeats that reproduced the violation. ``schedules`` is the
+    number of schedules that it took to find it. ``length`` is the original number of steps, ``steps`` are the steps
+    left after shrinking, and ``trace`` has their effects. ``beyond_tcp`` describes what they do to messages that TCP
+    never does, or is empty. ``scenario`` is the text of its scenario file, and ``file`` is where that was written.
     """
 
     sentence: str

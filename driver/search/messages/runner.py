@@ -38,9 +38,10 @@ _MOST_JOBS = 64
 class MessageSearchConfig:
     """The options of ``raftmon search --only orders``. Raises InputError if one is out of range.
 
-    ``copies``, ``losses`` and ``late`` are the shares of messages that come twice, are lost, or are overtaken. The
-    kinds ``never`` are not copied. With a ``seed``, or if ``blind``, no schedule is derived from the corpus. ``fresh``
-    empties the corpus. ``jobs`` is the number of local clusters, and ``output`` the scenario file of a finding.
+    ``copies``, ``losses`` and ``late`` are the fractions of messages that are duplicated, lost and overtaken. The
+    message kinds in ``never`` are not duplicated. With a ``seed``, or if ``blind``, no schedule is derived from the
+    corpus. ``fresh`` empties the corpus. ``jobs`` is the number of local clusters, and ``output`` the scenario file of
+    a finding.
     """
 
     system: str = "etcd"
@@ -77,7 +78,7 @@ class MessageSearchConfig:
 
 @dataclass(frozen=True, slots=True)
 class MessageSearchResult:
-    """The result of a search. ``total`` adds up all clusters. The folder ``corpus`` has ``known_states``."""
+    """The result of a search. ``total`` adds up all clusters. ``known_states`` counts the states in ``corpus``."""
 
     server: str
     seed: int
@@ -121,7 +122,7 @@ class MessageSearchResult:
 
 
 def search_messages(config: MessageSearchConfig, say: Say = say_nothing) -> MessageSearchResult:
-    """Search for an order of messages that breaks a system, and write each repeatable one as a scenario file.
+    """Search for message orders that break a system, and write each repeatable finding as a scenario file.
 
     ``say`` gets progress messages. Ctrl-C ends the search with the results so far. Raises InputError for wrong options,
     and RaftmonError if no cluster starts.

@@ -31,7 +31,8 @@ class Detour(NamedTuple):
 class NodeClient:
     """A recorded client of ``node``. Unless it ``may_search`` for the leader, it must ask no other node.
 
-    A client without the capability OneNode may do so nevertheless. ``detours`` has the requests that it sent elsewhere.
+    A client without the capability OneNode may still ask other nodes. ``detours`` has the requests that it sent
+    elsewhere.
     """
 
     def __init__(self, cluster: TestCluster, node: str, timeout_s: float | None, *, may_search: bool = False) -> None:

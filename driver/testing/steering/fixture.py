@@ -126,11 +126,12 @@ class TestRaft(SteeredNetwork):
         return max(((append.term, max(append.index, append.last_index)) for append in appends), default=(0, 0))[1]
 
     def require_progress(self, gone: Collection[str] = ()) -> str:
-        """Heal everything, and require a leader and equal logs without the nodes ``gone``. Return a line for ``kept``.
+        """Heal everything, then require that the nodes have a leader and equal logs. Return a line for ``kept``.
 
-        The nodes ``gone`` are killed. All rules of the test are removed, and all other nodes run again. They must be
-        a majority. The test fails if the messages prove that they are stuck, and is unknown if they are merely silent.
-        A node in ``may_exit`` is not started again, and need not catch up. ``nodes``, ``term`` and ``index`` are set.
+        The nodes in ``gone`` are exempt, and are killed. All rules of the test are removed, and all other nodes run
+        again. They must be a majority. The test fails if the messages prove that they are stuck, and is unknown if they
+        are merely silent. A node in ``may_exit`` is not started again, and need not catch up. ``nodes``, ``term`` and
+        ``index`` are set.
         """
         inner = self.cluster.inner
         known = [host.name for host in (*inner.topology.nodes, *inner.topology.spares)]
@@ -340,11 +341,14 @@ class TestRaft(SteeredNetwork):
         return key
 
     def begin(self, call: Callable[[], Any]) -> Pending:
-        """Begin a call, such as a client's operation or a change of members, and do not wait for it."""
+        """Begin a call, such as a client's operation or a membership change, and do not wait for it."""
         return Pending(call)
 
     def client(self, node: str, timeout_s: float | None = None) -> NodeClient:
-        """Return a new client that asks only this node. If it asks another one nevertheless, no rule is ``kept``."""
+        """Return a new client that asks only this node.
+
+        If it still asks another node, the test cannot report its rule as ``kept``.
+        """
         self._clients.append(NodeClient(self.cluster, node, timeout_s))
         return self._clients[-1]
 
@@ -425,7 +429,8 @@ class TestRaft(SteeredNetwork):
     def follower_serves(self, follower: str, request: Callable[[NodeClient], object]) -> bool:
         """Whether a follower answers such a request, by itself or by forwarding it. All messages must arrive.
 
-        It does not if it fails the request several times while the leader serves it, or if its client goes elsewhere.
+        The result is false if the request fails several times at the follower while the leader serves it, or if the
+        follower's client turns to another node.
         """
         began_ns = self.now()
         client = NodeClient(self.cluster, follower, _REQUEST_S)
@@ -440,7 +445,7 @@ class TestRaft(SteeredNetwork):
         return False
 
     def need_connected(self, node: str, error: BaseException | None) -> None:
-        """Raise NotSetUp if a request ended with this error for lack of a connection: ``node`` decided nothing."""
+        """Raise NotSetUp if ``error`` is a connection failure, because the request may not have reached ``node``."""
         self.need(not is_connection_failure(error), f"a request may not have reached {node}: {error}")
 
     def need_asked(self, client: NodeClient, error: BaseException | None) -> None:
@@ -450,9 +455,9 @@ class TestRaft(SteeredNetwork):
         self.need_connected(client.node, error)
 
     def kept(self, text: str, *evidence: Message | None) -> None:
-        """Report that the rule was kept, with the messages that show that the node faced the decision.
+        """Report that the rule was kept, with the messages that prove that the rule was exercised.
 
-        The test is not applicable if a request for a node that did not lead was served by another one.
+        The test is not applicable if a request meant for a non-leader was served by a different node.
         """
         for client in self._clients:
             for node, served_by, time_ns in client.detours:

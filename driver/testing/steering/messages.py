@@ -28,7 +28,7 @@ _FLUSH_S = 0.06
 class Message:
     """A message that a node sent, with the fields of ``raftmon messages``.
 
-    ``index`` and ``log_term`` name the entry before those of an append, or the last entry of a candidate.
+    ``index`` and ``log_term`` name the entry that precedes an append's entries, or the last entry of a candidate.
     ``last_index`` is the last entry of an append, or 0. ``delivered`` is false if a rule dropped or held the message.
     ``size`` is in bytes, without a snapshot's data.
     """

@@ -187,7 +187,7 @@ class SteeredNetwork:
         note(_with_evidence(text, evidence))
 
     def broken(self, text: str, *evidence: Message | None) -> NoReturn:
-        """End the test because the rule was broken. Raises NotSetUp instead if messages escaped the steering."""
+        """End the test because the rule was broken. Raises NotSetUp instead if messages bypassed the test's rules."""
         self._check_steering()
         doubts = self._log.list_doubts()
         self.need(not doubts, f"the messages may be misread ({'; '.join(doubts)}). They suggest: {text}")

@@ -24,7 +24,7 @@ from raftmon.setup.plugins.user_code import short_place
 MIN_SNIFFED = 8
 """The number of first bytes of a direction that a codec gets at least."""
 MAX_SNIFFED = 4 << 10
-"""The number of first bytes of a direction after which a codec must have accepted or rejected the connection."""
+"""A codec must accept or reject a connection within this many bytes from the start of one direction."""
 _MAX_REASON_CHARS = 200
 _HTTP2_PREFACE = b"PRI * HTTP/2.0"
 
@@ -35,9 +35,10 @@ class TapCounters:
 
     - ``unparsed``: bytes of a followed connection that were not understood
     - ``skipped``: bytes before a message boundary was found, at the start of the capture or after a hole
-    - ``foreign``: bytes of connections with other content; ``tls``: those of them that are TLS
+    - ``foreign``: bytes of connections that carry another protocol
+    - ``tls``: the part of ``foreign`` that is TLS
     - ``why``: the first error of a codec's own code, and its source location
-    - ``inferences``: what a codec inferred, and the rules that its doubts exclude
+    - ``inferences``: what a codec inferred, and the rules that are skipped because it was unsure
     """
 
     unparsed: int = 0
@@ -94,7 +95,7 @@ def never(segment: bytes) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Codec:
-    """A protocol: one row of the table of codecs.
+    """The entry that registers a codec, and describes its protocol.
 
     ``name`` is stored in ``Channel.system`` and in the column ``system`` of the message database. ``summary`` is one
     line.
@@ -108,25 +109,25 @@ class Codec:
     ``taps(output)`` is called once per capture, and returns a function that creates the taps of each connection. State
     that the connections of a capture share belongs there.
 
-    ``systems`` are patterns (as for file names) that match the ``name`` of adapters whose nodes use the protocol.
-    ``editable`` means that message rules and triggers can read and edit the messages in place, as in etcd's peer
-    protocol. If it is false, ``why_not`` gives the reason, as the second half of a sentence.
+    ``systems`` are glob patterns that match the ``name`` of adapters whose nodes use the protocol. ``editable`` means
+    that message rules and triggers can read and edit the messages in place, as in etcd's peer protocol. If it is false,
+    ``why_not`` gives the reason, as the second half of a sentence.
 
     These fields describe what the protocol guarantees:
 
     - ``ordered``: names of the channels that have all messages of a sender in one stream, so that terms and commit
       indexes cannot decrease
-    - ``answers_bear_own_term``: False if a response may have the term from before it. Its term then proves nothing
-      (``one_vote``, ``no_stale_append``)
-    - ``stale_senders``: the sender of a leader's messages may outlive its leadership. Such a message has the old term,
-      with entries that the log has by then
-    - ``answers_last``: of the messages that a node sends at the same time, responses come last. A response of the
+    - ``answers_bear_own_term``: False if a response may carry the term that the node had before it handled the request.
+      The response's term then proves nothing (``one_vote``, ``no_stale_append``)
+    - ``stale_senders``: a node may keep sending a leader's messages after it has lost its leadership. Such a message
+      has the old term, but entries from the node's current log
+    - ``answers_last``: when a node sends several messages at once, it sends the responses last. A response from the
       previous term may thus follow the node's request for votes
-    - ``deviations``: sentences about what the protocol may do in contrast to Raft as published, so that it is not
-      reported as a violation
+    - ``deviations``: sentences that describe where the protocol departs from published Raft. These departures are not
+      reported as violations
     - ``without_pre_vote``: one more such sentence, for recordings that have no pre-vote
-    - ``variant``: how the protocol implements Raft, so that more rules on single nodes are checked (docs/raft.md,
-      "Conformance of a node")
+    - ``variant``: how the protocol implements Raft, so that more per-node rules are checked (docs/raft.md, "Conformance
+      of a node")
 
     For ``editable`` codecs, ``editor`` names the function that returns the ``MessageRules``. ``heads`` names the class
     that finds the leader from message headers (``HeadScan``). Both are ``module:name``, so that modules are only loaded
@@ -149,7 +150,7 @@ class Codec:
     ``calls()`` takes the place of ``unit`` if callers wait for responses, as in ``GRPC_ROW`` and ``HTTP_ROW``. It is
     called once per monitor, and returns the function that chooses the ``CallEditor`` of each connection.
 
-    ``settings`` is the text from which other processes create the codec ``raft``. It is empty for all others.
+    ``settings`` is the text from which other processes create the codec ``raft``. It is empty for all other codecs.
 
     ``signature`` is a regular expression for a protocol that begins like HTTP or JSON. If the first bytes of a
     connection contain it, the codec ``raft`` leaves that connection to this built-in codec.

@@ -63,15 +63,15 @@ class FramedTap:
         self._bytes_to_skip = 0  # of a snapshot's content, for example
 
     def end_of(self, data: bytes | bytearray, place: int) -> int:
-        """See the class."""
+        """Return the offset at which the message at ``place`` ends, or ``MORE`` (see ``FramedTap``)."""
         raise NotImplementedError
 
     def start_of(self, data: bytes | bytearray, place: int) -> int:
-        """See the class."""
+        """Return the first offset at or after ``place`` at which a message may begin, or -1."""
         raise NotImplementedError
 
     def take(self, raw: bytes, first: int, mark: int) -> int:
-        """See the class."""
+        """Handle a complete message, and return how many of the following bytes to skip (see ``FramedTap``)."""
         raise NotImplementedError
 
     def message(self, kind: str, term: int, first: int, mark: int, raw: bytes) -> RaftMessage:

@@ -104,9 +104,9 @@ def made_message(
 class CodecTap(FramedTap):
     """Base class of your own taps: it has the flow and the tap of the other direction, and creates messages.
 
-    ``codec`` is the name of the codec, ``channel_name`` that of its channels. ``source`` and ``target`` are initially
-    the addresses of both ends, or their names if the topology (or a greeting) has them. ``dials`` is whether this side
-    opened the connection; None if its start was not seen.
+    ``codec`` is the name of the codec, and ``channel_name`` is the name of its channels. ``source`` and ``target`` are
+    initially the addresses of both ends, or their names if the topology (or a greeting) has them. ``dials`` is whether
+    this side opened the connection; None if its start was not seen.
     """
 
     codec = ""
@@ -126,9 +126,9 @@ class CodecTap(FramedTap):
         self.channel.source = self.peer.channel.target = name
 
     def emit(self, kind: str, raw: bytes, first: int, mark: int, **fields: Any) -> None:
-        """Pass a message to the output. ``fields`` are those of RaftMessage; missing ones are zero or empty.
+        """Pass a message to the output. ``fields`` are RaftMessage fields, which default to zero or empty.
 
-        Raises Malformed for an invalid number, so that messages of other programs are counted as such.
+        Raises Malformed for an invalid number, so that another program's traffic is not mistaken for Raft messages.
         """
         self.out.message(made_message(self.out, self.channel, kind, raw, first, mark, **fields))
 
@@ -209,7 +209,7 @@ class JsonStreamTap(CodecTap):
 class MsgpackStreamTap(CodecTap):
     """Consecutive MessagePack values, ``values`` per message. Every message starts with ``begin``.
 
-    ``read`` gets one value, or a list if ``values`` is more than 1. Texts are bytes.
+    ``read`` gets one value, or a list if ``values`` is more than 1. Strings arrive as bytes.
     """
 
     values = 1

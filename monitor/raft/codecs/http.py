@@ -389,11 +389,11 @@ class Calls:
         self.requests.source = self.responses.target = name
 
     def emit(self, channel: Channel, kind: str, raw: bytes, first: int, mark: int, **fields: Any) -> None:
-        """Pass a message to the output. ``fields`` are those of RaftMessage; missing ones are zero or empty."""
+        """Pass a message to the output. ``fields`` are RaftMessage fields, which default to zero or empty."""
         self.out.message(made_message(self.out, channel, kind, raw, first, mark, **fields))
 
     def understood(self, read: Any, raw: bytes, *arguments: Any) -> None:
-        """Call ``read(*arguments)``. If it does not understand the message, count its bytes."""
+        """Call ``read(*arguments)``. If it does not understand the message, count the bytes as unparsed."""
         try:
             read(*arguments)
         except CONTENT_ERRORS as error:

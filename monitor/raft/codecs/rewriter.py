@@ -12,9 +12,9 @@ class UnitRewriter:
     """The value of ``Codec.rewriter``.
 
     ``locations`` maps each kind of message to its writable fields, and each field to its location in the protocol's
-    own terms, such as a key or an offset. ``write(unit, values)`` returns a unit with new values, which it gets by
-    location. It raises Malformed if that is impossible. The value for ``reject`` is negated, because protocols state
-    success.
+    own terms, such as a key or an offset. ``write(unit, values)`` returns the changed unit, where ``values`` maps
+    locations to new values. It raises Malformed if that is impossible. The value for ``reject`` is negated, because
+    protocols have a field for success, not for rejection.
     """
 
     locations: Mapping[str, Mapping[str, Any]]

@@ -69,7 +69,7 @@ class Delay(Action):
 
     ``uniform``: anywhere in ms ± jitter. ``normal``: the jitter is one standard deviation. ``pareto``: at least ms -
     jitter, with mean ms and a heavy tail (shape 3). A delay is never negative. Packets of one connection stay in order
-    unless ``keep_order`` is false. ``correlation`` (0 to 1) is how much each draw depends on the previous one, as in
+    unless ``keep_order`` is false. ``correlation`` (0 to 1) is how much each delay depends on the previous delay, as in
     netem.
     """
 
