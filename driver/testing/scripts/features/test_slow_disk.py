@@ -81,9 +81,9 @@ def test_acknowledged_change_allows_the_next(cluster, feature):
     roles = await_result(cluster, lambda: read_roles(adapter, leader), f"{leader.name} did not list the members")
     was_removal = acknowledged % 2 == 1
     if not acknowledged or overtaking < OVERTAKING_WRITES or (spare.name in roles) != was_removal:
-        raise NotSetUp(f"a change of members took more than {CHANGE_S:.0f} s")
+        raise NotSetUp(f"a membership change took more than {CHANGE_S:.0f} s")
     if not leadership.leads or adapter.leadership(leader, REQUEST_S) != leadership:
         raise NotSetUp(f"{leader.name} lost its leadership too early")
 
-    text = f"the leader {leader.name} acknowledged a change of members, and dropped the next without a response"
+    text = f"the leader {leader.name} acknowledged a membership change, and dropped the next without a response"
     raise_failure(cluster, Anomaly("change dropped", text), feature, f"{feature}, with syncs of {SYNC_MS} ms: {text}")

@@ -22,7 +22,7 @@ def lacks_members(adapter: object) -> str | None:
     if not isinstance(adapter, Members):
         return "the adapter cannot change members (capability Members)"
     if not traits_of(adapter).changes_voters:
-        return "the adapter does not declare that a change of members is an entry of the log (trait changes_voters)"
+        return "the adapter does not declare that a membership change is an entry of the log (trait changes_voters)"
     return None
 
 

@@ -68,7 +68,7 @@ BROKEN_HANDOVERS = (
 
 
 def _cluster_for(state: HalfChange) -> pytest.MarkDecorator:
-    """Return the marker of the cluster that a change of members needs."""
+    """Return the marker of the cluster that a membership change needs."""
     has_learner = state.change in (Change.LEARNER_ADDITION, Change.PROMOTION)
 
     def lacks_feature(adapter: object) -> str | None:
@@ -95,7 +95,7 @@ def test_recovers_from_disagreement(raft: TestRaft, state: Disagreement) -> None
 
 @pytest.mark.parametrize("state", [pytest.param(row, marks=_cluster_for(row)) for row in HALF_CHANGES], ids=_name)
 def test_recovers_from_half_change(raft: TestRaft, state: HalfChange) -> None:
-    """A majority elects a leader even if one of its nodes has missed the latest change of members (4.1, 4.2.1)."""
+    """A majority elects a leader even if one of its nodes has missed the latest membership change (4.1, 4.2.1)."""
     _require_recovery(raft, state.reach(raft))
 
 

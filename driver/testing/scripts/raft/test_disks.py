@@ -30,7 +30,7 @@ from raftmon.setup.disks import disk
 pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), thorough=True)
 
 _STALLED_TIMEOUTS = 4
-"""A stalled sync outlasts a change of members and an election."""
+"""A stalled sync outlasts a membership change and an election."""
 _SNAPSHOT_SYNC_S = 1.0
 _SYNCS_OF_DOWNLOAD = 2
 """A node may sync the file of a snapshot, and its directory, before its Raft layer learns of the snapshot."""

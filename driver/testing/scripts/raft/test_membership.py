@@ -47,7 +47,7 @@ def _check_no_second_change(raft: TestRaft, first: Message, term: int) -> None:
     removal = begin_removal(raft, leader, follower)
     what = f"while the change in entry {first.last_index} was not committed"
     if second := raft.sent(f"source {leader} MsgApp", has_second_change, within_s=2 * raft.quiet_s):
-        raft.broken(f"{leader}, in term {second.term}, began another change of members {what}", first, second)
+        raft.broken(f"{leader}, in term {second.term}, began another membership change {what}", first, second)
     need_in_office(raft, leader, term, raft.now())
     raft.need_connected(leader, removal.error)
 
@@ -64,16 +64,16 @@ def _check_no_second_change(raft: TestRaft, first: Message, term: int) -> None:
     raft.need(
         second, f"{leader} did not begin the second change after the first, either: {removal.error or 'no answer'}"
     )
-    raft.kept(f"{leader}, in term {term}, did not begin a requested change of members {what}", first, second)
+    raft.kept(f"{leader}, in term {term}, did not begin a requested membership change {what}", first, second)
 
 
 def test_one_change_at_a_time(raft: TestRaft) -> None:
-    """A leader begins a change of members only when the previous one is committed (4.1)."""
+    """A leader begins a membership change only when the previous one is committed (4.1)."""
     _check_no_second_change(raft, _leave_change_open(raft), raft.term)
 
 
 def test_inherited_change_blocks_next(raft: TestRaft) -> None:
-    """A new leader begins no change of members while one of an earlier term is not committed (4.1)."""
+    """A new leader begins no membership change while one of an earlier term is not committed (4.1)."""
     leader, follower, _ = raft.nodes
     first = _leave_change_open(raft)
     raft.stand(*raft.nodes)
@@ -82,7 +82,7 @@ def test_inherited_change_blocks_next(raft: TestRaft) -> None:
 
 @pytest.mark.cluster(nodes=4)
 def test_replaced_change_is_undone(raft: TestRaft) -> None:
-    """A node whose uncommitted change of members is replaced goes back to the previous members (4.1)."""
+    """A node whose uncommitted membership change is replaced goes back to the previous members (4.1)."""
     old, leader, *others = raft.nodes
     _leave_change_open(raft)
     raft.stand(*raft.nodes)

@@ -157,7 +157,7 @@ def _find_late_response(raft: TestRaft, ack: Message, kinds: str, released_ns: i
 
 
 def test_leader_keeps_its_entries(raft: TestRaft) -> None:
-    """A leader never deletes or changes its own entries, and commits those of earlier terms with its own (3.5, 3.6)."""
+    """A leader never deletes or changes its own entries, and commits older entries together with them (3.5, 3.6)."""
     leader, *followers = raft.nodes
     orphans = leave_orphans(raft)
     write = orphans.writes[0]

@@ -1,6 +1,6 @@
 """States in which the transfer of a snapshot or of the leadership broke half-way.
 
-The cluster must recover: a majority is left, the members are not in doubt, a leader repeats what a follower lacks
+The cluster must recover: a majority is left, the members are not in doubt, a leader resends what a follower lacks
 (3.5, 5.1), and it aborts a transfer of its leadership that does not complete (3.10).
 """
 

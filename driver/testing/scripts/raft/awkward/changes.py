@@ -19,7 +19,7 @@ from raftmon.driver.testing.steering.messages import Message
 
 
 class Change(enum.StrEnum):
-    """A change of members. The node that it concerns is its subject."""
+    """A membership change. The node that it concerns is its subject."""
 
     ADDITION = "addition"
     LEARNER_ADDITION = "addition as a learner"
@@ -32,7 +32,7 @@ _ADDITIONS = (Change.ADDITION, Change.LEARNER_ADDITION)
 
 
 class Member(enum.StrEnum):
-    """A part in a change of members. A and B are followers that vote before and after it."""
+    """A part in a membership change. A and B are followers that vote before and after it."""
 
     NONE = "none"
     A = "A"
