@@ -36,6 +36,7 @@ _PRECEDENCE = (
     Cause.BEHIND,
 )
 """A cause can produce the signs of those after it. For example, a narrow link drops and delays packets."""
+_ROOT_CAUSES = _PRECEDENCE[: _PRECEDENCE.index(Cause.SNAPSHOT)]
 _OPERATIONS = (Cause.SNAPSHOT, Cause.LEARNER, Cause.TRANSFER)
 """These stay in the list beside their underlying cause, as do elections."""
 _SLOWNESS = (Cause.SLOW_DISK, Cause.SLOW_LEADER_DISK, Cause.SLOW_PROCESS, Cause.BEHIND)
@@ -159,7 +160,7 @@ def _find_tier(suspicion: Suspicion, causes: _ByTime) -> int:
     underlying = [
         other
         for other in causes.find(period)
-        if _PRECEDENCE.index(other.cause) < _PRECEDENCE.index(Cause.SNAPSHOT)
+        if other.cause in _ROOT_CAUSES
         and (other.member == suspicion.member or other.period.start_s <= period.start_s)
         and other.period.overlap_s(period) >= min(period.length_s / 2, KEEPALIVE_S)
     ]
@@ -170,5 +171,11 @@ def _find_tier(suspicion: Suspicion, causes: _ByTime) -> int:
     if suspicion.cause in _OPERATIONS:
         return 0
     if suspicion.cause is Cause.ELECTIONS:
-        return 2 if underlying else 1
+        return 2 if underlying or _began_during_trouble(suspicion, causes) else 1
     return 2 if suspicion.cause is Cause.BEHIND else 1
+
+
+def _began_during_trouble(suspicion: Suspicion, causes: _ByTime) -> bool:
+    """Whether the member already had another trouble when this one began."""
+    start = Period(suspicion.period.start_s, suspicion.period.start_s)
+    return any(other.member == suspicion.member and other.cause in _ROOT_CAUSES for other in causes.find(start))
