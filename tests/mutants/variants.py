@@ -73,6 +73,42 @@ def _count(index: str) -> Edit:
     )
 
 
+_TERM_CODING = """def encode(message):
+    if "term" in message:
+        message = dict(message)
+        term, node = divmod(message.pop("term"), 1000)
+        message["vote"] = {"leader_id": {"term": term, "node_id": node}, "committed": False}
+    return json.dumps(message)
+
+
+def decode(text):
+    message = json.loads(text)
+    if "vote" in message:
+        leader_id = message.pop("vote")["leader_id"]
+        message["term"] = 1000 * leader_id["term"] + leader_id["node_id"]
+    return message
+
+
+"""
+_RANKS_TERMS = (
+    Edit("json.dumps(request)", "encode(request)"),
+    Edit("json.dumps(reply)", "encode(reply)"),
+    Edit("json.load(connection.getresponse())", "decode(connection.getresponse().read())"),
+    Edit("json.loads(self.rfile", "decode(self.rfile"),
+    Edit("def call(peer", f"{_TERM_CODING}@"),
+    Edit("self.term + 1", "1000 * (self.term // 1000 + 1) + 1 + sum(peer < self.address for peer in self.peers)"),
+    Edit(
+        "def request_vote(self, request):",
+        '@\n        if (request["lastLogTerm"], request["lastLogIndex"]) < (self.log[-1]["term"], self.last_index):\n'
+        '            return {"term": self.term, "voteGranted": False}',
+    ),
+)
+_BISECTS_LOG = (
+    Edit("        step = 1\n", "        next_index = max(1, next_index // 2)\n"),
+    Edit("next_index - step)\n                    step *= 2", "next_index // 2)"),
+    Edit("self.log[next_index:]", "self.log[next_index : next_index + 60]"),
+)
+
 _OF_CLIENTS = ("leader_alone_commits_nothing", "forwarded_write_appended_once")
 _OF_ACKS = ("acknowledged_entry_is_durable", "ack_covers_only_its_entries")
 
@@ -130,6 +166,17 @@ LEGAL = {
         "a leader sends an entry before it has stored it, and counts its own copy afterwards (thesis, 10.2.1)",
         ("leader_counts_only_durable_copy", "own_term_is_durable"),
         [*_LEADER_STORES_LATER, Edit("sorted([self.last_index,", "sorted([self.stored,")],
+    ),
+    "ranks_terms": ServerVariant(
+        "a term includes its candidate's id, and a voter adopts it only with its vote (Openraft)",
+        ("one_vote", "old_candidate_refused", "no_vote_for_shorter_log"),
+        _RANKS_TERMS,
+    ),
+    "bisects_log": ServerVariant(
+        "a new leader looks for a follower's last matching entry from the middle of its log (Openraft)",
+        ("gap_refused", "previous_term_checked"),
+        _BISECTS_LOG,
+        [Edit(_TIMEOUTS, "@traits.append_entries = 60\ntraits.bisects_log = true\n")],
     ),
     "narrow_timeouts": ServerVariant(
         "election timeouts are random within a twentieth of the range that the file declares",
