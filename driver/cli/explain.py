@@ -121,7 +121,7 @@ def _explain_run(folder: RunFolder, arguments: argparse.Namespace) -> int:
     if not explanations and not scenario:
         outages = outage_sentences(build_story(folder.path, results)) if results else []
         if outages or not (is_unknown or diagnosis.findings):
-            print("no checker says invalid, and clients had outages:" if outages else _NOTHING)
+            print("No checker found a violation, but clients had outages:" if outages else _NOTHING)
         for outage in outages:
             print(outage)
     return status

@@ -9,7 +9,7 @@ PHASES = {
     "stopping clients": "at most the operations' timeout",
     "final reads": "at most 20 s until there is a leader, --start-timeout more for nodes that were restarted, "
     "15 s more after rules were lifted, 15 s for the reads and 10 s for the stores",
-    "taking the cluster down": "at most 90 s, and more after long runs, whose records are completed",
+    "taking the cluster down": "at most 90 s, plus the time to save a long run's records",
     "judging": "at most 60 s for each checker",
 }
 """How long each phase of a run may take beside the work itself, in words; past that it is given up."""

@@ -211,4 +211,4 @@ def _list_unseen(traffic: Traffic) -> Iterator[str]:
     if len(traffic.database.execute(_BUSIEST_GROUP).fetchall()) > 1:
         yield "the Raft messages of other groups than the busiest"
     if traffic.period.length_s < RETRY_S and not traffic.is_from_monitor:
-        yield "troubles that take several seconds to show: capture for 30 s"
+        yield "problems that develop slowly, because the capture is short (capture for 30 s)"

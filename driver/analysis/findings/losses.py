@@ -66,7 +66,7 @@ def _find_dead_end(traffic: Traffic, link: Link, period: Period) -> Suspicion | 
         exit_s = closed.period.end_s
         afterwards = Period(exit_s + 0.1, max(exit_s + STALL_S, min(period.end_s - STALL_S, exit_s + RETRY_S)))
         if afterwards.end_s <= traffic.period.end_s and not traffic.signs_of_life[member].during(afterwards):
-            reason = f"{member} is down: it closed its connections (packet {closed.first_packet}), and went offline."
+            reason = f"{member} closed its connections (packet {closed.first_packet}) and went offline."
             return Suspicion(Cause.DEAD, period, reason, DEAD_ADVICE.format(member), (closed.first_packet,), member)
     return None
 

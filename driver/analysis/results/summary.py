@@ -334,7 +334,7 @@ def _describe_clients(results: Results) -> Iterator[Text]:
     ok, fail, info = (sum(row[outcome] for row in rows) for outcome in _COUNTS)
     lost = sum(row.get("lost_races", 0) for row in rows)
     others = f", {counted(fail - lost, 'other failure')}" if fail > lost else ""
-    races = f" ({counted(lost, 'lost compare-and-set race')}{others})" if lost else ""
+    races = f" ({counted(lost, 'compare-and-set conflict')}{others})" if lost else ""
     yield Text(f"{ok:,} ok, {fail:,} fail{races}, {info:,} unknown")
 
     if latency_ms := results.latency_ms:
@@ -342,5 +342,5 @@ def _describe_clients(results: Results) -> Iterator[Text]:
         # At a fixed rate, clients that had to wait also begin their next operations late.
         scheduled_p99_ms = results.facts.clients.get("all_p99_ms") or 0
         if results.config.get("rate") and scheduled_p99_ms > latency_ms["p99"] + _BACKLOG_MS:
-            text += f" from the call; {milliseconds(scheduled_p99_ms)} (p99) from the start that --rate had scheduled"
+            text += f" from the call; {milliseconds(scheduled_p99_ms)} (p99) including the wait to be sent"
         yield Text(text)
