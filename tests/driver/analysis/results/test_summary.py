@@ -90,7 +90,7 @@ def test_a_path_that_is_too_long_for_the_box_breaks_after_a_slash():
 def test_the_latency_from_the_scheduled_start_says_so_and_is_shown_only_with_a_backlog():
     behind = {**VALID, "clients": {"all_p99_ms": 1800.0}, "config": {"rate": 20}}
     assert "9.0 ms (p99) from the call; 1.8 s (p99) including the wait to be sent" in shown(behind, 200)
-    assert "scheduled" not in shown({**VALID, "config": {"rate": 20}})
+    assert "wait to be sent" not in shown({**VALID, "config": {"rate": 20}})
 
 
 def test_failures_that_lost_no_race_are_not_called_compare_and_sets():
