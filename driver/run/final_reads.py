@@ -111,7 +111,7 @@ def read_back(
             # Repeat the calls that no node has answered, while there is time.
             while (unanswered := _list_unanswered(calls, readers)) and time.monotonic() + _RETRY_S <= deadline:
                 time.sleep(_RETRY_S)
-                ask_all([unanswered] * len(nodes), patient=False)
+                ask_all([_add_assignments(unanswered, calls)] * len(nodes), patient=False)
     finally:
         for reader in readers:
             reader.session.close()
@@ -161,6 +161,25 @@ def _skip_unused_keys(calls: Sequence[Call], history: Path) -> Sequence[Call]:
 def _list_unanswered(calls: Sequence[tuple[int, Call]], readers: Sequence[_NodeReader]) -> list[tuple[int, Call]]:
     answered = set().union(*(reader.answered for reader in readers))
     return [(number, call) for number, call in calls if number not in answered]
+
+
+def _add_assignments(
+    unanswered: Sequence[tuple[int, Call]], calls: Sequence[tuple[int, Call]]
+) -> list[tuple[int, Call]]:
+    """Return the calls to repeat: the unanswered ones, and with a poll all calls from the ``assign`` before it.
+
+    Without the assignment, the history would show a consumer that goes back in its log for no reason.
+    """
+    repeated = {number for number, _ in unanswered}
+    since_assignment: list[int] = []
+    for number, call in calls:
+        if call.f == "assign":
+            since_assignment = [number]
+        elif call.f == "poll" and since_assignment:
+            since_assignment.append(number)
+            if number in repeated:
+                repeated.update(since_assignment)
+    return [(number, call) for number, call in calls if number in repeated]
 
 
 @dataclass(slots=True)

@@ -7,13 +7,16 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.adapters.base import Definite
+from raftmon.driver.checkers.kafka import Kafka
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.final_reads import read_back
 from raftmon.driver.workloads.base import Call
+from raftmon.driver.workloads.deliveries import LogWorkload
 from raftmon.setup.topology import Topology
+from tests.driver.workloads.fake_store import FakeStore
 
 ALL = ["k0", "k1", "k2"]
 
@@ -105,6 +108,37 @@ def test_what_nobody_answered_is_asked_again_until_somebody_does(tmp_path, monke
 
     found, _ = ask(tmp_path, System(slowly))
     assert found.unread == 0
+
+
+class SlowLogs(FakeStore):
+    """The polls with the numbers in ``failing`` time out."""
+
+    failing = ()
+    polls = 0
+
+    def poll(self, log):
+        self.polls += 1
+        if self.polls in self.failing:
+            raise Definite("timed out")
+        return super().poll(log)
+
+    def close(self):
+        pass
+
+
+@pytest.mark.parametrize("failing", [(), (1,), (3,), (4,), (5,), (6,), (1, 2, 3), (4, 6)])
+def test_a_log_that_is_read_again_is_not_out_of_order(tmp_path, monkeypatch, failing):
+    monkeypatch.setattr(final_reads, "_RETRY_S", 0.0)
+    store = SlowLogs()
+    store.failing = failing
+    system = SimpleNamespace(connect=lambda node, timeout_s: store)
+    path = tmp_path / "history.jsonl"
+    path.touch()
+
+    found = read_back(cluster(path, system, 1), LogWorkload(), 1.0)
+
+    result = Kafka().check(read_history(path))
+    assert (found.unread, result.valid.value) == (0, "valid"), result.sentence
 
 
 @pytest.mark.parametrize("nodes", [2, 3])
