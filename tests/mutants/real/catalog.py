@@ -25,12 +25,16 @@ OPEN_SETS = (BugSet.DESCRIBED, BugSet.DEVELOPMENT)
 
 @dataclass(frozen=True)
 class RealBug:
-    """A bug with the link to its ``fix``. Each edit comes with its file, as ``raft/…`` or ``server/…``."""
+    """A bug with the link to its ``fix``. Each edit comes with its file, as ``raft/…`` or ``server/…``.
+
+    ``first_test`` is a part of the name of the test that is expected to catch it, which runs before the others.
+    """
 
     name: str
     description: str
     fix: str
     edits: Sequence[tuple[str, Edit]]
+    first_test: str = ""
 
 
 def read_bugs(bug_set: BugSet) -> list[RealBug]:

@@ -14,7 +14,7 @@ from pathlib import Path
 from raftmon.driver.testing.outcomes import HARMLESS, Ending
 from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID, InputError
 from tests.mutants.etcd_build import build_etcd
-from tests.mutants.real.catalog import OPEN_SETS, BugSet, read_bugs
+from tests.mutants.real.catalog import OPEN_SETS, BugSet, RealBug, read_bugs
 from tests.mutants.real.measurement import CHECKOUT, Finding, RealMeasurement, run_tests
 from tests.mutants.real.outcomes import Outcome
 from tests.mutants.real.report import SetReport
@@ -37,11 +37,11 @@ def identify_source() -> tuple[str, str]:
     return _git("log", "-1", "--format=%h", "--abbrev=8", "--", *_MEASURED_FOLDERS), changes
 
 
-def _choose_bugs(sets: Sequence[BugSet], names: Sequence[str]) -> dict[BugSet, list[str]]:
+def _choose_bugs(sets: Sequence[BugSet], names: Sequence[str]) -> dict[BugSet, list[RealBug]]:
     """Return the bugs to run of each set: those that are named, or else all. Raises InputError."""
-    chosen = {bug_set: [bug.name for bug in read_bugs(bug_set) if not names or bug.name in names] for bug_set in sets}
+    chosen = {bug_set: [bug for bug in read_bugs(bug_set) if not names or bug.name in names] for bug_set in sets}
     for name in names:
-        if not any(name in bugs for bugs in chosen.values()):
+        if not any(bug.name == name for bugs in chosen.values() for bug in bugs):
             raise InputError(f"{name} is no bug of {' or '.join(sets)}: give a name of its file in tests/mutants/real")
     return chosen
 
@@ -63,12 +63,13 @@ def _print_control(control: Sequence[Outcome]) -> list[str]:
     return [outcome.test for outcome in not_passed]
 
 
-def _run_bug(measurement: RealMeasurement, bug: str, control: Sequence[Outcome]) -> Finding:
+def _run_bug(measurement: RealMeasurement, bug: RealBug, control: Sequence[Outcome]) -> Finding:
     began_s = time.monotonic()
-    finding = measurement.run_bug(bug, control)
+    finding = measurement.run_bug(bug.name, control, bug.first_test)
     seconds = time.monotonic() - began_s
     print(
-        f"{bug:<34}{finding.detection:<12}{seconds:4.0f} s, tests that reach it: {finding.reaching_tests}", flush=True
+        f"{bug.name:<34}{finding.detection:<12}{seconds:4.0f} s, tests that reach it: {finding.reaching_tests}",
+        flush=True,
     )
     if finding.test:
         first_line = finding.message.partition("\n")[0]

@@ -100,13 +100,18 @@ class RealMeasurement:
             self._run("", folder)
         return folder.read_outcomes()
 
-    def run_bug(self, bug: str, control: Sequence[Outcome]) -> Finding:
-        """Run a bug on the tests that passed in the control and reached it there, until one catches it."""
+    def run_bug(self, bug: str, control: Sequence[Outcome], first_test: str = "") -> Finding:
+        """Run a bug on the tests that passed in the control and reached it there, until one catches it.
+
+        Those whose name contains ``first_test`` run first.
+        """
         folder = OutcomeFolder(self._folder / bug)
         # Until a bug is reached, its server behaves as the control does.
-        folder.plan([outcome.test for outcome in control if outcome.ending is Ending.OK and bug in outcome.reached])
-        while True:
-            finding = judge(bug, control, folder.read_outcomes())
-            if finding.detection is Detection.CAUGHT or not folder.list_open_tests():
-                return finding
-            self._run(bug, folder)
+        reaching = [outcome.test for outcome in control if outcome.ending is Ending.OK and bug in outcome.reached]
+        finding = judge(bug, control, folder.read_outcomes())
+        for tests in ([test for test in reaching if first_test in test], reaching):
+            folder.plan(tests)
+            while finding.detection is not Detection.CAUGHT and folder.list_open_tests():
+                self._run(bug, folder)
+                finding = judge(bug, control, folder.read_outcomes())
+        return finding

@@ -109,6 +109,15 @@ def test_a_bug_runs_on_the_tests_that_reach_it_until_one_fails(bench: FakeBench)
     assert "| 1 | 1 | 1 | 0 |" in bench.read_section("described")
 
 
+@pytest.mark.parametrize(("failing", "runs"), [("b::test_three", 1), ("a::test_two", 3)])
+def test_the_expected_test_runs_first_and_replaces_no_other(bench: FakeBench, monkeypatch, failing, runs) -> None:
+    monkeypatch.setattr(command, "read_bugs", lambda _set: [RealBug("common", "", "", (), first_test="three")])
+    bench.fail("common", failing)
+
+    assert bench.measure("described") == 0
+    assert bench.tests_of("common") == ["b::test_three", "a::test_one", "a::test_two"][:runs]
+
+
 def test_a_failure_without_the_bug_does_not_end_its_trial(bench: FakeBench) -> None:
     bench.fail("common", "a::test_one", reached=[])
     bench.fail("common", "b::test_three")
