@@ -46,6 +46,10 @@ class RaftTraits:
     ``snapshot_options``, ``snapshot_writes``
         the adapter options that make nodes take snapshots early, and how many writes a follower must then miss to need
         a snapshot; None if the system has no snapshots
+    ``defers_compaction``
+        whether a leader keeps the entries after a snapshot that it has sent, while the follower installs it
+    ``repairs_torn_writes``
+        whether a node starts by itself after a power cut that left only some sectors of an unsynced append
     ``options``
         the adapter options for directed tests, such as short timeouts. The user's options take precedence
     """
@@ -66,6 +70,8 @@ class RaftTraits:
     promotes_caught_up: bool = False
     snapshot_options: Mapping[str, Any] = field(default_factory=dict)
     snapshot_writes: int | None = None
+    defers_compaction: bool = False
+    repairs_torn_writes: bool = False
     options: Mapping[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:

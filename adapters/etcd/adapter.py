@@ -169,6 +169,8 @@ class EtcdAdapter:
             promotes_caught_up=True,
             snapshot_options={"snapshot_count": 10, "server_flags": [_SHORT_LOG]} if compacts_early else {},
             snapshot_writes=16 if compacts_early else None,
+            defers_compaction=True,
+            repairs_torn_writes=True,
             options={**_STEERED, **_SHORT_TIMERS} if has_default_timers else _STEERED,
         )
 

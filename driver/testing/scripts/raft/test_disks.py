@@ -1,4 +1,4 @@
-"""Slow disks: a node's Raft layer runs ahead of what the node has stored or applied."""
+"""Slow disks: a node's Raft layer runs ahead of what the node has stored or applied, or the node crashes meanwhile."""
 
 from __future__ import annotations
 
@@ -8,11 +8,21 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from raftmon.adapters.raft_traits import lacks_snapshots, with_early_snapshots
+from raftmon.adapters.hooks import CRASH, hooks
+from raftmon.adapters.raft_traits import lacks_snapshots, traits_of, with_early_snapshots
+from raftmon.driver.quantities import counted
+from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.members import begin_removal, lacks_members
 from raftmon.driver.testing.scripts.raft.situations import explain_failure, require_late_delivery
-from raftmon.driver.testing.scripts.raft.transfers import begin_transfer, fall_behind, lacks_transfer
+from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
+from raftmon.driver.testing.scripts.raft.transfers import (
+    allow_snapshot,
+    begin_transfer,
+    fall_behind,
+    lacks_transfer,
+    miss_writes,
+)
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -26,6 +36,7 @@ from raftmon.driver.testing.steering.conditions import (
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.disks import disk
+from raftmon.setup.disks.pages import CutShare
 
 pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), thorough=True)
 
@@ -35,17 +46,28 @@ _SNAPSHOT_SYNC_S = 1.0
 _SYNCS_OF_DOWNLOAD = 2
 """A node may sync the file of a snapshot, and its directory, before its Raft layer learns of the snapshot."""
 _UNANSWERED = 5
+_CRASH_WINDOW_S = 0.3
+"""A call to the disk lasts this long, so that a kill falls inside it."""
+_MOST_CRASHES = 8
+_TORN_VALUE = "x" * 120_000
+_TORN_PAGES = CutShare(keep=1.0, torn=0.07)
+"""Few pages are torn, so that the node most likely finds the beginning of the append."""
 
 
 @contextlib.contextmanager
-def _slow_syncs(raft: TestRaft, node: str, sync_s: float) -> Iterator[Callable[[], int]]:
-    """Delay the syncs that a node begins during a block, also beyond its end. Yield a function that counts them."""
+def _slow_down(raft: TestRaft, node: str, behaviour: disk.Behaviour) -> Iterator[Callable[[], int]]:
+    """Delay the calls that a node begins during a block, also beyond its end. Yield a function that counts them."""
     device = raft.cluster.inner.disk(node)
-    device.behave(disk.Behaviour(fsync_ms=1000 * sync_s))
+    earlier = device.usage()["delayed"]
+    device.behave(behaviour)
     try:
-        yield lambda: device.usage()["delayed"]
+        yield lambda: device.usage()["delayed"] - earlier
     finally:
         device.behave(disk.Behaviour())
+
+
+def _slow_syncs(raft: TestRaft, node: str, sync_s: float) -> contextlib.AbstractContextManager[Callable[[], int]]:
+    return _slow_down(raft, node, disk.Behaviour(fsync_ms=1000 * sync_s))
 
 
 def _stall_store(raft: TestRaft, follower: str) -> bool:
@@ -125,3 +147,113 @@ def test_timeout_now_during_snapshot(raft: TestRaft) -> None:
     with explain_failure(occasion, snapshot):
         outcome = raft.require_progress()
     raft.kept(f"{occasion}; {outcome}", order, snapshot)
+
+
+def _await_idle(raft: TestRaft, follower: str) -> None:
+    """Wait until a follower responds to its leader, and has finished its syncs."""
+    raft.expect(f"source {follower} {FOLLOWS}", after=raft.now())
+    device = raft.cluster.inner.disk(follower)
+
+    def is_idle() -> bool:
+        syncs = device.usage()["synced"]
+        time.sleep(_CRASH_WINDOW_S)
+        return bool(device.usage()["synced"] == syncs)
+
+    raft.within(is_idle, raft.quiet_s)  # some servers sync periodically
+
+
+def _kill(raft: TestRaft, node: str) -> None:
+    FaultInjector(raft.cluster.inner).inject("kill", node, host=False)
+
+
+def _crash_in_sync(raft: TestRaft, follower: str, number: int) -> bool:
+    """Let a snapshot arrive, and restart the follower in its sync with this number. False if it acknowledges first."""
+    acks = f"source {follower} MsgAppResp index > {raft.index}"
+    with _slow_syncs(raft, follower, _CRASH_WINDOW_S) as count_syncs:
+        allow_snapshot(raft, follower)
+        raft.until(lambda: count_syncs() >= number or raft.messages(acks, accepted), f"{follower} to store a snapshot")
+        if count_syncs() < number:
+            return False
+        _kill(raft, follower)
+
+    raft.only(f"not (source {follower} or target {follower})", f"{raft.leader}->{follower} MsgHeartbeat")
+    raft.cluster.inner.start(follower)
+    return True
+
+
+def _lacks_crashes(adapter: object) -> str | None:
+    return disk.why_not() if CRASH in hooks(adapter).survives else "the system does not promise to survive a crash"
+
+
+@pytest.mark.cluster(
+    unless=lambda adapter: lacks_snapshots(adapter) or _lacks_crashes(adapter), configure=with_early_snapshots
+)
+def test_crash_during_snapshot(raft: TestRaft) -> None:
+    """A node that crashes at any step of storing a snapshot starts again, and gets the leader's state (5.1)."""
+    follower = raft.nodes[1]
+    snapshots = f"target {follower} MsgSnap"
+    miss_writes(raft, follower)
+
+    crashes = 0
+    while crashes < _MOST_CRASHES and _crash_in_sync(raft, follower, crashes + 1):
+        crashes += 1
+        snapshot = raft.expect(snapshots, delivered, after=0)
+        with explain_failure(f"{follower} crashed in sync {crashes} of a snapshot's installation", snapshot):
+            _await_idle(raft, follower)
+    if not crashes:
+        not_applicable("a node acknowledges a snapshot without a sync, so a slow disk does not delay it")
+
+    occasion = f"{follower} crashed in {counted(crashes, 'sync')} of a snapshot's installation"
+    with explain_failure(occasion, snapshot):
+        outcome = raft.require_progress()
+    if not lacks_stores(raft.cluster.inner.adapter):
+        for node in raft.nodes[1:]:
+            check_same_store(raft, node, f"after {occasion}", snapshot)
+    raft.kept(f"{occasion}; {outcome}", snapshot)
+
+
+def _tear_append(raft: TestRaft, follower: str) -> tuple[Message, int]:
+    """Cut a follower's power between the write of a long entry and its sync. Return the append and the lost bytes."""
+    inner = raft.cluster.inner
+    raft.need(raft.leader != follower, f"{follower} became the leader")
+    _await_idle(raft, follower)
+    began_ns = raft.now()
+    with _slow_down(raft, follower, disk.Behaviour(write_ms=1000 * _CRASH_WINDOW_S)) as count_writes:
+        raft.begin_write(raft.leader, value=_TORN_VALUE)
+        raft.until(count_writes, f"{follower} to write an entry")
+        _kill(raft, follower)
+
+    losses = inner.disk(follower).cut(_TORN_PAGES)
+    inner.start(follower)
+    append = raft.expect(f"target {follower} MsgApp size > {len(_TORN_VALUE)}", after=began_ns)
+    return append, sum(file["lost_bytes"] for file in losses["files"])
+
+
+def _lacks_repair(adapter: object) -> str | None:
+    if traits_of(adapter).repairs_torn_writes:
+        return _lacks_crashes(adapter)
+    return "the system does not promise to survive a torn write (trait repairs_torn_writes)"
+
+
+@pytest.mark.cluster(unless=_lacks_repair)
+def test_torn_append_is_repaired(raft: TestRaft) -> None:
+    """A node discards an append that a power cut has torn. The entries before and after it stay durable (3.8)."""
+    follower = raft.nodes[1]
+    occasion = f"after a power cut had torn an append of {follower}"
+    for _ in range(_MOST_CRASHES):
+        append, lost_bytes = _tear_append(raft, follower)
+        with explain_failure(occasion, append):
+            raft.require_progress()
+        if lost_bytes:
+            break
+    raft.need(lost_bytes, "the power cuts tore no write")
+
+    raft.only()
+    _kill(raft, follower)
+    raft.cluster.inner.start(follower)
+    occasion += ", and it had restarted once more"
+    with explain_failure(occasion, append):
+        (end,) = raft.stand(follower)
+    if end.index < raft.index:
+        raft.broken(f"{occasion}, its log ends at entry {end.index}, not at {raft.index}", append, end)
+    raft.kept(f"{follower} lost {lost_bytes:,} bytes of a torn append, and no acknowledged entry", append, end)

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from raftmon.adapters.raft_traits import lacks_snapshots, with_early_snapshots
+from raftmon.adapters.raft_traits import lacks_snapshots, traits_of, with_early_snapshots
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.members import (
     add_spare,
@@ -29,6 +29,9 @@ from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 
 pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_snapshots, configure=with_early_snapshots, thorough=True)
+
+_OUTDATED_SNAPSHOTS = 3
+"""A compaction that was under way explains one outdated snapshot, but not so many in a row."""
 
 
 def _install_snapshot(raft: TestRaft, follower: str) -> tuple[Message, Message]:
@@ -159,6 +162,36 @@ def test_snapshot_keeps_later_entries(raft: TestRaft) -> None:
     if end.index < later.index:
         raft.broken(f"{follower} deleted {what}", ack, snapshot, end)
     raft.kept(f"{follower} kept {what}", ack, snapshot, end)
+
+
+def _lacks_deferred_compaction(adapter: object) -> str | None:
+    if traits_of(adapter).defers_compaction:
+        return lacks_snapshots(adapter)
+    return "a leader may compact its log while it sends a snapshot (trait defers_compaction)"
+
+
+@pytest.mark.cluster(unless=_lacks_deferred_compaction)
+def test_log_outlasts_snapshot(raft: TestRaft) -> None:
+    """A busy leader keeps the entries after a snapshot that it sends, or the follower needs one after another (5.1)."""
+    leader, follower, _ = raft.nodes
+    raft.intercept(f"{follower}->{leader} MsgAppResp index > {raft.index} and not reject", "drop")
+    snapshots = [_install_snapshot(raft, follower)[0]]
+
+    def is_progress(sent: Message) -> bool:
+        installed = snapshots[-1].snapshot_index
+        return sent.delivered and (sent.snapshot_index > installed or sent.index <= installed < sent.last_index)
+
+    for _ in range(_OUTDATED_SNAPSHOTS):
+        fall_behind(raft, follower)
+        sent = raft.expect(f"{leader}->{follower} (MsgApp or MsgSnap) term = {raft.term}", is_progress)
+        if sent.kind == "MsgApp":
+            writes = raft.traits.snapshot_writes
+            raft.kept(f"{leader} still had the entries after its snapshot {writes} writes later", snapshots[-1], sent)
+            return
+        snapshots.append(sent)
+
+    cause = f"{leader} compacted the entries after each before it was acknowledged"
+    raft.broken(f"{follower} needed {len(snapshots)} snapshots in a row: {cause}", *snapshots)
 
 
 @pytest.mark.cluster(spares=1, unless=lambda adapter: lacks_snapshots(adapter) or lacks_members(adapter))

@@ -32,6 +32,9 @@ from raftmon.driver.testing.steering.conditions import (
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.network import ANY
+from raftmon.driver.testing.steering.progress.elections import Elections
+from raftmon.driver.testing.steering.progress.period import Period
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
@@ -281,6 +284,27 @@ def test_pre_vote_is_no_vote(raft: TestRaft) -> None:
     if leads := raft.sent(f"source {candidate} {LEADS}", within_s=delay_s + raft.quiet_s):
         raft.broken(f"{candidate} won term {leads.term} by a pre-vote", request, grant, leads)
     raft.kept(f"{candidate} did not win term {request.term} by a late pre-vote", request, grant)
+
+
+def test_pre_vote_of_lagging_voter_counts(raft: TestRaft) -> None:
+    """A majority of pre-votes starts an election, even if the voter has missed the candidate's last term (9.6)."""
+    require_pre_vote(raft)
+    _, candidate, voter = raft.nodes
+    raft.stand(*raft.nodes)
+    raft.only(pre_votes(candidate, voter))
+    lost = raft.expect(f"source {candidate} MsgVote")
+    period = Period(nodes=frozenset(raft.nodes), began_ns=lost.time_ns, most_voters=len(raft.nodes), traits=raft.traits)
+
+    def find_next_election() -> list[Message]:
+        for stall in Elections(period.select(raft.messages(ANY)), period).find_unused_majorities():
+            raft.broken(f"after {voter} had missed term {lost.term}, {stall.sentence}", *stall.evidence)
+        return raft.messages(f"source {candidate} MsgVote term > {lost.term}")
+
+    request = raft.until(find_next_election, f"{candidate} to start another election")[0]
+    grant = raft.sent(f"{voter}->{candidate} MsgPreVoteResp", accepted, after=lost)
+    if grant is None or grant.id > request.id:
+        not_applicable("a candidate repeats its election without another pre-vote")
+    raft.kept(f"{candidate} counted the pre-vote of {voter}, which had missed term {lost.term}", lost, grant, request)
 
 
 @pytest.mark.cluster(nodes=4)

@@ -11,15 +11,28 @@ from raftmon.driver.testing.steering.pending import Pending
 
 def fall_behind(raft: TestRaft, follower: str, value: object = 1) -> None:
     """Have the leader compact entries that a follower lacks. Afterwards a snapshot can reach it, but no entry."""
-    leader = raft.leader
-    without_follower = (f"not (source {follower} or target {follower})", raft.heartbeats(leader, follower))
-    raft.only(*without_follower)
-    for _ in range(raft.traits.snapshot_writes or 0):
-        raft.write(leader, value=value)
+    miss_writes(raft, follower, value)
+    allow_snapshot(raft, follower)
 
+
+def _exclude(raft: TestRaft, follower: str) -> tuple[str, str]:
+    """Return the conditions that leave a follower only its heartbeats."""
+    return f"not (source {follower} or target {follower})", raft.heartbeats(raft.leader, follower)
+
+
+def miss_writes(raft: TestRaft, follower: str, value: object = 1) -> None:
+    """Make so many writes without a follower that it needs a snapshot. It goes on getting only heartbeats."""
+    raft.only(*_exclude(raft, follower))
+    for _ in range(raft.traits.snapshot_writes or 0):
+        raft.write(raft.leader, value=value)
+
+
+def allow_snapshot(raft: TestRaft, follower: str) -> None:
+    """Let a snapshot reach a follower that has missed writes, but not the first entry that it lacks."""
+    link = f"{raft.leader}->{follower}"
     # The follower refuses these appends, which shows the leader where its log ends.
-    probes = f"{leader}->{follower} MsgApp index > {raft.index}"
-    raft.only(*without_follower, probes, f"{leader}->{follower} MsgSnap", f"source {follower} and not {ASKS}")
+    probes = f"{link} MsgApp index > {raft.index}"
+    raft.only(*_exclude(raft, follower), probes, f"{link} MsgSnap", f"source {follower} and not {ASKS}")
 
 
 def lacks_transfer(adapter: object) -> str | None:

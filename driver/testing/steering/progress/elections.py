@@ -33,7 +33,7 @@ class Elections:
     def find_stalls(self) -> Iterator[Stall]:
         """Yield the stalls, those with the most specific cause first."""
         yield from self.find_voter_lapses()
-        yield from self._find_unused_majorities()
+        yield from self.find_unused_majorities()
         yield from self._find_endless_rounds()
 
     # Voters.
@@ -117,7 +117,8 @@ class Elections:
 
     # Candidates.
 
-    def _find_unused_majorities(self) -> Iterator[Stall]:
+    def find_unused_majorities(self) -> Iterator[Stall]:
+        """Yield a stall for each candidate that wins rounds, and does not take the next step."""
         for candidate, rounds in self._rounds.items():
             wasted = {one.first.id: one for one in rounds if self._is_wasted(one)}
             requests = thin_out((one.first for one in wasted.values()), self._gap_ns)
