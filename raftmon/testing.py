@@ -13,7 +13,7 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.run.applications.instance import Application
 from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
-from raftmon.driver.testing.features import Anomaly, Feature, FeatureSet, KnownBug, Occurrence
+from raftmon.driver.testing.features import Anomaly, Feature, FeatureSet, KnownBug, LogFiles, Occurrence
 from raftmon.driver.testing.load import Load, under_load
 from raftmon.driver.testing.member_feature import MemberFeature
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
@@ -46,6 +46,7 @@ __all__ = [
     "Indefinite",
     "KnownBug",
     "Load",
+    "LogFiles",
     "MemberFeature",
     "Message",
     "NodeClient",

@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NoReturn, Protocol, TypeVar
 
@@ -85,6 +85,9 @@ class Feature:
         """Use the state that the nodes have rebuilt, check them again, and return what the test has covered."""
         raise NotImplementedError
 
+    def check_successor(self, node: Host, since_s: float) -> None:
+        """Check what holds only directly after a node took over, which was after ``since_s`` (``time.monotonic``)."""
+
     def withdraw(self, through: Host) -> None:
         """Revoke, with a single log entry, something that the first change granted, such as a lease."""
         not_applicable("the feature has nothing to withdraw")
@@ -149,13 +152,26 @@ def _parse_version(version: str) -> tuple[int, ...]:
 
 
 @dataclass(frozen=True, slots=True)
+class LogFiles:
+    """The files of a server's log, which match the glob ``pattern`` in a node's data folder.
+
+    ``fill(cluster, node)`` adds entries that change nothing, until the node no longer needs its current file.
+    With the adapter options in ``options``, the node then deletes that file soon, or at its next start.
+    """
+
+    pattern: str
+    fill: Callable[[TestCluster, Host], None]
+    options: Mapping[str, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
 class FeatureSet:
     """The features of a system, by their names in ``FEATURES``.
 
     ``pad(cluster, node, count)`` adds entries to the log that change nothing, so that a change stays the last one when
     a snapshot is taken. ``options(adapter)`` returns the adapter's options in the script. ``traffic(cluster)`` starts
     the ``Traffic``. ``version(cluster, node)`` returns the version that a node reports. ``unless(adapter)`` returns why
-    the adapter's options rule the features out, or None.
+    the adapter's options rule the features out, or None. ``log_files`` is for the test of a purged log.
     """
 
     features: Mapping[str, type[Feature]]
@@ -165,6 +181,7 @@ class FeatureSet:
     version: Callable[[TestCluster, Host], str] = lambda _cluster, _node: ""
     known_bugs: Sequence[KnownBug] = ()
     unless: Callable[[Any], str | None] = lambda _adapter: None
+    log_files: LogFiles | None = None
 
 
 def features_of(adapter: object) -> FeatureSet | None:

@@ -11,6 +11,7 @@ from raftmon.adapters.etcd.features.authentication import Permissions
 from raftmon.adapters.etcd.features.background import WatchersAndLeases
 from raftmon.adapters.etcd.features.key_features import Compaction, Transactions, Watches
 from raftmon.adapters.etcd.features.leases import Leases
+from raftmon.adapters.etcd.features.wal import LOG_FILES
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import REQUEST_S, FeatureSet, KnownBug
 from raftmon.driver.testing.member_feature import MemberFeature
@@ -84,4 +85,5 @@ FEATURES = FeatureSet(
     version=_read_version,
     known_bugs=_KNOWN_BUGS,
     unless=_find_obstacle,
+    log_files=LOG_FILES,
 )

@@ -8,7 +8,7 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.etcd.features.keyspace import Keyspace, await_current, check_hashes
-from raftmon.adapters.etcd.features.streams import check_slow_client
+from raftmon.adapters.etcd.features.streams import check_half_closed_stream, check_slow_client
 from raftmon.adapters.etcd.features.watchers import Watchers, name_revisions
 from raftmon.adapters.etcd.requests import API
 from raftmon.adapters.etcd.semantics import ORDERS, TO_THE_END
@@ -119,7 +119,10 @@ class Watches(KeyFeature):
         """Write through every node. The watchers must go on where they were."""
         for node in self.keys.nodes:
             self.keys.put(node, "a", "b")
-        sharing = check_slow_client(self.keys, self.cluster.inner.topology.host(occurrence.node))
+
+        affected = self.cluster.inner.topology.host(occurrence.node)
+        check_half_closed_stream(self.keys, affected)
+        sharing = check_slow_client(self.keys, affected)
         self.check(occurrence)
         return (
             f"{self.watchers.count + sharing} watchers, {self.keys.revision - self.keys.first_revision + 1} revisions"

@@ -9,7 +9,8 @@ import time
 from raftmon.adapters.etcd.adapter import CLIENT_PORT
 from raftmon.adapters.etcd.api import EtcdApi
 from raftmon.adapters.etcd.features.key_features import KeyFeature
-from raftmon.adapters.etcd.features.keyspace import ask_gateway, name_keys
+from raftmon.adapters.etcd.features.keyspace import ask_gateway, await_current, name_keys
+from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import REQUEST_S, Anomaly, Occurrence, await_result
 from raftmon.setup.topology import Host
@@ -118,6 +119,18 @@ class Leases(KeyFeature):
             raise Anomaly("lease keys", f"{node.name} reports the lease {lease:x} without {name_keys(lost)}")
         if extra := attached - expected:
             raise Anomaly("lease keys", f"{node.name} reports the lease {lease:x} with {name_keys(extra)} that left it")
+
+    def check_successor(self, node: Host, since_s: float) -> None:
+        """Require that the leases have one election timeout more, during which a former leader may still renew them."""
+        election_s = traits_of(self.cluster.inner.adapter).election_timeout_s[0]
+        await_current(self.cluster, node)
+        response = ask_gateway(self.cluster, node, "lease/timetolive", {"ID": str(self._granted["0"])})
+        elapsed_s = time.monotonic() - since_s
+
+        # etcd rounds the time down. A lost lease is left to ``check``.
+        if 0 < (remaining_s := int(response.get("TTL", 0))) < int(_LONG_S + election_s - elapsed_s):
+            text = f"{node.name} reports {remaining_s} s for a lease of {_LONG_S} s within {elapsed_s:.1f} s"
+            raise Anomaly("not extended", f"{text} of taking over, so it did not add an election timeout")
 
     def withdraw(self, through: Host) -> None:
         """Revoke a lease."""

@@ -1,4 +1,4 @@
-"""Many watchers on one stream, whose client reads late. The member then has to queue responses of all kinds."""
+"""Streams of watchers whose client is unusual: it reads late, or it has closed its sending side."""
 
 from __future__ import annotations
 
@@ -38,6 +38,7 @@ class WatchStream:
         self.created: set[int] = set()
         self.cancellations = 0
         self._node = node
+        self._is_half_closed = False
         self._requests: queue.SimpleQueue[Any] = queue.SimpleQueue()
         # Without the probe, the connection buffers at most 64 kB.
         self._channel = open_channel(f"{node.address}:{CLIENT_PORT}", None, ("grpc.http2.bdp_probe", 0))
@@ -54,6 +55,11 @@ class WatchStream:
         """Request the end of a watcher."""
         self._requests.put(rpc_pb2.WatchRequest(cancel_request=rpc_pb2.WatchCancelRequest(watch_id=watcher)))
 
+    def half_close(self) -> None:
+        """Tell the member that no further request follows. The watchers must go on."""
+        self._is_half_closed = True
+        self._requests.put(None)
+
     def read_until(self, condition: Callable[[], object]) -> bool:
         """Receive responses until a condition holds. Return False if it does not within the stream's time limit."""
         try:
@@ -62,6 +68,9 @@ class WatchStream:
         except (grpc.RpcError, StopIteration) as error:
             if isinstance(error, grpc.RpcError) and error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
                 return False
+            if isinstance(error, StopIteration) and self._is_half_closed:
+                text = f"{self._node.name} ended a stream of watchers whose client had only closed its sending side"
+                raise Anomaly("half-closed stream", text) from None
             raise NotSetUp(f"a stream of watchers at {self._node.name} broke: {error}") from error
         return True
 
@@ -107,3 +116,16 @@ def check_slow_client(keys: Keyspace, node: Host) -> int:
             if received != expected:
                 raise Anomaly("slow client", f"{who} got events twice, or in the wrong order")
     return _WATCHERS
+
+
+def check_half_closed_stream(keys: Keyspace, node: Host) -> None:
+    """Require events on a stream whose client sends nothing more, as the JSON gateway does after its request."""
+    with contextlib.closing(WatchStream(node)) as stream:
+        stream.create(f"{keys.name}/a", first=keys.revision + 1)
+        stream.half_close()
+        stream.read_until(lambda: stream.created)
+        for _ in range(2):  # the first event may precede the end of the requests
+            keys.put(node, "a")
+            if not stream.read_until(lambda: keys.revision in stream.revisions[0]):
+                text = f"a watcher on a half-closed stream of {node.name} missed revision {keys.revision}"
+                raise Anomaly("half-closed stream", text)

@@ -43,7 +43,14 @@ def lacks_message_rules(adapter) -> str | None:
 
 
 def mark_event(
-    title: str, unless=lambda _adapter: None, *, features=FEATURES, survives=(), early_snapshots=False, **options
+    title: str,
+    unless=lambda _adapter: None,
+    *,
+    features=FEATURES,
+    survives=(),
+    early_snapshots=False,
+    early_purges=False,
+    **options,
 ) -> list:
     """Return the markers of an event's module: one test per feature, all on one cluster."""
 
@@ -57,7 +64,11 @@ def mark_event(
     def configure(adapter, given):
         declared = features_of(adapter)
         given = with_early_snapshots(adapter, given) if early_snapshots else given
-        return given if declared is None else with_defaults(given, declared.options(adapter))
+        if declared is None:
+            return given
+        if early_purges and declared.log_files:
+            given = with_defaults(given, declared.log_files.options)
+        return with_defaults(given, declared.options(adapter))
 
     return [
         pytest.mark.cluster(shared=True, nodes=3, spares=2, unless=find_obstacle, configure=configure, **options),

@@ -1,5 +1,7 @@
 """A follower takes over what only a leader does, and the old leader gives it up."""
 
+import time
+
 from raftmon.adapters.capabilities import MoveLeader
 from raftmon.driver.testing.features import Occurrence
 from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
@@ -14,8 +16,10 @@ pytestmark = mark_event("leader change", lacks_transfer)
 
 def hand_over(crossing):
     crossing.change_everywhere()
+    began_s = time.monotonic()
     successor = crossing.find_follower()
     crossing.hand_over(successor)
+    crossing.feature.check_successor(crossing.host(successor), began_s)
     return Occurrence(successor, f"{successor} took over")
 
 
