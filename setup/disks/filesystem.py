@@ -48,6 +48,15 @@ class OpenFile:
         """Return up to ``count`` bytes of the current content."""
         return os.pread(self.descriptor, count, offset)
 
+    def find_end_of_data(self) -> int:
+        """Return the offset from which the file is a hole, or preallocated and never written."""
+        end = 0
+        try:
+            while True:
+                end = os.lseek(self.descriptor, os.lseek(self.descriptor, end, os.SEEK_DATA), os.SEEK_HOLE)
+        except OSError as error:
+            return end if error.errno == errno.ENXIO else self.size
+
     def discard_unsynced(self, how: CutShare, random: Random) -> dict[str, Any]:
         """Rewrite the file to what a power cut leaves of it. Return its lost bytes, and its size before and after."""
         size_before = self.size
@@ -398,7 +407,7 @@ class DiskFilesystem(mfusepy.Operations):  # type: ignore[misc]
         """Truncate or extend a file, after recording what a power cut must restore."""
         with file.lock:
             self._reserve_space(size - file.size)
-            file.dirty.resizing(size, file.read)
+            file.dirty.resizing(size, file.read, file.find_end_of_data())
             os.ftruncate(file.descriptor, size)
             file.emptied = file.emptied or size == 0
         self._changed_inodes.add(file.inode)

@@ -108,13 +108,16 @@ class DirtyFile:
                 page.dirty = True
         self._current_size = max(self._current_size, offset + count)
 
-    def resizing(self, size: int, read: Reader) -> None:
-        """Record a change of the size to ``size`` bytes, before it is made."""
+    def resizing(self, size: int, read: Reader, zeros_from: int | None = None) -> None:
+        """Record a change of the size to ``size`` bytes, before it is made.
+
+        From the offset ``zeros_from`` on, the file has only zeros, which a cut restores together with the size.
+        """
         if size == self._current_size:
             return
 
         # Durable bytes that are cut off are saved like overwritten ones.
-        cut_off_bytes = min(self._current_size, self.size) - size
+        cut_off_bytes = min(self._current_size if zeros_from is None else zeros_from, self.size) - size
         self.writing(size, cut_off_bytes, read)
 
         # The next commit makes the new size durable, so it leaves nothing beyond that.

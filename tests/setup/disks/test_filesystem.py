@@ -409,3 +409,20 @@ def test_a_write_under_dsync_is_durable_without_a_sync_by_the_kernel(tmp_path, f
     filesystem.cut(CutShare(0.0, 0.0), Random(0))
 
     assert (tmp_path / "a").read_bytes() == expected
+
+
+def test_a_truncated_hole_takes_no_memory_and_comes_back_with_the_data(tmp_path):
+    size = 1000 * PAGE
+    with (tmp_path / "log").open("wb") as log:
+        log.write(b"first")
+        log.seek(10 * PAGE)
+        log.write(b"after a hole")
+        log.truncate(size)
+    content = (tmp_path / "log").read_bytes()
+    filesystem = DiskFilesystem(tmp_path, Injector(Random(0)))
+
+    filesystem.truncate("/log", 2)
+    assert filesystem.usage()["held_bytes"] < size // 10
+
+    filesystem.cut(CutShare(), Random(0))
+    assert (tmp_path / "log").read_bytes() == content
