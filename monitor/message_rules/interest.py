@@ -13,27 +13,28 @@ from raftmon.monitor.rules.conditions.messages import KindIs, TextField, fields_
 from raftmon.monitor.rules.rule import Rule
 
 KINDS_WITH_WRITES = frozenset({"MsgApp", "MsgProp"})
+_KINDS = frozenset(ALL_KINDS)
 _ANY_KEY = frozenset({b""})
 _FIRST_FIELDS = frozenset({"term", "log_term", "index"})
 
 
 def kinds_matched(match: Match) -> frozenset[str]:
     """Return the kinds of messages for which a condition may hold."""
-    return frozenset(kind for kind in ALL_KINDS if _may_result_in(True, match, kind))
+    return _kinds_resulting_in(True, match)
 
 
-def _may_result_in(result: bool, match: Match, kind: str) -> bool:
-    """Whether a condition can evaluate to ``result`` for a message of this kind, whatever its other fields are."""
+def _kinds_resulting_in(result: bool, match: Match) -> frozenset[str]:
+    """Return the kinds of messages for which a condition can evaluate to ``result``, given suitable other fields."""
     if isinstance(match, KindIs):
-        return (match.kind == kind) == result
+        return _KINDS & {match.kind} if result else _KINDS - {match.kind}
     if isinstance(match, Not):
-        return _may_result_in(not result, match.part, kind)
+        return _kinds_resulting_in(not result, match.part)
     if isinstance(match, AllOf | AnyOf):
+        of_parts = [_kinds_resulting_in(result, part) for part in match.parts]
         # "and" is true, and "or" is false, only if all their parts are.
         needs_all_parts = isinstance(match, AllOf) == result
-        combine = all if needs_all_parts else any
-        return combine(_may_result_in(result, part, kind) for part in match.parts)
-    return True
+        return _KINDS.intersection(*of_parts) if needs_all_parts else frozenset().union(*of_parts)
+    return _KINDS
 
 
 def _required_key_parts(match: Match) -> frozenset[bytes]:
