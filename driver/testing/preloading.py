@@ -8,6 +8,7 @@ from importlib import import_module
 import pytest
 
 from raftmon.adapters.hooks import hooks
+from raftmon.adapters.raft_traits import traits_of
 from raftmon.adapters.registry import SYSTEMS, system, with_server
 from raftmon.driver.testing.options import cluster_options
 from raftmon.monitor.raft.codecs.table import ENTRY_POINTS, codec_of
@@ -31,8 +32,10 @@ def preload_for(test: pytest.Item) -> None:
     name = options["system"]
     if name not in SYSTEMS:
         return
-    with contextlib.suppress(RaftmonError, ImportError):  # the tests report it
-        hooks(system(name, with_server(name, options["server"], {}))).client_class()
+    with contextlib.suppress(RaftmonError, ImportError, OSError):  # the tests report it
+        adapter = system(name, with_server(name, options["server"], {}))
+        hooks(adapter).client_class()
+        traits_of(adapter)  # an adapter may run its server to learn them, and remembers the answer
 
     if not (options["rules"] or options.get("codecs")):  # a user's code gets a new interpreter
         _preload_programs()
@@ -43,6 +46,8 @@ def _preload_programs() -> None:
     import_module("raftmon.monitor.process")
     preload("raftmon.monitor")
     preload("raftmon.monitor.recorder")
+    twin("raftmon.monitor.raft.database._store")
+    twin("raftmon.monitor.raft._steady")
     if disk.why_not() is None:
         preload("raftmon.setup.disks")
 

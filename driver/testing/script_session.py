@@ -6,6 +6,7 @@ Usage: ``python -m raftmon.driver.testing.script_session JOBS INVOCATION PYTEST-
 from __future__ import annotations
 
 import contextlib
+import gc
 import io
 import select
 import signal
@@ -122,6 +123,7 @@ class ScriptSession:
             self._screen.discard()
             if self.exit_status is None:
                 self.exit_status = EXIT_VALID if session.config.getoption("collectonly") else _EXIT_BROKEN_PIPE
+        gc.freeze()  # pytest ends with several full collections, although no test has run in this process
         return True
 
     def _run_and_report(self, session: pytest.Session) -> None:

@@ -132,8 +132,9 @@ class Network:
             )
         try:
             self._set_up_router()
-            for host in self.topology.hosts():
-                self._add(host)
+            with IPRoute() as router:
+                for host in self.topology.hosts():
+                    self._add(router, host)
             self._wait_for_carriers()
         except (NetlinkError, OSError) as error:
             self.remove()
@@ -152,17 +153,16 @@ class Network:
         if self.has_ipv6:
             _sysctl(ipv6__conf__all__forwarding=1)
 
-    def _add(self, host: Host) -> None:
+    def _add(self, router: Any, host: Host) -> None:
         """Create a host's namespace, connect it to the router by a veth pair, and set its addresses and routes."""
         _create_namespace(host.namespace)
         self._hosts.append(host)
-        with IPRoute() as router:
-            peer = {"ifname": "eth0", "net_ns_fd": host.namespace, "mtu": MTU}
-            index = _FIRST_INDEX + len(self._hosts)
-            router.link("add", index=index, ifname=host.router_interface, kind="veth", mtu=MTU, peer=peer)
-            # The group lets ``remove`` delete all interfaces at once.
-            router.link("set", index=index, IFLA_GROUP=_GROUP)
-            self._bring_up(router, host.router_interface, host.gateway, host.gateway6)
+        peer = {"ifname": "eth0", "net_ns_fd": host.namespace, "mtu": MTU}
+        index = _FIRST_INDEX + len(self._hosts)
+        router.link("add", index=index, ifname=host.router_interface, kind="veth", mtu=MTU, peer=peer)
+        # The group lets ``remove`` delete all interfaces at once.
+        router.link("set", index=index, IFLA_GROUP=_GROUP)
+        self._bring_up(router, host.router_interface, host.gateway, host.gateway6)
 
         with in_namespace(host.namespace):
             _sysctl(ipv4__conf__all__rp_filter=0, ipv4__conf__default__rp_filter=0)
