@@ -15,6 +15,7 @@ CRASH_OF_MOST = "crash-of-most"
 POWER_CUT = "power-cut"
 SURVIVES = (CRASH, CRASH_OF_MOST, POWER_CUT)
 """What a replicated system with a log on disk survives without help."""
+_FAULT_PHRASES = {CRASH: "a crash", CRASH_OF_MOST: "a crash of most nodes", POWER_CUT: "a power cut"}
 DAMAGE = "damage"
 UNCLEAR = "unclear"
 """Other faults: nodes may stop permanently, or it is unknown whether the system has to survive them."""
@@ -108,3 +109,9 @@ def nodes_needed(adapter: object) -> bool:
 def has_local_reads(adapter: object) -> bool:
     """Whether the system promises no more than that a read returns the node's own state."""
     return hooks(adapter).promises.get("register") == LOCAL_READS
+
+
+def why_not_survived(adapter: object, *faults: str) -> str | None:
+    """Return why a test with these faults of ``SURVIVES`` does not apply to a system, or None."""
+    missing = [fault for fault in faults if fault not in hooks(adapter).survives]
+    return f"the system does not promise to survive {_FAULT_PHRASES.get(missing[0], missing[0])}" if missing else None

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from raftmon.adapters.capabilities import Members
-from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, POWER_CUT, hooks
+from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST, POWER_CUT, why_not_survived
 from raftmon.adapters.raft_traits import lacks_snapshots, traits_of, with_early_snapshots
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -22,8 +22,7 @@ def if_it_survives(*faults, unless=lambda _adapter: None, **options):
     """Return the marker of a test that applies only to systems that promise to survive these faults."""
 
     def find_obstacle(adapter):
-        missing = [fault for fault in faults if fault not in hooks(adapter).survives]
-        return f"the system does not promise to survive {missing[0]}" if missing else unless(adapter)
+        return why_not_survived(adapter, *faults) or unless(adapter)
 
     return pytest.mark.cluster(unless=find_obstacle, **options)
 

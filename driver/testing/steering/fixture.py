@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Inspect, Leader, LocalRead
-from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks
+from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks, why_not_survived
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.membership import MemberChanges
 from raftmon.driver.testing.cluster_fixture import TestCluster, TestMonitor
@@ -537,8 +537,8 @@ class TestRaft(SteeredNetwork):
     def crash(self, node: str) -> str:
         """Kill a node and start it again, without its unsynced data if ``cuts_power``. Return the name of the fault."""
         inner = self.cluster.inner
-        if CRASH not in hooks(inner.adapter).survives:
-            not_applicable(f"the system does not promise to survive {CRASH}")
+        if reason := why_not_survived(inner.adapter, CRASH):
+            not_applicable(reason)
 
         self._listeners_at_crash[node] = inner.node_processes[node].count_listeners()
         # The host stays, so its peers see their connections close, and dial again at once.

@@ -101,7 +101,7 @@ def test_what_a_system_lacks_is_not_applicable_and_what_stays_open_has_status_2(
     output = raftmon(tmp_path, f"test all {system} --attempts 2 -k '{selected}'", 2)
 
     assert re.search(r"cas +not applicable +the system's clients have no cas", output)
-    assert re.search(r"kill all +not applicable +the system does not promise to survive crash-of-most", output)
+    assert re.search(r"kill all +not applicable +the system does not promise to survive a crash of most nodes", output)
     assert re.search(r"write and read +unknown +an operation got no response: timed out", output)
     assert "attempt 1 was repeated" in output
     assert re.search(r"^repeated 1 test: write and read \(2 attempts\)\n1 unknown", output, re.MULTILINE)

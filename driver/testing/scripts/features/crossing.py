@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator
 import pytest
 
 from raftmon.adapters.capabilities import Inspect
-from raftmon.adapters.hooks import hooks
+from raftmon.adapters.hooks import hooks, why_not_survived
 from raftmon.adapters.raft_traits import with_defaults, with_early_snapshots
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.testing.cluster_fixture import TestCluster
@@ -57,9 +57,7 @@ def mark_event(
     def find_obstacle(adapter):
         if not isinstance(adapter, Inspect):
             return lacks_features(adapter) or "the adapter cannot read a node's applied index (capability Inspect)"
-        if missing := [fault for fault in survives if fault not in hooks(adapter).survives]:
-            return f"the system does not promise to survive {missing[0]}"
-        return lacks_features(adapter) or unless(adapter)
+        return why_not_survived(adapter, *survives) or lacks_features(adapter) or unless(adapter)
 
     def configure(adapter, given):
         declared = features_of(adapter)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from raftmon.adapters.hooks import CRASH, hooks
+from raftmon.adapters.hooks import CRASH, why_not_survived
 from raftmon.adapters.raft_traits import lacks_snapshots, traits_of, with_early_snapshots
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.faults.injector import FaultInjector
@@ -182,7 +182,7 @@ def _crash_in_sync(raft: TestRaft, follower: str, number: int) -> bool:
 
 
 def _lacks_crashes(adapter: object) -> str | None:
-    return disk.why_not() if CRASH in hooks(adapter).survives else "the system does not promise to survive a crash"
+    return why_not_survived(adapter, CRASH) or disk.why_not()
 
 
 @pytest.mark.cluster(

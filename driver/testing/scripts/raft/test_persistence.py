@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.adapters.hooks import CRASH, hooks
+from raftmon.adapters.hooks import CRASH, why_not_survived
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.scripts.raft.ballots import Rivals
 from raftmon.driver.testing.scripts.raft.situations import (
@@ -34,7 +34,7 @@ from raftmon.setup.disks import disk
 
 
 def _why_not_restartable(adapter: object) -> str | None:
-    return None if CRASH in hooks(adapter).survives else "the system does not promise to survive a crash"
+    return why_not_survived(adapter, CRASH)
 
 
 pytestmark = pytest.mark.cluster(nodes=3, disks=not disk.why_not(), unless=_why_not_restartable, thorough=True)
