@@ -56,6 +56,7 @@ _EXIT_STATUS = {
 }
 _EXIT_BROKEN_PIPE = 128 + signal.SIGPIPE
 """Not 0, because the remaining tests have not run."""
+_USUAL_NODES = 3
 _REFRESH_S = 0.5
 _CLEAN_UP_S = 3.0
 """How long interrupted tests may take to end."""
@@ -70,6 +71,22 @@ def _group_by_sandbox(tests: Sequence[pytest.Item]) -> deque[deque[pytest.Item]]
             groups.append(deque())
         groups[-1].append(test)
     return groups
+
+
+def _count_jobs(test: pytest.Item) -> int:
+    """Return how many jobs a test takes: one, and one more for each node beyond three if clients load the cluster.
+
+    Clients keep their rate on a busy machine, so several large clusters would leave little CPU time for their tests.
+    """
+    nodes = next((mark.kwargs["nodes"] for mark in test.iter_markers("cluster") if "nodes" in mark.kwargs), None)
+    if not isinstance(nodes, int) or "clients" not in getattr(test, "fixturenames", ()):
+        return 1
+    return 1 + max(0, nodes - _USUAL_NODES)
+
+
+def has_room(test: pytest.Item, running: Sequence[pytest.Item], jobs: int) -> bool:
+    """Whether a test may begin beside the running ones. A test that needs more than all jobs runs alone."""
+    return not running or sum(map(_count_jobs, [*running, test])) <= jobs
 
 
 def _interrupt_once(_number: int, _frame: object) -> None:
@@ -188,7 +205,9 @@ class ScriptSession:
             running[runner] = group
 
         while True:
-            while waiting and len(running) < self._jobs and not self._should_stop(session):
+            while waiting and not self._should_stop(session):
+                if not has_room(waiting[0][0], [runner.item for runner in running], self._jobs):
+                    break
                 begin_next(SandboxRunner(), waiting.popleft())
             if not running:
                 return
