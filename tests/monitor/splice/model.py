@@ -91,6 +91,8 @@ class End:
         self.fin_seen = False
         self.owes = False
         self.announced = 400  # the right edge of the window, in what it receives
+        # Keep-alives and retransmissions of varying size would revive a stalled connection. Linux sends neither.
+        self.is_like_linux = bool(rng.randrange(4))
 
     @property
     def done(self) -> bool:
@@ -136,6 +138,8 @@ class End:
     def send(self, again: bool) -> bytes | None:
         """The next new segment, or one that is sent again; a closed window is probed with one byte."""
         all_bytes = len(self.data) + 1
+        if again and self.is_like_linux:
+            return self._time_out()
         if again:
             missing = [place for place in range(self.una, self.next) if place not in self.sacked]
             if missing:
@@ -150,6 +154,14 @@ class End:
             return None
         start, self.next = self.next, end
         return self._segment(start, end)
+
+    def _time_out(self) -> bytes | None:
+        """Repeat the oldest segment, even into a closed window, or probe a closed window with an empty segment."""
+        if self.una < self.next:
+            return self._segment(self.una, min(self.una + min(MSS, self.peer_window or MSS), self.next))
+        if self.next <= len(self.data) and not self.peer_window:
+            return self._segment(self.una - 1, self.una - 1)
+        return None
 
     def receive(self, packet: bytes) -> None:
         assert transport_sum_is_valid(packet)

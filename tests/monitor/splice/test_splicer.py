@@ -87,6 +87,24 @@ def test_what_is_taken_out_is_acknowledged_to_its_sender_and_what_follows_moves_
     assert _shape(talk.say(True, 1000, 5000, b"lost")) == [(True, 1003, 5000, b""), (False, 5000, 1007, b"")]
 
 
+@pytest.mark.parametrize("edits", [[Remove(4)], [Remove(1), Keep(3)], [Keep(4), Insert(b"new")]])
+def test_a_lost_acknowledgement_of_the_newest_segment_is_repeated(edits):
+    talk = _Talk(edits)
+    delivered = sum(len(segment.payload) for _, segment in talk.say(True, 1000, 5000, b"last"))
+    talk.say(False, 5000, 1000 + delivered)  # lost on its way from the splicer to the sender
+
+    assert (False, 5000, 1004, b"") in _shape(talk.say(True, 1000, 5000, b"last"))
+
+
+def test_a_retransmission_probes_a_window_that_inserted_bytes_have_closed():
+    talk = _Talk(begins=True)
+    talk.splicer.insert(True, bytes(1000), 0)
+    assert not any(segment.payload for _, segment in talk.say(True, 1000, 5000, b"own"))
+    talk.say(False, 5000, 2000, window=0)  # the update that opens the window again is lost
+
+    assert (True, 2000, 5000, b"o") in _shape(talk.say(True, 1000, 5000, b"own"))
+
+
 def test_what_is_put_in_is_sent_again_until_acknowledged_and_its_acknowledgement_stays_here():
     talk = _Talk()
     (first,) = talk.splicer.insert(True, b"new", 0)
