@@ -112,7 +112,9 @@ def test_a_run_is_exported_and_loaded(run: tuple[Path, str], tmp_path: Path) -> 
     assert {"traceId", "spanId", "name", "startTimeUnixNano", "endTimeUnixNano"} <= set(spans[0])
     export("--jaeger", f"{tmp_path}/jaeger.json")
     export("--zip", f"{tmp_path}/run.zip")
-    assert main(["check", f"{tmp_path}/run.zip"]) in (0, 2)
+    verdict = main(["check", folder])
+    assert verdict in (0, 1, 2)  # the truncated log may have lost an entry that its node had acknowledged
+    assert main(["check", f"{tmp_path}/run.zip"]) == verdict
     export("--pcapng", f"{tmp_path}/raft.pcapng", "--lua", f"{tmp_path}/raft.lua")
     assert "raft.term" in (tmp_path / "raft.lua").read_text()
     again = tmp_path / "again.sqlite"
