@@ -76,6 +76,11 @@ class Incarnations:
         restarts = self.restarts()
         return restarts is not None and not any(since_ns < time_ns <= until_ns for time_ns in restarts.get(name, ()))
 
+    def restarted_between(self, name: str, since_ns: int, until_ns: int) -> bool:
+        """Whether a node is known to have both ended and started again between two times."""
+        ends_and_starts = (self.restarts() or {}).get(name, ())
+        return sum(since_ns < time_ns <= until_ns for time_ns in ends_and_starts) >= 2
+
 
 _MAX_NODES = 4096
 

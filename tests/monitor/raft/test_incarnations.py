@@ -18,15 +18,15 @@ from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.recorder.message_sink import notes_beside, other_data
 from raftmon.setup.util.eventlog import OTHER_DATA, open_event_log
-from tests.monitor.raft.conformance.test_checker import ACK, FORGED, append
+from tests.monitor.raft.conformance.test_checker import ACK, FORGED, PIPELINE, append
 from tests.monitor.raft.wire import DATA, STREAM_ANSWER, A, B, Wire, chunk, frame, message, raftpb, stream_request
 
 ACCUSING = ["vote_own", "vote_log", "term_remembered", "ack_kept", "one_role"]
 """Rules that hold something against a node which it said before."""
 
 
-def broken(messages: list[RaftMessage], incarnations: Incarnations) -> list[str]:
-    incarnations.restarts = dict  # no process has ended
+def broken(messages: list[RaftMessage], incarnations: Incarnations, restarts=dict) -> list[str]:
+    incarnations.restarts = restarts  # by default, no process has ended
     checker = ConformanceChecker({}, incarnations, variants_of())
     return sorted(found.invariant for one in messages for found in checker.feed(one))
 
@@ -52,6 +52,24 @@ def test_the_old_member_s_last_words_are_not_held_against_the_new_one() -> None:
     record = [append(5, 10), append(5, 11), reopened(dataclasses.replace(ACK, index=10), 8_000_000)]
     late = [dataclasses.replace(ACK, index=12), dataclasses.replace(reopened(ACK, 8_000_000), reject=True)]
     assert broken([*record, *late], Incarnations(lambda: {"n2": [7_000_000]})) == []
+
+
+@pytest.mark.parametrize(
+    ("restarts", "violated"),
+    [
+        pytest.param({"n2": [1_000_000_000, 2_000_000_000]}, ["ack_kept"], id="restarted in between"),
+        pytest.param({}, [], id="one process"),
+        pytest.param(None, [], id="a capture without events"),
+        pytest.param({"n2": [2_900_000_000]}, [], id="the kernel sends for a killed process"),
+        pytest.param({"n2": [4_000_000_000, 5_000_000_000]}, [], id="restarted afterwards"),
+        pytest.param({"n3": [1_000_000_000, 2_000_000_000]}, [], id="another node restarted"),
+    ],
+)
+def test_a_rejection_may_wait_in_a_queue_until_its_sender_restarts(restarts, violated):
+    """On a lossy link, etcd's pipeline sends old rejections long after its stream has acknowledged the entries."""
+    rejection = message("MsgAppResp", "n2", "n1", 5, index=11, reject=True, at_ms=3_000)
+    queued = reopened(dataclasses.replace(rejection, channel=PIPELINE), 3_000_000_000)
+    assert broken([append(5, 10), ACK, queued], Incarnations(), lambda: restarts) == violated
 
 
 def test_one_vote_a_term_is_one_of_each_member() -> None:
@@ -93,8 +111,10 @@ def test_a_live_etcd_member_that_was_replaced_within_half_a_second() -> None:
     messages: list[RaftMessage] = []
     for packet in read_capture(DATA / "etcd-3.4.23-replaced.pcap.gz"):
         messages += decoder.packet(packet.number, packet.time_ns, packet.data)
-    assert broken(messages, Incarnations()) == ["ack_kept"]
-    assert broken(messages, decoder.directory.incarnations) == []
+    ((replaced_ns, node),) = decoder.directory.incarnations.began()
+    restarts = {node: [replaced_ns - 1, replaced_ns]}
+    assert broken(messages, Incarnations(), lambda: restarts) == ["ack_kept"]
+    assert broken(messages, decoder.directory.incarnations, lambda: restarts) == []
 
 
 def test_members_that_share_a_name_are_shown_apart() -> None:
