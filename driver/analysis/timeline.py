@@ -24,7 +24,7 @@ from raftmon.driver.storage.run_folder import CONFIG, NODE_ENDS, RunFolder
 from raftmon.monitor.fidelity import standstills
 from raftmon.monitor.raft.tracker import PRE_CANDIDATE, SUPERSEDED
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.eventlog import RULES_LIFTED, RULES_RESTORED
+from raftmon.setup.util.eventlog import RULES_LIFTED, RULES_RESTORED, UNRECORDED
 
 _Line = tuple[int, str, str]
 _LINES_PER_TOPIC = 20
@@ -183,6 +183,8 @@ def _list_events(events: Iterable[dict[str, Any]], *, verbose: bool) -> Iterator
             yield event["time_ns"], "rule", f"lifted {describe_rules(event['rules'])} {event['purpose']}"
         elif name == RULES_RESTORED:
             yield event["time_ns"], "rule", "the lifted rules are in force again"
+        elif name == UNRECORDED:
+            yield event["time_ns"], "monitor", f"a {event.get('kind')} was {event.get('how')}"
         elif name.startswith("node ") and "done_ns" in event:  # a rule's signal
             yield event["done_ns"], "node", f"{event.get('node')} {name.removeprefix('node ')} {event.get('rule')}"
         elif name.startswith("node "):

@@ -282,6 +282,15 @@ def test_ports_choose_among_a_captures_connections_and_not_a_records(
     assert left.value.code == 64
 
 
+def test_the_timeline_names_a_forged_message(run, tmp_path, capsys):
+    shutil.copy(run / "messages.sqlite", tmp_path)
+    (tmp_path / "config.json").write_text(json.dumps({"monotonic_ns": 0, "wall_ns": 0}))
+    event = {"time_ns": 1, "event": "node gets an unrecorded message", "how": "forged", "kind": "MsgAppResp"}
+    (tmp_path / "events.jsonl").write_text(json.dumps(event))
+    assert main(["timeline", str(tmp_path)]) == 0
+    assert "monitor a MsgAppResp was forged" in capsys.readouterr().out
+
+
 def test_a_run_decoded_from_its_packets_has_one_time_base(
     run: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
