@@ -36,7 +36,7 @@ def run(old_python: Callable[..., str], tmp_path_factory: pytest.TempPathFactory
     store = tmp_path_factory.mktemp("store")
     words = [f"--rules={OLDEST / name}.py" for name in ("packets", "appends", "hooks", "budget", "beats")]
     words += [f"--fault={OLDEST / 'faults.toml'}", f"--topology={OLDEST / 'two.toml'}", "--seed=5"]
-    words += ["--duration=6", "--rate=40", "--clients=6"]  # so that some compare-and-set is refused
+    words += ["--duration=6", "--rate=40", "--clients=6"]
     command = [RAFTMON, "run", "--store", store, "--name", NAME, "--json", *words]
     process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     try:
@@ -51,6 +51,17 @@ def run(old_python: Callable[..., str], tmp_path_factory: pytest.TempPathFactory
     finally:
         process.kill()
         process.wait()
+
+
+@pytest.fixture(scope="module")
+def sample_run(old_python: Callable[..., str], tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder of a run like the releases' ``etcd-kill``, in which compare-and-sets succeed and are refused.
+
+    It keeps its quorum throughout. Under the rules and faults of ``run``, hardly any write may succeed.
+    """
+    words = ["--fault=kill-follower@0.5s..1.2s", "--duration=4", "--rate=100", "--clients=6", "--keys=2", "--seed=5"]
+    said = old_python(RAFTMON, "run", "--store", tmp_path_factory.mktemp("store"), "--json", *words)
+    return Path(json.loads(said)["path"])
 
 
 def _events(store: Path) -> str:
@@ -113,7 +124,7 @@ def test_a_run_is_exported_and_loaded(run: tuple[Path, str], tmp_path: Path) -> 
     export("--jaeger", f"{tmp_path}/jaeger.json")
     export("--zip", f"{tmp_path}/run.zip")
     verdict = main(["check", folder])
-    assert verdict in (0, 1, 2)  # the truncated log may have lost an entry that its node had acknowledged
+    assert verdict in (0, 2)
     assert main(["check", f"{tmp_path}/run.zip"]) == verdict
     export("--pcapng", f"{tmp_path}/raft.pcapng", "--lua", f"{tmp_path}/raft.lua")
     assert "raft.term" in (tmp_path / "raft.lua").read_text()
@@ -128,9 +139,9 @@ def test_a_run_is_exported_and_loaded(run: tuple[Path, str], tmp_path: Path) -> 
 @pytest.mark.servers
 @needs_cluster
 @pytest.mark.parametrize("release", RELEASES)
-def test_a_run_has_every_field_that_it_had(release: str, run: tuple[Path, str], tmp_path: Path) -> None:
+def test_a_run_has_every_field_that_it_had(release: str, sample_run: Path, tmp_path: Path) -> None:
     (then,) = (unpacked(release, tmp_path) / "etcd-kill").iterdir()
-    lost = fields.gone(fields.files(then), fields.files(run[0]), "files")
+    lost = fields.gone(fields.files(then), fields.files(sample_run), "files")
     assert reasons_missing(release, lost) == []
 
 
