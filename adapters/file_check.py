@@ -10,6 +10,8 @@ from raftmon.setup.topology import Host, Topology
 
 KEY_PREFIX = "raftmon-check-"
 """The beginning of the keys that the check writes. No history contains them."""
+OTHER_STATUS_FILE = "other-status.txt"
+"""The file in a run's folder from which the clients of all processes read ``FileReport.other_status``."""
 
 
 class LogView(NamedTuple):
@@ -37,12 +39,15 @@ class FileReport:
     """The result of the rounds so far. Unless ``is_settled``, another round may show more.
 
     With a ``mistake``, no verdict could be trusted. With a ``warning``, some reads fail. Both name the line to add.
+    ``other_status`` is a pattern for the responses to writes that are no acknowledgement although the file does not
+    say so, or empty.
     """
 
     rows: Sequence[ResponseRow] = ()
     mistake: str = ""
     warning: str = ""
     is_settled: bool = True
+    other_status: str = ""
 
 
 class FileChecker(Protocol):

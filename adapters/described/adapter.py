@@ -6,6 +6,7 @@ import contextlib
 import re
 import time
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -26,7 +27,7 @@ from raftmon.adapters.described.templates import (
     parse_command,
 )
 from raftmon.adapters.described.transports import CommandRequest, HttpRequest, LineRequest, Request
-from raftmon.adapters.file_check import LogView
+from raftmon.adapters.file_check import OTHER_STATUS_FILE, LogView
 from raftmon.adapters.hooks import SURVIVES
 from raftmon.adapters.options import Options
 from raftmon.adapters.polling import ask_until
@@ -69,6 +70,7 @@ class DescribedAdapter:
         self._here = self.description.path.parent
         self._separator = self._values.get("separator", ",")
         self._has_read_back = False
+        self._other_status_path: Path | None = None
         self._first_probes_s: dict[Host, float] = {}  # the timeout of each node's probes, and 0 once it was ready
 
         with self.description.locating("node"):
@@ -160,6 +162,10 @@ class DescribedAdapter:
         """See ``DescribedByFile``."""
         return Survey(self._protocol, self._values, lambda node: self.connect(node, _PROBE_S, topology), read_log)
 
+    def use_folder(self, path: Path) -> None:
+        """See ``AdapterHooks``. The check of the file leaves its result there, before the clients connect."""
+        self._other_status_path = path / OTHER_STATUS_FILE
+
     def use_codecs(self, names: Sequence[str]) -> None:
         """Take the traits that the file does not declare from the server's library."""
         for name in _LIBRARY_TRAITS.keys() & {*names, self._values.get("codec", "")}:
@@ -171,7 +177,10 @@ class DescribedAdapter:
 
     def connect(self, node: Host, timeout_s: float, topology: Topology | None = None) -> DescribedClient:
         members = self._describe_members(topology or Topology((node,)))
-        return self.client_class()(self._protocol, node, members, timeout_s)
+        protocol = self._protocol
+        if self._other_status_path is not None and self._other_status_path.exists():
+            protocol = replace(protocol, other_status=self._other_status_path.read_text())
+        return self.client_class()(protocol, node, members, timeout_s)
 
 
 class LocalReadAdapter(DescribedAdapter):

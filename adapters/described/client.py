@@ -29,13 +29,17 @@ _PROMPT_REFUSAL_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class ClientProtocol:
-    """The requests ``put``, ``get`` and ``cas``, and the patterns that classify their responses."""
+    """The requests ``put``, ``get`` and ``cas``, and the patterns that classify their responses.
+
+    ``other_status`` is that of ``FileReport``.
+    """
 
     requests: Mapping[str, Request]
     patterns: Mapping[str, re.Pattern[str]]
     only_leader_answers: bool = False
     has_local_reads: bool = False
     answers_before_commit: bool = False
+    other_status: str = ""
 
     def matches(self, pattern: str, response: Response) -> bool:
         """Whether the pattern of this name is found in a response."""
@@ -45,11 +49,15 @@ class ClientProtocol:
         """Whether the status is good, and the text reports no error."""
         return response.succeeded and not self.matches("failed", response)
 
+    def is_acknowledgement(self, response: Response) -> bool:
+        """Whether the response to a write is a success, and has the status that stored writes had."""
+        return self.is_success(response) and not (self.other_status and re.search(self.other_status, response.text))
+
     def is_mismatch(self, response: Response, words: Words) -> bool:
         """Whether a cas found another value. ``words`` fill ``{expected}``, for a cas that returns what it found."""
         template = self.patterns["mismatch"]
         pattern = fill(template.pattern, words, re.escape)
-        if pattern != template.pattern and not self.is_success(response):
+        if pattern != template.pattern and not self.is_acknowledgement(response):
             return False  # a failure returns no value either, and the cas may have happened
         return re.search(pattern, response.text, template.flags) is not None
 
@@ -142,8 +150,9 @@ class DescribedClient:
             time.sleep(min(waited_s, _LONGEST_POLL_S))  # the pauses double, because a test may block many writes
 
     def send_directly(self, operation: str, key: str) -> Response:
-        """Send ``put`` or ``get`` to the client's own node, and return the response without judging it."""
-        words = self._make_words(key=key, value=mark_value(key, PROBE_VALUE))
+        """Send a request to the client's own node, and return the response without judging it."""
+        value = mark_value(key, PROBE_VALUE)
+        words = self._make_words(key=key, value=value, expected=value)
         return self._send(operation, self._node, words, self._timeout_s)
 
     def stay_at_node(self) -> None:
@@ -160,7 +169,7 @@ class DescribedClient:
         return f"{self.served_by} answered {operation} with {quote_response(response)}"
 
     def _require_success(self, operation: str, response: Response) -> None:
-        if not self._protocol.is_success(response):
+        if not self._protocol.is_acknowledgement(response):
             self._leader = None
             raise Indefinite(f"{self._quote(operation, response)}, which does not match not_leader")
 
@@ -237,9 +246,8 @@ class DescribedCasClient(DescribedClient):
 
         marked = mark_value(key, expected)
         response = self._request("cas", key=key, expected=marked, value=mark_value(key, new))
-        if self._protocol.is_mismatch(response, _add_base64(expected=marked)) or self._protocol.matches(
-            "missing", response
-        ):
+        is_mismatch = self._protocol.is_mismatch(response, _add_base64(expected=marked))
+        if is_mismatch or self._protocol.matches("missing", response):
             raise Definite(self._quote("cas", response))
         self._require_success("cas", response)
         self._await_applied(key, new)

@@ -48,10 +48,14 @@ def _list_parts(text: str) -> Iterator[str]:
     yield f"^{_escape(text.strip()[:_LONGEST_PATTERN])}\\s*$"
 
 
+def _separates(pattern: str, matching: Collection[str], others: Collection[str]) -> bool:
+    return all(re.search(pattern, text) for text in matching) and not any(re.search(pattern, text) for text in others)
+
+
 def find_pattern(matching: Sequence[str], others: Collection[str]) -> str | None:
     """Return a regular expression that is found in all of ``matching`` and in none of ``others``, or None."""
     for pattern in _list_parts(matching[0]):
-        if all(re.search(pattern, text) for text in matching) and not any(re.search(pattern, text) for text in others):
+        if _separates(pattern, matching, others):
             return pattern
     return None
 
@@ -62,7 +66,7 @@ def find_status(texts: Sequence[str]) -> re.Match[str] | None:
     return next((pair for pair in pairs if all(re.search(_escape(pair[0]), text) for text in texts)), None)
 
 
-def _format_line(key: str, pattern: str, values: Mapping[str, object]) -> str:
+def format_line(key: str, pattern: str, values: Mapping[str, object]) -> str:
     """Return the advice to set a key. If the file has the key, its pattern stays as an alternative."""
     present = values.get(key)
     pattern = f"{present}|{pattern}" if present else pattern
@@ -70,20 +74,24 @@ def _format_line(key: str, pattern: str, values: Mapping[str, object]) -> str:
     return f"{'change the line to' if key in values else 'add'} `{key} = {literal}`"
 
 
-def propose_not_leader(refusals: Sequence[str], served: Sequence[str], values: Mapping[str, object]) -> list[str]:
-    """Return the advice for followers' responses that differ from the ``served`` ones. ``values`` are the file's.
-
-    If a field has the status, its other values must not count as a success either.
-    """
+def propose_not_leader(refusals: Sequence[str], served: Sequence[str], values: Mapping[str, object]) -> str:
+    """Return the advice for followers' responses that differ from the ``served`` ones. ``values`` are the file's."""
     pattern = find_pattern(refusals, served)
     if pattern is None:
-        return ["set not_leader to a pattern that matches only the followers' responses"]
+        return "set not_leader to a pattern that matches only the followers' responses"
+    return format_line("not_leader", pattern, values)
 
-    advice = [_format_line("not_leader", pattern, values)]
-    status = find_status(served) if served and "failed" not in values else None
-    if status is not None and pattern.startswith(_escape(status["name"])) and status["value"] != "true":
-        advice.append(_format_line("failed", f"{_escape(status['name'])}(?! |{_escape(status['value'])})", values))
-    return advice
+
+def find_other_status(refusals: Sequence[str], successes: Sequence[str]) -> str:
+    """Return a pattern for all values of a status field except that of the ``successes``.
+
+    It is empty unless the refusals have another value in that field, which shows that it states the outcome.
+    """
+    status = find_status(successes) if successes and refusals else None
+    if status is None:
+        return ""
+    pattern = f"{_escape(status['name'])}(?! |{_escape(status['value'])})"
+    return pattern if _separates(pattern, refusals, successes) else ""
 
 
 def propose_missing(absent: Sequence[str], others: Sequence[str], values: Mapping[str, object]) -> str:
@@ -97,4 +105,4 @@ def propose_missing(absent: Sequence[str], others: Sequence[str], values: Mappin
         found = re.search(pattern, absent[0])
         parts = (_escape(status[0]), pattern)
         pattern = ".*".join(parts if found and found.start() > status.start() else parts[::-1])
-    return _format_line("missing", pattern, values)
+    return format_line("missing", pattern, values)

@@ -32,6 +32,7 @@ _LEAST_ERROR_S = 8.0
 _MOST_IDLE_ROUNDS = 3
 _SHOWN_CHARACTERS = 160
 _PUT = "put"
+_CAS = "cas"
 _GET = "get"
 _GET_MISSING = "get of a missing key"
 
@@ -40,6 +41,7 @@ class Meaning(enum.StrEnum):
     """How the file classifies a response."""
 
     ACKNOWLEDGED = "acknowledged"
+    NO_ERROR = "no error"  # of a cas
     VALUE = "a value"
     NOT_LEADER = "not_leader"
     MISSING = "missing"
@@ -76,6 +78,8 @@ def _classify(protocol: ClientProtocol, request: str, response: Response) -> Mea
         return Meaning.NOT_LEADER
     if protocol.is_success(response) and request == _PUT:
         return Meaning.ACKNOWLEDGED
+    if protocol.is_success(response) and request == _CAS:
+        return Meaning.NO_ERROR
     if protocol.is_success(response) and find_marked(response.text.encode()):
         return Meaning.VALUE
     if request != _PUT and protocol.matches("missing", response):
@@ -127,7 +131,8 @@ class Survey:
         is_idle = bool(self._list_lost()) and len(self._list_stored()) < _WRITES_PER_ROUND
         self._idle_rounds += is_idle and are_ready
         is_settled = not any(suspects) and (not is_idle or self._idle_rounds >= _MOST_IDLE_ROUNDS)
-        return FileReport(rows, warning=self._describe_missing(), is_settled=is_settled)
+        other_status = self._find_other_status(self._select(Meaning.NOT_LEADER))
+        return FileReport(rows, warning=self._describe_missing(), is_settled=is_settled, other_status=other_status)
 
     def _probe(self, node: Host, pending_keys: Sequence[str]) -> list[Probe]:
         """Send one round's requests to a node, until one gets no response. Also look for writes of the last round."""
@@ -135,7 +140,7 @@ class Survey:
 
         def send(request: str, key: str) -> Meaning:
             try:
-                response = client.send_directly(_PUT if request == _PUT else _GET, key)
+                response = client.send_directly(_GET if request == _GET_MISSING else request, key)
             except (Definite, Indefinite) as error:
                 probes.append(Probe(node.name, request, key, Meaning.SILENT, Response(False, str(error)), 0.0))
                 raise
@@ -155,6 +160,8 @@ class Survey:
                 if not is_acknowledged or send(_GET, key) is not Meaning.VALUE:
                     send(_GET, PROBE_KEY)  # the node may lag, but should have this older write
                 send(_GET_MISSING, f"{KEY_PREFIX}none")
+            if _CAS in self._values and key in self._stored_keys:
+                send(_CAS, key)  # it may have its own status for a success
         return probes
 
     def _select(self, *meanings: Meaning) -> list[Probe]:
@@ -162,6 +169,9 @@ class Survey:
 
     def _list_stored(self) -> list[Probe]:
         return [probe for probe in self._select(Meaning.ACKNOWLEDGED) if probe.key in self._stored_keys]
+
+    def _list_successes(self) -> list[Probe]:
+        return [*self._list_stored(), *self._select(Meaning.VALUE)]
 
     def _list_lost(self) -> list[Probe]:
         return [probe for probe in self._select(Meaning.ACKNOWLEDGED) if probe.key not in self._stored_keys]
@@ -203,9 +213,11 @@ class Survey:
     def _describe_mistake(self, streak: Sequence[Probe], rows: Sequence[ResponseRow]) -> str:
         """Return what is wrong with these responses of one node, the responses of all nodes, and the lines to add."""
         last = streak[-1]
-        served = [*self._list_stored(), *self._select(Meaning.VALUE)]
         absent = self._list_absent()
-        refusals = patterns.propose_not_leader(_list_texts(streak), _list_texts([*served, *absent]), self._values)
+        served = _list_texts([*self._list_successes(), *absent])
+        refusals = [patterns.propose_not_leader(_list_texts(streak), served, self._values)]
+        if other_status := self._find_other_status(streak):
+            refusals.append(patterns.format_line("failed", other_status, self._values))
 
         if last.meaning is Meaning.ACKNOWLEDGED:
             problem = (
@@ -253,3 +265,11 @@ class Survey:
             return ""
         response = absent[-1].to_row().text
         return f"reads of missing keys fail, because no pattern matches {response!r}: {self._propose_missing(absent)}"
+
+    def _find_other_status(self, refusals: Sequence[Probe]) -> str:
+        """Return the pattern that ``failed`` needs if these refusals look like a success, or else an empty text."""
+        if "failed" in self._values:
+            return ""
+        unmarked = [probe for probe in refusals if self._protocol.is_success(probe.response)]
+        successes = [*self._list_successes(), *self._select(Meaning.NO_ERROR)]
+        return patterns.find_other_status(_list_texts(unmarked), _list_texts(successes))

@@ -8,7 +8,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftmon.adapters.file_check import KEY_PREFIX, DescribedByFile, FileReport, LogView
+from raftmon.adapters.file_check import KEY_PREFIX, OTHER_STATUS_FILE, DescribedByFile, FileReport, LogView
+from raftmon.adapters.hooks import hooks
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.errors import InputError, NotFormed
 from raftmon.setup.topology import Host, Topology
@@ -36,6 +37,7 @@ class FileWatch:
         self._checker = None
         if isinstance(adapter, DescribedByFile):
             self._checker = adapter.make_file_checker(topology, self._read_log)
+            hooks(adapter).use_folder(record.parent)
         self._due_s = time.monotonic() + _POLL_EVERY_S
 
     def poll(self, nodes: Sequence[Host]) -> None:
@@ -52,6 +54,12 @@ class FileWatch:
             time.sleep(_PAUSE_S)
             self._run_round(nodes, are_ready=True)
         self._checker = None
+        self.share_with_clients(self._record.parent)
+
+    def share_with_clients(self, folder: Path) -> None:
+        """Write what the check has learned into the folder of a run, where its clients look for it."""
+        if self.report.other_status:
+            (folder / OTHER_STATUS_FILE).write_text(self.report.other_status)
 
     def _run_round(self, nodes: Sequence[Host], *, are_ready: bool) -> None:
         if self._checker is not None:

@@ -170,6 +170,7 @@ class FaultExecutor:
     ) -> tuple[int, list[FaultRecord]]:
         """Run the clients under the faults. Return the time at which they began, and the record of each fault."""
         cluster = self._cluster
+        cluster.file_watch.share_with_clients(folder.path)
         fleet = ClientFleet(cluster.topology, folder.path, config.client_plan(), cluster.launch)
         workers = FaultWorkers(cluster, faults, f"{config.seed}/{number}")
         try:

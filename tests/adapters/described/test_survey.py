@@ -34,6 +34,8 @@ class Servers:
             name = "stored" if node == "n1" else "refused"
             if node == "n1" or self.texts.get("forwards"):
                 self.store.add(key)
+        elif operation == "cas":
+            name = "cas"
         else:
             name = "found" if key in self.store else "absent"
             name = "unserved" if node != "n1" and "unserved" in self.texts else name
@@ -107,6 +109,31 @@ def test_the_proposed_patterns_take_no_other_status_for_a_success_or_a_missing_k
         response = with_status(code, KeyFound=False, Value="")
         assert [name for name, pattern in patterns.items() if pattern.search(response)] == ["failed"]
     assert not patterns["failed"].search(with_status(1))
+
+
+def test_other_statuses_are_failures_even_if_a_missing_key_has_its_own(tmp_path):
+    servers = Servers(with_status("OK"), with_status("MOVED"), with_status("OK", Value="VALUE"), with_status("ABSENT"))
+    lines = list_lines(check(tmp_path, servers).mistake)
+    patterns = Description(tmp_path / "mine.toml", REQUIRED + "\n".join(lines)).patterns
+
+    assert patterns["failed"].search(with_status("TIMEOUT"))
+    rows = check(tmp_path, servers, lines).rows
+    assert [row.meaning for row in rows if row.node == "n1"] == ["acknowledged", "a value", "missing"]
+
+
+@pytest.mark.parametrize(("cas_status", "acknowledged"), [(1, [1]), (5, [1, 3, 5])])
+def test_without_failed_only_the_status_that_all_successes_share_acknowledges(tmp_path, cas_status, acknowledged):
+    servers = make_numeric_server()
+    servers.texts["cas"] = with_status(cas_status)
+    lines = ["not_leader = ': 2'", 'cas = "true {key} {expected} {value}"']
+    protocol = ClientProtocol(
+        {}, {"failed": re.compile("ERR")}, other_status=check(tmp_path, servers, lines).other_status
+    )
+
+    assert [
+        code for code in (1, 3, 5) if protocol.is_acknowledgement(Response(True, with_status(code)))
+    ] == acknowledged
+    assert not check(tmp_path, servers, [*lines, "failed = ''"]).other_status
 
 
 UNSUSPECTED = {
