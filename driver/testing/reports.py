@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from raftmon.driver.quantities import counted
+from raftmon.driver.run.cluster.file_watch import FileMistake
 from raftmon.driver.testing.outcomes import (
     HARMLESS,
     BadVerdict,
@@ -61,6 +62,7 @@ class Summary:
     decisive: OwnOutcome = field(default_factory=OwnOutcome)  # of the first phase with this ending
     fails_by_verdict: bool = False  # the run is invalid, and the test's own check did not fail
     is_unformed: bool = False  # the nodes never became one cluster
+    has_file_mistake: bool = False  # the TOML file does not fit the server
     sightings: list[Sighting] = field(default_factory=list)
 
 
@@ -116,6 +118,7 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         "is_verdict": isinstance(error, BadVerdict),
         "breaks_rule": breaks_rule,
         "is_unformed": isinstance(error, NotFormed),
+        "has_file_mistake": isinstance(error, FileMistake),
     }
     item.user_properties.extend(("raftmon", text) for text in notes)
     report.user_properties = list(item.user_properties)
@@ -246,6 +249,7 @@ def summarize(reports: Sequence[Any]) -> Summary:
         summary.notes += phase["notes"]
         summary.sightings += [Sighting(*values) for values in phase.get("sightings", ())]
         summary.is_unformed |= phase.get("is_unformed", False)
+        summary.has_file_mistake |= phase.get("has_file_mistake", False)
         summary.run = phase["run"] or summary.run
         if phase["message"]:
             summary.messages.append(phase["message"])

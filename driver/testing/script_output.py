@@ -106,6 +106,7 @@ class EarlierFindings:
     def __init__(self) -> None:
         self._by_bug: dict[str, pytest.Item] = {}
         self._controls: dict[tuple[str, str], pytest.Item] = {}
+        self._first_with_file_mistake: pytest.Item | None = None
 
     def find_same_failure(self, test: pytest.Item, summary: Summary) -> pytest.Item | None:
         """Return the control that failed like this test, if one did."""
@@ -120,6 +121,10 @@ class EarlierFindings:
 
     def refer(self, test: pytest.Item, summary: Summary) -> str:
         """Return the text of a test that found only what earlier tests reported. Empty for all other tests."""
+        if summary.has_file_mistake:
+            first = self._first_with_file_mistake = self._first_with_file_mistake or test
+            return "" if first is test else f"the file does not fit the server: see {title_of(first)}"
+
         control = self.find_same_failure(test, summary)
         bugs = {each.bug: self._by_bug.setdefault(each.bug, test) for each in summary.sightings if each.bug}
         if control is not None and not summary.fails_by_verdict:

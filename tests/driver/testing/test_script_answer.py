@@ -111,3 +111,10 @@ def test_the_command_tries_the_bugs_of_this_version_that_no_test_showed(monkeypa
 def test_a_script_that_passes_on_the_default_server_has_only_its_totals():
     default = TestedServer("etcd", "", "3.5.30", KNOWN_BUGS, "quotas")
     assert not list(format_answer({Item("cas", "sanity"): Summary()}, default))
+
+
+def test_a_mistake_in_the_file_is_shown_once():
+    mistake = Summary(Ending.UNKNOWN, ["n2 differs\nadd this line"], has_file_mistake=True)
+    rows = format_rows({Item("cas", "sanity"): mistake, Item("missing key", "sanity"): mistake})
+    assert rows.count("add this line") == 1
+    assert rows[-1] == "missing key unknown the file does not fit the server: see cas"
