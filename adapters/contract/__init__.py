@@ -6,8 +6,9 @@ caused by the adapter or by the system.
 
 from __future__ import annotations
 
-from raftmon.adapters.contract.checks import CHECKS, Check, CheckResult, run_contract
+from raftmon.adapters.contract.checks import CHECKS, Check, run_contract
 from raftmon.adapters.contract.cluster import Broken, Context, ContractCluster, Skipped
+from raftmon.adapters.contract_results import CheckResult
 
 __all__ = [
     "CHECKS",

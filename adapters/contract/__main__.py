@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.contract import Context, ContractCluster, run_contract
+from raftmon.adapters.contract_results import report_checks, report_error
 from raftmon.adapters.registry import system
 from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID, RaftmonError
 from raftmon.setup.process.limits import START_S
@@ -26,6 +27,7 @@ def main() -> int:
     parser.add_argument("--options", default="{}", metavar="JSON", help="options of the adapter, as a JSON object")
     parser.add_argument("--op-timeout", type=float, default=2.0, help="seconds (default: 2)")
     parser.add_argument("--start-timeout", type=float, default=START_S, help=f"seconds (default: {START_S:g})")
+    parser.add_argument("--append-json", type=Path, metavar="FILE", help="append a line with the results")
     arguments = parser.parse_args()
     options: dict[str, Any] = json.loads(arguments.options)
     if arguments.server:
@@ -43,8 +45,8 @@ def main() -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return EXIT_VALID
     except RaftmonError as error:
-        print(error, file=sys.stderr)
-        return error.exit_status
+        return report_error(arguments.append_json, error)
+    report_checks(arguments.append_json, results)
     return EXIT_INVALID if any(result.kept is False for result in results) else EXIT_VALID
 
 

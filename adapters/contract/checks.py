@@ -12,7 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 from raftmon.adapters.base import Client, Definite
@@ -22,6 +22,7 @@ from raftmon.adapters.contract.operations import (
     acknowledged_writes_survive_a_restart,
     dead_or_stopped_node_fails_in_time,
 )
+from raftmon.adapters.contract_results import CheckResult
 from raftmon.adapters.hooks import CRASH, has_local_reads, hooks
 from raftmon.adapters.outcomes import must_be_done
 from raftmon.setup.plugins.user_code import with_place
@@ -358,20 +359,6 @@ CHECKS: tuple[Check, ...] = (
     acknowledged_writes_survive_a_restart,
     dead_or_stopped_node_fails_in_time,
 )
-
-
-@dataclass(frozen=True, slots=True)
-class CheckResult:
-    """One promise: ``kept`` is None if it could not be checked. ``sentence`` says what was wrong, or why not."""
-
-    name: str
-    promise: str
-    kept: bool | None
-    sentence: str = ""
-
-    def __str__(self) -> str:
-        word = {True: "kept   ", False: "BROKEN ", None: "skipped"}[self.kept]
-        return f"{word}  {self.promise}" + (f"\n         {self.sentence}" if self.sentence else "")
 
 
 def _with_deaths(context: Context, sentence: str) -> str:

@@ -17,7 +17,7 @@ import os
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import orjson
@@ -49,7 +49,7 @@ _OPTIONS_OF_SCRIPTS = (
 @command(__doc__)
 def parser(options: CommandParser) -> None:
     options.add("script", "which script", choices=[*SCRIPTS, "all", "adapter", "codec"])
-    options.add("path", "with adapter: a name or a .py file", nargs="?", metavar="SYSTEM")
+    options.add("path", "with adapter: a name, or a .toml or .py file", nargs="?", metavar="SYSTEM")
     options.add("capture", "with codec: a pcap or pcapng file", Path, nargs="?", metavar="CAPTURE")
     options.add("--system NAME", "the system under test", default="etcd")
     options.add("--server SPEC", "its server: etcd@3.5.1 or a path")
@@ -76,11 +76,9 @@ def parser(options: CommandParser) -> None:
 
 def _make_contract_config(arguments: argparse.Namespace) -> ContractConfig:
     if arguments.path is None:
-        raise InputError("raftmon test adapter needs a system: a name or the path of a .py file")
-    if arguments.junit is not None or arguments.k is not None or arguments.json:
-        raise InputError(
-            "raftmon test adapter has neither --junit nor -k nor --json: it prints one line for each promise"
-        )
+        raise InputError("raftmon test adapter needs a system: a name, or the path of a .toml or .py file")
+    if arguments.junit is not None or arguments.k is not None:
+        raise InputError("raftmon test adapter has neither --junit nor -k: use --json for the result of each promise")
 
     return ContractConfig(
         system=arguments.path,
@@ -120,6 +118,22 @@ def _make_script_config(arguments: argparse.Namespace) -> ScriptConfig:
 
 def _say(line: str) -> None:
     print(line, flush=True)
+
+
+def _check_adapter(arguments: argparse.Namespace) -> int:
+    """Check an adapter's contract, and return the exit status. What the user must correct is printed last."""
+    with _output_to_stderr() if arguments.json else contextlib.nullcontext():
+        result = check_contract(_make_contract_config(arguments), _say)
+        for warning in result.warnings:
+            _say(f"warning  {warning}")
+        if result.corrections:
+            _say("Verdicts are unknown until the file is corrected. Check these guesses:")
+        for correction in result.corrections:
+            _say(f"  {correction}")
+
+    if arguments.json:
+        print_json(asdict(result))
+    return result.exit_status
 
 
 def _check_codec(arguments: argparse.Namespace) -> int:
@@ -194,7 +208,7 @@ def main(arguments: argparse.Namespace) -> int:
     if arguments.capture is not None:
         raise InputError(f"raftmon test {arguments.script} takes no {str(arguments.capture)!r}")
     if arguments.script == "adapter":
-        return check_contract(_make_contract_config(arguments), _say)
+        return _check_adapter(arguments)
     if arguments.path is not None:
         raise InputError(f"raftmon test {arguments.script} takes no {arguments.path!r}; use --system {arguments.path}")
     if arguments.json:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass
 from typing import Any
 
 from raftmon.adapters.capabilities import OneNode
-from raftmon.adapters.file_check import KEY_PREFIX, format_rows
+from raftmon.adapters.file_check import KEY_PREFIX, FileReport, format_rows
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.monitor.raft.database.query import read_meta
@@ -20,10 +22,15 @@ from raftmon.setup.util.waiting import attempt, until
 _WRITE_S = 1.0
 _ELECTION_TIMEOUTS = 4
 _LEAST_WAIT_S = 5.0
+_MISSED_WRITES = 4
+_BETWEEN_WRITES_S = 0.3
 
 
 def provoke_messages(cluster: Cluster) -> None:
-    """Pause the leader until another node leads. That shows the messages of an election, and some refusals."""
+    """Pause the leader until another node leads. That shows the messages of an election, and some refusals.
+
+    The paused node then responds to several appends at once, which shows whether its responses can be told apart.
+    """
     leader = until(cluster.leader, _LEAST_WAIT_S)
     others = [node for node in cluster.topology.nodes if node.name != leader]
     if not leader or len(others) < 2:
@@ -40,33 +47,69 @@ def provoke_messages(cluster: Cluster) -> None:
     cluster.pause(leader)
     try:
         until(lambda: any(map(write, others)) and cluster.leader() not in (leader, None), wait_s)
+        for _ in range(_MISSED_WRITES):
+            any(map(write, others))
+            time.sleep(_BETWEEN_WRITES_S)
     finally:
         cluster.resume(leader)
     for _ in others:
         until(lambda: any(map(write, others)), wait_s)
 
 
-def list_understanding(cluster: Cluster) -> Iterator[str]:
-    """Yield the lines that show the responses and the types of messages of a cluster that has stopped."""
-    report = cluster.file_watch.report
-    if report.rows:
-        yield "Responses, and what the file makes of them:"
-    yield from format_rows(report.rows)
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """How a server was understood: the ``report`` on its responses, and the metadata of its recording.
 
+    ``kinds`` are those of the recorded messages, and ``codecs`` have read them.
+    """
+
+    report: FileReport
+    meta: Mapping[str, Any]
+    kinds: list[str]
+    codecs: list[str]
+
+    def format_lines(self) -> Iterator[str]:
+        """Yield the lines that show the responses and the types of messages."""
+        if self.report.rows:
+            yield "Responses, and what the file makes of them:"
+        yield from format_rows(self.report.rows)
+        if self.report.other_status:
+            yield "  a write with another status: failed, unless you set that key"
+            yield f"    {self.report.other_status}"
+
+        yield "Messages, and how they were read:"
+        yield from describe_types(self.meta)
+        if not self.kinds:
+            yield "  none was read"
+        elif not any(each.kind for each in list_message_types(self.meta)):
+            yield f"  {', '.join(self.kinds)}, by the codec {', '.join(self.codecs)}"
+
+    def list_warnings(self) -> list[str]:
+        """Return a sentence for each response or message that was not understood."""
+        warnings = [self.report.warning] if self.report.warning else []
+        if not self.kinds:
+            warnings.append("no message was read, so no rule of Raft can be checked (docs/reference/raft-by-names.md)")
+        for doubt in self.meta.get("doubts", ()):
+            warnings.append(f"{doubt['reason']}, so {len(doubt['rules'])} rules of Raft are not checked")
+        return warnings
+
+    def to_json(self) -> dict[str, object]:
+        """Return its fields of ``raftmon test adapter --json``."""
+        return {
+            "responses": [row._asdict() for row in self.report.rows],
+            "codecs": self.codecs,
+            "message_types": [asdict(each) for each in list_message_types(self.meta)],
+            "warnings": self.list_warnings(),
+            "corrections": list_corrections(self.meta),
+        }
+
+
+def read_listing(cluster: Cluster) -> Listing:
+    """Return the listing of a cluster that has stopped."""
     with contextlib.closing(open_store(cluster.folder.path / "messages.sqlite")) as record:
-        meta = read_meta(record)
         kinds = [kind for (kind,) in record.execute("SELECT DISTINCT kind FROM messages ORDER BY kind")]
         codecs = [name for (name,) in record.execute("SELECT DISTINCT system FROM channels")]
-    yield "Messages, and how they were read:"
-    yield from describe_types(meta)
-    if not kinds:
-        yield "warning  no message was read, so no rule of Raft can be checked (docs/reference/raft-by-names.md)"
-    elif not any(each.kind for each in list_message_types(meta)):
-        yield f"  {', '.join(kinds)}, by the codec {', '.join(codecs)}"
-
-    if report.warning:
-        yield f"warning  {report.warning}"
-    yield from describe_warnings(meta)
+        return Listing(cluster.file_watch.report, read_meta(record), kinds, codecs)
 
 
 def describe_types(meta: Mapping[str, Any]) -> Iterator[str]:
@@ -86,12 +129,3 @@ def _describe_kind(seen: MessageType) -> str:
     if not seen.kind:
         return "NOT READ, and it has a term" if seen.has_term else "not read"
     return f"{seen.kind}, always {seen.outcome}" if seen.outcome else seen.kind
-
-
-def describe_warnings(meta: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a line for each doubt in a recording's metadata, and then each correction once."""
-    for doubt in meta.get("doubts", ()):
-        yield f"warning  {doubt['reason']}, so {len(doubt['rules'])} rules of Raft are not checked"
-    if corrections := list_corrections(meta):
-        yield "Every verdict is unknown until the file is corrected. Check these guesses:"
-        yield from (f"  {correction}" for correction in corrections)

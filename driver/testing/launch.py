@@ -6,10 +6,11 @@ import contextlib
 import os
 import signal
 import subprocess
+import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import orjson
 
@@ -84,6 +85,23 @@ class ContractConfig:
     rounds: int = 1
 
 
+@dataclass(frozen=True, kw_only=True)
+class ContractResult:
+    """The result of ``raftmon test adapter``. ``error`` is why the checks could not run, or None.
+
+    The fields after it are those of ``file_listing.Listing``, and are empty unless the system is a TOML file.
+    """
+
+    exit_status: int
+    tests: list[dict[str, Any]]
+    error: str | None = None
+    responses: list[dict[str, str]] = field(default_factory=list)
+    codecs: list[str] = field(default_factory=list)
+    message_types: list[dict[str, Any]] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    corrections: list[str] = field(default_factory=list)
+
+
 def run_scripts(config: ScriptConfig, say: Callable[[str], None]) -> int:
     """Run test scripts in a child process, which prints their results, and return raftmon's exit status.
 
@@ -121,14 +139,26 @@ def _build_command(config: ScriptConfig, invocation: str) -> list[str]:
     return command
 
 
-def check_contract(config: ContractConfig, say: Callable[[str], None]) -> int:
-    """Check an adapter's contract without the monitor, then once with it, and return raftmon's exit status.
+def check_contract(config: ContractConfig, say: Callable[[str], None]) -> ContractResult:
+    """Check an adapter's contract without the monitor, then once with it. Child processes print each promise.
 
     For a TOML file, first list how its server is understood.
     """
+    with tempfile.NamedTemporaryFile() as file:
+        status = _run_contract_parts(config, Path(file.name), say)
+        parts = [orjson.loads(line) for line in file]
+
+    rounds = [part.pop("tests") for part in parts if "tests" in part]
+    # The check with the monitor follows the last round, and counts as a part of it.
+    tests = [{"round": min(number, config.rounds), **test} for number, rows in enumerate(rounds, 1) for test in rows]
+    other_fields = {name: value for part in parts for name, value in part.items()}
+    return ContractResult(exit_status=status, tests=tests, **other_fields)
+
+
+def _run_contract_parts(config: ContractConfig, json_lines: Path, say: Callable[[str], None]) -> int:
     options = with_server(config.system, config.server, dict(map(system_option, config.system_options)))
     arguments = [config.system, "--nodes", str(config.nodes), "--start-timeout", f"{config.start_timeout_s:g}"]
-    arguments += ["--options", orjson.dumps(options).decode()]
+    arguments += ["--options", orjson.dumps(options).decode(), f"--append-json={json_lines}"]
 
     monitored = [*module_command("raftmon.driver.testing.monitored_contract"), *arguments]
     is_described = config.system.endswith(".toml")

@@ -9,19 +9,22 @@ from __future__ import annotations
 import argparse
 import sys
 import tempfile
+from pathlib import Path
 from typing import Any
 
 import orjson
 
+from raftmon.adapters.contract_results import CheckResult, report_checks, report_error, report_fields
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.run.cluster.health import await_together
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.file_listing import list_understanding, provoke_messages
+from raftmon.driver.testing.file_listing import provoke_messages, read_listing
 from raftmon.driver.testing.start import start_cluster
-from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID, InputError, RaftmonError
+from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError, RaftmonError
 from raftmon.setup.process.sandbox import enter
 
+_NAME = "nodes_serve_behind_the_monitor"
 _PROMISE = "Behind the monitor the nodes reach each other at their presented addresses, and serve."
 
 
@@ -33,42 +36,46 @@ def main() -> int:
     parser.add_argument("--start-timeout", default="60")
     parser.add_argument("--options", type=orjson.loads, default={})
     parser.add_argument("--list", action="store_true")
+    parser.add_argument("--append-json", type=Path)
     arguments = parser.parse_args()
-    if arguments.list:
-        return _list_understanding(arguments)
-
     try:
-        declared = hooks(system(arguments.system, arguments.options))
-        if not declared.nodes_needed or declared.transparent:
-            why = "is transparent" if declared.nodes_needed else "has no nodes"
-            print(f"skipped  {_PROMISE}\n         the system {why}", flush=True)
-            return EXIT_VALID
+        if arguments.list:
+            return _list_understanding(arguments)
+        result = _check_promise(arguments)
+    except RaftmonError as error:
+        return report_error(arguments.append_json, error)
 
-        enter()
-        with tempfile.TemporaryDirectory(prefix="raftmon-presented-") as store:
-            failure = _find_failure(arguments, store)
-    except InputError as error:
-        print(error, file=sys.stderr)
-        return error.exit_status
+    print(result, flush=True)
+    report_checks(arguments.append_json, [result])
+    return EXIT_INVALID if result.kept is False else EXIT_VALID
 
-    print(
-        f"{'BROKEN ' if failure else 'kept   '}  {_PROMISE}" + (f"\n         {failure}" if failure else ""), flush=True
-    )
-    return EXIT_INVALID if failure else EXIT_VALID
+
+def _check_promise(arguments: argparse.Namespace) -> CheckResult:
+    declared = hooks(system(arguments.system, arguments.options))
+    if not declared.nodes_needed or declared.transparent:
+        why = "is transparent" if declared.nodes_needed else "has no nodes"
+        return CheckResult(_NAME, _PROMISE, None, f"the system {why}")
+
+    enter()
+    with tempfile.TemporaryDirectory(prefix="raftmon-presented-") as store:
+        failure = _find_failure(arguments, store)
+    return CheckResult(_NAME, _PROMISE, not failure, failure)
 
 
 def _list_understanding(arguments: argparse.Namespace) -> int:
-    """Print how the responses and messages of a described server are understood, and return the exit status."""
-    try:
-        enter()
-        with tempfile.TemporaryDirectory(prefix="raftmon-listed-") as store:
-            with start_cluster(_make_options(arguments, store), "listed") as cluster:
-                provoke_messages(cluster)
-            print(*list_understanding(cluster), sep="\n", flush=True)
-    except RaftmonError as error:
-        print(error, file=sys.stderr)
-        return error.exit_status
-    return EXIT_VALID
+    """Print how the responses and messages of a described server are understood, and return the exit status.
+
+    The status is *unknown* if reads fail because of the file, since the contract would then blame the server.
+    """
+    enter()
+    with tempfile.TemporaryDirectory(prefix="raftmon-listed-") as store:
+        with start_cluster(_make_options(arguments, store), "listed") as cluster:
+            provoke_messages(cluster)
+        listing = read_listing(cluster)
+
+    print(*listing.format_lines(), sep="\n", flush=True)
+    report_fields(arguments.append_json, **listing.to_json())
+    return EXIT_UNKNOWN if listing.report.warning else EXIT_VALID
 
 
 def _make_options(arguments: argparse.Namespace, store: str) -> dict[str, Any]:

@@ -1,5 +1,6 @@
 """The way of docs/your-server.md: from the TOML file to a broken rule, its fix and a green test."""
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -93,13 +94,31 @@ SHORT_RUN = ("run", "--system", "my-raft.toml", "--fault", "none", "--keys", 2, 
 @pytest.mark.servers
 def test_a_refusal_with_a_success_status_is_unknown_until_its_line_is_pasted(folder):
     edit(folder / "server.py", NOT_LEADER, 'return 200, {"code": 2}')
-    listing = raftmon("test", "adapter", "my-raft.toml", cwd=folder)
+    listing = raftmon("test", "adapter", "my-raft.toml", "--json", cwd=folder)
     assert listing.returncode == 2, listing.stdout + listing.stderr
 
-    (line,) = re.findall("`(.*?)`", listing.stderr)
+    (line,) = re.findall("`(.*?)`", json.loads(listing.stdout)["error"])
     edit(folder / "my-raft.toml", "peer =", f"{line}\npeer =")
     run = raftmon(*SHORT_RUN, cwd=folder)
     assert run.returncode == 0, run.stdout + run.stderr
+
+
+@pytest.mark.servers
+def test_a_missing_pattern_breaks_no_promise_and_the_pasted_line_keeps_them_all(folder):
+    edit(folder / "server.py", BUG, FIX)
+    edit(folder / "server.py", 'return 404, {"error": "key not found"}', 'return 200, {"code": 7}')
+    command = ("test", "adapter", "my-raft.toml", "--json")
+    stopped = raftmon(*command, cwd=folder)
+    assert (stopped.returncode, json.loads(stopped.stdout)["tests"]) == (2, []), stopped.stderr
+
+    (line,) = re.findall("`(.*?)`", stopped.stderr.splitlines()[-1])
+    edit(folder / "my-raft.toml", "peer =", f"{line}\npeer =")
+    result = json.loads(raftmon(*command, cwd=folder).stdout)
+
+    assert (result["exit_status"], result["warnings"]) == (0, []), result
+    assert {(test["round"], test["outcome"]) for test in result["tests"]} == {(1, "ok"), (1, "not applicable")}
+    assert "not_leader" in {response["meaning"] for response in result["responses"]}
+    assert "RequestVote" in {each["kind"] for each in result["message_types"]}
 
 
 @pytest.mark.servers
@@ -147,3 +166,19 @@ def test_a_leader_that_only_compares_the_origin_of_an_entry_acknowledges_what_it
 
     assert run.returncode == 1, run.stdout + run.stderr
     assert "whose entry was replaced" in run.stdout
+
+
+FAILED_WRITE = """\
+        if "value" in command and not command["key"].startswith("raftmon") and random.random() < 0.5:
+            return 200, {"code": 3}
+"""
+
+
+@pytest.mark.servers
+@pytest.mark.parametrize(("line", "status"), [("", 0), ("failed = ''", 1)])
+def test_a_status_that_the_file_does_not_name_is_no_lost_write(folder, line, status):
+    edit(folder / "server.py", NOT_LEADER, 'return 200, {"code": 2}\n' + FAILED_WRITE)
+    edit(folder / "server.py", 'return 200, {"value"', 'return 200, {"code": 1, "value"')
+    edit(folder / "my-raft.toml", "peer =", f"not_leader = ': 2'\n{line}\npeer =")
+    run = raftmon(*SHORT_RUN, "--duration", 4, cwd=folder)
+    assert run.returncode == status, run.stdout + run.stderr

@@ -1,6 +1,7 @@
 """``raftmon test adapter`` shows how each type of message was read, and warns of those that were not."""
 
-from raftmon.driver.testing.file_listing import describe_types, describe_warnings
+from raftmon.adapters.file_check import FileReport
+from raftmon.driver.testing.file_listing import Listing, describe_types
 from tests.monitor.raft.codecs.test_one_way_messages import APPEND, BACK, OUT, read_bodies
 
 
@@ -24,6 +25,8 @@ def test_each_type_is_listed_with_its_kind_and_its_fields():
         "Sync: NOT READ, and it has a term",
         "not used: term",
     ]
-    warning, _, advice = describe_warnings(meta)
-    assert warning.startswith("warning  the message Sync")
+    fields = Listing(FileReport(), meta, ["MsgApp"], ["raft"]).to_json()
+    (warning,) = fields["warnings"]
+    (advice,) = fields["corrections"]
+    assert warning.startswith("the message Sync")
     assert "messages.Sync" in advice

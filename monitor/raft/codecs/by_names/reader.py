@@ -112,6 +112,8 @@ class NamedReader:
         candidates = self._requests.find(None, envelope, common)
         if candidates.requests:
             return self._read_response(candidates.requests[0].rpc, message, candidates)
+        if envelope.answers and not body:
+            return None  # a receipt
         # The result of a call that is not one of Raft is not reported.
         if not envelope.answers or "type" in common.names or self._requests.find_latest(envelope.call):
             self._report_unread(message, body)
