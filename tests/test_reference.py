@@ -37,11 +37,13 @@ def test_every_option_of_the_help_has_a_row(command: str) -> None:
     parser = import_module(command_module(command)).parser()
     in_help = set(re.findall(r"^  (--[\w-]+)", parser.format_help(), re.MULTILINE))
     page = (FOLDER / "commands.md").read_text()
-    sections = dict(part.split("\n", 1) for part in page.split("\n## raftmon ")[1:])
+    parts = (part.split("\n", 1) for part in page.split("\n## ")[1:])
+    sections = {heading.lower().replace(" ", "-"): text for heading, text in parts}
+    own = sections[f"raftmon-{command}"]
     row = re.compile(r"^\| `(--[\w-]+)", re.MULTILINE)
 
-    in_rows = set(row.findall(sections[command]))
-    for other, names in re.findall(r"the same as in \S+ \S+\(#raftmon-([\w-]+)\): (.+)", sections[command]):
+    in_rows = set(row.findall(own))
+    for other, names in re.findall(r"See \[.+?\]\(#([\w-]+)\) for (.+)", own):
         in_rows |= set(re.findall(r"--[\w-]+", names)) & set(row.findall(sections[other]))
     assert in_rows == in_help
 
@@ -50,6 +52,14 @@ def test_a_class_lists_inherited_members_and_no_private_ones() -> None:
     target = generate_page("python-faults.md").partition("## Target\n")[2].partition("\n## ")[0]
     assert "- `kill(" in target
     assert not re.search(r"^- `_[a-z]", target, re.MULTILINE)
+
+
+def test_a_member_of_a_public_base_class_is_described_only_there() -> None:
+    page = generate_page("python-checkers.md")
+    counter = page.partition("## Counter\n")[2].partition("\n## ")[0]
+    assert "[Model](#model)" in counter
+    assert "- `step(" in counter
+    assert page.count("Return the partition, by default the key") == 1
 
 
 def test_an_action_is_explained_by_its_class() -> None:

@@ -7,17 +7,22 @@ from __future__ import annotations
 
 import argparse
 import textwrap
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from importlib import import_module
 
 from raftmon.driver.cli.commands import COMMANDS, GROUPS, command_module
-from tests.tools.reference.markdown import format_code, format_prose, format_table
+from tests.tools.reference.markdown import format_code, format_names, format_prose, format_table
 
 Row = tuple[str, str]
 """An option's usage and its help text."""
 
 _MIN_SHARED_OPTIONS = 5
 """A command refers to another one only if they share this many options. Fewer are quicker to read in place."""
+_MIN_COMMANDS = 3
+"""An option is *common* if this many commands describe it in the same words."""
+_COMMON = "[the common options](#common-options)"
+_DEFAULT_TITLES = ("positional arguments", "options")
 
 
 def describe_commands() -> Iterator[str]:
@@ -25,22 +30,29 @@ def describe_commands() -> Iterator[str]:
     yield "# Commands and their options"
     yield "`raftmon COMMAND --help` prints the same text. [Which command when](../which-command.md) helps to choose."
 
-    for group in GROUPS:
-        rows = [(f"[{name}](#raftmon-{name})", summary) for name, summary in group.commands.items()]
-        yield format_table((f"to {group.purpose}", ""), rows)
+    yield "\n".join(
+        f"- To {group.purpose}: " + ", ".join(f"[{name}](#raftmon-{name})" for name in group.commands)
+        for group in GROUPS
+    )
+
+    parsers = {name: import_module(command_module(name)).parser() for name in COMMANDS}
+    common = _find_common_options(parsers.values())
+    yield "## Common options"
+    yield _format_rows("option", common)
 
     described: dict[str, set[Row]] = {}
-    for name in COMMANDS:
-        parser = import_module(command_module(name)).parser()
-        shared = _find_shared_options(parser, described)
+    for name, parser in parsers.items():
+        options = _list_options(parser)
+        shared = _find_shared_options([row for row in options if row not in common], described)
+        shared[_COMMON] = [row for row in options if row in common]
         yield from describe_command(parser, shared)
-        described[name] = set(_list_options(parser)).difference(*shared.values())
+        described[f"[`raftmon {name}`](#raftmon-{name})"] = set(options).difference(*shared.values())
 
 
 def describe_command(parser: argparse.ArgumentParser, shared: Mapping[str, Sequence[Row]]) -> Iterator[str]:
     """Yield the description, the examples and the options of one command.
 
-    ``shared`` has the options that are described elsewhere, by the name of that command. They are only named here.
+    ``shared`` has the options that are described elsewhere, by the link to that section. They are only named here.
     """
     summary, _, examples = (parser.description or "").partition("\n\nexample:\n")
     yield f"## {parser.prog}"
@@ -48,23 +60,42 @@ def describe_command(parser: argparse.ArgumentParser, shared: Mapping[str, Seque
     yield format_code(textwrap.dedent(examples), "text")
 
     elsewhere = {row for rows in shared.values() for row in rows}
+    tables: dict[str, list[Row]] = {}
     for group in parser._action_groups:
-        rows = [row for row in _list_rows(group._group_actions) if row not in elsewhere]
-        if rows:
-            table = [(f"`{usage}`", meaning) for usage, meaning in rows]
-            yield format_table((group.title or "options", "meaning"), table)
+        title = "argument" if group.title in _DEFAULT_TITLES else group.title
+        for row in _list_rows(group._group_actions):
+            if row not in elsewhere:
+                tables.setdefault(title, []).append(row)
+    yield from (_format_rows(title, rows) for title, rows in tables.items())
 
-    for command, options in shared.items():
-        names = ", ".join(f"`{usage.split()[0].rstrip(',')}`" for usage, _ in options)
-        yield f"These options are the same as in [`raftmon {command}`](#raftmon-{command}): {names}."
+    for link, options in shared.items():
+        if options:
+            yield f"See {link} for {format_names(map(_name_option, options))}."
 
     if parser.epilog:
-        yield format_code(parser.epilog.strip(), "text")
+        yield format_code(textwrap.dedent(parser.epilog).strip(), "text")
 
 
-def _find_shared_options(parser: argparse.ArgumentParser, described: Mapping[str, set[Row]]) -> dict[str, list[Row]]:
-    """Return the options that earlier commands describe in the same words, by the name of the command."""
-    remaining = _list_options(parser)
+def _format_rows(title: str, rows: Iterable[Row]) -> str:
+    return format_table((title, "meaning"), [(f"`{usage}`", meaning) for usage, meaning in rows])
+
+
+def _name_option(row: Row) -> str:
+    return row[0].split()[0].rstrip(",")
+
+
+def _find_common_options(parsers: Iterable[argparse.ArgumentParser]) -> list[Row]:
+    """Return the common options. If one name has several descriptions, only the most frequent is common."""
+    by_name: dict[str, Row] = {}
+    for row, count in Counter(row for parser in parsers for row in _list_options(parser)).most_common():
+        if count >= _MIN_COMMANDS:
+            by_name.setdefault(_name_option(row), row)
+    return sorted(by_name.values())
+
+
+def _find_shared_options(options: list[Row], described: Mapping[str, set[Row]]) -> dict[str, list[Row]]:
+    """Return the options that earlier commands describe in the same words, by the link to that command."""
+    remaining = options
     shared = {}
     for command in sorted(described, key=lambda name: -len(described[name].intersection(remaining))):
         common = [row for row in remaining if row in described[command]]

@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.tools.reference import commands, python_names, registries, systems
 
 FOLDER = Path(__file__).parents[3] / "docs" / "reference"
-_NOTICE = "<!-- `make docs` generates this page from the code. Edit the code. -->"
+_NOTICE = "<!-- `make docs` generates this page. -->"
 
 PAGES: dict[str, Callable[[], Iterator[str]]] = {
     "commands.md": commands.describe_commands,

@@ -8,7 +8,7 @@ from __future__ import annotations
 import ast
 import inspect
 import textwrap
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from importlib import import_module
 from itertools import zip_longest
@@ -35,23 +35,71 @@ class Definition(NamedTuple):
 def describe_module(name: str) -> Iterator[str]:
     """Yield the paragraphs of the page on ``raftmon.NAME``. Raises LookupError if a name has no source."""
     module = import_module(f"raftmon.{name}")
-    origins = dict.fromkeys(module.__all__, module.__name__) | _NOT_EXPORTED.get(name, {})
-    names = sorted(sorted(origins), key=str.lower)
+    definitions = _find_public_definitions(name)
 
     yield f"# `{module.__name__}`"
     yield format_docstring(inspect.getdoc(module) or "")
-    yield format_contents(names)
+    yield format_contents(definitions)
 
-    for public_name in names:
-        definition = find_definition(origins[public_name], public_name)
-        if definition is None:
-            raise LookupError(f"the source of {module.__name__}.{public_name} was not found")
-
-        members = _collect_members(definition)
+    for public_name, definition in definitions.items():
         yield f"## {public_name}"
+        home = next(other for other in PUBLIC_MODULES if _find_public_definitions(other).get(public_name) == definition)
+        if home != name:
+            yield f"This is [`raftmon.{home}.{public_name}`](python-{home}.md#{public_name.lower()})."
+            continue
+
         yield format_code(_format_signature(public_name, definition.statement), "python")
         yield format_docstring(definition.docstring)
-        yield "\n".join(_format_member(member_name, member) for member_name, member in members.items())
+        yield from _describe_members(definition, definitions)
+
+
+@cache
+def _find_public_definitions(module_name: str) -> dict[str, Definition]:
+    """Return the definitions of a public module's names, in alphabetical order."""
+    module = import_module(f"raftmon.{module_name}")
+    origins = dict.fromkeys(module.__all__, module.__name__) | _NOT_EXPORTED.get(module_name, {})
+
+    definitions = {}
+    for name in sorted(sorted(origins), key=str.lower):
+        definition = find_definition(origins[name], name)
+        if definition is None:
+            raise LookupError(f"the source of {module.__name__}.{name} was not found")
+        definitions[name] = definition
+    return definitions
+
+
+def _describe_members(definition: Definition, on_page: Mapping[str, Definition]) -> Iterator[str]:
+    """Yield the members of a class. If the page describes a base class, a link replaces what that class says."""
+    members = _collect_members(definition)
+    for base_name in _find_bases_on_page(definition, on_page):
+        yield f"It inherits from [{base_name}](#{base_name.lower()})."
+        for name, inherited in _collect_members(on_page[base_name]).items():
+            if name not in members:
+                continue
+            if _format_member(name, members[name]) == _format_member(name, inherited):
+                del members[name]
+            elif members[name].docstring == inherited.docstring:
+                members[name] = members[name]._replace(docstring="")
+
+    yield "\n".join(_format_member(name, member) for name, member in members.items())
+
+
+def _find_bases_on_page(definition: Definition, on_page: Mapping[str, Definition]) -> Iterator[str]:
+    """Yield the names of the nearest ancestors of a class that the page describes."""
+    names = {described: name for name, described in on_page.items()}
+    for base in _list_bases(definition):
+        if base in names:
+            yield names[base]
+        else:
+            yield from _find_bases_on_page(base, on_page)
+
+
+def _list_bases(definition: Definition) -> list[Definition]:
+    """Return the direct base classes that are part of raftmon. Empty if the definition is not a class."""
+    if not isinstance(definition.statement, ast.ClassDef):
+        return []
+    names = [ast.unparse(base).partition("[")[0] for base in definition.statement.bases]
+    return [base for name in names if (base := find_definition(definition.module, name))]
 
 
 def find_definition(module: str, name: str) -> Definition | None:
@@ -122,9 +170,8 @@ def _collect_members(definition: Definition) -> dict[str, Definition]:
         return {}
 
     members: dict[str, Definition] = {}
-    for base in reversed(definition.statement.bases):
-        if parent := find_definition(definition.module, ast.unparse(base).partition("[")[0]):
-            members |= _collect_members(parent)
+    for base in reversed(_list_bases(definition)):
+        members |= _collect_members(base)
 
     for name, member in _collect_definitions(definition.module, definition.statement.body).items():
         if name.startswith("_") and name != "__init__":
