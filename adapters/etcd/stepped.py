@@ -24,6 +24,13 @@ class SteppedEtcd(SteppedNetwork, EtcdNetwork):
         super().__init__(cluster)
         self._delivered_ids: set[int] = set()
 
+    def converge(self) -> None:
+        """See ``EtcdNetwork``. Also wait for the nodes that the heal of a fault has just restarted."""
+        for node in self.nodes:
+            if self._cluster.processes(node) and not self._are_listening([node], self.election_s):
+                self._rejoining.setdefault(node, None)
+        super().converge()
+
     def give(self, message: TakenMessage) -> None:
         """See ``ControlledNetwork``. A message that is delivered again is posted directly, to a running node."""
         if message.message == self._early:  # ``give_early`` has delivered the message with this id

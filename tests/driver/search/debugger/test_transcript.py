@@ -47,3 +47,9 @@ def test_the_page_shows_what_a_session_says(tmp_path: Path) -> None:
         if any(answers(said, names) == shown for names in permutations(NODES)):
             return
     raise AssertionError(f"docs/step.md shows something else than\n{said}")
+
+
+@pytest.mark.servers
+def test_a_session_can_end_while_a_fault_keeps_a_node_down(tmp_path: Path) -> None:
+    output = session(tmp_path, "--fault", "kill-n1@1s..50s", "--break", "fault", typed=["go"])
+    assert "killed n1" in output
