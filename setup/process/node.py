@@ -16,6 +16,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +32,7 @@ _LINE_BYTES = 270
 _START_MARKER = "--- start "  # precedes the output of each start
 _GO_CRASH_PREFIXES = ("panic: ", "fatal error: ", "SIG")
 _JAVASCRIPT_CRASH_PREFIXES = ("Error: ", "TypeError: ", "RangeError: ", "ReferenceError: ", "AssertionError")
+_USAGE_PREFIXES = ("Usage:", "Usage of ")
 _FATAL = re.compile(r"\bFATAL\b|\bERROR .*\bfatal\b")
 _AFTER_FATAL = 100  # lines of its stack trace, and of other threads that go on logging
 _TRACE_LINES = 3000  # of all goroutines
@@ -298,8 +300,14 @@ class NodeProcess:
     def _describe_start(self) -> str:
         """Return where to find help, the end of the log, and the command unless those lines have it."""
         tail = self.tail()
-        command = "" if _START_MARKER in tail else f"its command is `{shlex.join(self._argv)}`; "
-        return f"see docs/troubleshooting.md; {command}{self.log} ends:\n{tail}"
+        if _START_MARKER in tail:
+            return f"see docs/troubleshooting.md; {self.log} ends:\n{tail}"
+
+        # A stack trace or a usage text may have pushed the reason out of the tail.
+        reason = self.last_word()
+        earlier = "" if reason in tail else f"\nan earlier line of that log says: {reason}"
+        command = shlex.join(self._argv)
+        return f"see docs/troubleshooting.md; its command is `{command}`; {self.log} ends:\n{tail}{earlier}"
 
     def tail(self, beside: str | None = None, lines: int = _TAIL_LINES) -> str:
         """Return the last lines of the node's log, or of that of one of the further programs."""
@@ -314,7 +322,8 @@ class NodeProcess:
     def last_word(self, beside: str | None = None) -> str:
         """Return the log line since the last start that best explains the node's end.
 
-        That is the first line of a crash report, else a recent fatal error, else the last line.
+        That is the first line of a crash report, else a recent fatal error, else the complaint above a usage text,
+        else the last line.
         """
         _, started, text = self.tail(beside, _TRACE_LINES).rpartition(_START_MARKER)
         lines = text.strip().splitlines()
@@ -329,6 +338,9 @@ class NodeProcess:
                 return line
         for line in reversed(lines[-_AFTER_FATAL:]):
             if _FATAL.search(line):
+                return line
+        for line, following in pairwise(lines):
+            if line.strip() and following.startswith(_USAGE_PREFIXES):
                 return line
         return lines[-1]
 

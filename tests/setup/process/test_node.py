@@ -131,6 +131,17 @@ def test_a_node_that_dies_before_it_is_ready_is_told_with_its_last_words(make):
         node.wait_ready(lambda: False, 10)
 
 
+@pytest.mark.parametrize(
+    ("reason", "heading"),
+    [("flag provided but not defined: -x", "Usage:"), ("panic: no space left", "goroutine 1 [running]:")],
+)
+def test_a_failed_start_quotes_its_reason_from_above_a_long_text(make, reason, heading):
+    node = make(f"print({reason!r}, {heading!r}, *range(40), sep=chr(10)); raise SystemExit(2)")
+    node.start()
+    with pytest.raises(NodeStartError, match=f"says: {reason}$"):
+        node.wait_ready(lambda: False, 60)
+
+
 def test_a_node_that_is_never_ready_is_told_after_the_timeout(make):
     node = make(SAYS_HELLO_AND_WAITS, clock=iter(range(0, 1000, 10)).__next__)
     node.start()
