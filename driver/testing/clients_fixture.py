@@ -141,10 +141,13 @@ class TestHistory:
 
     def assert_valid(self, workload_name: str = "register") -> None:
         """Raise AssertionError with the checkers' messages unless the verdict is *valid*."""
+        __tracebackhide__ = True
         results = self.check(workload_name)
         verdict = combine(results)
-        sentences = "\n".join(result.sentence for result in results)
-        assert verdict is Valid.YES, f"the history is {verdict.value}:\n{sentences}"
+        if verdict is not Valid.YES:
+            deciding = [result for result in results if result.valid is not Valid.YES] or results
+            sentences = "\n".join(result.sentence for result in deciding)
+            raise AssertionError(f"the history is {verdict.value}:\n{sentences}")
 
     def assert_stores_equal(self, timeout_s: float = 5.0) -> None:
         """Wait until all nodes are at the newest revision. Raise AssertionError unless their hashes are equal.

@@ -11,7 +11,7 @@ import pytest
 
 from raftmon.driver.analysis.results.experiment import collect_warnings
 from raftmon.driver.analysis.results.results import Results
-from raftmon.driver.analysis.results.rule_outcomes import list_lasting_rules
+from raftmon.driver.analysis.results.rule_outcomes import describe_rules, list_lasting_rules
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.cluster.disk_space import describe_shortage
 from raftmon.driver.run.finish import tidy
@@ -145,7 +145,8 @@ class ClusterSlot:
             return
         with contextlib.suppress(RaftmonError, OSError):  # the monitor has died
             if acting := list_lasting_rules(monitor.stats()):
-                note(f"rules that acted and are still in force: {', '.join(acting)}")
+                rules = [rule for rule in monitor.rules() if rule["name"] in acting]
+                note(f"rules that acted and are still in force: {describe_rules(rules)}")
 
     def _is_spent(self) -> bool:
         assert self._cluster is not None

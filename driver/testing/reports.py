@@ -136,8 +136,23 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         report.when == "setup" and isinstance(error, RaftmonError)
     ):
         report.longrepr = "\n".join([message, *getattr(error, "__notes__", ())])
+    elif error is not None and report.when == "call":
+        _hide_client_frames(report, item, error)
     if run:
         report.sections.append(_make_section(run, item.stash.get(SEED, "")))
+
+
+def _hide_client_frames(report: Any, item: pytest.Item, error: BaseException) -> None:
+    """End the traceback of a failed operation at the user's call. ``pytest --full-trace`` shows all of it."""
+    from raftmon.adapters.base import Definite, Indefinite
+
+    if not isinstance(error, Definite | Indefinite) or item.config.getoption("fulltrace", False):
+        return
+    failure = pytest.ExceptionInfo.from_exception(error)
+    frames = failure.traceback.cut(path=item.path)
+    if own_frames := frames.filter(lambda entry: not entry.frame.f_globals.get("__name__", "").startswith("raftmon.")):
+        failure.traceback = own_frames
+        report.longrepr = failure.getrepr(showlocals=item.config.getoption("showlocals", False), chain=False)
 
 
 def _make_section(run: str, seed: str) -> tuple[str, str]:

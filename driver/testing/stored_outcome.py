@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -18,6 +19,9 @@ from raftmon.driver.testing.reports import OwnOutcome, Summary, gravest
 from raftmon.driver.testing.script_output import statement_of, title_of
 from raftmon.setup.errors import RaftmonError
 
+_INTROSPECTION = re.compile(r" \+ +(where|and) .* object at 0x")
+"""A line in which pytest explains a failed assertion by the address of an object."""
+
 
 def make_test_row(
     test: pytest.Item | pytest.Module, own: OwnOutcome, ending: Ending, left_out: Sequence[str] | None
@@ -32,7 +36,7 @@ def make_test_row(
         rule=title_of(test) if isinstance(test, pytest.Function) and own.breaks_rule else "",
         statement=statement_of(test),
         finding=finding,
-        evidence=evidence,
+        evidence=[line for line in evidence if not _INTROSPECTION.match(line)],
         is_checked=left_out is not None,
         left_out=sorted(left_out or ()),
     )

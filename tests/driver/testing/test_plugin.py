@@ -80,6 +80,13 @@ def test_a_project_of_its_own_uses_the_fixtures_and_nothing_is_left(tmp_path: Pa
     assert not added(before, take("nothing"))
 
 
+def test_the_traceback_of_a_failed_operation_ends_at_the_users_call(tmp_path: Path):
+    text = "def test_dead(cluster):\n    cluster.kill('n1')\n    cluster.client('n1').read('x')\n"
+    output = run_pytest(tmp_path, text).stdout
+    assert "test_theirs.py:3: Definite" in output
+    assert "_channel.py" not in output
+
+
 def test_a_test_that_fails_keeps_its_run_and_says_where(tmp_path: Path):
     ended = run_pytest(tmp_path, BAD)
     assert ended.returncode == 1
