@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
-from raftmon.driver.cli.guesses import correct_values, hint_for_unrecognized, translate_options
+from raftmon.driver.cli.guesses import correct_values, hint_for_choice, hint_for_unrecognized, translate_options
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.wrapping import terminal_columns, wrap_line
@@ -210,6 +210,15 @@ class CommandParser(argparse.ArgumentParser):
         usual = f"default: {START_S:g}, longer on a busy machine"
         help = f"how long the nodes may take to start: 90s, 5m ({usual})"
         self.add("--start-timeout T", help, _start_timeout, default=default)
+
+    def _check_value(self, action: argparse.Action, value: Any) -> None:
+        """Add a hint to argparse's error about a value that is not among the choices."""
+        try:
+            super()._check_value(action, value)
+        except argparse.ArgumentError as error:
+            if hint := hint_for_choice(self.prog.removeprefix("raftmon "), value):
+                error.message += f"; {hint}"
+            raise
 
     def error(self, message: str) -> NoReturn:
         """Print argparse's error, with a hint for a misspelled option, and exit."""

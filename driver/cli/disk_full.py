@@ -16,7 +16,7 @@ from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, RaftmonError, is_f
 
 _FULL_BYTES = 1 << 20
 _LITTLE_BYTES = 256 << 20
-"""With less than this free, the disk may be why a run failed: etcd takes 64 MB a node for its log at once."""
+"""With less than this free, the disk may be why a run failed: etcd takes 64 MB per node for its log at once."""
 _LOOK_S = 1.0
 
 

@@ -1,7 +1,5 @@
-"""Write a run in other people's formats. --pcapng adds Raft messages as the comment of the packet that completes
-them (also for a capture); --perfetto opens in ui.perfetto.dev and chrome://tracing; --csv and --parquet write
-operations, messages and events; --otlp and --jaeger write spans of operations; --zip packs a run for raftmon check;
---lua writes a Wireshark plugin that makes fields (raft.kind, raft.term) of the comments.
+"""Write a run in the formats of other tools. --pcapng also works on a capture. docs/report.md says how to open each
+format.
 
 raftmon export --pcapng raft.pcapng --lua raft.lua
 tshark -X lua_script:raft.lua -r raft.pcapng -Y 'raft.kind == "MsgVote" and raft.term > 2'
@@ -27,7 +25,7 @@ from raftmon.setup.errors import InputError
 _RUN_FORMATS = {
     "perfetto": ("trace.json", "FILE.json", "a trace: clients, nodes, faults, messages as flows"),
     "csv": ("tables", "FOLDER", "operations.csv, messages.csv, events.csv"),
-    "parquet": ("tables", "FOLDER", "the same as Parquet (needs raftmon[parquet])"),
+    "parquet": ("tables", "FOLDER", "the same as Parquet (needs pyarrow)"),
     "otlp": ("spans.json", "FILE.json", "OpenTelemetry spans (OTLP JSON)"),
     "jaeger": ("jaeger.json", "FILE.json", "the same as the JSON that Jaeger's UI opens"),
 }
@@ -41,7 +39,7 @@ def parser(options: CommandParser) -> None:
     options.add("--pcapng FILE", "packets for Wireshark, with Raft messages as comments", Path)
     for form, (target, metavar, what) in _RUN_FORMATS.items():
         options.add(f"--{form} {metavar}", f"{what} (default: {target})", Path, nargs="?", const=Path(target))
-    options.add("--most-messages N", "of --perfetto", int, default=200_000)
+    options.add("--most-messages N", "with --perfetto: the maximum number of messages", int, default=200_000)
     options.add("--quote-formulas", "with --csv: put ' before text that a spreadsheet would treat as a formula")
     options.add("--zip FILE.zip", "the run without node data, for raftmon check", Path)
     options.add("--lua FILE.lua", "a Wireshark plugin that reads the comments of --pcapng", Path)

@@ -60,6 +60,12 @@ def hint_for_unrecognized(command: str, words: Sequence[str], known: Collection[
     return suggestion(option, known).strip()
 
 
+def hint_for_choice(command: str, value: object) -> str:
+    """Return a hint for a value that is not among an argument's choices, or an empty text."""
+    is_test_file = command == "test" and (str(value).partition("::")[0].endswith(".py") or os.path.isdir(str(value)))
+    return f"run your own tests with `pytest {value}`" if is_test_file else ""
+
+
 def correct_values(arguments: argparse.Namespace) -> None:
     """Move values that were given to the wrong one of two related options."""
     lines = getattr(arguments, "rule", None)

@@ -48,7 +48,7 @@ def parser(options: CommandParser) -> None:
         default="all",
     )
     options.add("--csv FILE", "also write the table of all runs as CSV", Path)
-    options.add("--parquet FILE", "also write it as Parquet (needs raftmon[parquet])", Path)
+    options.add("--parquet FILE", "also write it as Parquet (needs pyarrow)", Path)
     options.share("repeat", "seed", "jobs", "dask", "junit", "json", "options", timeout="10m")
     options.add_store()
 

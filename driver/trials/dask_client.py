@@ -21,7 +21,7 @@ def connect_dask(where: str) -> Iterator[Any]:
     try:
         import distributed
     except ImportError as error:
-        raise InputError("--dask needs the extra: pip install 'raftmon[dask]'") from error
+        raise InputError("--dask needs Dask: run pip install '.[dask]' in raftmon's checkout") from error
 
     with contextlib.ExitStack() as stack:
         address = where

@@ -275,7 +275,7 @@ def write_parquet(rows: Sequence[dict[str, Any]], path: Path) -> None:
         import pyarrow
         import pyarrow.parquet
     except ImportError as error:
-        raise InputError("--parquet needs pyarrow: pip install 'raftmon[parquet]'") from error
+        raise InputError("--parquet needs pyarrow: pip install pyarrow") from error
     table = pyarrow.table({name: [row[name] for row in rows] for name in NAMES})
     pyarrow.parquet.write_table(table, path)
 

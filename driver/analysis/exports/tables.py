@@ -186,7 +186,7 @@ def _write_parquet(path: Path, columns: Sequence[str], table: Iterator[tuple[Any
         import pyarrow
         import pyarrow.parquet
     except ImportError as error:
-        raise InputError("--parquet needs pyarrow: pip install 'raftmon[parquet]'") from error
+        raise InputError("--parquet needs pyarrow: pip install pyarrow") from error
 
     types = dict.fromkeys(_FLOATS, pyarrow.float64()) | dict.fromkeys(_INTEGERS, pyarrow.int64())
     schema = pyarrow.schema([(column, types.get(column, pyarrow.string())) for column in columns])
@@ -261,7 +261,7 @@ class LoadedRun:
         try:
             import pandas
         except ImportError as error:
-            raise InputError("data frames need pandas: pip install 'raftmon[notebook]'") from error
+            raise InputError("data frames need pandas: pip install pandas") from error
         return pandas.DataFrame(list(self.rows.table(name)), columns=list(TABLES[name]))
 
 

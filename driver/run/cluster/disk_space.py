@@ -13,6 +13,6 @@ def describe_shortage(folder: RunFolder) -> str:
     if free_mb > _LOW_DISK_MB:
         return ""
     return (
-        f"only {free_mb:.1f} MB are free on the disk that holds {folder.path} (etcd takes 64 MB a node for its "
+        f"only {free_mb:.1f} MB are free on the disk that holds {folder.path} (etcd takes 64 MB per node for its "
         "log at once): make room, or give --store a folder on another disk (docs/troubleshooting.md)"
     )

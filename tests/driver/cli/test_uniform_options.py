@@ -85,6 +85,7 @@ def test_a_guess_with_a_certain_meaning_is_carried_out(words, expected):
         ("completion", "raftmon --completion bash"),
         ("sanity", "raftmon test sanity"),
         ("run sanity", "raftmon test sanity"),
+        ("test test_mine.py", "`pytest test_mine.py`"),
         ("run --nemesis partition", "here it is --fault"),
         ("run --concurrency 5", "here it is --clients"),
         ("timeline --json", "no result as JSON"),
