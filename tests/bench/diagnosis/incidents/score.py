@@ -61,7 +61,9 @@ def _print_scores(troubles: Sequence[Case], controls: Sequence[Case]) -> None:
         "  on another member": [case for case in troubles if not case.is_on_culprit],
         "controls": controls,
     }
-    rows = [["", "captures", *Outcome]]
+    # Headings of two words take two rows, so that the table fits 80 columns.
+    upper, _, lower = zip(*(heading.rpartition(" ") for heading in ("", "captures", *Outcome)), strict=True)
+    rows: list[Sequence[str]] = [upper, lower]
     for title, cases in groups.items():
         counts = Counter(case.outcome for case in cases)
         rows.append([title, str(len(cases)), *(str(counts[outcome]) for outcome in Outcome)])
