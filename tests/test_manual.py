@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli.commands import COMMANDS, command_module
-from tests.manual_pages import list_written_pages
+from tests.manual_pages import FENCED, list_written_pages
 from tests.tools.pages import MADE
 
 ROOT = Path(__file__).parents[1]
@@ -19,7 +19,6 @@ PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *list_written_pages()]
 REFERENCE = [page for page in sorted((ROOT / "docs" / "reference").glob("*.md")) if page not in PAGES]
 TOPS = ("adapters", "docs", "driver", "examples", "monitor", "raftmon", "setup", "tests")
 
-FENCED = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 INLINE = re.compile(r"`([^`\n]+)`")
 
 

@@ -1,7 +1,7 @@
 """Every command and every piece of Python in README and docs is run, unless ``NOT_RUN`` gives the reason.
 
 One run of a cluster serves them all, while it is on and afterwards. What is not run is read by its command's own
-parser, and of ``raftmon run`` the plan is made.
+parser, and of ``raftmon run`` the plan is made. ``test_guides.py`` also runs the long commands of the main guides.
 """
 
 from __future__ import annotations
@@ -27,12 +27,11 @@ from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.util.waiting import eventually
 from tests.command_line import command_line
 from tests.machine import tshark_command
-from tests.manual_pages import list_written_pages
+from tests.manual_pages import FENCED, list_blocks, list_commands, list_written_pages
 
 pytestmark = pytest.mark.servers
 ROOT = Path(__file__).parents[1]
 PAGES = [ROOT / "README.md", *list_written_pages()]
-FENCED = re.compile(r"^```([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 NOT_RUN = {
     "raftmon run ?": "a cluster each: the plan is made, and tests/driver/run has such runs",
@@ -58,16 +57,10 @@ NAMED = ("stage", "path", "Client", "ask_one_node")
 
 def blocks(language: str) -> list[tuple[str, str]]:
     """Each page's name, with the text of its blocks in this language."""
-    return [(page.stem, block) for page in PAGES for one, block in FENCED.findall(page.read_text()) if one == language]
+    return [(page.stem, block) for page in PAGES for block in list_blocks(page.read_text(), language)]
 
 
-def typed() -> list[str]:
-    """Every command once, without its comment; lines that are continued are one."""
-    lines = (re.sub(r"\\\n|\n +", " ", block).splitlines() for _, block in blocks("sh"))
-    return list(dict.fromkeys(re.sub(r"\s+# .*", "", line).strip() for block in lines for line in block))
-
-
-TYPED = typed()
+TYPED = list(dict.fromkeys(command for page in PAGES for command in list_commands(page.read_text())))
 LEFT_OUT = [command for command in TYPED if any(re.match(one, command) for one in NOT_RUN)]
 ON_A_LIVE_RUN = [command for command in TYPED if command.startswith(LIVE) and command not in LEFT_OUT]
 RUN = [command for command in TYPED if command not in (*LEFT_OUT, *ON_A_LIVE_RUN)]

@@ -58,7 +58,7 @@ def test_a_member_of_a_public_base_class_is_described_only_there() -> None:
     page = generate_page("python-checkers.md")
     counter = page.partition("## Counter\n")[2].partition("\n## ")[0]
     assert "[Model](#model)" in counter
-    assert "- `step(" in counter
+    assert "- `__init__(initial_value" in counter
     assert page.count("Return the partition, by default the key") == 1
 
 

@@ -45,9 +45,9 @@ def _short(table: AtlasTable, column: str) -> str:
     return column.partition("@")[2] if table.system else column
 
 
-def _list_headings(table: AtlasTable, first: str) -> list[str]:
+def _list_headings(table: AtlasTable, first: str, facts: Sequence[str] = _FACTS) -> list[str]:
     """Return the headings of a table. ``first`` is that of its bugs."""
-    heads = [first, *_FACTS] if table.system else ["system"]
+    heads = [first, *facts] if table.system else ["system"]
     return heads + [_short(table, column) for column in table.columns]
 
 
@@ -103,8 +103,26 @@ def markdown(tables: Sequence[AtlasTable]) -> str:
     return "\n".join(lines)
 
 
-def _format_row(table: AtlasTable, row: AtlasRow) -> Iterator[str]:
-    yield from _format_row_start(table, row)
+def format_measurements(table: AtlasTable) -> str:
+    """Return a table of bugs as Markdown, for a manual that has the legend and each bug's facts in other places."""
+    headings = [markdown_text(heading) for heading in _list_headings(table, "scenario", _SINCE)]
+    rows = ([markdown_code(row.name), *_format_first_releases(row), *_format_cells(table, row)] for row in table.rows)
+    _legend, method = _about(table)
+
+    paragraphs = [
+        f"## {markdown_text(table.title)}",
+        markdown_text(method),
+        "\n".join(markdown_table(headings, rows)),
+        "\n".join(_notes(table)),
+    ]
+    return "\n\n".join(paragraphs) + "\n"
+
+
+def _format_row(table: AtlasTable, row: AtlasRow) -> list[str]:
+    return [*_format_row_start(table, row), *_format_cells(table, row)]
+
+
+def _format_cells(table: AtlasTable, row: AtlasRow) -> Iterator[str]:
     for cell in map(row.cells.get, table.columns):
         yield _format_cell(cell) if cell is not None else "–"
 

@@ -11,19 +11,20 @@ class Variant:
 
     - ``acks_match``: the response to an accepted append contains its term, and the index up to which the logs agree.
     - ``rejects_name_append``: a rejection carries the index of the entry before the rejected append.
-    - ``heartbeats_commit``: a heartbeat contains the leader's full commit index, not what its receiver may commit.
+    - ``heartbeats_commit``: a heartbeat contains the leader's full commit index, even if its receiver lacks those
+      entries.
     - ``empty_first``: a leader begins its term with an empty entry.
     - ``pre_vote``: pre-votes contain the term that they request, and so do the responses.
     - ``changes_typed``: an entry's type identifies membership changes (etcd's numbers).
-    - ``reads_asked``: nodes send reads to the leader by MsgReadIndex, which confirms them by heartbeats with a context.
+    - ``reads_asked``: nodes forward reads as MsgReadIndex, and the leader confirms them by heartbeats with a context.
     - ``most_voters``: the maximum number of nodes that vote, however large the cluster is.
-    - ``sends_connected``: channels whose messages are created while they are connected, and not queued before.
+    - ``sends_connected``: the channels for which a node queues no messages while they are disconnected.
     - ``change_types``: types of entries that change the membership, if ``changes_typed`` is False. After such a change,
       the number of voters is unknown until the next election.
     - ``is_raft``: False for another protocol, for which no rule is checked.
     - ``not_asked``: a sentence about rules that are not checked because of the protocol's design. It is reported once
       per recording, and is not a violation.
-    - ``in_sync``: named groups commit what all in-sync nodes have, including entries of earlier terms.
+    - ``in_sync``: a group with a name commits an entry of any term once all in-sync nodes have it, as in Kafka.
     - ``asks_voters``: a candidate asks only voters, and the voters change only by entries that ``changes_typed`` or
       ``change_types`` identify. If False, a leader and any one other node count as a majority.
     - ``acks_indexed``: a leader counts a copy only after a MsgAppResp with at least its index. ``acks_match`` implies
@@ -33,7 +34,8 @@ class Variant:
     - ``stores_before``: the message kinds (among MsgVote, MsgPreVote and MsgApp) that a node sends only when its log is
       on disk.
     - ``heartbeats_match``: a heartbeat's commit index is at most what its receiver has acknowledged.
-    - ``commits_with_half``: half of an even number of voters commits an entry and confirms a read (Flexible Paxos).
+    - ``commits_with_half``: if the number of voters is even, half of them can commit an entry or confirm a read
+      (Flexible Paxos).
     """
 
     acks_match: bool = False

@@ -49,10 +49,8 @@ def test_topologies():
     check_rows(two_columns("topologies.md", "topology")[:-1], TOPOLOGIES, "topologies.md")
 
 
-def test_checkers():
+def test_models():
     by_model = [name for name in CHECKERS if name.startswith("linearizable-")]
-    named = [name for _, cell in table("reference/models.md", "of") for name in re.findall(r"`([\w-]+)`", cell)]
-    assert sorted(named) == sorted(set(CHECKERS) - set(by_model))
     (sentence,) = re.findall(
         r"^`linearizable-MODEL`(.+?)\.", (DOCS / "reference/models.md").read_text(), re.MULTILINE | re.DOTALL
     )

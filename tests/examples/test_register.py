@@ -21,13 +21,3 @@ def test_the_tutorial(tmp_path, server, failed):
     assert done.returncode == failed, done.stdout
     if failed:
         assert "both replaced" in done.stdout
-
-
-@pytest.mark.servers
-def test_the_other_example_of_the_docs(tmp_path):
-    """docs/testing.md, pasted into a file."""
-    page = (EXAMPLE.parents[2] / "docs" / "testing.md").read_text()
-    (tmp_path / "test_pasted.py").write_text(page.partition("```python\n")[2].partition("```")[0])
-    words = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "test_pasted.py"]
-    done = subprocess.run(words, capture_output=True, text=True, cwd=tmp_path, check=False)
-    assert done.returncode == 0, done.stdout

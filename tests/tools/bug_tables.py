@@ -13,7 +13,7 @@ import orjson
 
 from raftmon.driver.escaping import markdown_code, markdown_link, markdown_table, markdown_text
 from raftmon.driver.releases.atlas import refresh_texts as renewed_table
-from raftmon.driver.releases.atlas_page import markdown
+from raftmon.driver.releases.atlas_page import format_measurements
 from raftmon.driver.releases.tables import AtlasCell, AtlasTable
 from raftmon.driver.scenarios.loader import by_any_name
 from raftmon.driver.scenarios.scenario import Scenario
@@ -34,9 +34,8 @@ def tables() -> list[AtlasTable]:
 
 
 def atlas(page: str) -> str:
-    """``docs/results/atlas.md``: its introduction, then what is known of each system."""
+    """``docs/results/atlas.md``: its introduction, then what was measured on each system."""
     rows = [row for table in tables() if not table.system for row in table.rows]
-    known = sorted({one.scenario.name: one.scenario for one in by_any_name().values()}.items())
     lines = []
     for system in dict.fromkeys(re.split("[@(]", row.name)[0] for row in rows):
         lines += [f"## {system}", ""]
@@ -45,13 +44,6 @@ def atlas(page: str) -> str:
                 source = markdown_link(row.promise_source, "documentation")
                 lines.append(f"- {markdown_code(row.name)} promises ({source}): {markdown_text(row.promise)}")
                 lines += [f"  - {fault}: {_in_words(cell)}" for fault, cell in row.cells.items()]
-        mine = [one for _, one in known if one.system == system]
-        for scenario in mine:
-            if not scenario.fixed_in:
-                status = link_status(scenario.status, (), scenario.status_source, scenario.fixed)
-                lines.append(f"- {markdown_code(scenario.name)}, {markdown_text(scenario.title)}: {status}")
-        if fixed := [markdown_code(one.name) for one in mine if one.fixed_in]:
-            lines.append(f"- Fixed in newer releases: {', '.join(fixed)}")
         lines.append("")
     return _FIRST_TABLE.split(page)[0] + "\n".join(lines).rstrip() + "\n"
 
@@ -62,7 +54,8 @@ def _in_words(cell: AtlasCell) -> str:
 
 def releases(page: str) -> str:
     """``docs/results/atlas-releases.md``: its introduction, then a table for each measured system."""
-    return _FIRST_TABLE.split(page)[0] + markdown([_summarize_machines(table) for table in tables() if table.system])
+    sections = [format_measurements(_summarize_machines(table)) for table in tables() if table.system]
+    return _FIRST_TABLE.split(page)[0] + "\n".join(sections)
 
 
 def _summarize_machines(table: AtlasTable) -> AtlasTable:

@@ -266,7 +266,7 @@ COMMANDS: dict[str, Command] = {
     "wait": Command("wait", "half a second passes, in which no message arrives", lambda _session, _words: WAIT),
     "go": Command("go [2s]", "runs until a breakpoint, Ctrl-C or that time", _go),
     "break": Command("break MsgVote from n2", "makes go stop at such a message or a fault; off clears it", _break),
-    "back": Command("back [to 4]", "the same steps again up to step 4, or without the last, on an even cluster", _back),
+    "back": Command("back [to 4]", "resets the cluster, and repeats steps 1 to 4, or all but the last", _back),
     "gdb": Command("gdb n1 [COMMAND]", "looks at a node with gdb", _gdb),
     "save": Command("save election.py", "writes the steps as a scenario", _save),
     "help": Command("help", "lists the commands", lambda session, _words: session.console.say(commands_help())),

@@ -115,7 +115,7 @@ class Codec:
 
     These fields describe what the protocol guarantees:
 
-    - ``ordered``: names of the channels that have all messages of a sender in one stream, so that terms and commit
+    - ``ordered``: names of the channels that carry all messages of a sender in one stream, so that terms and commit
       indexes cannot decrease
     - ``answers_bear_own_term``: False if a response may carry the term that the node had before it handled the request.
       The response's term then proves nothing (``one_vote``, ``no_stale_append``)

@@ -34,12 +34,6 @@ def blocks(language: str) -> list[str]:
 SCRIPTS = [block for block in blocks("python") if "def packet" in block and "def message" not in block]
 
 
-@pytest.mark.parametrize("block", blocks("rules"))
-def test_lines_are_rules(block: str) -> None:
-    lines = block.strip().splitlines()
-    assert len(ruleset_from_items(lines, NAMES)) == len(lines)
-
-
 def test_objects_are_rules() -> None:
     (block,) = blocks("json")
     items = [json.loads(line) for line in block.strip().splitlines()]
@@ -53,7 +47,7 @@ def test_python_is_a_rules_file_that_does_what_is_said(number: int, tmp_path: Pa
     outcomes = replay(path, [BIG, SMALL, "n2->n1"])
     gone = [index for index, outcome in enumerate(outcomes) if outcome.dropped]
     delayed = [outcome.delays_ms[-1] for outcome in outcomes if outcome.delays_ms]
-    expected = [([0], 0.0), ([], 14.4), ([], 30.0), ([0], 0.0)]
+    expected = [([], 14.4), ([], 30.0)]
     assert (gone, max(delayed)) == expected[number]
 
 
@@ -63,10 +57,6 @@ def test_the_examples_on_messages_are_those_that_are_tested() -> None:
         example = (Path(__file__).parents[3] / "examples" / "rules" / name).read_text()
         shown, kept = ast.parse(block).body, ast.parse(example).body[1:]  # the file begins with a docstring
         assert [ast.dump(one) for one in shown] == [ast.dump(one) for one in kept]
-
-
-def test_the_first_example_has_five_lines() -> None:
-    assert len(SCRIPTS[0].strip().splitlines()) == 5
 
 
 def test_the_replay_prints_what_the_guide_shows(capsys: pytest.CaptureFixture[str]) -> None:

@@ -28,7 +28,7 @@ _DEFAULT_TITLES = ("positional arguments", "options")
 def describe_commands() -> Iterator[str]:
     """Yield the paragraphs of the page on commands."""
     yield "# Commands and their options"
-    yield "`raftmon COMMAND --help` prints the same text. [Which command when](../which-command.md) helps to choose."
+    yield "`raftmon COMMAND --help` has more examples. [Which command when](../which-command.md) helps you to choose."
 
     yield "\n".join(
         f"- To {group.purpose}: " + ", ".join(f"[{name}](#raftmon-{name})" for name in group.commands)
@@ -50,14 +50,16 @@ def describe_commands() -> Iterator[str]:
 
 
 def describe_command(parser: argparse.ArgumentParser, shared: Mapping[str, Sequence[Row]]) -> Iterator[str]:
-    """Yield the description, the examples and the options of one command.
+    """Yield the description, the main examples and the options of one command.
 
     ``shared`` has the options that are described elsewhere, by the link to that section. They are only named here.
     """
     summary, _, examples = (parser.description or "").partition("\n\nexample:\n")
     yield f"## {parser.prog}"
     yield from map(format_prose, summary.splitlines())
-    yield format_code(textwrap.dedent(examples), "text")
+    first, *others = textwrap.dedent(examples).splitlines()
+    explained = [example for example in others if " # " in example]
+    yield format_code("\n".join([first, *explained]), "text")
 
     elsewhere = {row for rows in shared.values() for row in rows}
     tables: dict[str, list[Row]] = {}

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+import re
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
@@ -19,6 +20,7 @@ from tests.tools.reference.markdown import format_code, format_contents, format_
 
 _ROOT = Path(__file__).parents[3]
 _LONGEST_VALUE = 80
+_FIELD_DESCRIPTION = re.compile(r"^(?:- )?``(\w+)``(?::|\n)((?: +.*(?:\n|$))+)", re.MULTILINE)
 PUBLIC_MODULES = sorted(path.stem for path in (_ROOT / "raftmon").glob("[a-z]*.py"))
 _NOT_EXPORTED = {"systems": {"AdapterHooks": "raftmon.adapters.hooks"}}
 """By public module: classes that document a part of its interface, but that users never import."""
@@ -48,9 +50,11 @@ def describe_module(name: str) -> Iterator[str]:
             yield f"This is [`raftmon.{home}.{public_name}`](python-{home}.md#{public_name.lower()})."
             continue
 
-        yield format_code(_format_signature(public_name, definition.statement), "python")
-        yield format_docstring(definition.docstring)
-        yield from _describe_members(definition, definitions)
+        if isinstance(definition.statement, ast.ClassDef):
+            yield from _describe_class(public_name, definition, definitions)
+        else:
+            yield format_code(_format_signature(public_name, definition.statement), "python")
+            yield format_docstring(definition.docstring)
 
 
 @cache
@@ -68,20 +72,44 @@ def _find_public_definitions(module_name: str) -> dict[str, Definition]:
     return definitions
 
 
-def _describe_members(definition: Definition, on_page: Mapping[str, Definition]) -> Iterator[str]:
-    """Yield the members of a class. If the page describes a base class, a link replaces what that class says."""
+def _describe_class(name: str, definition: Definition, on_page: Mapping[str, Definition]) -> Iterator[str]:
+    """Yield a class's bases, docstring and members. If the page describes a base, a link replaces what it says."""
     members = _collect_members(definition)
-    for base_name in _find_bases_on_page(definition, on_page):
-        yield f"It inherits from [{base_name}](#{base_name.lower()})."
-        for name, inherited in _collect_members(on_page[base_name]).items():
-            if name not in members:
-                continue
-            if _format_member(name, members[name]) == _format_member(name, inherited):
-                del members[name]
-            elif members[name].docstring == inherited.docstring:
-                members[name] = members[name]._replace(docstring="")
+    bases = list(_find_bases_on_page(definition, on_page))
+    for base in bases:
+        yield f"Extends [{base}](#{base.lower()})."
+        members = _omit_inherited(members, _collect_members(on_page[base]))
+    if definition.statement.bases and not bases:
+        yield format_code(_format_signature(name, definition.statement), "python")
 
-    yield "\n".join(_format_member(name, member) for name, member in members.items())
+    docstring, members = _move_field_descriptions(definition.docstring, members)
+    yield format_docstring(docstring)
+    yield "\n".join(_format_member(member_name, member) for member_name, member in members.items())
+
+
+def _omit_inherited(members: Mapping[str, Definition], of_base: Mapping[str, Definition]) -> dict[str, Definition]:
+    """Return the members that a subclass adds, its constructor, and the attributes whose values it changes."""
+    own = {}
+    for name, member in members.items():
+        inherited = of_base.get(name)
+        is_method = isinstance(member.statement, ast.FunctionDef) and name != "__init__"
+        if inherited is None:
+            own[name] = member
+        elif not is_method and member != inherited:
+            own[name] = member._replace(docstring="") if member.docstring == inherited.docstring else member
+    return own
+
+
+def _move_field_descriptions(docstring: str, members: Mapping[str, Definition]) -> tuple[str, dict[str, Definition]]:
+    """If a class's docstring ends with a list of its fields, move each description to its field."""
+    rest, _, last = docstring.rpartition("\n\n")
+    descriptions = dict(_FIELD_DESCRIPTION.findall(last))
+    are_bare_fields = all(name in members and not members[name].docstring for name in descriptions)
+    if not rest.endswith(".") or _FIELD_DESCRIPTION.sub("", last) or not are_bare_fields:
+        return docstring, dict(members)
+
+    described = {name: members[name]._replace(docstring=" ".join(text.split())) for name, text in descriptions.items()}
+    return rest, {**members, **described}
 
 
 def _find_bases_on_page(definition: Definition, on_page: Mapping[str, Definition]) -> Iterator[str]:

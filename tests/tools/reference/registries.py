@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 
 from raftmon.driver.checkers.registry import CHECKERS
@@ -11,6 +12,9 @@ from raftmon.driver.workloads.registry import WORKLOADS
 from tests.driver.checkers.scenarios.groups import GROUPS
 from tests.tools.reference.markdown import format_code, format_names, format_table
 
+_MIN_FAULTS = 3
+"""An option is explained above the table if this many faults share it."""
+
 
 def describe_faults() -> Iterator[str]:
     """Yield the paragraphs of the page on faults."""
@@ -19,9 +23,19 @@ def describe_faults() -> Iterator[str]:
     yield "[The guide](../faults.md) explains schedules and triggers. `raftmon list faults` prints this table."
     yield f"NODES is a node's name, or one of {format_names(SELECTORS)}."
 
+    faults = fold_faults()
+    uses = Counter((key, option.help) for kind in faults.values() for key, option in kind.options.items())
+    # The most frequent meaning of a name comes last, and so replaces the others.
+    common = {key: meaning for (key, meaning), count in uses.most_common()[::-1] if count >= _MIN_FAULTS}
+    yield "Unless a row says otherwise, these options mean the same in all faults:"
+    yield "\n".join(f"- `{key}`: {meaning}" for key, meaning in sorted(common.items()))
+
     rows = []
-    for name, kind in sorted(fold_faults().items()):
-        options = [f"`{key}={option.default}`: {option.help}" for key, option in kind.options.items()]
+    for name, kind in sorted(faults.items()):
+        options = [
+            f"`{key}={option.default}`" + ("" if common.get(key) == option.help else f": {option.help}")
+            for key, option in kind.options.items()
+        ]
         rows.append((f"`{name}`", summarize_fault(name, kind), "\n".join(options), ", ".join(list_fault_needs(kind))))
     yield format_table(("fault", "what it does", "options and their defaults", "needs"), rows)
 
@@ -48,8 +62,8 @@ def describe_anomalies() -> Iterator[str]:
     yield "# Anomalies"
     yield (
         "These names appear in the findings of [checkers](checkers.md). The transaction anomalies are from Adya "
-        "(1999) and Elle, and registers share most of them with lists. The endings `-process` and `-realtime` mean "
-        "that a cycle also needs the order of one process's transactions, or real time."
+        "(1999) and Elle. Most of those listed for lists also occur on registers. The suffix `-process` means that a "
+        "cycle also depends on the order of one process's transactions, and `-realtime` that it depends on real time."
     )
 
     for title, _, examples in GROUPS:

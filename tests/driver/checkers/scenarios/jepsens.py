@@ -13,7 +13,9 @@ INSERTS = [
 ]
 ROWS = [
     scenario(
-        "causal-reverse", "A row was seen, and not an older one.", *steps("0 write 1; 1 write 2; 2 read [2] @1-4")
+        "causal-reverse",
+        "A read saw a row, but missed a row that was inserted earlier.",
+        *steps("0 write 1; 1 write 2; 2 read [2] @1-4"),
     ),
     scenario("aborted-read", "A row was seen whose write certainly failed.", *steps("0 write 1 !; 1 read [1]")),
 ]
@@ -28,12 +30,12 @@ GROWING = [
     scenario("shrank", "A process saw a lower number than before.", *steps('1 read {"a": 2}; 1 read {"a": 1}')),
     scenario(
         "timestamp-order",
-        "A register held less at a later timestamp.",
+        "A register held a lower number at a later timestamp.",
         *steps('1 read-at ["T1", 5] @0-1; 2 read-at ["T2", 4] @0-1'),
     ),
     scenario(
         "no-order",
-        "Neither read can have come first, if both registers only grow.",
+        "Each of two reads saw one register higher than the other read did.",
         *steps('1 read {"a": 1, "b": 2} @0-1; 2 read {"a": 2, "b": 1} @0-1'),
     ),
 ]
@@ -59,5 +61,5 @@ GROUPS = [
     ("Inserts one after the other (`sequential`)", Sequential, SUBKEYS),
     ("Registers that only grow (`monotonic`)", Monotonic, GROWING),
     ("Reads of what was not committed (`dirty-reads`)", DirtyReads, DIRTY),
-    ("Who led (`one-leader-a-term`)", OneLeader, LEADERS),
+    ("Leaders (`one-leader-a-term`)", OneLeader, LEADERS),
 ]

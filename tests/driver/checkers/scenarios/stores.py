@@ -24,9 +24,9 @@ SETS = [
         "No read followed the element's acknowledgement, so its fate is unknown. Not a violation.",
         *steps("1 read []; 0 add 1"),
     ),
-    scenario("duplicated", "An element is twice in one read.", *steps("0 add 1; 1 read [1, 1]")),
-    scenario("unexpected", "An element that no client added.", *steps("1 read [9]")),
-    scenario("resurrected", "An element whose add certainly failed.", *steps("0 add 1 !; 1 read [1]")),
+    scenario("duplicated", "A read returned an element twice.", *steps("0 add 1; 1 read [1, 1]")),
+    scenario("unexpected", "A read returned an element that no client added.", *steps("1 read [9]")),
+    scenario("resurrected", "A read returned an element whose add certainly failed.", *steps("0 add 1 !; 1 read [1]")),
     scenario("premature", "An element was read before its add was called.", *steps("1 read [1]; 0 add 1; 1 read [1]")),
 ]
 
@@ -58,12 +58,12 @@ LOCKS = [
     ),
     lock(
         "token-order",
-        "A later holder got a lower token: a fence cannot tell them apart.",
+        "A later holder got a lower token than an earlier holder.",
         "0 acquire 10; 0 release; 1 acquire 9; 1 release",
     ),
     lock(
         "stale-token-accepted",
-        "A protected resource took an action with a token lower than one it had seen.",
+        "A protected resource accepted a token after it had seen a higher token.",
         "0 acquire 10; 0 release; 1 guarded 12; 0 guarded 10",
     ),
 ]
@@ -79,7 +79,7 @@ def lease(title, text, seconds, told):
 
 
 LEASES = [
-    lease("gone-while-alive", "A key was gone while its lease was still promised.", 10, "1 read @4-5"),
+    lease("gone-while-alive", "A key was gone although its lease could not have expired.", 10, "1 read @4-5"),
     lease(
         "outlives",
         "A key was there long after the last possible end of its lease.",
@@ -113,7 +113,10 @@ STORES = [
         "hash-differs", "Two nodes hold different stores at one revision.", store("n1", 0, 7, 1), store("n2", 2, 7, 2)
     ),
     scenario(
-        "hash-changed", "One node's store changed, its revision did not.", store("n1", 0, 7, 1), store("n1", 2, 7, 2)
+        "hash-changed",
+        "One node's store changed, but its revision did not.",
+        store("n1", 0, 7, 1),
+        store("n1", 2, 7, 2),
     ),
     scenario(
         "revision-differs",

@@ -25,7 +25,7 @@ def watch(call, *responses, key="k", start=2):
 WATCHES = [
     scenario(
         "unordered",
-        "Events came in another order than their revisions.",
+        "Events did not arrive in the order of their revisions.",
         put(0, 1, 2),
         put(2, 2, 3),
         watch(4, batch(3, event(3, 2)), batch(3, event(2, 1))),
@@ -55,21 +55,21 @@ WATCHES = [
     ),
     scenario(
         "bookmark",
-        "A bookmark promised that all up to revision 3 was sent, and then revision 3 came.",
+        "A bookmark promised that revision 3 was complete, and then one of its events came.",
         put(0, 1, 2),
         put(2, 2, 3),
         watch(4, batch(2, event(2, 1)), batch(3), batch(3, event(3, 2))),
     ),
     scenario(
         "previous-value",
-        "The previous value that came with an event was not the previous one.",
+        "An event carried a wrong previous value.",
         put(0, 1, 2),
         put(2, 2, 3),
         watch(4, batch(2, event(2, 1)), batch(3, event(3, 2, prev={"value": 9, "revision": 2}))),
     ),
     scenario(
         "time-travel",
-        "An event from a revision that, by its own header, was not there yet.",
+        "An event had a higher revision than its response's header.",
         put(0, 1, 2),
         put(2, 2, 3),
         watch(4, batch(2, event(2, 1), event(3, 2))),
@@ -120,7 +120,7 @@ def read(call, value):
 WIRES = [
     wire(
         "acked-not-committed",
-        "A write was acknowledged, and no entry of it was committed.",
+        "A write was acknowledged, but its entry was never committed.",
         [(1, 1)],
         write(0, 1),
         write(2, 2),
@@ -138,7 +138,7 @@ WIRES = [
     ),
     wire(
         "cas-contradicted",
-        "A cas was acknowledged on another value than the one before it in the log.",
+        "A cas succeeded, although the log shows that the key had a different value.",
         [(1, 1), (2, 2), (3, 3)],
         write(0, 1),
         write(2, 2),
@@ -146,7 +146,7 @@ WIRES = [
     ),
     wire(
         "stale-read",
-        "A value was read that the log had overwritten before.",
+        "A read returned a value that the log had already overwritten.",
         [(1, 1), (2, 2)],
         write(0, 1),
         write(2, 2),
@@ -169,4 +169,4 @@ WIRES = [
     ),
 ]
 
-GROUPS = [("Watches (`watch`)", Watch, WATCHES), ("The wire against the clients (`wire`)", None, WIRES)]
+GROUPS = [("Watches (`watch`)", Watch, WATCHES), ("The log compared with the history (`wire`)", None, WIRES)]

@@ -29,7 +29,7 @@ LISTS = [
     ),
     scenario(
         "G1a",
-        "Aborted read: what a failed transaction wrote was read.",
+        "Aborted read: a read saw the write of a failed transaction.",
         txn(0, 0, 2, "a x 1", outcome=FAIL),
         txn(1, 3, 4, "r x 1"),
     ),
@@ -69,7 +69,7 @@ LISTS = [
     ),
     scenario(
         "lost-update",
-        "Lost update: two transactions read the same version and both wrote on it.",
+        "Lost update: two transactions read the same version and both updated it.",
         txn(0, 0, 4, "r x; a x 1"),
         txn(1, 1, 5, "r x; a x 2"),
         txn(2, 6, 7, "r x 1 2"),

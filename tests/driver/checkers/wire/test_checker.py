@@ -1,4 +1,4 @@
-"""The wire against the clients: a search over all places, and faults planted in a long valid history."""
+"""The log compared with the history: a search over all places, and faults planted in a long valid history."""
 
 import itertools
 import random
