@@ -41,6 +41,7 @@ for _number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(_number, signal.default_int_handler if _number == signal.SIGINT else lambda *_: None)
 
 SPREAD = (
+    "tests/test_guides.py",
     "adapters/contract/test_systems.py",
     "setup/test_unprivileged.py",
     "driver/run/test_real.py",
