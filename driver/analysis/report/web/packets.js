@@ -28,7 +28,9 @@ function packetsRow(page) {
     link.bytes.forEach((bytes, n) => {
       const height = bytes && 2 + ((LINK_LANE - 7) * Math.log(Math.max(bytes / 10, 1))) / Math.log(mostBytes / 10);
       fillBin(n, "blue", base - height, height);
-      marks.forEach(([name, colour], row) => link[name][n] && fillBin(n, colour, base + 1 + row * MARK_HEIGHT, MARK_HEIGHT));
+      marks.forEach(([name, colour], row) => {
+        if (link[name][n]) fillBin(n, colour, base + 1 + row * MARK_HEIGHT, MARK_HEIGHT);
+      });
     });
   }
 
@@ -40,7 +42,9 @@ function packetsRow(page) {
       pen.fillStyle = ink[colour];
       pen.fillRect(x - 9, y - 5, 18, 10);
     }]),
-    draw: (pen, width) => links.forEach((link, n) => drawLink(pen, width, link, n * laneHeight)),
+    draw(pen, width) {
+      for (const [n, link] of links.entries()) drawLink(pen, width, link, n * laneHeight);
+    },
     pick(t, y) {
       const link = links[Math.floor(y / laneHeight)];
       const n = Math.floor((t - start) / bin);
