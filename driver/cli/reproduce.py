@@ -172,4 +172,12 @@ def _select_scenarios(arguments: argparse.Namespace) -> list[LoadedScenario]:
         return [loaded for loaded in scenarios().values() if arguments.system in (None, loaded.scenario.system)]
     if not arguments.names:
         raise InputError("name a scenario, a .py file, or --all (raftmon reproduce --list has them)")
-    return [load_scenario(name) for name in arguments.names]
+
+    # Attempts are counted by the scenario's name, so those of two scenarios with one name would be mixed.
+    selected = [load_scenario(name) for name in arguments.names]
+    first_by_name: dict[str, LoadedScenario] = {}
+    for given, loaded in zip(arguments.names, selected, strict=True):
+        name = loaded.scenario.name
+        if first_by_name.setdefault(name, loaded).where != loaded.where:
+            raise InputError(f"{given}: another of these scenarios is also called {name}; change its `name`")
+    return selected
