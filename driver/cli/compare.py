@@ -226,12 +226,12 @@ def _make_observation_table(observations: dict[str, list[Observation]]) -> Table
     table = Table(box=None, pad_edge=False, header_style="dim")
     table.add_column("system")
     columns = (
-        "round",
+        "run",
         "verdict",
-        "outage\nat heal",
-        "outage\nbefore",
-        "terms\ngained",
-        "of them\nin cut",
+        "outage\nafter\nthe heal",
+        "outage\nbefore\nthe fault",
+        "new\nterms\nin all",
+        "new\nterms\nwhile cut",
         "new\nleaders",
     )
     for name in columns:

@@ -59,15 +59,18 @@ def show(table: Table, width: int | None = None) -> None:
 
 
 def _fit_columns(table: Table, columns: int) -> list[int] | None:
-    """Return a width for each column that holds its longest word, or None if the terminal is too narrow for that."""
+    """Return a width for each column that holds its longest word or figure. None if the terminal is too narrow."""
     texts = [neutral("\n".join(map(str, (column.header, *column.cells)))) for column in table.columns]
     widths = [max(map(cell_len, text.split()), default=1) for text in texts]
+    for index, column in enumerate(table.columns):
+        if column.justify == "right":  # a figure stays on one line with its unit
+            widths[index] = max([widths[index], *(cell_len(str(cell)) for cell in column.cells)])
     wanted = [max(map(cell_len, text.split("\n"))) for text in texts]
     spare = columns - sum(widths) - _COLUMN_GAP * (len(widths) - 1)
     if spare < 0:
         return None
 
-    # The narrowest column grows first, so that numbers keep their units and only sentences wrap.
+    # The narrowest column grows first, so that only sentences wrap.
     for _ in range(spare):
         if narrow := [index for index, width in enumerate(widths) if width < wanted[index]]:
             widths[min(narrow, key=lambda index: widths[index])] += 1

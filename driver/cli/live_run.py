@@ -65,7 +65,7 @@ def carry_out(
 
     end_as_by_ctrl_c()
     # The output of `raftmon run | tail` ends up on the terminal that standard error is connected to.
-    width = None if sys.stdout.isatty() else terminal_columns(sys.stderr) or LOG_WIDTH
+    width = None if sys.stdout.isatty() else terminal_columns(sys.stderr) or terminal_columns(sys.stdin) or LOG_WIDTH
     console = NeutralConsole(stderr=quiet, highlight=False, width=width)
     screen = RunScreen(console)
     try:

@@ -267,7 +267,10 @@ show(summary_table([dict.fromkeys(_GROUP) | figures | {"system": system, "fault"
 """
 
 
-@pytest.mark.parametrize(("fault", "lines_per_row"), [("kill-leader", 1), ("kill-leader@2s..4s+halves@5s..7s", 2)])
+@pytest.mark.parametrize(
+    ("fault", "lines_per_row"),
+    [("kill-leader", 1), ("kill-leader@2s..4s+halves@5s", 2), ("kill-leader@2s..4s+halves@5s..7s", 2)],
+)
 def test_the_figures_of_a_sweep_stand_in_columns(fault, lines_per_row):
     with Terminal([sys.executable, "-c", f"FAULT = {fault!r}{_SHOW_SWEEP}"], columns=80) as terminal:
         assert terminal.wait() == 0
