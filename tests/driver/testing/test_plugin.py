@@ -83,7 +83,7 @@ def test_a_project_of_its_own_uses_the_fixtures_and_nothing_is_left(tmp_path: Pa
 def test_the_traceback_of_a_failed_operation_ends_at_the_users_call(tmp_path: Path):
     text = "def test_dead(cluster):\n    cluster.kill('n1')\n    cluster.client('n1').read('x')\n"
     output = run_pytest(tmp_path, text).stdout
-    assert "test_theirs.py:3: Definite" in output
+    assert "test_theirs.py:3: NoConnection" in output
     assert "_channel.py" not in output
 
 
