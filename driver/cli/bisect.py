@@ -132,7 +132,7 @@ def main(arguments: argparse.Namespace) -> int:
         print()
         if began_in:
             print(f"began in {', '.join(began_in)}")
-        print(f"fixed in {', '.join(fixed_in)}" if fixed_in else "not fixed in any of these")
+        print(f"fixed in {', '.join(fixed_in)}" if fixed_in else "no fix was found in these releases")
         if scenario.fixed_in:
             print(f"the project says: fixed in {', '.join(scenario.fixed_in)} ({scenario.fixed_source})")
         else:
