@@ -55,7 +55,9 @@ DOWNGRADES = ("downgrade", "rolling-downgrade")
 OLDER = {("downgrade", "etcd"): "3.6", ("rolling-downgrade", "etcd"): "etcd@3.6.17"}
 """What DOWNGRADED goes back to. Other systems have no such operation."""
 DOWNGRADED = {"etcd": ("--server", "etcd@3.7.4")}
-ALONE = (*UPGRADES, *DOWNGRADES, "majority-ring", "member-replace", "join-as-learners")
+WITH_USER = {"etcd": ("--system-option", "user=root:secret")}
+"""The arguments that ``enable-authentication`` needs."""
+ALONE = (*UPGRADES, *DOWNGRADES, "majority-ring", "member-replace", "join-as-learners", "enable-authentication")
 """They stay, need a cluster of five, or must not meet what member-add leaves on nats: each has a run of its own."""
 LONG_S = {
     "member-add": 7.0,

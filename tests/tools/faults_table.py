@@ -33,6 +33,7 @@ from tests.tools.faults_schedule import (
     OTHER_RUN,
     SYSTEMS,
     UPGRADES,
+    WITH_USER,
     groups_of,
     rows,
     schedule,
@@ -85,6 +86,8 @@ def run(system: str, names: Sequence[str], settle_s: float) -> tuple[int, str, d
             command += FROM.get(system, ())
         if set(names) & set(DOWNGRADES):
             command += DOWNGRADED.get(system, ())
+        if "enable-authentication" in names:
+            command += WITH_USER.get(system, ())
         environment = {**os.environ, leftovers.TOKEN_VARIABLE: token}
         ended = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=600, check=False)
         left = leftovers.settled(before, token, settle_s)
