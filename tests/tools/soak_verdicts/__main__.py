@@ -22,7 +22,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-from raftmon.setup.process.python_child import end_with_parent, module_command
+from raftmon.setup.process.python_child import end_with_parent
 from tests.tools.soak_verdicts.execution import OBSERVED
 from tests.tools.soak_verdicts.plans import draw_plan
 from tests.tools.soak_verdicts.trial import CHECKS, Failure, Trial, try_plan
@@ -41,7 +41,7 @@ def parse_arguments(words: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--busy", type=int, default=0, help="busy loops beside the runs (default: none)")
     parser.add_argument("--raftmon", type=Path, help="the executable of another checkout (default: this one)")
     parser.add_argument("--store", type=Path, default=ROOT / ".cache" / "soak-verdicts", help="for notes and runs")
-    parser.add_argument("--anew", action="store_true", help="run seeds again that have a result")
+    parser.add_argument("--again", action="store_true", help="run seeds again that have a result")
     parser.add_argument("--recheck", action="store_true", help="run nothing, and check the kept outputs again")
     parser.add_argument("--keep", action="store_true", help="keep the runs without a wrong statement, too")
     parser.add_argument("--list", action="store_true", help="print each seed's command line, and run nothing")
@@ -86,7 +86,7 @@ def read_notes(notes: Path, code: str) -> dict[int, Trial]:
 
 def run_trials(arguments: argparse.Namespace, seeds: Sequence[int]) -> Iterator[Trial]:
     """Yield the result of each seed as it ends."""
-    raftmon = [str(arguments.raftmon)] if arguments.raftmon else module_command("raftmon.driver.cli")
+    raftmon = [str(arguments.raftmon)] if arguments.raftmon else None
     deadline_s = time.monotonic() + 60 * arguments.minutes
 
     def try_seed(seed: int) -> Trial | None:
@@ -122,7 +122,7 @@ def describe_causes(trials: Sequence[Trial], arguments: argparse.Namespace) -> I
         yield f"  seed {seed}: {by_seed[seed]}"
         yield f"  ran:    raftmon run {shlex.join(draw_plan(seed).list_arguments())}"
         yield f"  kept:   {arguments.store / f'seed-{seed}' / 'latest'}"
-        yield f"  repeat: {shlex.join(['python', '-m', str(__package__), '--anew', '--seed', str(seed), *other])}\n"
+        yield f"  repeat: {shlex.join(['python', '-m', str(__package__), '--again', '--seed', str(seed), *other])}\n"
 
 
 def describe_totals(trials: Sequence[Trial]) -> Iterator[str]:
@@ -145,7 +145,7 @@ def main(words: Sequence[str] | None = None) -> int:
     arguments.store.mkdir(parents=True, exist_ok=True)
     notes = arguments.store / "trials.jsonl"
     code = identify_code(arguments.raftmon.parent if arguments.raftmon else ROOT)
-    done = {} if arguments.anew else read_notes(notes, code)
+    done = {} if arguments.again else read_notes(notes, code)
     if arguments.recheck:
         pending = [seed for seed in seeds if (arguments.store / f"seed-{seed}" / OBSERVED).exists()]
     else:

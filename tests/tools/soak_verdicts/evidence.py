@@ -166,6 +166,10 @@ def _list_acts(plan: Plan, records: Sequence[dict[str, Any]], began_ns: int, end
             yield Act(record["name"], effects[record["name"]], period, frozenset(nodes))
     for rule in plan.rules:
         period = Period(-math.inf if rule.start_s is None else rule.start_s, rule.stop_s or ended_s)
+        if rule.function:
+            if not rule.acted_ns:
+                continue
+            period = _convert(began_ns, *rule.acted_ns)
         yield Act(rule.name, rule.effect, period, frozenset(rule.nodes), is_rule=True)
 
 

@@ -9,33 +9,43 @@ import shutil
 import subprocess
 import time
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 
-from raftmon.setup.process.python_child import end_with_parent
+from raftmon.setup.process.python_child import end_with_parent, module_command
+from tests.tools.soak_verdicts.commands import ENVIRONMENT, PATIENCE_S, call_in_fork, call_program
 from tests.tools.soak_verdicts.outputs import Outputs, Printed, collect_outputs
-from tests.tools.soak_verdicts.plans import Plan
+from tests.tools.soak_verdicts.plans import Injection, Plan
 from tests.tools.soak_verdicts.processes import ProcessWatcher, Stretch
 
 OBSERVED = "observed.json"
 _LOOK_EVERY_S = 0.1
-_PATIENCE_S = 600.0  # on a busy machine a cluster takes long to start
-_ENVIRONMENT = {"TZ": "UTC", "NO_COLOR": "1"}  # the servers' logs have local times
 
 
-def execute(raftmon: Sequence[str], plan: Plan, store: Path) -> None:
-    """Run a plan in the folder ``store``, and save there what raftmon says and what became of the nodes' processes."""
+def execute(raftmon: Sequence[str] | None, plan: Plan, store: Path) -> None:
+    """Run a plan in the folder ``store``, and save there what raftmon says and what became of the nodes' processes.
+
+    ``raftmon`` is a command line. None stands for this checkout.
+    """
     shutil.rmtree(store, ignore_errors=True)
     store.mkdir(parents=True)
-    command = [*raftmon, "run", "--store", str(store), *plan.list_arguments()]
-    deadline_s = time.monotonic() + plan.duration_s + _PATIENCE_S
+    for name, source in plan.write_sources().items():
+        (store / name).write_text(source)
+    command = [
+        *(raftmon or module_command("raftmon.driver.cli")),
+        "run",
+        "--store",
+        str(store),
+        *plan.list_arguments(store),
+    ]
+    deadline_s = time.monotonic() + plan.duration_s + PATIENCE_S
     with (store / "run.txt").open("w") as output:
         process = subprocess.Popen(
             command,
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=subprocess.STDOUT,
-            env=os.environ | _ENVIRONMENT,
+            env=os.environ | ENVIRONMENT,
             preexec_fn=end_with_parent,
         )
         watcher = ProcessWatcher(process.pid)
@@ -48,9 +58,17 @@ def execute(raftmon: Sequence[str], plan: Plan, store: Path) -> None:
         shutil.rmtree(data, ignore_errors=True)
 
     run = Printed(process.returncode, (store / "run.txt").read_text())
-    outputs = collect_outputs(functools.partial(_call, raftmon), run, find_folder(store))
+    call = functools.partial(call_program, raftmon) if raftmon else call_in_fork
+    outputs = collect_outputs(call, run, find_folder(store))
+    plan = replace(plan, rules=tuple(_add_times_of_acts(rule, store) for rule in plan.rules))
     observed = {"plan": plan.to_json(), "outputs": asdict(outputs), "stretches": watcher.stretches}
     (store / OBSERVED).write_text(json.dumps(observed))
+
+
+def _add_times_of_acts(rule: Injection, store: Path) -> Injection:
+    """Return a rule with what its Python file saved, if it has one."""
+    saved = store / f"{rule.name}.json"
+    return replace(rule, acted_ns=tuple(json.loads(saved.read_text()))) if saved.exists() else rule
 
 
 def find_folder(store: Path) -> Path | None:
@@ -63,17 +81,3 @@ def read_observations(store: Path) -> tuple[Plan, Outputs, list[Stretch]]:
     observed = json.loads((store / OBSERVED).read_bytes())
     stretches = [Stretch(*row) for row in observed["stretches"]]
     return Plan.from_json(observed["plan"]), Outputs.from_json(observed["outputs"]), stretches
-
-
-def _call(raftmon: Sequence[str], *arguments: str) -> Printed:
-    environment = os.environ | _ENVIRONMENT
-    ended = subprocess.run(
-        [*raftmon, *arguments],
-        capture_output=True,
-        text=True,
-        env=environment,
-        timeout=_PATIENCE_S,
-        check=False,
-        start_new_session=True,  # Linux shares the CPU by session, and the busy loops are in this one
-    )
-    return Printed(ended.returncode, ended.stdout, ended.stderr)

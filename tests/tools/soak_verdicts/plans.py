@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
+
+from tests.tools.soak_verdicts import user_files
 
 
 class Effect(enum.Flag):
@@ -100,6 +103,24 @@ RULES = (
     Template("{a}->* {kind} hold", Effect.MESSAGES, needs_etcd=True),
     Template("MsgAppResp duplicate", Effect.MESSAGES, needs_etcd=True),
 )
+MEMBER_FAULTS = (
+    Template("member-add", Effect.MEMBERS | Effect.KILL),  # a node that leaves is killed
+    Template("member-remove", Effect.MEMBERS | Effect.KILL),
+    Template("member-remove(node=leader)", Effect.MEMBERS | Effect.KILL),
+    Template("member-replace", Effect.MEMBERS | Effect.KILL),
+)
+PYTHON_RULES = (
+    Template("{a}<->{b}: drop()", Effect.DROP),
+    Template("{a}->*: loss(0.3)", Effect.DROP),
+    Template("{a}<->{b}: reject()", Effect.REJECT),
+    Template("{a}->*: delay(150)", Effect.DELAY),
+    Template("{a}->*: duplicate()", Effect.SHUFFLE),
+    Template("*->{a} MsgApp: drop()", Effect.MESSAGES, needs_etcd=True),
+    Template("MsgHeartbeat: drop()", Effect.MESSAGES, needs_etcd=True),
+    Template("MsgAppResp: delay(300)", Effect.MESSAGES, needs_etcd=True),
+)
+"""The ``match`` of a rules file, and what its function returns."""
+NULL_KEYS = "null-keys.py"
 ETCD_RELEASES = ("etcd@3.4.23", "etcd@3.5.30", "etcd@3.5.30", "etcd@3.6.17", "etcd@3.6.17", "etcd@3.7.4")
 OTHER_SYSTEMS = {"nats": 4.0, "hashicorp-raft": 1.0, "pysyncobj": 0.5, "ovsdb": 1.0, "dqlite": 3.0, "zookeeper": 2.0}
 """The shortest election timeout of each, in seconds."""
@@ -110,6 +131,7 @@ _ETCD_WORKLOADS = (
 _WITH_PREFIX = ("register", "set", "txn")
 _KEY_PREFIXES = ("job\t/", "café/", "a b", '"\\', "%s{0}", "a\nb", "\x01\x7f", "k" * 200)
 _RULE_NAMES = ("dead-links", "fault-1", "slow start", "leader", "rule")
+_FILE_NAMES = ("mine", "loss-10", "fault-2")
 _RUN_NAMES = ("a b", "café", "[red]", "<b>&", "100%")
 _TIMERS_MS = ((1000, 100), (1000, 100), (1000, 100), (500, 50), (2000, 100), (3000, 100), (5000, 500))
 
@@ -118,7 +140,8 @@ _TIMERS_MS = ((1000, 100), (1000, 100), (1000, 100), (500, 50), (2000, 100), (30
 class Injection:
     """A drawn fault or rule. A rule without ``start_s`` acts while the cluster forms; without ``stop_s`` it stays.
 
-    ``nodes`` are those at the ends of a rule's links. They are empty if it may reach any, and for a fault.
+    ``nodes`` are those at the ends of a rule's links. They are empty if it may reach any, and for a fault. A rule in
+    Python has the name of its ``function``, and after the run the times of its first and last act.
     """
 
     name: str
@@ -127,6 +150,8 @@ class Injection:
     start_s: float | None
     stop_s: float | None
     nodes: tuple[str, ...] = ()
+    function: str = ""
+    acted_ns: tuple[int, ...] = ()
 
     @property
     def window(self) -> str:
@@ -159,18 +184,32 @@ class Plan:
     def from_json(cls, value: dict[str, Any]) -> Plan:
         def read_injection(row: dict[str, Any]) -> Injection:
             effect = Effect(sum(Effect[name].value for name in row["effect"]))
-            return Injection(**row | {"effect": effect, "nodes": tuple(row["nodes"])})
+            tuples = {key: tuple(each) for key, each in row.items() if isinstance(each, list)}
+            return Injection(**row | tuples | {"effect": effect})
 
         injections = {part: tuple(map(read_injection, value[part])) for part in ("faults", "rules")}
         return cls(**value | injections | {"options": tuple(value["options"])})
 
-    def list_arguments(self) -> list[str]:
-        """Return the arguments of ``raftmon run``."""
-        arguments = ["--server" if "@" in self.server else "--system", self.server, "--workload", self.workload]
+    def write_sources(self) -> dict[str, str]:
+        """Return the text of each Python file that the arguments name."""
+        sources = {NULL_KEYS: user_files.NULL_KEYS} if self.workload == NULL_KEYS else {}
+        for rule in self.rules:
+            if rule.function:
+                match, action = rule.text.split(": ")
+                sources[f"{rule.name}.py"] = user_files.RULE.format(match=match, action=action, **asdict(rule))
+        return sources
+
+    def list_arguments(self, folder: Path = Path()) -> list[str]:
+        """Return the arguments of ``raftmon run``. ``folder`` has the files of ``write_sources``."""
+        workload = str(folder / NULL_KEYS) if self.workload == NULL_KEYS else self.workload
+        arguments = ["--server" if "@" in self.server else "--system", self.server, "--workload", workload]
         arguments += ["--duration", str(self.duration_s), "--seed", str(self.seed), *self.options]
         arguments += ["--fault", ",".join(fault.text + fault.window for fault in self.faults) or "none"]
         for rule in self.rules:
-            arguments += ["--rule", f'"{rule.name}": {rule.text} {rule.window}'.strip()]
+            if rule.function:
+                arguments += ["--rules", str(folder / f"{rule.name}.py")]
+            else:
+                arguments += ["--rule", f'"{rule.name}": {rule.text} {rule.window}'.strip()]
         return arguments
 
 
@@ -196,6 +235,8 @@ def draw_plan(seed: int) -> Plan:
         options += [word for setting in settings for word in ("--system-option", setting)]
 
     workload = clients.choice(_ETCD_WORKLOADS if is_etcd else ("register", "uniform"))
+    if is_etcd and Random(f"{seed}/null").random() < 0.04:
+        workload = NULL_KEYS
     options += _draw_client_options(clients, workload, is_etcd=is_etcd)
 
     def usable(templates: tuple[Template, ...]) -> list[Template]:
@@ -206,16 +247,15 @@ def draw_plan(seed: int) -> Plan:
     chosen_rules = rules.sample(usable(RULES), rules.choice((0, 0, 0, 1, 1, 2) if chosen_faults else (0, 1, 1, 1)))
     odd_names = rules.sample(_RULE_NAMES, len(chosen_rules))
     names = [name if rules.random() < 0.4 else f"r{number}" for number, name in enumerate(odd_names, 1)]
-    return Plan(
-        seed,
-        server,
-        workload,
-        duration_s,
-        election_s,
-        tuple(options),
-        tuple(_draw_fault(faults, template, nodes, duration_s) for template in chosen_faults),
-        tuple(_draw_rule(rules, *pair, nodes, duration_s) for pair in zip(names, chosen_rules, strict=True)),
-    )
+    drawn_faults = [_draw_fault(faults, template, nodes, duration_s) for template in chosen_faults]
+    drawn_rules = [_draw_rule(rules, *pair, nodes, duration_s) for pair in zip(names, chosen_rules, strict=True)]
+
+    members, python = Random(f"{seed}/members"), Random(f"{seed}/python")
+    if duration_s >= 10 and members.random() < 0.12:  # etcd refuses a change in its first 5 s
+        drawn_faults.append(_draw_fault(members, members.choice(MEMBER_FAULTS), nodes, duration_s))
+    if python.random() < 0.1:
+        drawn_rules.append(_draw_python_rule(python, python.choice(usable(PYTHON_RULES)), nodes, duration_s))
+    return Plan(seed, server, workload, duration_s, election_s, tuple(options), tuple(drawn_faults), tuple(drawn_rules))
 
 
 def _draw_client_options(random: Random, workload: str, *, is_etcd: bool) -> list[str]:
@@ -252,3 +292,10 @@ def _draw_rule(random: Random, name: str, template: Template, nodes: list[str], 
     if random.random() < (0.3 if template.effect & Effect.DROP_LARGE else 0.04):
         return Injection(name, text, template.effect, None, None, ends)
     return Injection(name, text, template.effect, start_s, None if stop_s == duration_s else stop_s, ends)
+
+
+def _draw_python_rule(random: Random, template: Template, nodes: list[str], duration_s: int) -> Injection:
+    rule = _draw_rule(random, random.choice(_FILE_NAMES), template, nodes, duration_s)
+    start_s, stop_s = _draw_period(random, duration_s)
+    function = "message" if template.effect & Effect.MESSAGES else "packet"
+    return replace(rule, start_s=start_s + 1, stop_s=stop_s + 1, function=function)

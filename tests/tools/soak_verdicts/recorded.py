@@ -5,7 +5,6 @@ python -m tests.tools.soak_verdicts.recorded .cache/soak-verdicts/seed-37 NAME
 
 from __future__ import annotations
 
-import contextlib
 import io
 import json
 import re
@@ -20,8 +19,8 @@ from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.results.verdict import judge_run
-from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from tests.tools.soak_verdicts.commands import call_here
 from tests.tools.soak_verdicts.execution import read_observations
 from tests.tools.soak_verdicts.outputs import Printed, collect_outputs
 from tests.tools.soak_verdicts.plans import Plan
@@ -55,7 +54,7 @@ def pack(store: Path, name: str) -> None:
 
 
 def judge_again(name: str, path: Path) -> list[Failure]:
-    """Unpack a run into ``path``, make its verdict and all outputs anew, and return the wrong statements."""
+    """Unpack a run into ``path``, make its verdict and all outputs again, and return the wrong statements."""
     shutil.unpack_archive(_DATA / f"{name}.tar.xz", path)
     folder = RunFolder(path)
     results = judge_run(folder, RunFacts.from_json(folder.results()))
@@ -64,16 +63,10 @@ def judge_again(name: str, path: Path) -> list[Failure]:
 
     console = Console(width=120, file=io.StringIO(), record=True)
     console.print(box(results, str(path)))
-    outputs = collect_outputs(_call, Printed(_STATUS[results.valid.value], console.export_text()), path)
+    outputs = collect_outputs(call_here, Printed(_STATUS[results.valid.value], console.export_text()), path)
     observed = json.loads((path / _OBSERVED).read_bytes())
     stretches = [Stretch(*row) for row in observed["stretches"]]
     return list_failures(Plan.from_json(observed["plan"]), path, outputs, stretches)
-
-
-def _call(*arguments: str) -> Printed:
-    with contextlib.redirect_stdout(io.StringIO()) as text, contextlib.redirect_stderr(io.StringIO()) as errors:
-        status = main(arguments)
-    return Printed(status, text.getvalue(), errors.getvalue())
 
 
 if __name__ == "__main__":

@@ -3,7 +3,16 @@
 import json
 
 from tests.tools.soak_verdicts import __main__ as soak
-from tests.tools.soak_verdicts.plans import ETCD_RELEASES, FAULTS, OTHER_SYSTEMS, RULES, Plan, draw_plan
+from tests.tools.soak_verdicts.plans import (
+    ETCD_RELEASES,
+    FAULTS,
+    MEMBER_FAULTS,
+    NULL_KEYS,
+    OTHER_SYSTEMS,
+    RULES,
+    Plan,
+    draw_plan,
+)
 from tests.tools.soak_verdicts.trial import Failure, Trial
 
 PLANS = [draw_plan(seed) for seed in range(500)]
@@ -18,7 +27,9 @@ def test_five_hundred_seeds_draw_every_server_and_effect_and_other_systems_in_a_
     assert {plan.server for plan in PLANS} == {*ETCD_RELEASES, *OTHER_SYSTEMS}
     assert 35 <= sum(plan.server in OTHER_SYSTEMS for plan in PLANS) <= 65
     drawn = {each.effect for plan in PLANS for each in (*plan.faults, *plan.rules)}
-    assert drawn == {template.effect for template in (*FAULTS, *RULES)}
+    assert drawn == {template.effect for template in (*FAULTS, *MEMBER_FAULTS, *RULES)}
+    assert {rule.function for plan in PLANS for rule in plan.rules} == {"", "packet", "message"}
+    assert NULL_KEYS in {plan.workload for plan in PLANS}
 
 
 def test_a_second_call_runs_only_the_missing_seeds_and_groups_all_failures(tmp_path, monkeypatch, capsys):
@@ -39,7 +50,7 @@ def test_a_second_call_runs_only_the_missing_seeds_and_groups_all_failures(tmp_p
 
     printed = capsys.readouterr().out
     assert "causes: a wrong cause (seeds 1, 3)" in printed
-    assert "repeat: python -m tests.tools.soak_verdicts --anew --seed " in printed
+    assert "repeat: python -m tests.tools.soak_verdicts --again --seed " in printed
     assert printed.endswith("2 of 3 runs had a wrong statement\n")
 
     monkeypatch.setattr(soak, "identify_code", lambda _checkout: "another commit")

@@ -53,7 +53,9 @@ def list_failures(plan: Plan, folder: Path | None, outputs: Outputs, stretches: 
     return [Failure(name, *mistake) for name, check in CHECKS.items() for mistake in check(evidence, outputs)]
 
 
-def try_plan(raftmon: Sequence[str], plan: Plan, store: Path, *, keep: bool = False, reuse: bool = False) -> Trial:
+def try_plan(
+    raftmon: Sequence[str] | None, plan: Plan, store: Path, *, keep: bool = False, reuse: bool = False
+) -> Trial:
     """Run a plan in ``store`` and check it. With ``reuse``, check the outputs that are there.
 
     The folder is removed unless a check failed, or with ``keep``.
