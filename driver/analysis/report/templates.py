@@ -13,7 +13,7 @@ from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
 import orjson
-from markupsafe import Markup
+from markupsafe import Markup, escape
 
 from raftmon.driver.escaping import TURNS_DIRECTION, neutral
 from raftmon.driver.storage.index import LIKE
@@ -39,7 +39,7 @@ def _templates() -> Environment:
         keep_trailing_newline=True,
         finalize=lambda value: "" if value is None else value,
     )
-    environment.filters |= {"drawn": drawn_text, "json": embedded_json}
+    environment.filters |= {"code": mark_code, "drawn": drawn_text, "json": embedded_json}
     web = files("raftmon.driver.analysis.report").joinpath("web")  # the pages' scripts and styles
     environment.globals |= {
         "web": lambda name: Markup((web / name).read_text(encoding="utf-8")),
@@ -67,6 +67,14 @@ def render(template: str, **data: Any) -> str:
 def drawn_text(text: str) -> Markup:
     """Return escaped text in which right-to-left words do not change the order of the rest."""
     return Markup(_FROM_THE_RIGHT.sub(r"<bdi>\g<0></bdi>", html.escape(text)))
+
+
+def mark_code(text: str, beginning: str = "raftmon ") -> Markup:
+    """Return escaped text in which the parts in backticks are code, if they have this beginning.
+
+    A sentence that quotes keys or values must keep their backticks. Pass "" for one that quotes none.
+    """
+    return Markup(re.sub(f"`({beginning}[^`]+)`", r"<code>\1</code>", str(escape(text))))
 
 
 def embedded_json(value: Any) -> Markup:

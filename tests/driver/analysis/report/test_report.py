@@ -129,3 +129,9 @@ def test_a_verdict_that_is_unknown_begins_with_its_reasons(tmp_path):
     headline = render_report(tmp_path).partition('<section class="verdict unknown"')[2].partition("</section>")[0]
     assert headline.index("UNKNOWN") < headline.index('<dd class="unknown">the test failed</dd>')
     assert headline.index("the test failed") < headline.index("3 operations are fine")
+
+
+def test_a_command_is_shown_as_code_and_a_value_keeps_its_backticks(tmp_path):
+    reasons = ["the value `x` is odd (see `raftmon check <b>`)"]
+    (tmp_path / "results.json").write_bytes(orjson.dumps({"valid": "unknown", "reasons": reasons}))
+    assert "the value `x` is odd (see <code>raftmon check &lt;b&gt;</code>)" in render_report(tmp_path)
