@@ -1,5 +1,6 @@
 """Client hosts as real processes, on this host: what they talk to lives inside them."""
 
+import itertools
 import json
 import os
 import signal
@@ -118,9 +119,20 @@ def test_a_system_without_nodes_runs(fleets, tmp_path):
 
 @pytest.mark.slow
 def test_a_rate_is_kept_and_not_passed(fleets, tmp_path):
-    stats = run(fleets("nothing", rate=200.0), duration_s=1.0)
-    assert stats.ok == 200
-    assert all("due_ns" in event for event in events(tmp_path) if event["type"] == "invoke")
+    fleet = fleets("nothing", rate=200.0)
+    fleet.start()
+    fleet.wait_connected()
+    fleet.begin(time.monotonic_ns(), 3600)
+    while fleet.stats().ok < 200:
+        time.sleep(0.01)
+    fleet.stop()
+    fleet.join()
+
+    # Each of the four clients has an operation due every 20 ms. It may be late, but skips none and is never early.
+    calls = [event for event in events(tmp_path) if event["type"] == "invoke"]
+    assert all(call["time_ns"] >= call["due_ns"] for call in calls)
+    due_ns = [[call["due_ns"] for call in calls if call["process"] == slot] for slot in range(4)]
+    assert {later - earlier for own in due_ns for earlier, later in itertools.pairwise(own)} == {20_000_000}
 
 
 @pytest.mark.slow
