@@ -44,7 +44,7 @@ def leave_out(workload: Workload, client: Any) -> list[str]:
 
 def check_client(workload: Workload, client: Any, system: str = "this system") -> None:
     """Raise InputError if a client (or its class) lacks what the workload needs."""
-    lacking = [kind for kind in workload.needs if _lacks(client, kind)]
+    lacking = [kind for kind in workload_hooks(workload).needs if _lacks(client, kind)]
     if lacking:
         missing_methods = "; ".join(f"{kind.__name__.lower()} ({', '.join(members_of(kind))})" for kind in lacking)
         raise InputError(
@@ -67,7 +67,7 @@ def check_needs(workload: Workload, adapter: Adapter) -> None:
     An adapter can name the class of its clients (``client_class``). If it does not, and the system has
     nodes, nothing is checked here: ``check_client`` checks the first client that is connected.
     """
-    if not workload.needs and not workload_hooks(workload).verbs:
+    if not workload_hooks(workload).needs and not workload_hooks(workload).verbs:
         return
 
     declared = hooks(adapter)

@@ -53,7 +53,6 @@ class Plan:
 
 class TheirWorkload:
     name = "their-workload"
-    needs = ()
 
     def __init__(self, *, depth: int = 1):
         self._depth = depth

@@ -8,7 +8,6 @@ class NullKeys:
     '''Registers with null bytes in their keys, which a command line cannot carry.'''
 
     name = "null-keys"
-    needs = ()
 
     def __init__(self):
         registers = RegisterWorkload(prefix="a\\0\\1b\\0")
