@@ -133,9 +133,10 @@ def _had_to_write(traffic: Traffic, member: str, gap: Period, delivered: Series)
         ):
             return traffic.is_etcd or gap.length_s >= KEEPALIVE_S
 
-    # A leader owes heartbeats, unless it has handed over.
+    # A leader owes heartbeats, unless it has handed over or has learned of a later term.
     was_leader = traffic.find_leaders(Period(gap.start_s - 0.2, gap.start_s + 0.8 * STALL_S)) == {member}
-    return was_leader and traffic.is_etcd and delivered.period.end_s > gap.end_s - STALL_S
+    is_prompted = delivered.period.end_s > gap.end_s - STALL_S
+    return was_leader and traffic.is_etcd and is_prompted and not traffic.was_deposed(member, gap.start_s)
 
 
 def find_slow_followers(traffic: Traffic) -> Iterator[Suspicion]:
@@ -288,7 +289,7 @@ def find_stalled_leaders(traffic: Traffic) -> Iterator[Suspicion]:
             gap = Period(start_s, traffic.find_next_message_s(leader, start_s + 0.1))
             is_handover = traffic.find_leaders(Period(start_s + 0.1, start_s + 0.8 * STALL_S))
             keepalives = _select_keepalives(traffic, link, gap)
-            if gap.length_s >= STALL_S and keepalives and not is_handover:
+            if gap.length_s >= STALL_S and keepalives and not is_handover and not traffic.was_deposed(leader, start_s):
                 reason = (
                     f"the disk of the leader {leader} stalls: its heartbeats stop at the write of entry "
                     f"{pending.index[0]} (packet {pending.first_packet}), while its process keeps running (packet "

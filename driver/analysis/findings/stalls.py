@@ -79,6 +79,8 @@ def find_fallen_leaders(traffic: Traffic) -> Iterator[Suspicion]:
             )
             if not (followers and was_answered) or min(replaced_s, gap.end_s) - start_s < 0.8 * traffic.stall_s:
                 continue
+            if traffic.was_deposed(leader, start_s):
+                continue
 
             entries = merge_series(each.entries.during(Period(start_s - _BURST_S, start_s)) for each in own)
             life = traffic.signs_of_life[leader].during(

@@ -227,6 +227,15 @@ class Traffic:
         """Return the members that sent appends or heartbeats in a period."""
         return {each.leader for each in self.rhythms if each.requests.during(period)}
 
+    def was_deposed(self, leader: str, at_s: float) -> bool:
+        """Whether a leader was sent a later term when it fell silent. A pre-vote only proposes a term."""
+        terms = [
+            each.term for each in self.replications if each.leader == leader and each.requests.period.start_s <= at_s
+        ]
+        around = Period(at_s - 0.1, at_s + (self.heartbeat_s or DEFAULT_HEARTBEAT_S))
+        messages = self.select_messages("MsgAppResp", "MsgVote", during=around) if terms else ()
+        return any(row["target"] == leader and row["term"] > max(terms) for row in messages)
+
     def find_exit(self, link: Link, period: Period) -> Segments:
         """Return the FINs with which a link's source fell silent. A kernel sends them for a process that ends."""
         life = self.signs_of_life[link[0]].during(period)

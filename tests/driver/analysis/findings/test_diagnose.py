@@ -323,3 +323,8 @@ def test_the_manual_lists_every_cause_and_every_pair():
     page = (Path(__file__).parents[4] / "docs" / "reference" / "causes.md").read_text().partition("## JSON")[0]
     assert set(re.findall(r"^\| `([\w-]+)` \|", page, re.MULTILINE)) == set(Cause)
     assert set(map(frozenset, re.findall(r"^\| `([\w-]+)`, `([\w-]+)` \|", page, re.MULTILINE))) == INDISTINGUISHABLE
+
+
+def test_a_leader_that_a_failed_transfer_deposed_is_not_called_paused(explain):
+    findings = explain(find_capture("transfer-deposes"))["findings"]
+    assert list(map(summarize, findings)) == [("n2", "transfer", None)]
