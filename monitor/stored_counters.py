@@ -44,6 +44,8 @@ class RuleWindowRow(TypedDict):
     hits: int
     links: list[str]
     leaky: NotRequired[bool]
+    hit_links: NotRequired[list[str]]
+    mechanisms: NotRequired[list[str]]
 
 
 class RuleHitsRow(TypedDict):
@@ -54,6 +56,8 @@ class RuleHitsRow(TypedDict):
     first_ns: int
     last_ns: int
     hits: int
+    hit_links: NotRequired[list[str]]
+    mechanisms: NotRequired[list[str]]
 
 
 class NodeActRow(TypedDict):

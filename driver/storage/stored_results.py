@@ -81,6 +81,7 @@ class StoredFault(TypedDict, total=False):
     receipt: ReceiptRow | None
     terms: list[int] | None
     hits: int
+    mechanisms: list[str]
 
 
 class OutageRow(TypedDict):

@@ -464,7 +464,9 @@ class MessageRules:
                 gate.acted(0, packet.now_ns)
             if not isinstance(actions[0], Accept):
                 packet.acted.append(gate.name)
+            gate.counters.footprint.links.add(link)
             for action in actions:
+                gate.counters.footprint.add_message_action(action)
                 self._begin_action(link, gate, head, action, ordinal)
             if isinstance(last, FATES):  # side effects, such as a kill, leave the message to the next rule
                 return bound, last

@@ -84,7 +84,11 @@ class PacketRule(RuleGate):
     def __init__(self, rule: Rule, counters: RuleCounters, state: LinkState, clock: RunClock) -> None:
         super().__init__(rule, counters, state.rng, clock=clock)
         self.test = None if isinstance(rule.match, Always) else rule.match.compile(state.connections)
-        self.effect = bind(rule.action, replace(state.scene, rule=rule.name))
+        mechanisms = counters.footprint.mechanisms
+        if not isinstance(rule.action, Call):
+            mechanisms.add(rule.action.mechanism)
+        self.effect = bind(rule.action, replace(state.scene, rule=rule.name, mechanisms=mechanisms))
+        self.link = state.link
         self.user_code = isinstance(rule.action, Call | Rewrite)
         # The receiver's kernel discards a damaged packet unless its checksum is repaired.
         self.delivers_damage = not isinstance(rule.action, Corrupt) or rule.action.repair
@@ -235,7 +239,8 @@ class Engine:
 
         Each has ``name``, ``rule`` (its text), ``start_ns``, ``stop_ns`` (None: still active), ``hits``, and ``links``,
         on which the rule dropped every packet. Rules of user scripts are left out, because their times are unknown.
-        A rule that was paused, or that stood behind an ``accept``, also has ``"leaky": True``.
+        A rule that was paused, or that stood behind an ``accept``, also has ``"leaky": True``. ``Footprint`` adds
+        its fields here and in ``list_hit_spans``.
         """
         return [
             {
@@ -246,8 +251,9 @@ class Engine:
                 "hits": hits,
                 "links": [str(state.link) for state in self._link_states if rule.cuts(state.link)],
                 **({"leaky": True} if is_leaky else {}),
+                **footprint.to_json(),
             }
-            for rule, start_ns, stop_ns, hits, is_leaky in self.tallies.windows(now_ns)
+            for rule, start_ns, stop_ns, hits, is_leaky, footprint in self.tallies.windows(now_ns)
             if rule.action.parsable
         ]
 
@@ -263,6 +269,7 @@ class Engine:
                 "first_ns": tally.first_hit_ns,
                 "last_ns": tally.last_hit_ns,
                 "hits": tally.hits,
+                **tally.footprint.to_json(),
             }
             for tally in self.tallies.list_without_window()
         ]
@@ -367,6 +374,7 @@ class Engine:
         corrupts_before = len(decision.corrupts)
         if self._run_effect(rule, rule.effect, decision):
             rule.acted(view.size, decision.now_ns)
+            rule.counters.footprint.links.add(rule.link)
             decision.rules.append(rule.name)
 
             # Count changes that reach the receiving program, because no server has to tolerate those.

@@ -35,6 +35,7 @@ from raftmon.monitor.rules.conditions import (
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
+from raftmon.setup.util.mechanisms import Mechanism
 
 MAX_RULES = 10_000
 
@@ -257,6 +258,24 @@ _MAX_REASONS = 8
 _OTHER_REASONS = "other reasons"
 
 
+@dataclass(slots=True)
+class Footprint:
+    """The links on which a rule acted, and the mechanism of each of its actions, which is None if it is unknown."""
+
+    links: set[Link] = field(default_factory=set)
+    mechanisms: set[Mechanism | None] = field(default_factory=set)
+
+    def add_message_action(self, action: Action) -> None:
+        """Record an action on a message. Its packet passes, so no action of this kind looks like a bad link."""
+        is_on_message = action.mechanism not in (None, Mechanism.KILL, Mechanism.PAUSE)
+        self.mechanisms.add(Mechanism.MESSAGES if is_on_message else action.mechanism)
+
+    def to_json(self) -> dict[str, list[str]]:
+        """Return ``hit_links``, and ``mechanisms``, which is empty if any is unknown."""
+        mechanisms = [] if None in self.mechanisms else sorted(map(str, self.mechanisms))
+        return {"hit_links": sorted(map(str, self.links)), "mechanisms": mechanisms}
+
+
 class RuleWindow(NamedTuple):
     """The period in which a rule that acted was active. ``stop_ns`` is None if it still is."""
 
@@ -265,6 +284,7 @@ class RuleWindow(NamedTuple):
     stop_ns: int | None
     hits: int
     is_leaky: bool
+    footprint: Footprint
 
 
 class RuleCounters:
@@ -284,6 +304,7 @@ class RuleCounters:
         self.bytes = 0  # total size of these hits
         self.first_hit_ns = 0
         self.last_hit_ns = 0
+        self.footprint = Footprint()
         self.errors = 0  # exceptions of user code
         self._earlier = dict.fromkeys(_COUNTED, 0) if before is None else before.sums()
 
@@ -320,7 +341,7 @@ class RuleCounters:
         start_ns, stop_ns = clock.window(self.rule, self.since_ns)
         end_ns = stop_ns if stop_ns <= now_ns else removed_ns
         start_ns = max(start_ns, min(self.confirmed_ns, stop_ns))
-        return RuleWindow(self.rule, start_ns, end_ns, self.hits, self.is_leaky)
+        return RuleWindow(self.rule, start_ns, end_ns, self.hits, self.is_leaky, self.footprint)
 
 
 class RuleGate:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from raftmon.driver.analysis.findings.causes import Cause, Role
-from raftmon.driver.analysis.findings.injected import read_injections, select_injections
+from raftmon.driver.analysis.findings.injected import Injection, select_injections
 from raftmon.driver.analysis.findings.record import Condition, Diagnosis, Finding
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.storage.run_folder import RunFolder
@@ -16,23 +16,14 @@ from raftmon.driver.storage.stored_results import OutageRow
 _ADVICE = "Nothing needs repair. `raftmon timeline` shows how the cluster reacted."
 _WORDS = {Condition.DEGRADED: "degraded", Condition.NO_QUORUM: "no quorum"}
 _NAMED_IN_HEADLINE = 3
+_OF_A_SLOW_MONITOR = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cause.ONE_WAY_LOSS)
 
 
 def attribute_to_injections(
-    diagnosis: Diagnosis, evidence: Sequence[str], folder: RunFolder, offset_ns: int
+    diagnosis: Diagnosis, evidence: Sequence[str], folder: RunFolder, injections: Sequence[Injection]
 ) -> Diagnosis:
     """Return the diagnosis of a run. ``evidence`` has the bare facts of each finding, or an empty string."""
-    injections = read_injections(folder, offset_ns)
-    matches = [
-        select_injections(
-            injections,
-            {*each.members, *(each.link or ())},
-            each.start_ns,
-            each.end_ns,
-            are_dead=each.cause is Cause.DEAD,
-        )
-        for each in diagnosis.findings
-    ]
+    matches = [_list_texts(_select_causes(injections, each)) for each in diagnosis.findings]
     attributed = [(_attribute(*each), each[2]) for each in zip(diagnosis.findings, evidence, matches, strict=True)]
 
     # What raftmon caused comes first, and of that what stopped the whole cluster.
@@ -42,7 +33,7 @@ def attribute_to_injections(
     diagnosis = replace(diagnosis, findings=findings)
 
     if outage := _find_uncovered_outage(diagnosis, folder):
-        outage_causes = select_injections(injections, diagnosis.members, *_to_period_ns(diagnosis, outage))
+        outage_causes = _list_texts(select_injections(injections, diagnosis.members, *_to_period_ns(diagnosis, outage)))
         causes = [*outage_causes, *causes]
         length = qualify(f"{outage['ms'] / 1e3:.1f} s", at_least=bool(outage.get("at_least")))
         what = f"operation succeeded for {length} from {outage['start_s']:.1f} s on"
@@ -67,13 +58,26 @@ def attribute_to_injections(
     return replace(diagnosis, headline=f"{word}: raftmon injected {listed}. Effect: {rest}")
 
 
+def _select_causes(injections: Sequence[Injection], finding: Finding) -> list[Injection]:
+    members = {*finding.members, *(finding.link or ())}
+    mechanisms = {each for cause in (finding.cause, *finding.alternatives) for each in cause.traits.mechanisms}
+    return select_injections(injections, members, finding.start_ns, finding.end_ns, mechanisms)
+
+
+def _list_texts(injections: Sequence[Injection]) -> list[str]:
+    return list(dict.fromkeys(each.text for each in injections))
+
+
 def _advise_on_disturbance(finding: Finding, folder: RunFolder) -> Finding:
-    """Replace the advice on a slow link if raftmon's own monitor was too slow."""
-    if finding.injected or finding.cause not in (Cause.SLOW_LINK, Cause.NARROW_LINK):
+    """Replace the advice on a bad link that nothing injected. TCP retransmits what the monitor passes on late."""
+    if finding.injected or finding.cause not in _OF_A_SLOW_MONITOR:
         return finding
-    disturbances = "; ".join(folder.results().get("disturbed") or ())
-    advice = f"raftmon itself may be the cause: {disturbances}. Repeat the run with less load on this machine."
-    return replace(finding, advice=advice) if disturbances else finding
+    results = folder.results()
+    reasons = list(results.get("disturbed") or ())
+    if results.get("config") and not results["config"].get("attached"):
+        reasons.insert(0, "these links are its own, and a busy machine delays their packets")
+    advice = f"raftmon itself may be the cause: {'; '.join(reasons)}. Repeat the run with less load on this machine."
+    return replace(finding, advice=advice) if reasons else finding
 
 
 def _find_uncovered_outage(diagnosis: Diagnosis, folder: RunFolder) -> OutageRow | None:

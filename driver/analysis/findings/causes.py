@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
 from typing import Self
 
+from raftmon.setup.util.mechanisms import Mechanism
+
 
 class Role(Enum):
     """Where a cause stands in the list of findings."""
@@ -31,6 +33,7 @@ class Traits:
     is_slowness: bool = False  # a member that stops or starts shows it too
     ends_with_recovery: bool = False  # otherwise its period ends with its last sign
     look_alikes: tuple[str, ...] = ()  # causes that can produce the same packets at one capture point
+    mechanisms: tuple[Mechanism, ...] = ()  # by which a fault or a rule produces it; empty if it can follow from any
 
 
 class Cause(StrEnum):
@@ -52,6 +55,7 @@ class Cause(StrEnum):
         label="removed member",
         silences=True,
         look_alikes=("cluster-id",),
+        mechanisms=(Mechanism.MEMBERS,),
     )
     CLUSTER_ID = Traits(
         name="cluster-id",
@@ -105,6 +109,7 @@ class Cause(StrEnum):
         silences=True,
         ends_with_recovery=True,
         look_alikes=("refused",),
+        mechanisms=(Mechanism.KILL,),
     )
     TLS_MISMATCH = Traits(
         name="tls-mismatch",
@@ -130,6 +135,7 @@ class Cause(StrEnum):
         symptom="lacked connections with {peer}",
         label="refuses connections",
         silences=True,
+        mechanisms=(Mechanism.REJECT,),
     )
     NARROW_LINK = Traits(
         name="narrow-link",
@@ -138,6 +144,7 @@ class Cause(StrEnum):
         symptom="had a congested link with {peer}",
         label="narrow link",
         silences=False,
+        mechanisms=(Mechanism.RATE,),
     )
     MTU = Traits(
         name="mtu",
@@ -146,6 +153,7 @@ class Cause(StrEnum):
         symptom="could not exchange large messages with {peer}",
         label="large packets vanish (MTU)",
         silences=False,
+        mechanisms=(Mechanism.LOSS,),
     )
     PACKET_LOSS = Traits(
         name="packet-loss",
@@ -154,6 +162,7 @@ class Cause(StrEnum):
         symptom="lost packets on its link with {peer}",
         label="packet loss",
         silences=False,
+        mechanisms=(Mechanism.LOSS, Mechanism.RATE),
     )
     ONE_WAY_LOSS = Traits(
         name="one-way-loss",
@@ -162,6 +171,7 @@ class Cause(StrEnum):
         symptom="lost packets on its link with {peer}",
         label="one-way loss",
         silences=True,
+        mechanisms=(Mechanism.LOSS, Mechanism.RATE),
     )
     UNREACHABLE = Traits(
         name="unreachable",
@@ -171,6 +181,7 @@ class Cause(StrEnum):
         label="unreachable",
         silences=True,
         look_alikes=("one-way-loss", "refused"),
+        mechanisms=(Mechanism.LOSS, Mechanism.KILL),
     )
     RESET = Traits(
         name="reset",
@@ -179,6 +190,7 @@ class Cause(StrEnum):
         symptom="kept losing its connections with {peer}",
         label="connections are reset",
         silences=False,
+        mechanisms=(Mechanism.REJECT,),
     )
     REJECTED = Traits(
         name="rejected",
@@ -196,6 +208,7 @@ class Cause(StrEnum):
         symptom="had a slow link with {peer}",
         label="slow link",
         silences=False,
+        mechanisms=(Mechanism.DELAY, Mechanism.RATE),
     )
     INJECTED = Traits(
         name="injected",
@@ -204,6 +217,7 @@ class Cause(StrEnum):
         symptom="had messages held back",
         label="messages held back by a rule",
         silences=False,
+        mechanisms=(Mechanism.MESSAGES,),
     )
     SLOW_LEADER_DISK = Traits(
         name="slow-leader-disk",
@@ -214,6 +228,7 @@ class Cause(StrEnum):
         silences=False,
         is_slowness=True,
         look_alikes=("paused", "slow-process"),
+        mechanisms=(Mechanism.DISK, Mechanism.MAINTENANCE),
     )
     SLOW_DISK = Traits(
         name="slow-disk",
@@ -224,6 +239,7 @@ class Cause(StrEnum):
         silences=False,
         is_slowness=True,
         look_alikes=("paused", "slow-process"),
+        mechanisms=(Mechanism.DISK, Mechanism.MAINTENANCE),
     )
     PAUSED = Traits(
         name="paused",
@@ -233,6 +249,7 @@ class Cause(StrEnum):
         label="paused",
         silences=True,
         ends_with_recovery=True,
+        mechanisms=(Mechanism.PAUSE,),
     )
     SLOW_PROCESS = Traits(
         name="slow-process",
@@ -242,6 +259,7 @@ class Cause(StrEnum):
         label="slow process",
         silences=False,
         is_slowness=True,
+        mechanisms=(Mechanism.PAUSE, Mechanism.MAINTENANCE),
     )
     CLOCK = Traits(
         name="clock",
@@ -251,6 +269,7 @@ class Cause(StrEnum):
         label="clock differs",
         silences=False,
         explains=False,
+        mechanisms=(Mechanism.CLOCK,),
     )
     SNAPSHOT = Traits(
         name="snapshot",

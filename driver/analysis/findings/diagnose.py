@@ -26,6 +26,7 @@ from raftmon.driver.analysis.findings import (
 )
 from raftmon.driver.analysis.findings.attribution import attribute_to_injections
 from raftmon.driver.analysis.findings.headers import HeaderReader
+from raftmon.driver.analysis.findings.injected import read_injections
 from raftmon.driver.analysis.findings.links import ETCD_PEER_PORT, MemberNames, read_network
 from raftmon.driver.analysis.findings.ranking import rank_suspicions
 from raftmon.driver.analysis.findings.record import Cause, Diagnosis, Finding
@@ -40,7 +41,7 @@ from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.reading import TABLES, open_store
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.run_log import Halt
+from raftmon.setup.util.run_log import Halt, RunLog
 
 LARGE_CAPTURE_BYTES = 64 << 20
 _LARGE_IF_INTERRUPTED_BYTES = 4 << 20  # an interrupted run has only seconds for its report
@@ -107,11 +108,11 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
     assessment = condition.assess(traffic, troubles)
     leader = condition.find_last_leader(traffic)
 
-    downtimes = [] if source.folder is None else RunFolder(source.folder).read_log(source.run_offset_ns).downtimes
+    log = RunLog() if source.folder is None else RunFolder(source.folder).read_log(source.run_offset_ns)
 
     shorten = traffic.names.shorten
     diagnosis = Diagnosis(
-        findings=[_make_finding(traffic, each, _find_restart(traffic, each, downtimes)) for each in troubles],
+        findings=[_make_finding(traffic, each, _find_restart(traffic, each, log.downtimes)) for each in troubles],
         examined=_describe_examined(traffic),
         unseen=list(map(shorten, _list_unseen(traffic))),
         zero_ns=traffic.zero_ns,
@@ -125,7 +126,8 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
     if source.folder is None:
         return diagnosis
     evidence = [shorten(trouble.evidence) for trouble in troubles]
-    return attribute_to_injections(diagnosis, evidence, RunFolder(source.folder), source.run_offset_ns)
+    folder = RunFolder(source.folder)
+    return attribute_to_injections(diagnosis, evidence, folder, read_injections(folder, log, source.run_offset_ns))
 
 
 def _is_large_run(source: MessageSource) -> bool:

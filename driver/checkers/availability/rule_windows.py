@@ -33,6 +33,12 @@ def format_rule_count(counters: Mapping[str, Any], rule: str, count: int) -> str
     return counted(count, "message" if rule in counters["message_rules"] else "packet")
 
 
+def describe_window(counters: Mapping[str, Any], window: Mapping[str, Any]) -> str:
+    """Return ``rule r1: n1->n2 drop (acted on 3 packets)`` for a row of ``rule_windows`` in ``monitor.json``."""
+    hits = format_rule_count(counters, window["name"], window["hits"])
+    return f"rule {window['name']}: {window['rule']} (acted on {hits})"
+
+
 def rule_windows(
     monitor: Mapping[str, Any] | None,
     began_ns: int | None = None,
@@ -60,11 +66,10 @@ def rule_windows(
         if always_active and not (lasting_cuts and window["links"]):
             continue
 
-        hits = format_rule_count(monitor or {}, window["name"], window["hits"])
         rows.append(
             {
                 "name": f"rule {window['name']}",
-                "did": f"rule {window['name']}: {window['rule']} (acted on {hits})",
+                "did": describe_window(monitor or {}, window),
                 "start_ns": window["start_ns"],
                 "stop_ns": stop_ns,
                 "links": list(window["links"]),

@@ -10,7 +10,7 @@ import inspect
 import re
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from random import Random
 from typing import Any, Literal, NamedTuple, Protocol, cast
 
@@ -23,6 +23,7 @@ from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import with_place
 from raftmon.setup.topology import Link, Topology
+from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
 
 
@@ -78,7 +79,8 @@ class Effect:
 
     ``lost_data`` has pairs of a node and a description of what its disk lost. ``began_ns`` is when the fault took
     effect (CLOCK_MONOTONIC), if that may be long before its ``start`` returns. Set ``changes_members`` if the fault
-    adds or removes members, so that a majority of the first members is not required.
+    adds or removes members, so that a majority of the first members is not required. raftmon fills in ``mechanisms``
+    for its own faults.
     """
 
     sentence: str
@@ -87,6 +89,7 @@ class Effect:
     lost_data: tuple[tuple[str, str], ...] = ()
     began_ns: int | None = None
     changes_members: bool = False
+    mechanisms: tuple[Mechanism, ...] = ()
 
 
 Target = Cluster
@@ -131,7 +134,7 @@ def started(fault: Fault, target: Target, random: Random) -> Effect:
         return Effect(effect or f"{fault.name} began")
     if not isinstance(effect, Effect):
         raise TypeError(f"start returned {type(effect).__name__}: return Effect(sentence, nodes), from raftmon.faults")
-    return effect
+    return replace(effect, mechanisms=getattr(fault, "mechanisms", ()))
 
 
 class Background:

@@ -20,6 +20,7 @@ from random import Random
 from raftmon.adapters.capabilities import NodeClock
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable
 from raftmon.setup.process.clocks import ClockError, ShiftedClocks, why_not_clocks
+from raftmon.setup.util.mechanisms import Mechanism
 
 CLOCKS = ("wall", "monotonic", "both")
 _TICK_S = 0.02
@@ -30,6 +31,8 @@ _TOLERANCE_S = 1.6  # an HTTP date has a resolution of one second
 
 class ClockFault(OnNodes):
     """Shifts the clocks of the selected nodes by ``offset_s(seconds since the start)``, which may be negative."""
+
+    mechanisms = (Mechanism.CLOCK,)
 
     def __init__(
         self, name: str, node: str, offset_s: Callable[[float], float], words: str, clock: str = "wall"

@@ -24,6 +24,7 @@ from raftmon.driver.run.faults.nodes import Kill, NodeFault, Restart
 from raftmon.setup.disks.disk import Behaviour, why_not
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
 
 REFUSAL_S = 2.0
@@ -397,6 +398,8 @@ class DiskFault(_OnDisks):
 
     ``room_bytes`` is the free space that remains on each disk when the fault begins, or None for no limit.
     """
+
+    mechanisms = (Mechanism.DISK,)
 
     def __init__(self, name: str, node: str, behaviour: Behaviour, words: str, room_bytes: int | None = None) -> None:
         super().__init__(name, node)

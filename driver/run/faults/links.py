@@ -28,6 +28,7 @@ from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import unknown
 from raftmon.setup.topology import Link
+from raftmon.setup.util.mechanisms import Mechanism
 
 _IMPLAUSIBLE = 1e-6
 """If a random fault spares all packets, and that is less likely than this, the fault did not work."""
@@ -139,6 +140,7 @@ class Partition(_RulesOnLinks):
         if how not in ("drop", "reject"):
             raise InputError(f"--fault {name}: how={how} is not known: use drop or reject")
         self._how = how
+        self.mechanisms = (Mechanism.LOSS if how == "drop" else Mechanism.REJECT,)
         self._grudge = grudge or {**PARTITIONS, **_INTERMITTENT}[name]
 
     def start(self, target: Target, random: Random) -> Effect:
@@ -296,6 +298,7 @@ class BadLinks(_RulesOnLinks):
         self._action = action
         self._description = action
         self._where = where
+        self.mechanisms = tuple(filter(None, [rule.action.mechanism]))
         # The probability that the rule acts on a packet. A loss has one of its own.
         self._chance = rule.probability * (rule.action.probability if isinstance(rule.action, Loss) else 1)
 
@@ -330,6 +333,7 @@ class Jam(BadLinks):
         # arrival.
         super().__init__(name, f"delay {_JAM_S}s unordered", where)
         self._description = "packets queued until the heal"
+        self.mechanisms = (Mechanism.DELAY, Mechanism.LOSS)  # a sender takes a queued packet for lost
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of queued packets."""
@@ -358,6 +362,7 @@ class MessageFault(BadLinks):
         self._description = f"{kind} {_MESSAGE_OUTCOMES[action]}"
         self._links: frozenset[Link] = frozenset()
         self._reach_at_start = Reach()
+        self.mechanisms = (Mechanism.MESSAGES,)
 
     def _rule_text(self, links: str, action: str) -> str:
         return f"{self._kind} and ({links}) {action}"

@@ -20,6 +20,7 @@ from raftmon.adapters.hooks import hooks
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host, node_at
+from raftmon.setup.util.mechanisms import Mechanism
 
 _REJOIN_S = 80.0
 """How long it may take until one node has left, joined and got its vote."""
@@ -33,6 +34,7 @@ class MemberFault(OnNodes):
     leaves is killed. One that joins has an empty disk.
     """
 
+    mechanisms = (Mechanism.MEMBERS, Mechanism.KILL)
     needs = (Members,)
 
     def __init__(self, name: str, node: str = "", *, leaves: bool = True, joins: bool = False) -> None:
@@ -83,7 +85,7 @@ class MemberFault(OnNodes):
             return Receipt("inconclusive", "no change was made")
         # A removed node cannot be asked.
         names = MemberChanges(target).names(but="" if self._is_member else self._node)
-        as_expected = (self._node in names) == self._is_member
+        as_expected = (self._node in map(_node_of_member, names)) == self._is_member
         return Receipt("confirmed" if as_expected else "mismatch", f"the members are {', '.join(sorted(names))}")
 
     def stop(self, target: Target) -> None:
@@ -104,6 +106,7 @@ class JoinAsLearners(OnNodes):
     kubeadm and most operators let members join like this.
     """
 
+    mechanisms = (Mechanism.MEMBERS, Mechanism.KILL)
     needs = (Learners, Members)
 
     def __init__(self, name: str) -> None:
@@ -176,7 +179,9 @@ class MemberChanges:
         host = self._target.topology.host(node)
         system = self._target.capability(Members)
         self._change(
-            node, ask=lambda through: system.remove_member(through, host, ASK_S), done=lambda names: node not in names
+            node,
+            ask=lambda through: system.remove_member(through, host, ASK_S),
+            done=lambda names: node not in map(_node_of_member, names),
         )
         self._target.kill(node)
 

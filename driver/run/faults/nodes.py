@@ -23,6 +23,7 @@ from random import Random
 
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
 
 
@@ -57,6 +58,7 @@ def _receipt_of_nodes(nodes: Sequence[str], verb: str, running: Sequence[str], e
 class Kill(NodeFault):
     """Kills nodes with SIGKILL, and drops their packets. They restart on their own data when the fault ends."""
 
+    mechanisms = (Mechanism.KILL,)
     verb = "killed"
 
     def _choose_nodes(self, target: Target, random: Random) -> Sequence[str]:
@@ -69,7 +71,9 @@ class Kill(NodeFault):
             if node in target.alive():
                 self._affected.append(node)
                 self._end(target, node)
-        return self._describe_effect(nodes, f"{self.verb} ")
+        if not self._affected:
+            return Effect(f"{self.verb} no node, because {', '.join(nodes)} had no process")
+        return self._describe_effect(self._affected, f"{self.verb} ")
 
     def _end(self, target: Target, node: str) -> None:
         target.kill(node)
@@ -143,6 +147,8 @@ _STOPS_WITHIN_S = 3.0
 
 class Pause(NodeFault):
     """Stops nodes with SIGSTOP until the fault ends. They do not notice that time has passed."""
+
+    mechanisms = (Mechanism.PAUSE,)
 
     def _pause(self, target: Target, names: Sequence[str]) -> None:
         for name in names:
@@ -312,6 +318,7 @@ _KEEP_S = 0.05
 class DutyCycle(OnNodes):
     """Stops and continues nodes in turn. ``off_s`` and ``on_s`` draw the length of each period, in seconds."""
 
+    mechanisms = (Mechanism.PAUSE,)
     instant_receipt = True
 
     def __init__(
@@ -353,6 +360,7 @@ class DutyCycle(OnNodes):
 class Throttle(OnNodes):
     """Limits the selected nodes to ``share`` of the CPU time. ``by`` is one of ``WAYS``."""
 
+    mechanisms = (Mechanism.PAUSE,)
     instant_receipt = True
 
     def __init__(self, name: str, node: str, share: float, by: str) -> None:

@@ -23,6 +23,7 @@ from raftmon.adapters.capabilities import Authentication, Compact, Defragment, D
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.waiting import until
 
 Operation = Callable[[Any, Target, str, Random], Callable[[], str]]
@@ -69,6 +70,7 @@ class ApiFault(OnNodes):
         super().__init__(name, node)
         kind, self._operation = OPERATIONS[operation]
         self.needs = (kind,)
+        self.mechanisms = (Mechanism.TRANSFER if kind is MoveLeader else Mechanism.MAINTENANCE,)
         self._every_s = every_s
         self._done: list[str] = []
         self._refused: list[str] = []

@@ -20,6 +20,7 @@ from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.health import quorum_answers
 from raftmon.driver.run.cluster.leadership import LeaderSeen
 from raftmon.driver.run.faults.base import Effect, Fault, Receipt, Target, Unavailable, receipt_of, started
+from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
 from raftmon.driver.run.faults.registry import fault_kind, make_fault, random_faults
 from raftmon.driver.run.faults.schedule import PlannedFault, plan_faults
 from raftmon.setup.plugins.user_code import with_place
@@ -70,6 +71,7 @@ class FaultRow(TypedDict):
     reaction_ms: float | None
     receipt: Mapping[str, object] | None
     hard: str
+    mechanisms: list[str]
 
 
 @dataclass(slots=True)
@@ -156,6 +158,7 @@ class FaultRecord:
             reaction_ms=self.reaction_ms,
             receipt=None if self.receipt is None else self.receipt.to_json(),
             hard=self.hard,
+            mechanisms=list(map(str, effect.mechanisms)),
         )
 
 
@@ -209,6 +212,7 @@ class FaultWorkers:
         self._threads: list[threading.Thread] = []
         self._over = threading.Event()
         self._hurried = threading.Event()
+        self._holds = NodeHolds()
 
     def make(self, planned: PlannedFault) -> Fault:
         """Return a new fault."""
@@ -287,13 +291,15 @@ class FaultWorkers:
             record.unavailable = "the run ended before its start time"
             return
 
+        holder = HoldingTarget(self.target, self._holds)
         with self._recording_errors(record):
             if planned.when is not None:
                 self._await_trigger(planned.when, record)
-            self._start(fault, number, record)
+            self._start(fault, number, record, cast(Target, holder))
             # A fault that had to wait, for example for an election, still lasts as long as planned, if the run does.
             self._wait_until(time.monotonic_ns() + round((planned.stop_s - planned.start_s) * 1e9))
-        self._heal(fault, record)
+        self._heal(fault, record, cast(Target, holder))
+        holder.release_nodes()
 
     @contextlib.contextmanager
     def _recording_errors(self, record: FaultRecord) -> Iterator[None]:
@@ -319,12 +325,12 @@ class FaultWorkers:
         finally:
             pool.shutdown(wait=False)
 
-    def _start(self, fault: Fault, number: int, record: FaultRecord) -> None:
+    def _start(self, fault: Fault, number: int, record: FaultRecord, cluster: Target) -> None:
         """Start the fault with this number in the plan, and record and report its effect."""
         planned = record.planned
         random = Random(f"{self._seed}/fault/{number}/{planned.name}")
         record.start_ns = time.monotonic_ns()
-        target = _LeaderTrackingTarget(self.target, self.find_leader, self._over)
+        target = _LeaderTrackingTarget(cluster, self.find_leader, self._over)
         record.effect = started(fault, cast(Target, target), random)
         record.in_force_ns = record.effect.began_ns or time.monotonic_ns()
 
@@ -348,13 +354,13 @@ class FaultWorkers:
         sentence = f"when {trigger}: {status['message']}"
         self._report(FaultTriggered(fault=record.planned.name, sentence=sentence, packet_ns=record.triggered_ns))
 
-    def _heal(self, fault: Fault, record: FaultRecord) -> None:
+    def _heal(self, fault: Fault, record: FaultRecord, cluster: Target) -> None:
         """Take the fault's receipt, heal it, and measure how long the cluster needs to recover."""
         planned = record.planned
         if record.effect is not None:
             record.receipt = receipt_of(fault, self.target)
         try:
-            fault.stop(self.target)
+            fault.stop(cluster)
         except Exception as error:
             record.error = f"it could not be healed: {with_place(error)}"
             record.heal_timed_out = False

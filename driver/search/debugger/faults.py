@@ -125,7 +125,7 @@ class SessionFaults(FaultWorkers):
         duration_ns = round((planned.stop_s - planned.start_s) * 1e9)
         self._running.append(_RunningFault(fault, record, until_ns=now_ns + duration_ns))
         with self._recording_errors(record):
-            self._start(fault, self._planned.index(planned), record)
+            self._start(fault, self._planned.index(planned), record, self.target)
 
     def heal(self) -> None:
         """End all active faults, and cancel those that have not begun."""
@@ -135,7 +135,7 @@ class SessionFaults(FaultWorkers):
     def _heal_all(self, until_ns: float = math.inf) -> None:
         for running in [running for running in self._running if running.until_ns <= until_ns]:
             self._running.remove(running)
-            self._heal(running.fault, running.record)
+            self._heal(running.fault, running.record, self.target)
 
 
 _LINES = ("history.jsonl", "events.jsonl")

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Literal, Protocol
 
 from raftmon.monitor.packets.view import PacketView, with_payload
 from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.verdict import Copy, Task, Verdict
 from raftmon.setup.topology import Link
+from raftmon.setup.util.mechanisms import Mechanism
 
 _FLOW_LIMIT = 4096
 
@@ -253,6 +254,7 @@ class ActionContext:
     """A link to which an action is bound, and what the action may use there.
 
     ``rng`` is the link's own random stream, ``rule`` the rule's name. ``nodes`` kills and pauses nodes.
+    ``mechanisms`` collects those of the actions that a user's function returns.
     """
 
     link: Link
@@ -260,3 +262,4 @@ class ActionContext:
     present: Callable[[bytes], bytes] | None = None
     nodes: NodeActor | None = None
     rule: str = ""
+    mechanisms: set[Mechanism | None] = field(default_factory=set)

@@ -321,7 +321,9 @@ def _bind_call(action: kinds.Call, scene: ActionContext) -> ActionEffect:
     def effect_of(returned: Any) -> ActionEffect:
         """Return the effect of an action or a scapy packet that the user's function has returned."""
         if not isinstance(returned, kinds.Action):
+            scene.mechanisms.add(None)
             return partial(replace_packet, returned)
+        scene.mechanisms.add(returned.mechanism)
         if not isinstance(returned, _STATEFUL):
             return bind(returned, scene)
         if returned not in states:
@@ -336,6 +338,7 @@ def _bind_call(action: kinds.Call, scene: ActionContext) -> ActionEffect:
         if result is None:
             return False
         if isinstance(result, Verdict):
+            scene.mechanisms.add(None)
             decision.verdict = result
             decision.ended = True
             return True

@@ -12,6 +12,7 @@ from math import isfinite
 from typing import Any, ClassVar, Literal
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.mechanisms import Mechanism
 
 MAX_MS = 3_600_000  # an hour
 
@@ -40,6 +41,7 @@ class Action:
     stage: ClassVar[Literal["packet", "message"]] = "packet"
     terminal: ClassVar[bool] = False
     parsable: ClassVar[bool] = True  # whether it can be written as a line of text
+    mechanism: ClassVar[Mechanism | None] = None  # None if it may have any effect
     once: ClassVar[bool] = False  # whether a rule acts only once if it gives no count
 
 
@@ -54,6 +56,7 @@ class Accept(Action):
 class Drop(Action):
     """Drop the packet."""
 
+    mechanism: ClassVar[Mechanism] = Mechanism.LOSS
     terminal: ClassVar[bool] = True
 
 
@@ -61,6 +64,7 @@ class Drop(Action):
 class Reject(Action):
     """Drop the packet. Send a TCP reset to both ends, or an ICMP "unreachable" to the sender of any other packet."""
 
+    mechanism: ClassVar[Mechanism] = Mechanism.REJECT
     terminal: ClassVar[bool] = True
 
 
@@ -74,6 +78,7 @@ class Delay(Action):
     netem.
     """
 
+    mechanism: ClassVar[Mechanism] = Mechanism.DELAY
     ms: float
     jitter_ms: float = 0.0
     distribution: Distribution = "uniform"
@@ -93,6 +98,7 @@ class Delay(Action):
 class Loss(Action):
     """Drop each packet with ``probability``, independently."""
 
+    mechanism: ClassVar[Mechanism] = Mechanism.LOSS
     probability: float
 
     def __post_init__(self) -> None:
@@ -107,6 +113,7 @@ class LossBursts(Action):
     loss probabilities in each state.
     """
 
+    mechanism: ClassVar[Mechanism] = Mechanism.LOSS
     enter: float
     leave: float
     bad: float = 1.0
@@ -121,6 +128,7 @@ class LossBursts(Action):
 class Duplicate(Action):
     """Send ``copies`` additional copies, each ``gap_ms`` after the previous one."""
 
+    mechanism: ClassVar[Mechanism] = Mechanism.DUPLICATE
     copies: int = 1
     gap_ms: float = 0.0
 
@@ -133,6 +141,7 @@ class Duplicate(Action):
 class Reorder(Action):
     """Hold the packet for ``ms`` milliseconds, so that later packets overtake it."""
 
+    mechanism: ClassVar[Mechanism] = Mechanism.DELAY
     ms: float
 
     def __post_init__(self) -> None:
@@ -164,6 +173,7 @@ class Rate(Action):
     ``queue_bytes`` would wait, the packet is dropped (tail drop).
     """
 
+    mechanism: ClassVar[Mechanism] = Mechanism.RATE
     kbit_s: float
     queue_bytes: int = 65536
     burst_bytes: int = 3000
@@ -224,6 +234,7 @@ class Call(Action):
 class Hold(Action):
     """Hold messages until the rule is removed, then deliver them in order."""
 
+    mechanism: ClassVar[Mechanism] = Mechanism.MESSAGES
     stage: ClassVar[Literal["packet", "message"]] = "message"
     terminal: ClassVar[bool] = True
 
@@ -305,6 +316,7 @@ def _check_field(name: str, value: object) -> int | bytes:
 class Kill(Action):
     """Send SIGKILL to a node (or ``source`` or ``target`` of the link) immediately. The matched packet passes."""
 
+    mechanism: ClassVar[Mechanism] = Mechanism.KILL
     once: ClassVar[bool] = True
     node: str
 
@@ -313,6 +325,7 @@ class Kill(Action):
 class Pause(Action):
     """Send SIGSTOP to a node immediately, and SIGCONT after ``ms`` (None: never). The matched packet passes."""
 
+    mechanism: ClassVar[Mechanism] = Mechanism.PAUSE
     once: ClassVar[bool] = True
     node: str
     ms: float | None = None

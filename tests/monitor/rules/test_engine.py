@@ -10,6 +10,8 @@ from raftmon.monitor.rules.rule import RuleSet, Tallies
 from raftmon.monitor.rules.verdict import ACCEPT
 from tests.monitor.rules.chains import MS, NAMES, PACKET, THERE, chain_with, delays_ms, engine_with, pattern
 
+DROPPED = {"hit_links": ["n1->n2"], "mechanisms": ["loss"]}
+
 
 def test_links_without_rules_have_no_chain() -> None:
     engine = engine_with("n1->n2 drop")
@@ -168,7 +170,7 @@ def test_the_times_in_which_rules_acted_are_remembered() -> None:
     cut = {"name": "cut", "rule": "n1->n2 drop after 10ms for 20ms", "hits": 2, "links": ["n1->n2"]}
     first, second = engine.windows(50 * MS)
     assert {key: first[key] for key in some} == some
-    assert second == {**cut, "start_ns": 10 * MS, "stop_ns": 30 * MS}
+    assert second == {**cut, **DROPPED, "start_ns": 10 * MS, "stop_ns": 30 * MS}
     engine.load(ruleset_from_items(["some: n1->n2 drop"], NAMES), 60 * MS)  # another rule of that name
     engine.chain(0)(PACKET, 70 * MS)  # type: ignore[misc]
     engine.load(RuleSet((), NAMES), 80 * MS)
@@ -199,7 +201,7 @@ def test_a_counted_rule_is_remembered_by_its_first_and_last_hit() -> None:
     engine = engine_with("two: drop count 2", "idle: port 1 drop count 1", "timed: delay 1ms")
     for at_ms in (5, 7, 9):
         engine.chain(0)(PACKET, at_ms * MS)  # type: ignore[misc]
-    spans = [{"name": "two", "rule": "* drop count 2", "first_ns": 5 * MS, "last_ns": 7 * MS, "hits": 2}]
+    spans = [{"name": "two", "rule": "* drop count 2", "first_ns": 5 * MS, "last_ns": 7 * MS, "hits": 2, **DROPPED}]
     assert engine.list_hit_spans() == spans
 
     engine.load(RuleSet((), NAMES), 10 * MS)

@@ -47,6 +47,7 @@ def execute(raftmon: Sequence[str] | None, plan: Plan, store: Path) -> None:
             stderr=subprocess.STDOUT,
             env=os.environ | ENVIRONMENT,
             preexec_fn=end_with_parent,
+            start_new_session=True,  # Linux shares the CPU by session, so one run's start does not starve the others
         )
         watcher = ProcessWatcher(process.pid)
         while process.poll() is None:

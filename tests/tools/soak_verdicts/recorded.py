@@ -22,7 +22,7 @@ from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from tests.tools.soak_verdicts.commands import call_here
 from tests.tools.soak_verdicts.execution import read_observations
-from tests.tools.soak_verdicts.outputs import Printed, collect_outputs
+from tests.tools.soak_verdicts.outputs import Outputs, Printed, collect_outputs
 from tests.tools.soak_verdicts.plans import Plan
 from tests.tools.soak_verdicts.processes import Stretch
 from tests.tools.soak_verdicts.trial import Failure, list_failures
@@ -56,6 +56,13 @@ def pack(store: Path, name: str) -> None:
 def judge_again(name: str, path: Path) -> list[Failure]:
     """Unpack a run into ``path``, make its verdict and all outputs again, and return the wrong statements."""
     shutil.unpack_archive(_DATA / f"{name}.tar.xz", path)
+    observed = json.loads((path / _OBSERVED).read_bytes())
+    stretches = [Stretch(*row) for row in observed["stretches"]]
+    return list_failures(Plan.from_json(observed["plan"]), path, remake_outputs(path), stretches)
+
+
+def remake_outputs(path: Path) -> Outputs:
+    """Replace the verdict and the report of the run in ``path``, and return all outputs."""
     folder = RunFolder(path)
     results = judge_run(folder, RunFacts.from_json(folder.results()))
     folder.save(RESULTS, results.to_json())
@@ -63,10 +70,7 @@ def judge_again(name: str, path: Path) -> list[Failure]:
 
     console = Console(width=120, file=io.StringIO(), record=True)
     console.print(box(results, str(path)))
-    outputs = collect_outputs(call_here, Printed(_STATUS[results.valid.value], console.export_text()), path)
-    observed = json.loads((path / _OBSERVED).read_bytes())
-    stretches = [Stretch(*row) for row in observed["stretches"]]
-    return list_failures(Plan.from_json(observed["plan"]), path, outputs, stretches)
+    return collect_outputs(call_here, Printed(_STATUS[results.valid.value], console.export_text()), path)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,41 @@
+"""Faults that overlap on a node do not end each other."""
+
+from random import Random
+
+import pytest
+
+from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
+from raftmon.driver.run.faults.nodes import Kill
+from tests.driver.run.faults.fake_target import FakeTarget
+
+
+@pytest.fixture
+def views():
+    cluster, holds = FakeTarget(), NodeHolds()
+    return cluster, HoldingTarget(cluster, holds), HoldingTarget(cluster, holds)
+
+
+@pytest.mark.parametrize(("begin", "end"), [("pause", "resume"), ("kill", "start")])
+def test_only_the_last_fault_lets_a_node_run(views, begin, end):
+    cluster, first, second = views
+    getattr(first, begin)("n1")
+    getattr(second, begin)("n1")
+    getattr(first, end)("n1")
+    assert cluster.dead | cluster.still == {"n1"}
+    getattr(second, end)("n1")
+    assert cluster.dead | cluster.still == set()
+
+
+def test_a_node_that_restarts_during_a_pause_is_paused_again(views):
+    cluster, pause, restart = views
+    pause.pause("n1")
+    restart.kill("n1")
+    restart.start("n1")
+    assert cluster.log == ["pause n1", "kill n1", "start n1", "pause n1"]
+
+
+def test_a_kill_names_only_the_nodes_that_it_killed():
+    cluster = FakeTarget()
+    cluster.kill("n1")
+    assert Kill("kill-all", "all").start(cluster, Random(0)).sentence == "killed n2, n3 (all)"
+    assert Kill("kill-n1", "n1").start(cluster, Random(0)).sentence == "killed no node, because n1 had no process"
