@@ -264,6 +264,8 @@ def find_stalled_disks(traffic: Traffic) -> Iterator[Suspicion]:
             appends = replication.appends.during(Period(gap.start_s - STALL_S, gap.start_s + 0.2))
             pending = appends[replication.find_ack_times(appends.index) >= gap.end_s]
             keepalives = _select_keepalives(traffic, link, gap)
+            if traffic.is_stream_stuck(link, gap.start_s):
+                continue
             if pending and keepalives and traffic.find_next_message_s(member, gap.start_s + 0.2) >= gap.end_s - 0.2:
                 reason = (
                     f"the disk of {member} stalls: its responses stop at the write of entry {pending.index[0]} (packet "
@@ -286,10 +288,13 @@ def find_stalled_leaders(traffic: Traffic) -> Iterator[Suspicion]:
             if not pending or replication.find_ack_times(pending.index)[-1] > start_s + STALL_S / 2:
                 continue
 
+            if traffic.was_deposed(leader, start_s) or traffic.is_stream_stuck(link, start_s):
+                continue
+
             gap = Period(start_s, traffic.find_next_message_s(leader, start_s + 0.1))
             is_handover = traffic.find_leaders(Period(start_s + 0.1, start_s + 0.8 * STALL_S))
             keepalives = _select_keepalives(traffic, link, gap)
-            if gap.length_s >= STALL_S and keepalives and not is_handover and not traffic.was_deposed(leader, start_s):
+            if gap.length_s >= STALL_S and keepalives and not is_handover:
                 reason = (
                     f"the disk of the leader {leader} stalls: its heartbeats stop at the write of entry "
                     f"{pending.index[0]} (packet {pending.first_packet}), while its process keeps running (packet "

@@ -79,7 +79,8 @@ def find_fallen_leaders(traffic: Traffic) -> Iterator[Suspicion]:
             )
             if not (followers and was_answered) or min(replaced_s, gap.end_s) - start_s < 0.8 * traffic.stall_s:
                 continue
-            if traffic.was_deposed(leader, start_s):
+            is_stuck = all(traffic.is_stream_stuck((leader, each.follower), start_s) for each in followers)
+            if is_stuck or traffic.was_deposed(leader, start_s):
                 continue
 
             entries = merge_series(each.entries.during(Period(start_s - _BURST_S, start_s)) for each in own)

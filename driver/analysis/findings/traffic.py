@@ -246,6 +246,12 @@ class Traffic:
         """Return a quantile of a link's ``round_trips``. The upper quantiles include TCP's delayed acknowledgements."""
         return self.round_trips[link].during(period).quantile(share) if link in self.links else 0.0
 
+    def is_stream_stuck(self, link: Link, at_s: float) -> bool:
+        """Whether data that either end sent around a time was not acknowledged. No later message can overtake it."""
+        around = Period(at_s - STALL_S / 2, at_s + STALL_S / 2)
+        both = (self.links[each].during(around) for each in (link, link[::-1]) if each in self.links)
+        return any(np.any(sent.is_new_data & (sent.wait_s >= STALL_S) & (sent.closed_s > at_s)) for sent in both)
+
     def is_sending_bulk(self, link: Link, period: Period) -> bool:
         """Whether a large transfer, such as a snapshot, still flows at the end of a period on a dialled connection."""
         if link not in self.links:
