@@ -122,6 +122,16 @@ def test_a_voter_that_granted_a_pre_vote_answers_the_vote(recording, answer):
     assert (stall and (stall.cause, stall.node)) == (None if answer else (Cause.IGNORED_REQUESTS, "n2"))
 
 
+@pytest.mark.parametrize(("latency_s", "cause"), [(0.001, Cause.IGNORED_REQUESTS), (1.5, None)])
+def test_a_voter_whose_response_took_a_whole_round_may_still_answer(recording, latency_s, cause):
+    recording.ask("n1->n2", "MsgPreVote", 3, "refuse", after_s=1.0, latency_s=latency_s)
+    ignore_pre_votes(recording, 2 * MOST_ROUNDS)
+
+    stall = recording.judge()
+
+    assert (stall and stall.cause) == cause
+
+
 @pytest.mark.parametrize(("voters_index", "cause"), [(9, Cause.NEEDLESS_REFUSALS), (10, None)])
 def test_only_a_better_log_is_a_reason_to_refuse_a_pre_vote(recording, voters_index, cause):
     for _ in range(MOST_LAPSES):

@@ -29,6 +29,7 @@ class Elections:
         self._exchanges = [exchange for exchange in exchanges if exchange.request.source not in period.leaving]
         self._rounds = group_rounds(self._exchanges)
         self._gap_ns = ROUND_GAP * period.shortest_timeout_ns
+        self._overloaded = self._find_overloaded()
 
     def find_stalls(self) -> Iterator[Stall]:
         """Yield the stalls, those with the most specific cause first."""
@@ -38,6 +39,14 @@ class Elections:
 
     # Voters.
 
+    def _find_overloaded(self) -> set[str]:
+        """Return the voters that took a whole round for a response. Their missing responses may still come."""
+        return {
+            exchange.response.source
+            for exchange in self._exchanges
+            if exchange.response and exchange.response.time_ns - exchange.request.time_ns >= self._gap_ns
+        }
+
     def find_voter_lapses(self) -> Iterator[Stall]:
         """Yield a stall for each node without a leader that ignores a candidate, or refuses it for no reason."""
         links: dict[tuple[str, str], list[Exchange]] = {}
@@ -46,7 +55,7 @@ class Elections:
                 links.setdefault((exchange.request.source, exchange.request.target), []).append(exchange)
 
         for (candidate, voter), exchanges in links.items():
-            if not self._period.traits.refuses_silently:
+            if not self._period.traits.refuses_silently and voter not in self._overloaded:
                 yield from self._find_ignored(candidate, voter, exchanges)
             if self._period.variant.pre_vote:
                 yield from self._find_refused(candidate, voter, exchanges)
@@ -183,6 +192,8 @@ class Elections:
             if one.following is None or one.first.time_ns < all_awake_ns:
                 continue
             if not all(exchange.request.delivered for exchange in one.exchanges):
+                continue
+            if any(each.response is None and each.request.target in self._overloaded for each in one.exchanges):
                 continue
             if (one.first.kind, one.following.first.kind) == ("MsgPreVote", "MsgVote"):
                 continue  # the election that follows is the round's result
