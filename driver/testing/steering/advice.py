@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Collection, Sequence
 
 from raftmon.adapters.raft_traits import RaftTraits
+from raftmon.driver.quantities import enumerated
 from raftmon.driver.testing.steering.messages import Message
 
 _LEADS = ("MsgApp", "MsgHeartbeat")
@@ -60,6 +61,13 @@ def describe_timeouts(traits: RaftTraits) -> str:
     """Return the declared election timeouts as the line of a TOML file."""
     shortest_s, longest_s = traits.election_timeout_s
     return f"election_timeout_ms = [{1000 * shortest_s:.0f}, {1000 * longest_s:.0f}]"
+
+
+def describe_missing_election(node: str, requests: Sequence[Message], traits: RaftTraits) -> str:
+    """Return what a step awaited in vain from a node. ``requests`` are those of other candidates meanwhile."""
+    if others := sorted({request.source for request in requests}):
+        return f"{node} to start an election, as {enumerated(others)} did: see the log of {node}"
+    return f"{node} to start an election: check {describe_timeouts(traits)}"
 
 
 def _find_sticky_node(arrived: list[Message], sent: dict[str, list[Message]], wait_ns: int) -> str | None:

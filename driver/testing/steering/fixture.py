@@ -20,7 +20,7 @@ from raftmon.driver.testing.hosts import resolve_hosts, takes_nodes
 from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import BadVerdict, Ending, NotSetUp, RuleBroken, not_applicable
-from raftmon.driver.testing.steering.advice import describe_timeouts
+from raftmon.driver.testing.steering.advice import describe_missing_election
 from raftmon.driver.testing.steering.clients import NodeClient, is_connection_failure
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
@@ -250,7 +250,7 @@ class TestRaft(SteeredNetwork):
             if self.sent(f"source {node} {LEADS}", after=self.now(), within_s=self.quiet_s):
                 advice = ": try traits.check_quorum = false" if self.traits.check_quorum else ""
                 self._give_up(f"{node} to step down{advice}")
-            self._give_up(f"{node} to start an election: check {describe_timeouts(self.traits)}")
+            self._give_up(describe_missing_election(node, self.messages(ASKS, after=after_ns), self.traits))
         return request
 
     def _silence(self, *nodes: str) -> None:
@@ -339,7 +339,10 @@ class TestRaft(SteeredNetwork):
         former = f"{LEADS} term <= {last_led}"
         afterwards = [f"({condition}) and not ({former})" for condition in (self.heartbeats(node, *voters), *also)]
         self.only(pre_votes(node, *voters), votes(node, *voters), *afterwards)
-        return self.expect(f"source {node} {LEADS} term > {last_led}").term
+        leads = f"{LEADS} term > {last_led}"
+        if not self.sent(f"source {node} ({ASKS} or {leads})", within_s=self.patience_s):
+            self._give_up(describe_missing_election(node, self.messages(ASKS), self.traits))
+        return self.expect(f"source {node} {leads}").term
 
     # Operations of clients. The history records all of them.
 

@@ -7,7 +7,7 @@ import pytest
 from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.adapters.registry import system
 from raftmon.driver.testing.outcomes import NotSetUp
-from raftmon.driver.testing.steering.advice import suggest_traits
+from raftmon.driver.testing.steering.advice import describe_missing_election, suggest_traits
 from raftmon.driver.testing.steering.network import SteeredNetwork
 
 TRAITS = RaftTraits(election_timeout_s=(1.0, 2.0))
@@ -72,3 +72,8 @@ def test_a_failed_delivery_is_not_blamed_on_the_server():
         network.need(False, "n2 did not respond to a late append")
 
     assert str(raised.value) == "raftmon could not deliver 1 held or copied message (n2: Connection refused)"
+
+
+def test_the_declared_timeout_is_doubted_only_if_no_node_starts_an_election():
+    assert describe_missing_election("n1", [], TRAITS).endswith("check election_timeout_ms = [1000, 2000]")
+    assert describe_missing_election("n1", [REQUEST], TRAITS).endswith("as n2 did: see the log of n1")
