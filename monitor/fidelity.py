@@ -152,6 +152,9 @@ BOUND_HOLD_LATENESS_MAX_MS = 1000.0
 BOUND_RECORDER_LAG_MAX_S = 30.0
 """The recorder's maximum lag. Beyond it, decoded messages come too late for rules and screens."""
 
+BOUND_BACKLOG_PACKETS = 200
+"""How many packets may wait for the monitor while a cluster has next to no clients. A few dozen are usual."""
+
 _SUB_BITS = 5  # 32 buckets an octave: an error of at most 1/32
 _SUB = 1 << _SUB_BITS
 
@@ -334,6 +337,17 @@ def find_disturbances(
             for subject, sentence in _describe_delays(counters)
         ),
     ]
+
+
+def describe_backlog(counters: Mapping[str, Any]) -> str:
+    """Return a sentence with advice if the monitor of a nearly idle cluster did not keep up, or else an empty text."""
+    waiting = (counters.get("queue_length_most") or 0) - counters.get("held_most", 0)
+    if waiting <= BOUND_BACKLOG_PACKETS:
+        return ""
+    return (
+        f"the monitor fell behind by up to {waiting:,} packets, which delayed the nodes' messages: "
+        "run fewer clusters at a time (--jobs), or give the server longer timeouts"
+    )
 
 
 def _describe_losses(counters: Mapping[str, Any]) -> Iterator[Disturbance]:

@@ -38,6 +38,7 @@ from raftmon.driver.run.cluster.options import RULES, ClusterOptions, first_rule
 from raftmon.driver.run.cluster.user_rules import OVERDUE_S
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.fidelity import describe_backlog
 from raftmon.monitor.rules.node_signals import start_ticks
 from raftmon.setup.disks.disk import NodeDisk
 from raftmon.setup.errors import InputError, NotFormed, RaftmonError
@@ -391,10 +392,16 @@ class StartedCluster(LeaderFinder):
         def advice(node: Host) -> str:
             all_started = all(process.alive or process.exit_codes for process in self._nodes.values())
             cause = self._describe_disconnected_nodes() if all_started else "the others start once it leads: check init"
-            return readiness.advice(node, cause)
+            return readiness.advice(node, cause or self._describe_backlog())
 
         for node in nodes:
             self._nodes[node.name].wait_ready(partial(serves, node), time_left_s(), advice=partial(advice, node))
+
+    def _describe_backlog(self) -> str:
+        with contextlib.suppress(OSError, RaftmonError):
+            if self.monitor is not None:
+                return describe_backlog(self.monitor.stats())
+        return ""
 
     def _describe_disconnected_nodes(self) -> str:
         with contextlib.suppress(OSError, RaftmonError):

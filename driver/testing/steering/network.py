@@ -17,6 +17,7 @@ from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
 from raftmon.driver.testing.steering.advice import suggest_traits
 from raftmon.driver.testing.steering.messages import Message, MessageLog
+from raftmon.monitor.fidelity import describe_backlog
 from raftmon.monitor.message_rules.calls import NO_COPIES
 from raftmon.monitor.message_rules.stage import reach_of
 from raftmon.monitor.raft.codecs.base import Codec
@@ -231,13 +232,16 @@ class SteeredNetwork:
 
     def _explain_obstacle(self, obstacle: str) -> str:
         """Return the row of a test that was not set up: raftmon's own failure, or the obstacle and what may help."""
-        counters = self.monitor.stats()["messages"]
+        stats = self.monitor.stats()
+        counters = stats["messages"]
         if failed := counters.get("undeliverable", 0) + counters.get("failed", 0):
             reason = f" ({errors[-1]})" if (errors := counters.get("errors")) else ""
             return f"raftmon could not deliver {counted(failed, 'held or copied message')}{reason}"
 
         if corrections := self._log.list_corrections():  # misread messages would suggest wrong traits
             return "\n".join([obstacle, *corrections])
+        if backlog := describe_backlog(stats):  # and so would late ones
+            return f"{obstacle}\n{backlog}"
         messages = self.messages(ANY, after=0)
         hints = suggest_traits(messages, self.traits, self.cluster.inner.restarted(), self._step_ns)
         return "\n".join([obstacle, *hints])

@@ -77,3 +77,22 @@ def test_a_failed_delivery_is_not_blamed_on_the_server():
 def test_the_declared_timeout_is_doubted_only_if_no_node_starts_an_election():
     assert describe_missing_election("n1", [], TRAITS).endswith("check election_timeout_ms = [1000, 2000]")
     assert describe_missing_election("n1", [REQUEST], TRAITS).endswith("as n2 did: see the log of n1")
+
+
+@pytest.mark.parametrize(
+    ("queued", "held", "hint"), [(700, 0, "--jobs"), (700, 690, "check_quorum"), (None, 0, "check_quorum")]
+)
+def test_a_monitor_that_fell_behind_is_named_in_place_of_a_trait(queued, held, hint):
+    network = SteeredNetwork.__new__(SteeredNetwork)
+    network.monitor = SimpleNamespace(stats=lambda: {"messages": {}, "queue_length_most": queued, "held_most": held})
+    network.cluster = SimpleNamespace(inner=SimpleNamespace(restarted=dict))
+    network.traits = TRAITS
+    network.messages = lambda *_, after: [LEADS, STANDS]
+    network._log = SimpleNamespace(list_corrections=list)
+    network._step_ns = 0
+
+    with pytest.raises(NotSetUp) as raised:
+        network.need(False, "timed out")
+
+    _, line = str(raised.value).splitlines()
+    assert hint in line
