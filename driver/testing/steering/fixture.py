@@ -398,6 +398,9 @@ class TestRaft(SteeredNetwork):
         self.until(lambda: proposal.error or self.messages(appends, is_new, after=began_ns), what)
         append = self.sent(appends, is_new, after=began_ns)
         if append is None:
+            longest_s = self.traits.election_timeout_s[1]
+            still_leads = self.sent(f"source {leader} {LEADS}", after=self.now(), within_s=longest_s)
+            self.need(still_leads, f"{leader} did not append a write, and does not lead: {proposal.error}")
             raise NotSetUp(f"{leader} did not append a write: {proposal.error}{advice}")
 
         proposal.append = append
