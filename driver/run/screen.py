@@ -32,8 +32,8 @@ class RunScreen:
 
     def _print_line(self, text: str, style: str = "") -> None:
         # Before the clients' first operation is planned nobody knows how long it is until then.
-        seconds = None if self._began_ns is None else max(0, time.monotonic_ns() - self._began_ns) / 1e9
-        stamp = " " * 10 if seconds is None else f"{seconds:7.1f}s  "
+        seconds = None if self._began_ns is None else (time.monotonic_ns() - self._began_ns) / 1e9
+        stamp = " " * 10 if seconds is None else f"{seconds:z7.1f}s  "
         columns = self._console.width if self._console.is_terminal else None
         line = Text(wrap_text(stamp + neutral(text), columns, len(stamp)))
         line.stylize("dim", 0, len(stamp))
