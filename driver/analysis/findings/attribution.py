@@ -14,6 +14,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import OutageRow
 
 _ADVICE = "Nothing needs repair. `raftmon timeline` shows how the cluster reacted."
+_LESS_LOAD = "Repeat the run with less load on this machine."
 _WORDS = {Condition.DEGRADED: "degraded", Condition.NO_QUORUM: "no quorum"}
 _NAMED_IN_HEADLINE = 3
 _OF_A_SLOW_MONITOR = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cause.ONE_WAY_LOSS)
@@ -69,15 +70,34 @@ def _list_texts(injections: Sequence[Injection]) -> list[str]:
 
 
 def _advise_on_disturbance(finding: Finding, folder: RunFolder) -> Finding:
-    """Replace the advice on a bad link that nothing injected. TCP retransmits what the monitor passes on late."""
-    if finding.injected or finding.cause not in _OF_A_SLOW_MONITOR:
+    """Point to this machine's load for a bad link or a slow member that nothing injected.
+
+    TCP retransmits what the monitor passes on late, and a member that waits for a CPU is late with its writes too.
+    """
+    is_of_member = finding.cause.traits.is_slowness
+    if finding.injected or not (is_of_member or finding.cause in _OF_A_SLOW_MONITOR):
         return finding
+
     results = folder.results()
+    is_own_cluster = results.get("config") and not results["config"].get("attached")
+    if is_of_member:
+        return _blame_shared_machine(finding) if is_own_cluster else finding
+
     reasons = list(results.get("disturbed") or ())
-    if results.get("config") and not results["config"].get("attached"):
+    if is_own_cluster:
         reasons.insert(0, "these links are its own, and a busy machine delays their packets")
-    advice = f"raftmon itself may be the cause: {'; '.join(reasons)}. Repeat the run with less load on this machine."
+    advice = f"raftmon itself may be the cause: {'; '.join(reasons)}. {_LESS_LOAD}"
     return replace(finding, advice=advice) if reasons else finding
+
+
+def _blame_shared_machine(finding: Finding) -> Finding:
+    causes = dict.fromkeys([finding.cause, *finding.alternatives, Cause.SLOW_PROCESS])
+    return replace(
+        finding,
+        reason=f"{finding.reason} The nodes share this machine, so {finding.member} may only have waited for a CPU.",
+        alternatives=tuple(causes)[1:],
+        advice=f"No fault of this run explains it. {_LESS_LOAD}",
+    )
 
 
 def _find_uncovered_outage(diagnosis: Diagnosis, folder: RunFolder) -> OutageRow | None:

@@ -173,12 +173,12 @@ def _select_aborts(traffic: Traffic, link: Link) -> Segments:
     # A host that gave up on a stalled connection resets it when its packets arrive again.
     stalled = received[received.is_repeat & np.isinf(received.acked_s) & (received.reset_s - received.time_s > 0.1)]
     unanswered = sent[sent.is_new_data & (np.minimum(sent.acked_s, sent.closed_s) - sent.time_s >= STALL_S)]
-    resets = resets[~np.isin(resets.flow, unanswered.flow[unanswered.acked_s >= unanswered.closed_s])]
+    abandoned = np.concatenate([stalled.flow ^ 1, unanswered.flow[unanswered.acked_s >= unanswered.closed_s]])
 
     # So does one that closes a connection of TLS while the peer's farewell is unread.
     farewells = [each.flow[np.isin(each.size, _TLS_CLOSE_BYTES) & (each.content > 0)] // 2 for each in (sent, received)]
     is_orderly = np.isin(resets.flow // 2, np.concatenate(farewells))
-    return resets[~is_down & ~is_orderly & ~np.isin(resets.flow ^ 1, stalled.flow)]
+    return resets[~is_down & ~is_orderly & ~np.isin(resets.flow, abandoned)]
 
 
 def find_rejections(traffic: Traffic) -> Iterator[Suspicion]:

@@ -62,6 +62,9 @@ def find_pauses(traffic: Traffic) -> Iterator[Suspicion]:
                 continue
 
             is_brief = gap.length_s < KEEPALIVE_S
+            if is_brief and _had_stepped_down(traffic, member, gap):
+                continue
+
             fact = f"{member} sends nothing, while its kernel acknowledges data ({format_evidence(ignored)})"
             reason = (
                 f"the process of {member} is paused or frozen{', or waits for its disk' if is_brief else ''}: {fact}."
@@ -79,6 +82,17 @@ def find_pauses(traffic: Traffic) -> Iterator[Suspicion]:
                 alternatives=alternatives,
                 evidence=fact,
             )
+
+
+def _had_stepped_down(traffic: Traffic, member: str, gap: Period) -> bool:
+    """Whether a leader fell silent because it heard no quorum. One that was only paused wakes up as the leader."""
+    if member not in traffic.find_leaders(Period(gap.start_s - STALL_S, gap.start_s)):
+        return False
+    next_s = traffic.find_next_message_s(member, gap.start_s + 0.1)
+    first = traffic.select_messages(
+        "MsgPreVote", "MsgVote", "MsgPreVoteResp", during=Period(gap.start_s, next_s + 1e-6)
+    )
+    return any(row["source"] == member for row in first)
 
 
 def _has_stream(traffic: Traffic, link: Link) -> bool:

@@ -86,3 +86,8 @@ def test_a_known_bug_is_no_excuse_in_a_release_that_has_its_fix():
 
 def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
     assert [failure for failure in judge_again("watches-during-outage", tmp_path) if failure.check == "periods"] == []
+
+
+@pytest.mark.parametrize("name", ["leader-steps-down", "stuck-stream", "abandoned-connections"])
+def test_a_generated_run_that_invites_a_wrong_cause_gets_none(name, tmp_path):
+    assert judge_again(name, tmp_path) == []

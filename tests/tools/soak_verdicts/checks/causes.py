@@ -64,7 +64,9 @@ def _check_finding(finding: dict[str, Any], evidence: Evidence) -> Iterator[Mist
     if not sources:
         is_confirmed = cause in _OF_A_BUSY_MACHINE and _was_overloaded(members, period, evidence)
         is_confirmed |= cause in _OF_A_SLOW_MONITOR and evidence.was_monitor_slow
-        is_confirmed |= cause == "slow-process" and evidence.measure_starvation(finding["member"], period) >= _STARVED
+        # Waiting for a CPU makes a member late, but it does not explain a silence.
+        if cause == "slow-process" or ("slow-process" in finding["alternatives"] and " late " in finding["symptom"]):
+            is_confirmed |= evidence.measure_starvation(finding["member"], period) >= _STARVED
         if not is_confirmed:
             yield Mistake(f"the cause {cause} was not injected", detail)
     elif not finding["injected"]:
