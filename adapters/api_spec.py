@@ -257,6 +257,10 @@ class Api:
         """Return the cells that may be missing by now, because they expire."""
         return ()
 
+    def name_part(self, path: str) -> str:
+        """Return a name for a part of a cell in ``contents``. The ``path`` ``a.0.2`` is element 2 of the value of a."""
+        return path
+
     def shown(self, state: State) -> Mapping[str, Any]:
         """Return the cells that the model expects on a node."""
         return state

@@ -32,10 +32,11 @@ _SIGNS_CERTIFICATES = x509.KeyUsage(
 _ISSUING = threading.Lock()  # faults start nodes on their own threads
 
 
-def issue_certificate(identity: TlsIdentity, addresses: Sequence[str] = ()) -> None:
+def issue_certificate(identity: TlsIdentity, addresses: Sequence[str] = (), *, user: str = "") -> None:
     """Write the identity's key and certificate unless they exist. The first call for a folder creates the authority.
 
-    ``addresses`` are the IP addresses of a node. Without them, the certificate is for a client.
+    ``addresses`` are the IP addresses of a node. Without them, the certificate is for a client. ``user`` becomes
+    its common name.
     """
     authority = TlsIdentity(identity.folder, AUTHORITY)
     with _ISSUING:
@@ -43,7 +44,7 @@ def issue_certificate(identity: TlsIdentity, addresses: Sequence[str] = ()) -> N
             identity.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             _create_authority(authority)
         if not identity.certificate.exists():
-            _create_leaf(identity, authority, addresses)
+            _create_leaf(identity, authority, addresses, user)
 
 
 def _create_authority(authority: TlsIdentity) -> None:
@@ -54,9 +55,9 @@ def _create_authority(authority: TlsIdentity) -> None:
     _sign(builder, key, authority.certificate)
 
 
-def _create_leaf(identity: TlsIdentity, authority: TlsIdentity, addresses: Sequence[str]) -> None:
+def _create_leaf(identity: TlsIdentity, authority: TlsIdentity, addresses: Sequence[str], user: str) -> None:
     """Write a key, and a certificate signed by the authority. With ``addresses``, a server can use it too."""
-    builder = _begin_certificate(_make_name(identity.name), _create_key(identity.key))
+    builder = _begin_certificate(_make_name(identity.name, user), _create_key(identity.key))
 
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH]
     if addresses:
@@ -79,12 +80,13 @@ def _create_key(path: Path) -> ec.EllipticCurvePrivateKey:
     return key
 
 
-def _make_name(holder: str) -> x509.Name:
-    # There is no common name, because etcd would take it for the user of requests that have no token.
+def _make_name(holder: str, user: str = "") -> x509.Name:
+    # etcd takes a common name for the user of requests that have no token.
     return x509.Name(
         [
             x509.NameAttribute(NameOID.ORGANIZATION_NAME, "raftmon test cluster"),
             x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, holder),
+            *([x509.NameAttribute(NameOID.COMMON_NAME, user)] if user else []),
         ]
     )
 

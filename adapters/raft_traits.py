@@ -56,6 +56,8 @@ class RaftTraits:
         whether every election begins with a pre-vote, whose refusal tells a later term (9.6); a follower serves reads
         and forwards writes; a node responds to the leader of an earlier term; a node syncs a snapshot before it
         acknowledges it. A test that does not see such a behaviour fails with the trait, and else does not apply
+    ``serves_at_first_try``
+        whether a healthy cluster never fails a legal request. Tests then repeat one only after a recorded disturbance
     ``options``
         the adapter options for directed tests, such as short timeouts. The user's options take precedence
     """
@@ -83,6 +85,7 @@ class RaftTraits:
     serves_at_followers: bool = False
     answers_old_leader: bool = False
     syncs_snapshots: bool = False
+    serves_at_first_try: bool = False
     options: Mapping[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:

@@ -42,7 +42,7 @@ from raftmon.monitor.raft.codecs.table import BUILT_IN, codec_from
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError, RaftmonError
 
 _OPTIONS_OF_SCRIPTS = (
-    "server-flag", "codec", "rule", "rule-option", "test-timeout", "jobs", "exitfirst", "list", "verbose",
+    "server-flag", "codec", "rule", "rule-option", "test-timeout", "jobs", "exitfirst", "list", "verbose", "exhaustive",
 )  # fmt: skip
 
 
@@ -64,12 +64,14 @@ def parser(options: CommandParser) -> None:
     options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
     options.add("--seed N", "random seed", default="0")
     options.add("-k EXPRESSION", "only tests whose name matches, as in pytest")
+    options.add("--exhaustive", "with requests: every combination of contexts, not only every pair (hours)")
     options.add("--list", "print the tests' names for -k, and run nothing")
     options.add("-v --verbose", "also print the messages of tests that passed, and findings that repeat")
     options.add("--repeat N", "run it N times, stop at a failure", int, default=1)
     options.add("-x --exitfirst", "start no more tests after the first failure")
     options.add("--attempts N", "attempts at a test that is not set up or has no verdict", int, default=3)
-    options.add("--jobs N", f"tests at a time (default: {JOBS_PER_CPU} per CPU, at most {MOST_DEFAULT_JOBS})", int)
+    default_jobs = f"{JOBS_PER_CPU} per CPU, at most {MOST_DEFAULT_JOBS}; up to twice as many while CPUs are idle"
+    options.add("--jobs N", f"tests at a time (default: {default_jobs})", int)
     options.share("json", "junit")
     options.add_store()
 
@@ -113,6 +115,7 @@ def _make_script_config(arguments: argparse.Namespace) -> ScriptConfig:
         junit=arguments.junit,
         store=arguments.store,
         verbose=arguments.verbose,
+        exhaustive=arguments.exhaustive,
     )
 
 

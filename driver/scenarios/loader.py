@@ -129,19 +129,20 @@ def _make_default_play(data: Mapping[str, Any]) -> Play:
     return play
 
 
-def _list_bug_modules() -> Iterator[str]:
-    """Yield the names of the modules in each system's folder ``bugs``."""
+def _list_bug_modules(only: str) -> Iterator[str]:
+    """Yield the names of the modules in each system's folder ``bugs``, or ``only`` in one's."""
     for system in pkgutil.iter_modules(adapters.__path__, f"{adapters.__name__}."):
-        spec = importlib.util.find_spec(f"{system.name}.bugs") if system.ispkg else None
+        is_wanted = system.ispkg and only in ("", system.name.rpartition(".")[2])
+        spec = importlib.util.find_spec(f"{system.name}.bugs") if is_wanted else None
         if spec is not None:
             for module in pkgutil.iter_modules(spec.submodule_search_locations, prefix=f"{spec.name}."):
                 yield module.name
 
 
-def scenarios() -> dict[str, LoadedScenario]:
-    """Return the scenarios of raftmon by name."""
+def scenarios(only: str = "") -> dict[str, LoadedScenario]:
+    """Return the scenarios of raftmon by name, or ``only`` those of one system."""
     by_scenario_name = {}
-    for name in sorted(_list_bug_modules(), key=lambda dotted_name: dotted_name.rpartition(".")[2]):
+    for name in sorted(_list_bug_modules(only), key=lambda dotted_name: dotted_name.rpartition(".")[2]):
         *_, system, _bugs, module = name.split(".")  # raftmon.adapters.SYSTEM.bugs.MODULE
         loaded = _read_module(importlib.import_module(name), where=name, name=module, system=system)
         by_scenario_name[loaded.scenario.name] = replace(loaded, where=loaded.scenario.name)

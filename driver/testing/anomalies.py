@@ -43,7 +43,7 @@ class AnomalyJudge:
         self._cluster = cluster
         self._feature = feature
         self._bugs = bugs
-        self._read_versions = read_versions
+        self.read_versions = read_versions
         self._began_ns = time.monotonic_ns()
         self._known: dict[str, str] = {}
 
@@ -58,6 +58,10 @@ class AnomalyJudge:
                 self.fail(anomaly)
             # The nodes' data may be damaged, so the verdict on the run does not count.
             self._cluster.activity.checked.append(Result(Valid.NO, TEST_NAME, self._describe(anomaly)))
+        self.end_if_known()
+
+    def end_if_known(self) -> None:
+        """Raise HasKnownBug if the test has met a known bug."""
         if self._known:
             raise HasKnownBug("\n".join(self._known.values()))
 
@@ -80,17 +84,18 @@ class AnomalyJudge:
 
     def _recognize(self, anomaly: Anomaly) -> bool:
         """Record the first known bug of the nodes' versions that explains an anomaly. Return whether there is one."""
-        if not any(anomaly.symptom in bug.symptoms for bug in self._bugs):
+        if not any(anomaly.symptom in (bug.name, *bug.symptoms) for bug in self._bugs):
             return False
         happened = self.happened | set(self._observe_preconditions())
-        versions = self._read_versions()
+        versions = self.read_versions()
 
         for bug in self._bugs:
             version = next(filter(bug.affects, versions), "")
             if not version or not bug.explains(anomaly, self._feature, happened):
                 continue
             if (name := bug.name or bug.link) not in self._known:
-                is_eventless = bool(bug.name) and not bug.after  # a bug without a name may not state what it needs
+                # A bug without a name, or with only a scenario, may not state what it needs.
+                is_eventless = bool(bug.name) and not bug.after and anomaly.symptom in bug.symptoms
                 sentence = self._describe(anomaly, "with or without an event" if is_eventless else "")
                 self._known[name] = f"{bug.link} (version {version})\n{sentence}"
                 record_sighting(Sighting(self._feature, anomaly.symptom, sentence, name, version))

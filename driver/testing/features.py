@@ -13,17 +13,17 @@ from functools import partial
 from typing import Any, Protocol, TypeVar
 
 from raftmon.adapters.api_spec import NotDone
-from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
 from raftmon.driver.run.cluster.user_rules import RuleWatch
 from raftmon.driver.testing.anomalies import AnomalyJudge
 from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.first_try import REQUEST_ERRORS, first_try
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable
 from raftmon.monitor.recorder.leader_board import caught_up
-from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
 from raftmon.setup.process.limits import start_limit_s
 from raftmon.setup.topology import Host
@@ -129,6 +129,21 @@ class LogFiles:
 
 
 @dataclass(frozen=True, slots=True)
+class OwnTest:
+    """A test that only one system has. ``run(cluster)`` returns the text of its line.
+
+    ``cluster`` has keywords of the marker ``cluster``, and ``options`` are adapter options that replace the user's.
+    ``unless(adapter)`` returns why the test does not apply, or None.
+    """
+
+    title: str
+    run: Callable[[TestCluster], str]
+    cluster: Mapping[str, Any] = field(default_factory=dict)
+    options: Mapping[str, Any] = field(default_factory=dict)
+    unless: Callable[[Any], str | None] = lambda _adapter: None
+
+
+@dataclass(frozen=True, slots=True)
 class FeatureSet:
     """The features of a system, by their names in ``FEATURES``.
 
@@ -137,7 +152,8 @@ class FeatureSet:
     the ``Traffic``. ``version(cluster, node)`` returns the version that a node reports. ``unless(adapter)`` returns why
     the adapter's options rule the features out, or None. ``log_files`` is for the test of a purged log.
     ``kept_entries(adapter)`` is how many entries a leader keeps for slow followers besides ``snapshot_writes``.
-    ``left_out`` names what the server offers and no test uses.
+    ``left_out`` names what the server offers and no test uses. ``scripts`` maps ``requests``, ``operations`` and
+    ``regressions`` to functions that get the value of ``--exhaustive``, and return the tests of that script.
     """
 
     features: Mapping[str, type[Feature]]
@@ -150,6 +166,7 @@ class FeatureSet:
     log_files: LogFiles | None = None
     kept_entries: Callable[[Any], int] = lambda _adapter: 0
     left_out: str = ""
+    scripts: Mapping[str, Callable[[bool], Sequence[OwnTest]]] = field(default_factory=dict)
 
 
 def features_of(adapter: object) -> FeatureSet | None:
@@ -184,6 +201,12 @@ def scale_limit_s(cluster: TestCluster, least_s: float) -> float:
     return max(least_s, _PATIENCE_TIMEOUTS * traits_of(cluster.inner.adapter).election_timeout_s[1])
 
 
+def require_no_crash(cluster: TestCluster, failure: str) -> None:
+    """Raise RuleBroken with ``failure`` and its cause if a node has crashed."""
+    if isinstance(cluster.inner, ObservedCluster) and (crashes := cluster.inner.crashes()):
+        raise RuleBroken(f"{failure}, because {crashes[0]['sentence']}")
+
+
 def await_result(cluster: TestCluster, ask: Callable[[], T | None], missing: str, error: type = NotSetUp) -> T:
     """Return the first true result of ``ask``, whose errors mean *not yet*, or raise ``error`` with ``missing``.
 
@@ -196,9 +219,8 @@ def await_result(cluster: TestCluster, ask: Callable[[], T | None], missing: str
 
     def poll() -> T | None:
         nonlocal last_error
-        if isinstance(inner, ObservedCluster) and (crashes := inner.crashes()):
-            raise RuleBroken(f"{missing}, because {crashes[0]['sentence']}")
-        result, last_error = attempt(ask, not_yet=(Definite, Indefinite, NotDone, RaftmonError))
+        require_no_crash(cluster, missing)
+        result, last_error = attempt(ask, not_yet=REQUEST_ERRORS)
         return result
 
     if result := until(poll, patience_s, _POLL_S):
@@ -207,6 +229,32 @@ def await_result(cluster: TestCluster, ask: Callable[[], T | None], missing: str
     if watch is not None and (hindrance := inner.describe_hindrance(watch)):
         raise NotSetUp(f"{failure}, but {hindrance}")
     raise error(failure)
+
+
+def await_response(cluster: TestCluster, send: Callable[[], T], missing: str, timeout_s: float = REQUEST_S) -> T:
+    """Return the response to a request that does no harm twice. It is repeated only after a recorded disturbance.
+
+    ``timeout_s`` is the limit that ``send`` has. Raises RuleBroken with ``missing`` if the request fails on a healthy
+    cluster, and else as ``await_result`` does.
+    """
+
+    def send_once() -> list[T]:
+        with first_try(cluster, missing, timeout_s):
+            return [send()]
+
+    return await_result(cluster, send_once, missing)[0]
+
+
+@contextlib.contextmanager
+def sending_once(cluster: TestCluster, failure: str) -> Iterator[None]:
+    """End the test if a request in the block fails: as failed on a healthy cluster, and else as not set up."""
+    try:
+        with first_try(cluster, failure):
+            yield
+    except NotDone:  # it was not sent, so the caller may send it again
+        raise
+    except REQUEST_ERRORS as error:
+        raise NotSetUp(f"{failure}: {error}") from error
 
 
 def make_judge(cluster: TestCluster, feature: str) -> AnomalyJudge:

@@ -27,7 +27,7 @@ _NOTE = "the next raftmon test removes this run, unless you delete this file, ad
 _LOCK = re.compile(r"\.test-[0-9a-f]{16}\.lock")
 _REWRITTEN = (REPLACEABLE, "report.html", "messages.sqlite", "messages.sqlite-wal", "messages.sqlite-shm")
 """Files that change when a command only reads the run."""
-_FOLDERS = ("nodes", "clients")
+_FOLDERS = ("tls", "nodes", "clients")
 _LAST_WRITES_NS = 1_000_000_000
 """How much later than its recording the nodes of a killed test may have written."""
 

@@ -21,7 +21,7 @@ from raftmon.driver.quantities import plain_number
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing import scripts
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, InputError
-from raftmon.setup.process.limits import START_S, free_memory
+from raftmon.setup.process.limits import START_S, free_memory, has_cpu_quota
 from raftmon.setup.process.python_child import end_with_parent, module_command
 
 if TYPE_CHECKING:
@@ -33,6 +33,9 @@ SCRIPTS = {
     "restart": "test_restart.py",
     "partition": "test_partition.py",
     "features": "features",
+    "requests": "test_requests.py",
+    "operations": "test_operations.py",
+    "regressions": "test_regressions.py",
     "raft": "raft",
 }
 JOBS_PER_CPU = 3
@@ -71,6 +74,7 @@ class ScriptConfig:
     store: Path = Path("store")
     verbose: bool = False
     json_lines: Path | None = None  # gets a line for each round, with a JSON list of its tests
+    exhaustive: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -132,6 +136,8 @@ def _build_command(config: ScriptConfig, invocation: str) -> list[str]:
         command += ["-k", config.name_filter]
     if config.stop_at_failure:
         command.append("--exitfirst")
+    if config.exhaustive:
+        command.append("--raftmon-exhaustive")
     if config.verbose:
         command.append("--verbose")
     if config.json_lines is not None:
@@ -193,12 +199,13 @@ def _check_config(config: ScriptConfig) -> ClusterPlan:
     return plan_cluster(options | dict(map(system_option, config.system_options)), config.script)
 
 
-def _choose_jobs() -> int:
-    """Return how many clusters this machine runs well at a time. They mostly wait for timeouts."""
+def _choose_jobs() -> str:
+    """Return how many clusters this machine runs well at a time, and how many while its CPUs are idle, as ``6-12``."""
     jobs = min(JOBS_PER_CPU * len(os.sched_getaffinity(0)), MOST_DEFAULT_JOBS)
+    most_jobs = jobs if has_cpu_quota() else 2 * jobs  # a throttled container sees its host's idle CPUs
     if (free_bytes := free_memory()) is not None:
-        jobs = min(jobs, free_bytes // _BYTES_PER_JOB)
-    return max(1, jobs)
+        most_jobs = max(1, min(most_jobs, free_bytes // _BYTES_PER_JOB))
+    return f"{min(jobs, most_jobs)}-{most_jobs}"
 
 
 def _format_plugin_options(config: ScriptConfig) -> Iterator[str]:

@@ -11,7 +11,7 @@ from raftmon.driver.run.faults.base import Unavailable
 from raftmon.driver.run.faults.membership import LEARNER, VOTER, MemberChanges, read_roles
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, Feature, Occurrence, await_result, scale_limit_s
+from raftmon.driver.testing.features import REQUEST_S, Feature, Occurrence, await_response, await_result, scale_limit_s
 from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import until
@@ -80,7 +80,7 @@ class MemberFeature(Feature):
                 raise Anomaly("members", f"{node.name} lists the members {listed}, but they are {expected}")
 
     def _read_roles(self, node: Host) -> dict[str, str]:
-        return await_result(
+        return await_response(
             self.cluster, lambda: read_roles(self._system, node), f"{node.name} did not list the members"
         )
 

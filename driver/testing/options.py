@@ -51,6 +51,7 @@ def add_options(parser: pytest.Parser) -> None:
     add("attempts N", "attempts at a test that is not set up or has no verdict (default: 1)", type=int, default=1)
     add("store DIR", "where runs are kept (default: store)", default="store")
     add("keep WHICH", "keep the runs of failed tests (default), or all", choices=("failed", "all"), default="failed")
+    group.addoption("--raftmon-exhaustive", action="store_true", help="the script requests takes every combination")
 
 
 def _registered(parser: Any) -> list[Any]:

@@ -102,7 +102,7 @@ def _format_unshown_bugs(summaries: Summaries, server: TestedServer) -> Iterator
         yield Row(f"  raftmon reproduce {' '.join(names)} --affected {spec} --control none", is_command=True)
     if keywords := dict.fromkeys(bug.test for bug in bugs if bug.test):
         option = f" --server {shlex.quote(server.given)}" if server.given else ""
-        yield Row(f'  raftmon test features -k "{" or ".join(keywords)}"{option}', is_command=True)
+        yield Row(f'  raftmon test all -k "{" or ".join(keywords)}"{option}', is_command=True)
 
 
 def _format_known_bugs(summaries: Summaries, server: TestedServer) -> Iterator[str]:

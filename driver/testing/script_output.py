@@ -126,7 +126,9 @@ class EarlierFindings:
             return "" if first is test else f"the file does not fit the server: see {title_of(first)}"
 
         control = self.find_same_failure(test, summary)
-        bugs = {each.bug: self._by_bug.setdefault(each.bug, test) for each in summary.sightings if each.bug}
+        # The line of a test that has failed does not tell its known bugs.
+        told = summary.sightings if summary.ending is Ending.KNOWN_BUG else ()
+        bugs = {each.bug: self._by_bug.setdefault(each.bug, test) for each in told if each.bug}
         if control is not None and not summary.fails_by_verdict:
             return f"needs no event: see {title_of(control)}"
         if summary.ending is Ending.KNOWN_BUG and bugs and test not in bugs.values():
@@ -178,11 +180,13 @@ def _suggest_command(summary: Summary) -> str:
     return f"next: raftmon {command} {shlex.quote(summary.run)}"
 
 
-def format_plan(tests: Sequence[pytest.Item], system: str, jobs: int) -> str:
+def format_plan(tests: Sequence[pytest.Item], system: str, jobs: int, most_jobs: int = 0) -> str:
     """Return a line such as ``running 31 tests on etcd, 6 at a time: restart (12), partition (19)``."""
     counts = Counter(map(script_of, tests))
     scripts = ", ".join(script if len(counts) == 1 else f"{script} ({count})" for script, count in counts.items())
     pace = f", {jobs} at a time" if jobs > 1 else ""
+    if most_jobs > jobs:
+        pace = f", {jobs} to {most_jobs} at a time"
     return f"running {counted(len(tests), 'test')} on {system}{pace}: {scripts}"
 
 

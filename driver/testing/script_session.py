@@ -1,6 +1,6 @@
 """The process of ``raftmon test``: pytest with several sandboxes at a time, and raftmon's output and exit status.
 
-Usage: ``python -m raftmon.driver.testing.script_session JOBS INVOCATION PYTEST-ARGUMENT...``
+Usage: ``python -m raftmon.driver.testing.script_session JOBS[-MOST] INVOCATION PYTEST-ARGUMENT...``
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from raftmon.driver.testing.cluster_slot import INVOCATION
 from raftmon.driver.testing.kept_runs import keep_for_good, remove_replaceable
 from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import HARMLESS, Ending
+from raftmon.driver.testing.pacing import Pace
 from raftmon.driver.testing.preloading import preload_for
 from raftmon.driver.testing.reports import Summary, gravest, summarize
 from raftmon.driver.testing.sandboxed import SandboxRunner, publish
@@ -63,7 +64,6 @@ _EXIT_STATUS = {
 }
 _EXIT_BROKEN_PIPE = 128 + signal.SIGPIPE
 """Not 0, because the remaining tests have not run."""
-_USUAL_NODES = 3
 _REFRESH_S = 0.5
 _CLEAN_UP_S = 3.0
 """How long interrupted tests may take to end."""
@@ -80,22 +80,6 @@ def _group_by_sandbox(tests: Sequence[pytest.Item]) -> deque[deque[pytest.Item]]
     return groups
 
 
-def _count_jobs(test: pytest.Item) -> int:
-    """Return how many jobs a test takes: one, and one more for each node beyond three if clients load the cluster.
-
-    Clients keep their rate on a busy machine, so several large clusters would leave little CPU time for their tests.
-    """
-    nodes = next((mark.kwargs["nodes"] for mark in test.iter_markers("cluster") if "nodes" in mark.kwargs), None)
-    if not isinstance(nodes, int) or "clients" not in getattr(test, "fixturenames", ()):
-        return 1
-    return 1 + max(0, nodes - _USUAL_NODES)
-
-
-def has_room(test: pytest.Item, running: Sequence[pytest.Item], jobs: int) -> bool:
-    """Whether a test may begin beside the running ones. A test that needs more than all jobs runs alone."""
-    return not running or sum(map(_count_jobs, [*running, test])) <= jobs
-
-
 def _interrupt_once(_number: int, _frame: object) -> None:
     """Handle SIGINT. Ctrl-C arrives twice, from the terminal and from the parent, and must not stop the cleaning up."""
     signal.signal(signal.SIGINT, lambda _number, _frame: None)
@@ -103,12 +87,13 @@ def _interrupt_once(_number: int, _frame: object) -> None:
 
 
 class ScriptSession:
-    """A pytest plugin that runs ``jobs`` tests at a time, and prints their lines in the order of the scripts."""
+    """A pytest plugin that runs ``jobs`` to ``most_jobs`` tests at a time, and prints their lines in order."""
 
-    def __init__(self, jobs: int, invocation: str) -> None:
+    def __init__(self, jobs: int, invocation: str, most_jobs: int = 0) -> None:
         self.pytest_output = io.StringIO()
         self.exit_status: int | None = None
         self._jobs = jobs
+        self._most_jobs = max(jobs, most_jobs)
         self._invocation = invocation
         self._running: dict[SandboxRunner, deque[pytest.Item]] = {}
         self._summaries: dict[pytest.Item, Summary] = {}
@@ -169,8 +154,9 @@ class ScriptSession:
         config = session.config
         config.stash[INVOCATION] = self._invocation
         system_name = config.getoption("raftmon_server") or config.getoption("raftmon_system")
-        jobs = min(self._jobs, len(_group_by_sandbox(session.items)))
-        self._screen.print_line(format_plan(session.items, system_name, jobs))
+        sandboxes = len(_group_by_sandbox(session.items))
+        jobs, most_jobs = min(self._jobs, sandboxes), min(self._most_jobs, sandboxes)
+        self._screen.print_line(format_plan(session.items, system_name, jobs, most_jobs))
         self._screen.print_rows(map(Row, remove_replaceable(Path(config.getoption("raftmon_store"))).describe()))
 
         self._unprinted.extend(session.items)
@@ -229,6 +215,7 @@ class ScriptSession:
     def _run_all(self, session: pytest.Session) -> None:
         waiting = _group_by_sandbox(session.items)
         running = self._running
+        pace = Pace(self._jobs, self._most_jobs)
 
         def begin_next(runner: SandboxRunner, group: deque[pytest.Item]) -> None:
             test = group.popleft()
@@ -237,7 +224,7 @@ class ScriptSession:
 
         while True:
             while waiting and not self._should_stop(session):
-                if not has_room(waiting[0][0], [runner.item for runner in running], self._jobs):
+                if not pace.admit(waiting[0][0], [runner.item for runner in running]):
                     break
                 begin_next(SandboxRunner(), waiting.popleft())
             if not running:
@@ -329,7 +316,8 @@ def main(arguments: Sequence[str]) -> int:
     """Run the tests, and return raftmon's exit status, or pytest's if no test was selected."""
     if signal.getsignal(signal.SIGINT) is not signal.SIG_IGN:
         signal.signal(signal.SIGINT, _interrupt_once)
-    session = ScriptSession(int(arguments[0]), arguments[1])
+    jobs, _, most_jobs = arguments[0].partition("-")
+    session = ScriptSession(int(jobs), arguments[1], int(most_jobs or 0))
     try:
         status = pytest.main(list(arguments[2:]), plugins=[session])
     except KeyboardInterrupt:  # pytest handles it only during its session, not while it starts or ends

@@ -83,6 +83,14 @@ def free_memory() -> int | None:
     return free
 
 
+def has_cpu_quota() -> bool:
+    """Whether this container's CPU time is limited."""
+    for name in ("cpu.max", "cpu/cpu.cfs_quota_us"):  # versions 2 and 1 of cgroups
+        with suppress(OSError):
+            return (_GROUPS / name).read_text()[:1].isdecimal()
+    return False
+
+
 def taken_bytes(*, resident: bool = True) -> int:
     """Return this process's resident memory in bytes, or the size of its address space."""
     with open("/proc/self/statm", "rb") as statm:

@@ -101,7 +101,7 @@ class KnownBug:
     ``fixed_in`` has the first fixed release of each minor version, as ``fixed_source`` states. Older minor versions
     have the bug from ``since`` on, and newer minor versions do not. ``newest_affected`` is for a bug that a minor
     version has no fix for: the newest release that is known to have it. ``remedy`` is another way to avoid the bug.
-    ``test`` selects the test that shows a bug without a scenario, as ``-k`` of ``raftmon test features``.
+    ``test`` selects the test that shows a bug without a scenario, as ``-k`` of ``raftmon test all``.
     """
 
     link: str
@@ -120,6 +120,8 @@ class KnownBug:
 
     def explains(self, anomaly: Any, feature: str, happened: Collection[Precondition] = ()) -> bool:
         """Whether the bug explains an ``Anomaly`` in a test of this feature, after what has ``happened`` in it."""
+        if self.name and anomaly.symptom == self.name:  # its scenario has shown it
+            return True
         is_fitting = anomaly.symptom in self.symptoms and (not self.features or feature in self.features)
         return is_fitting and self._is_possible_after(happened)
 

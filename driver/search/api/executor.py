@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import groupby
 
-from raftmon.adapters.api_spec import ApiObject, Cells, Observer, waits_until
+from raftmon.adapters.api_spec import Api, ApiObject, Cells, Observer, waits_until
 from raftmon.driver.quantities import counted
 from raftmon.driver.search.api.faults import ENDS_WELL, FAULTS, Nodes, apply_fault
 from raftmon.driver.search.api.findings import SINGLE_CELL, Failure, FailureSignature, FindingKind, differences, short
@@ -110,7 +110,7 @@ def _check_object(target: ProgramObject, views: Mapping[str, View], compared: Co
     shared = {node: _select_cells(cells, compared) for node, cells in replicas.items()}
     for node in replicas:
         if shared[node] != shared[fullest]:
-            difference = _describe_difference(fullest, shared[fullest], node, shared[node])
+            difference = _describe_difference(fullest, shared[fullest], node, shared[node], target.api)
             return replace(difference, object=target.number)
 
     # The shared cells are equal. So one replica represents all, unless replicas have further cells.
@@ -128,7 +128,7 @@ def _select_cells(cells: Cells, names: Collection[str] | None) -> Cells:
     return {name: cell for name, cell in cells.items() if names is None or name in names}
 
 
-def _describe_difference(left_node: str, left: Cells, right_node: str, right: Cells) -> Failure:
+def _describe_difference(left_node: str, left: Cells, right_node: str, right: Cells, api: Api) -> Failure:
     """Describe how two replicas differ: by the cells (keys) that one lacks, or else by examples of unequal cells."""
     unequal = sorted(cell for cell in {*left, *right} if left.get(cell) != right.get(cell))
     for node, cells in ((left_node, left), (right_node, right)):
@@ -140,7 +140,7 @@ def _describe_difference(left_node: str, left: Cells, right_node: str, right: Ce
     # A cell is (value, metadata). Different values make better examples than different metadata.
     with_unequal_values = [cell for cell in unequal if left[cell][0] != right[cell][0]]
     examples = (with_unequal_values or unequal)[:_MAX_EXAMPLES]
-    details = [detail for cell in examples for detail in differences(left[cell], right[cell], cell)]
+    details = [detail for cell in examples for detail in differences(left[cell], right[cell], cell, api.name_part)]
     summary = "1 cell differs" if len(unequal) == 1 else f"{len(unequal)} cells differ"
     text = f"{summary} on {left_node} and {right_node}: {short('; '.join(details), 400)}"
     return Failure(FindingKind.DIFFER, text, detail=SINGLE_CELL if len(unequal) == 1 else "")

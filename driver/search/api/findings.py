@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -23,16 +23,16 @@ def fits(expected: Any, actual: Any) -> bool:
     return False
 
 
-def differences(left: Any, right: Any, path: str) -> Iterator[str]:
-    """Yield a description of each difference between the two JSON values at ``path``."""
+def differences(left: Any, right: Any, path: str, name: Callable[[str], str] = str) -> Iterator[str]:
+    """Yield a description of each difference between the two JSON values at ``path``, which ``name`` words."""
     if isinstance(left, dict) and isinstance(right, dict):
         for key in left | right:
-            yield from differences(left.get(key), right.get(key), f"{path}.{key}")
+            yield from differences(left.get(key), right.get(key), f"{path}.{key}", name)
     elif isinstance(left, list | tuple) and isinstance(right, list | tuple) and len(left) == len(right):
         for index in range(len(left)):
-            yield from differences(left[index], right[index], f"{path}.{index}")
+            yield from differences(left[index], right[index], f"{path}.{index}", name)
     elif left != right:
-        yield f"{path} is {short(left, 80)} and {short(right, 80)}"
+        yield f"{name(path)} is {short(left, 80)} and {short(right, 80)}"
 
 
 def short(value: Any, most: int = 260) -> str:

@@ -61,7 +61,7 @@ class ProgramObject:
         self.exists = False
         self.why_missing = ""
 
-        self._api = nodes.api
+        self.api = nodes.api
         self._nodes = nodes
         self._report_failure = report_failure
         self._note = note
@@ -94,7 +94,7 @@ class ProgramObject:
         nodes = self._nodes
         first = self.number % len(nodes.names)
         in_order = [*nodes.names[first:], *nodes.names[:first]]
-        deadline = time.monotonic() + self._api.finds_s
+        deadline = time.monotonic() + self.api.finds_s
         last_error: Exception | None = None
 
         while True:
@@ -102,7 +102,7 @@ class ProgramObject:
             for node in healthy_nodes or in_order:
                 self._stops_at_connect = nodes.stops[node]  # a higher count later means that the node was stopped
                 try:
-                    client: ApiClient = self._api.connect(nodes.host(node), self.target)
+                    client: ApiClient = self.api.connect(nodes.host(node), self.target)
                 except Exception as error:
                     last_error = error
                 else:
@@ -132,7 +132,7 @@ class ProgramObject:
         last_error: Exception | None = None
         for _ in range(_CREATE_TRIES):
             try:
-                self._api.create(self.connected(), self.target)
+                self.api.create(self.connected(), self.target)
             except Exception as error:
                 last_error = error
                 self.disconnect()
@@ -149,7 +149,7 @@ class ProgramObject:
         """Delete the object if possible, and close the client."""
         with contextlib.suppress(Exception):
             if self.exists:
-                self._api.remove(self.connected(), self.target)
+                self.api.remove(self.connected(), self.target)
         self.disconnect()
 
     def disturbed(self, *, healed: bool) -> None:
@@ -181,9 +181,9 @@ class ProgramObject:
         began_s = time.time()
         try:
             client = self.connected()
-            self._api.remove(client, self.target)
+            self.api.remove(client, self.target)
             self.target.shape = {**self.target.shape, **step.arguments}
-            self._api.create(client, self.target)
+            self.api.create(client, self.target)
         except Exception as error:
             self.exists = False  # the old object, the new one or none may exist
             self.disconnect()
@@ -191,7 +191,7 @@ class ProgramObject:
             self._note(self.why_missing)
             return
 
-        self.states = PossibleStates(self._api, self._api.begin(self.target.shape))
+        self.states = PossibleStates(self.api, self.api.begin(self.target.shape))
         self._note(f"{self.name} {step} -> done ({time.time() - began_s:.2f} s, {self._node})")
 
     def step(self, step: RequestStep) -> None:
@@ -251,21 +251,21 @@ class ProgramObject:
     def _build_calls(self, step: RequestStep) -> list[Call]:
         """Return the requests of a step with their values, which fit the state expected at that time."""
         # Each repetition must fit the state after the previous one, so repetitions are simulated on a copy.
-        state = self.states.one if step.times == 1 else self._api.copied(self.states.one)
+        state = self.states.one if step.times == 1 else self.api.copied(self.states.one)
         calls: list[Call] = []
         for _ in range(step.times):
             self._request_count += 1
-            arguments = self._api.fill(state, step.request, dict(step.arguments), self._request_count)
+            arguments = self.api.fill(state, step.request, dict(step.arguments), self._request_count)
             calls.append((step.request, arguments))
-            if step.times > 1 and self._api.model is not None:
-                self._api.model(state, step.request, arguments, None)
+            if step.times > 1 and self.api.model is not None:
+                self.api.model(state, step.request, arguments, None)
         return calls
 
     def _check_responses(
         self, step: RequestStep, calls: Sequence[Call], responses: Sequence[Any], began_s: float
     ) -> None:
         """Check responses with the model. Reads through an isolated node are skipped, as they may be old."""
-        if self._api.requests[step.request].reads and self._node in self._nodes.away:
+        if self.api.requests[step.request].reads and self._node in self._nodes.away:
             return
 
         now_s = time.time()
@@ -283,7 +283,7 @@ class ProgramObject:
 
     def _record_unanswered(self, step: RequestStep, calls: Sequence[Call]) -> None:
         """Record requests with an unknown outcome. After a risky one, the object may no longer exist."""
-        kind = self._api.requests[step.request]
+        kind = self.api.requests[step.request]
         if kind.risky:
             self.exists = False
         elif not kind.reads:

@@ -8,14 +8,16 @@ import pytest
 
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.cluster.user_rules import RuleWatch
+from raftmon.driver.testing.first_try import choose_timeout_s, find_excuse
 from raftmon.driver.testing.load import attribute_failure, register_options
 from raftmon.setup.util.waiting import until
-from raftmon.testing import NotSetUp, not_applicable, note
+from raftmon.testing import NotSetUp, RuleBroken, not_applicable, note
 
 pytestmark = pytest.mark.cluster(client_hosts=3)
 title = pytest.mark.raftmon_title
 
 CLIENTS = 12
+OPERATION_S = 2.0
 WORK_S = 3.0
 ENOUGH_OPERATIONS = 1000
 PATIENCE_S = 20.0
@@ -33,13 +35,23 @@ def count_conflicts(history):
     return conflicts
 
 
+def require_first_tries(cluster, history):
+    """Require an excuse for the first read or write that did not succeed. A cas may fail by its comparison."""
+    failed = next((operation for operation in history if not operation.ok and operation.f != "cas"), None)
+    if failed is not None and not find_excuse(cluster, failed.call_ns):
+        raise RuleBroken(f"a {failed.f} through {failed.node} failed, although the cluster was healthy: {failed.error}")
+
+
 def contend(cluster, clients, keys):
     """Let clients work as fast as they can, and prove that they competed for keys."""
-    with clients.working(clients=CLIENTS, keys=keys, **register_options(cluster)) as work:
+    timeout_s = choose_timeout_s(cluster, OPERATION_S)
+    with clients.working(clients=CLIENTS, keys=keys, op_timeout_s=timeout_s, **register_options(cluster)) as work:
         time.sleep(WORK_S)
         until(lambda: work.so_far().ok >= ENOUGH_OPERATIONS, PATIENCE_S)
 
-    conflicts = count_conflicts(read_history(cluster.inner.folder.path))
+    history = read_history(cluster.inner.folder.path)
+    require_first_tries(cluster, history)
+    conflicts = count_conflicts(history)
     note(f"{CLIENTS} clients, {work.stats.ok:,} operations, {conflicts:,} of them during a write to their key")
     if not conflicts:
         raise NotSetUp("no operation overlapped a write to its key")

@@ -7,6 +7,7 @@ import time
 import pytest
 
 from raftmon.adapters.hooks import hooks
+from raftmon.driver.testing.first_try import first_try
 from raftmon.driver.testing.load import has_operation, register_options, require_settled
 from raftmon.testing import Definite, NotSetUp, RuleBroken, eventually, not_applicable, note
 
@@ -26,8 +27,8 @@ def require(cluster, operation):
 def expect_value(cluster, node, key, expected):
     require_settled(cluster)
 
-    # A read may be refused during an election. The list makes every response count, even None.
-    (value,) = eventually(lambda: [cluster.client(node).read(key)], f"a response of {node} to a read")
+    with first_try(cluster, f"{node} did not answer a read"):
+        value = cluster.client(node).read(key)
     if value != expected:
         raise RuleBroken(f"a read of {key} through {node} returned {value!r}, not {expected!r}")
 
@@ -44,7 +45,8 @@ def expect_refusal(client, key, expected, new):
 def test_what_was_written_is_read_through_every_node(cluster):
     require(cluster, "write")
     for number, node in enumerate(cluster.nodes):
-        cluster.client(node).write("key", number)
+        with first_try(cluster, f"a write through {node} failed"):
+            cluster.client(node).write("key", number)
         for other in cluster.nodes:
             expect_value(cluster, other, "key", number)
     note(f"a write through each of {len(cluster.nodes)} nodes was read through all")

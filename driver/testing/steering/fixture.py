@@ -16,6 +16,7 @@ from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.testing.blocks import block
 from raftmon.driver.testing.client_host import stays_on_router
 from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.first_try import first_try
 from raftmon.driver.testing.hosts import resolve_hosts, takes_nodes
 from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.observed_cluster import ObservedCluster
@@ -108,7 +109,8 @@ class TestRaft(SteeredNetwork):
 
         began_ns = self.now()
         key = self.new_key()
-        NodeClient(self.cluster, leader, _REQUEST_S).write(key, 0)
+        with self._first_try(f"a write through {leader}"):
+            NodeClient(self.cluster, leader, _REQUEST_S).write(key, 0)
         self.catch_up()
 
         appends = self._log.select(f'source {leader} MsgApp key has "{key}"', began_ns)
@@ -419,6 +421,12 @@ class TestRaft(SteeredNetwork):
         """Read through a node until an attempt succeeds, and return the value."""
         return self._repeat(node, lambda client: client.read(key), f"a read through {node}")
 
+    def _first_try(self, what: str) -> contextlib.AbstractContextManager[None]:
+        """Return a block for a request that a thorough test may repeat only with an excuse."""
+        if not self.cluster.thorough:
+            return contextlib.nullcontext()
+        return first_try(self.cluster, f"{what} failed", _REQUEST_S)
+
     def _repeat(self, node: str, request: Callable[[NodeClient], T], what: str) -> T:
         """Repeat a request until it succeeds. If a follower fails it, its client may then look for the leader."""
         client = self.client(node, _REQUEST_S)
@@ -427,7 +435,8 @@ class TestRaft(SteeredNetwork):
         def attempt() -> list[T]:
             nonlocal searching
             try:
-                return [request(client)]
+                with self._first_try(what):
+                    return [request(client)]
             except (Definite, Indefinite):
                 self.catch_up()
                 if self._find_leader(self.now()) == node:

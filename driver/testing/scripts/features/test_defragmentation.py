@@ -2,14 +2,11 @@
 
 from functools import partial
 
-from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Defragment, Snapshot
 from raftmon.adapters.hooks import CRASH
 from raftmon.driver.analysis.diagnosis.known_bugs import Precondition
-from raftmon.driver.testing.features import Occurrence, await_result
+from raftmon.driver.testing.features import Occurrence, await_response, sending_once
 from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
-from raftmon.setup.errors import RaftmonError
-from raftmon.testing import NotSetUp
 
 DEFRAGMENT_S = 30.0
 
@@ -26,7 +23,7 @@ def save_databases(crossing):
     if isinstance(crossing.adapter, Snapshot):
         for node in crossing.cluster.nodes:
             save = partial(crossing.adapter.snapshot, crossing.host(node), DEFRAGMENT_S)
-            await_result(crossing.cluster, save, f"{node} saved no snapshot")
+            await_response(crossing.cluster, save, f"{node} saved no snapshot")
 
 
 def defragment_and_kill(crossing):
@@ -34,10 +31,8 @@ def defragment_and_kill(crossing):
     crossing.change_everywhere()
     running, killed = followers = crossing.cluster.others(crossing.find_leader())
     for node in followers:
-        try:
+        with sending_once(crossing.cluster, f"{node} was not defragmented"):
             crossing.adapter.defragment(crossing.host(node), DEFRAGMENT_S)
-        except (Definite, Indefinite, RaftmonError) as error:
-            raise NotSetUp(f"{node} was not defragmented: {error}") from error
 
     crossing.kill_and_start(killed)
     crossing.judge.happened.add(Precondition.RESTART_AFTER_DEFRAGMENTATION)

@@ -5,11 +5,9 @@ The cluster has one node, so that the large entries are stored once, and no othe
 
 import pytest
 
-from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.hooks import CRASH_OF_MOST
-from raftmon.driver.testing.features import Occurrence, await_result, features_of
+from raftmon.driver.testing.features import Occurrence, await_result, features_of, sending_once
 from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
-from raftmon.setup.errors import RaftmonError
 from raftmon.testing import NotSetUp
 
 
@@ -35,10 +33,8 @@ def test_feature_survives_a_purged_log(cluster, feature):
         raise NotSetUp(f"the data folder of {node} has no files {log_files.pattern}")
 
     def fill_and_restart(crossing):
-        try:
+        with sending_once(cluster, f"the log of {node} was not filled"):
             log_files.fill(cluster, crossing.host(node))
-        except (Definite, Indefinite, RaftmonError) as error:
-            raise NotSetUp(f"the log of {node} was not filled: {error}") from error
         await_result(cluster, lambda: list_files() - first_files, f"{node} began no new log file")
 
         crossing.change(node)

@@ -1,0 +1,103 @@
+"""On a healthy cluster, a legal request succeeds at the first try. The recording decides whether it was healthy."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import sqlite3
+import time
+from collections.abc import Collection, Iterator
+
+from raftmon.adapters.api_spec import NotDone
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.raft_traits import traits_of
+from raftmon.driver.run.cluster.health import has_lasting_rules
+from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.outcomes import RuleBroken
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.setup.errors import RaftmonError
+
+REQUEST_ERRORS = (Definite, Indefinite, NotDone, RaftmonError)
+PATIENCE_S = 5.0
+"""The least time limit that proves anything. A busy machine can exceed a shorter one without a trace."""
+_RECORDING_S = 30.0
+_RECONNECT_NS = 6 * 10**9
+"""How long connections may stay broken after a node has been silent."""
+_DISTURBANCES = {
+    "kind IN ('MsgPreVote', 'MsgVote', 'MsgTimeoutNow')": "there was an election",
+    "kind = 'MsgSnap'": "a node needed a snapshot",
+    "delivered = 0 OR action NOT IN ('', 'accept')": "a rule acted on messages",
+}
+
+
+def find_disturbance(
+    recording: sqlite3.Connection, nodes: Collection[str], sent_ns: int, failed_ns: int, election_ns: int
+) -> str:
+    """Return what the messages show that can make a request fail, or "". ``election_ns`` is the shortest timeout."""
+    for condition, reason in _DISTURBANCES.items():
+        query = f"SELECT 1 FROM messages WHERE ({condition}) AND time_ns BETWEEN ? AND ? LIMIT 1"
+        if recording.execute(query, (sent_ns - election_ns, failed_ns)).fetchone():
+            return reason
+
+    (formed_ns,) = recording.execute("SELECT min(time_ns) FROM messages WHERE kind = 'MsgApp'").fetchone()
+    if formed_ns is None:
+        return "no messages show whether the cluster was healthy"
+    since_ns = max(formed_ns, sent_ns - _RECONNECT_NS)
+    query = "SELECT time_ns FROM messages WHERE source = ? AND time_ns BETWEEN ? AND ? ORDER BY time_ns"
+    for node in nodes:
+        times_ns = [since_ns, *(row[0] for row in recording.execute(query, (node, since_ns, failed_ns))), failed_ns]
+        silence_ns = max(later - earlier for earlier, later in itertools.pairwise(times_ns))
+        if silence_ns > election_ns * 0.8:  # which is more than any interval of heartbeats
+            return f"{node} was silent for {silence_ns / 1e9:.1f} s"
+    return ""
+
+
+def choose_timeout_s(cluster: TestCluster, usual_s: float) -> float:
+    """Return the time limit of a request to a healthy cluster."""
+    return max(usual_s, PATIENCE_S) if traits_of(cluster.inner.adapter).serves_at_first_try else usual_s
+
+
+def find_excuse(cluster: TestCluster, sent_ns: int, nodes: Collection[str] | None = None) -> str:
+    """Return why a request that has just failed was allowed to, or "".
+
+    A test that expects service despite its own fault gives the ``nodes`` that the fault spares.
+    """
+    failed_ns = time.monotonic_ns()
+    inner = cluster.inner
+    traits = traits_of(inner.adapter)
+    if not traits.serves_at_first_try:
+        return "the system does not promise to serve at the first try"
+    if (nodes is None and cluster.fault_count) or has_lasting_rules(inner):
+        return "a fault or a rule was in force"
+
+    nodes = nodes or list(inner.node_processes)
+    log = inner.folder.read_log()
+    halts = [halt for halt in (*log.downtimes, *log.pauses) if halt.node in nodes]
+    if any((halt.stop_ns or failed_ns) > sent_ns - _RECONNECT_NS for halt in halts):
+        return "a node was down"
+
+    path = inner.folder.path / "messages.sqlite"
+    if not path.exists() or not caught_up(path.parent, _RECORDING_S):
+        return "the recording is incomplete"
+    with contextlib.closing(open_store(path)) as recording:
+        election_ns = int(traits.election_timeout_s[0] * 1e9)
+        return find_disturbance(recording, nodes, sent_ns, failed_ns, election_ns)
+
+
+@contextlib.contextmanager
+def first_try(cluster: TestCluster, failure: str, timeout_s: float = PATIENCE_S) -> Iterator[None]:
+    """Raise RuleBroken with ``failure`` if a request in the block fails without an excuse. Other errors pass.
+
+    ``timeout_s`` is the request's time limit. To reach a limit below ``PATIENCE_S`` is an excuse.
+    """
+    sent_ns = time.monotonic_ns()
+    try:
+        yield
+    except NotDone:  # it was not sent
+        raise
+    except REQUEST_ERRORS as error:
+        was_impatient = timeout_s < PATIENCE_S and time.monotonic_ns() - sent_ns > 0.9e9 * timeout_s
+        if not (was_impatient or find_excuse(cluster, sent_ns)):
+            raise RuleBroken(f"{failure}, although the cluster was healthy: {error}") from error
+        raise
