@@ -22,7 +22,7 @@ from raftmon.adapters.base import Client, Definite, Indefinite, NodeCommand, cli
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.clients.command_line import CommandLine, program_beside
 from raftmon.adapters.etcd.http import EtcdLogin
-from raftmon.adapters.etcd.settings import ENVIRONMENT_PREFIX, check_conflicts, check_settings
+from raftmon.adapters.etcd.settings import ENVIRONMENT_PREFIX, check_conflicts, check_settings, parse_settings
 from raftmon.adapters.etcd.tls import MODES, EtcdTls
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_until, http_date, http_json
@@ -175,6 +175,7 @@ class EtcdAdapter:
             serves_at_followers=True,
             answers_old_leader=True,
             syncs_snapshots=True,
+            serves_at_first_try=True,
             options={**_STEERED, **_SHORT_TIMERS} if has_default_timers else _STEERED,
         )
 
@@ -234,9 +235,9 @@ class EtcdAdapter:
         return all(_has_flag(binary, name) for name in translate_flags([flag], version_numbers(binary)))
 
     def flag(self, name: str) -> str | None:
-        """Return the value of one of ``server_flags``, by its name in this version. None if it is not set."""
-        flags = (flag.partition("=") for flag in self._flags_of(program(self._server, "etcd", self.name)))
-        return {flag.removeprefix(_EXPERIMENTAL).removeprefix("--"): value for flag, _, value in flags}.get(name)
+        """Return the value of one of ``server_flags`` or of its variable, by its name in this version, or None."""
+        settings = parse_settings(self._flags_of(program(self._server, "etcd", self.name)), self._variables)
+        return {setting.name.removeprefix("experimental-"): setting.value for setting in settings}.get(name)
 
     def compact(self, node: Host, timeout_s: float) -> str:
         """See ``Compact``. The revision is the one before the newest, which can still be hashed."""

@@ -28,9 +28,9 @@ _CATCH_UP_S = 10.0
 _WATCH = "/etcdserverpb.Watch/Watch"
 
 
-def member_api(host: Host) -> contextlib.closing[EtcdApi]:
+def member_api(host: Host, timeout_s: float = ASK_S) -> contextlib.closing[EtcdApi]:
     """Return a member's API for the search's own calls. It has no streams."""
-    return contextlib.closing(EtcdApi(f"{host.address}:{CLIENT_PORT}", ASK_S, PlainChannel))
+    return contextlib.closing(EtcdApi(f"{host.address}:{CLIENT_PORT}", timeout_s, PlainChannel))
 
 
 class Change(NamedTuple):

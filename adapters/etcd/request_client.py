@@ -38,7 +38,7 @@ _SORTS: Mapping[str | None, Mapping[str, str]] = {
 }
 """The fields of a read for each of ``ORDERS``."""
 _REQUEST_OF_RESPONSE = {response: request for request, (_, response) in _FIELDS.items()}
-_WATCH_S = 4.0
+WATCH_S = 4.0
 _PROGRESS_S = 0.3
 _SLOW_S = 30.0
 _UNMODELLED_PREFIX = "!"
@@ -224,7 +224,7 @@ class EtcdRequests(EtcdApi):
         with (
             grpc.insecure_channel(self.target, options=CHANNEL_OPTIONS) as channel,
             contextlib.closing(
-                self._stream_watches(watch, _WATCH_S, channel, progress=at_once, progress_s=_PROGRESS_S)
+                self._stream_watches(watch, WATCH_S, channel, progress=at_once, progress_s=_PROGRESS_S)
             ) as responses,
         ):
             for response in responses:

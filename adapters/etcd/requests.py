@@ -156,6 +156,7 @@ _SIMPLE: Mapping[str, Mapping[str, Sequence[Any]]] = {
 }
 """The requests that may be part of a transaction."""
 _COMPACTED = ("compact", {"revision": "last"}, 1)
+_PARTS = {"0.0": "value", "0.1": "create revision", "0.2": "mod revision", "0.3": "version", "1": "lease"}
 _RARELY = 0.2
 _FEW_WRITES = 100
 _MANY_WRITES = 6000
@@ -416,6 +417,11 @@ class EtcdDeclaration(Api):
         """Return the keys of leases whose time may be over."""
         ended = [lease for lease, until_s in state["leases"].values() if now_s > until_s - _EARLY_S]
         return [key for key, pair in state["keys"].items() if pair[4] in ended]
+
+    def name_part(self, path: str) -> str:
+        """Return ``the version of a`` for ``a.0.3``."""
+        key, _, place = path.partition(".")
+        return "the revision" if key == "revision" else f"the {_PARTS.get(place, place)} of {key}"
 
     def shown(self, state: dict[str, Any]) -> dict[str, Any]:
         """Return the cells that a member should have: the revision, and the keys without their leases."""

@@ -6,6 +6,8 @@ delete, key, value), ``leases``, ``past`` (the keys at earlier revisions) and ``
 
 from __future__ import annotations
 
+import math
+import operator
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -23,9 +25,16 @@ Keys = dict[str, Any]
 _VALUE, _CREATE_REVISION, _MOD_REVISION, _VERSION, _LEASE = range(5)
 _PUT_EVENT = 0
 _DELETE_EVENT = 1
+_COMPARISONS = {"=": operator.eq, "!=": operator.ne, "<": operator.lt, ">": operator.gt}
 
 
-def apply_request(state: dict[str, Any], request: str, arguments: Mapping[str, Any], revision: Any) -> Any:
+def apply_request(
+    state: dict[str, Any],
+    request: str,
+    arguments: Mapping[str, Any],
+    revision: Any,
+    most_events: int | None = MOST_EVENTS,
+) -> Any:
     """Apply a put, delete, get or txn as a whole, or not at all, and return ``[<any>, result]`` or the refusal."""
     # Work on a copy, because a transaction may be refused halfway.
     trial = {**state, "keys": dict(state["keys"]), "events": list(state["events"])}
@@ -36,14 +45,14 @@ def apply_request(state: dict[str, Any], request: str, arguments: Mapping[str, A
 
     if len(trial["events"]) > len(state["events"]):  # keys have changed: remember them for reads of past revisions
         state["past"] = [*state["past"], [revision, dict(trial["keys"])]][-_MOST_PAST:]
-    state |= {"keys": trial["keys"], "events": trial["events"][-MOST_EVENTS:]}
+    state |= {"keys": trial["keys"], "events": trial["events"][-most_events:] if most_events else trial["events"]}
     return [ANY, result]
 
 
 def _apply(state: dict[str, Any], before: Keys, request: str, arguments: Mapping[str, Any], revision: Any) -> Any:
     """Apply a request. ``before`` are the keys before the transaction. Raises LookupError with etcd's refusal."""
     if request == "txn":  # inner transactions compare with what there was before the outer one
-        holds = all(_version_of(before, condition["key"]) == condition["version"] for condition in arguments["if"])
+        holds = all(_holds(condition, before) for condition in arguments["if"])
         branch = arguments["then" if holds else "else"]
         return [holds, [_apply(state, before, kind, operands, revision) for kind, operands in branch]]
     if request == "put":
@@ -51,7 +60,7 @@ def _apply(state: dict[str, Any], before: Keys, request: str, arguments: Mapping
 
     keys = state["keys"]
     if request == "delete":
-        deleted = [[key, *keys.pop(key)] for key in sorted(keys) if _is_in_range(key, arguments["range"])]
+        deleted = [[key, *keys.pop(key)] for key in sorted(keys) if is_in_range(key, arguments["range"])]
         state["events"] += [[revision, _DELETE_EVENT, pair[0], ""] for pair in deleted]
         return deleted
 
@@ -61,8 +70,14 @@ def _apply(state: dict[str, Any], before: Keys, request: str, arguments: Mapping
     return ANY if keys is None else _read(keys, arguments)
 
 
-def _version_of(keys: Keys, key: str) -> Any:
-    return keys[key][_VERSION] if keys.get(key) else 0
+def _holds(condition: Mapping[str, Any], keys: Keys) -> bool:
+    """Whether a ``key`` has a ``version``, or the ``property`` of each key in a ``range`` fits an ``operand``."""
+    if "version" in condition:
+        condition = {"range": [condition["key"], ""], "property": _VERSION, "is": "=", "operand": condition["version"]}
+    actual = [pair[condition["property"]] for key, pair in keys.items() if is_in_range(key, condition["range"])]
+    if not actual and condition["property"] == _VALUE:
+        return False
+    return all(_COMPARISONS[condition["is"]](value, condition["operand"]) for value in actual or [0])
 
 
 def _keys_at(state: Mapping[str, Any], revision: int) -> Any:
@@ -78,8 +93,8 @@ def _keys_at(state: Mapping[str, Any], revision: int) -> Any:
 def _put(state: dict[str, Any], arguments: Mapping[str, Any], revision: Any) -> list[Any]:
     """Write a key, and return what it had. It may keep its value or its lease."""
     keys = state["keys"]
-    kept = arguments.get("keeps")
-    sets_lease = arguments["lease"] and kept != "lease"
+    kept = arguments.get("keeps") or ()  # one of the two names, or a list
+    sets_lease = arguments["lease"] and "lease" not in kept
     live_leases = [lease_id for lease_id, _ in state["leases"].values()]
     if sets_lease and arguments["lease"] not in live_leases:
         raise LookupError("requested lease not found")
@@ -87,8 +102,8 @@ def _put(state: dict[str, Any], arguments: Mapping[str, Any], revision: Any) -> 
     if kept and old is None:
         raise LookupError("key not found")
 
-    value = old[_VALUE] if kept == "value" else arguments["value"]
-    lease = old[_LEASE] if kept == "lease" else arguments["lease"]
+    value = old[_VALUE] if "value" in kept else arguments["value"]
+    lease = old[_LEASE] if "lease" in kept else arguments["lease"]
     create_revision = old[_CREATE_REVISION] if old else revision
     version = old[_VERSION] + 1 if old else 1
     keys[arguments["key"]] = [value, create_revision, revision, version, lease]
@@ -97,28 +112,37 @@ def _put(state: dict[str, Any], arguments: Mapping[str, Any], revision: Any) -> 
 
 
 def _read(keys: Keys, arguments: Mapping[str, Any]) -> Any:
-    """Return ``[pairs, how many keys the range has, whether there are more than the limit]``."""
-    pairs = [[key, *keys[key]] for key in sorted(keys) if _is_in_range(key, arguments["range"])]
+    """Return ``[pairs, how many keys the range has, whether there are more than the limit]``.
+
+    ``sort`` is an ``order`` as (place in a pair, whether descending). ``created`` and ``changed`` are the least and the
+    greatest revision of the keys to return, or 0.
+    """
+    pairs: list[Any] = [[key, *keys[key]] for key in sorted(keys) if is_in_range(key, arguments["range"])]
     count = len(pairs)
     order = arguments.get("order")
     limit = arguments.get("limit") or len(pairs)
     if arguments.get("only") == "count":
         return [[], count, False]
 
-    if order:
-        column = ORDERS[order]
+    for name in ("created", "changed"):
+        least, most = arguments.get(name, (0, 0))
+        if least or most:
+            pairs = [pair for pair in pairs if least <= pair[ORDERS[name]] <= (most or math.inf)]
+    if order or "sort" in arguments:
+        column, is_descending = (ORDERS[order], order == "down") if order else arguments["sort"]
         sort_keys = [pair[column] for pair in pairs]
         if ANY in sort_keys or len(set(sort_keys)) < len(sort_keys):  # a revision is unknown, or keys share one
             return ANY
-        pairs.sort(key=lambda pair: pair[column], reverse=order == "down")
+        pairs.sort(key=lambda pair: pair[column], reverse=is_descending)
 
     returned = pairs[:limit]
     if arguments.get("only") == "keys":
         returned = [[key, "", *metadata] for key, _value, *metadata in returned]
-    return [returned, count, limit < count]
+    return [returned, count, limit < len(pairs)]
 
 
-def _is_in_range(key: str, key_range: Sequence[str]) -> bool:
+def is_in_range(key: str, key_range: Sequence[str]) -> bool:
+    """Whether a key is in [first, end]. An empty end means only the first key."""
     first, end = key_range
     if not end:
         return key == first

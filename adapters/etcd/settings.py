@@ -53,9 +53,14 @@ def _parse_variables(variables: Sequence[str]) -> Iterator[Setting]:
         yield Setting(flag, value, f"the environment variable {name}")
 
 
+def parse_settings(flags: Sequence[str], variables: Sequence[str]) -> list[Setting]:
+    """Return the settings of flags (``--name=value``) and of variables (``ETCD_NAME=VALUE``)."""
+    return [*_parse_flags(flags), *_parse_variables(variables)]
+
+
 def check_settings(flags: Sequence[str], variables: Sequence[str], tls: EtcdTls) -> None:
     """Raise InputError for the first of the user's flags and variables that cannot have its effect."""
-    settings = [*_parse_flags(flags), *_parse_variables(variables)]
+    settings = parse_settings(flags, variables)
     # A further listener, such as one for metrics, uses the certificates that the user gives for clients.
     has_own_listener = any(setting.name.startswith("listen-") and "https://" in setting.value for setting in settings)
 

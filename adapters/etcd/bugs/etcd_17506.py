@@ -30,6 +30,7 @@ def play(stage: Stage) -> str | None:
     """Grant a lease, elect n2, drop all append responses to n2, and ask n2 for the lease's time to live."""
     lease = stage.etcd("n1").grant(TTL_S)
     successor = stage.etcd("n2")
+    successor.revision()  # waits until n2 has the grant, without which it would get no vote
     # n2 wins the election, but cannot commit its first entry, at which it would set the leases' deadlines.
     with stage.monitor.rule("*->n2 MsgAppResp drop"):
         stage.monitor.add("n1->n2 forge MsgTimeoutNow")

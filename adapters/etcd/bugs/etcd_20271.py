@@ -30,6 +30,7 @@ SCENARIO = Scenario(
 FILLED = 300  # writes of 10 kB at the beginning
 MISSED = 600  # small writes that n3 does not get
 TAKEN_S = 3.0
+_OLD_DATABASE = "failed to recover v3 backend from snapshot"  # the panic of a release that notices it
 
 
 def play(stage: Stage) -> str | None:
@@ -60,7 +61,11 @@ def play(stage: Stage) -> str | None:
     stage.until(lambda: stage.etcd("n3").local_revision() >= written, "n3 restored")
     needs_snapshot(stage, "n3")
 
-    stage.cluster.restart("n3")
+    stage.cluster.kill("n3")
+    stage.start("n3")
+    if _OLD_DATABASE in (stage.why_down("n3") or ""):
+        return f"n3 was restored by a snapshot while it defragmented, and cannot restart: {_OLD_DATABASE}"
+
     stage.cluster.wait_healthy()
     if (values := reads_differ({node: stage.etcd(node).get("missed") for node in stage.nodes})) is None:
         return None

@@ -80,7 +80,7 @@ def propose_checkpoint(stage: Stage, leader: str, lease: int, remaining_s: int) 
     with contextlib.closing(PostAgent({leader: (stage.inner.topology.host(leader).address, ETCD_PEER_PORT)})) as agent:
         agent.post(leader, make)
         stage.until(lambda: sent(stage, leader, "lease_checkpoint") > before, "the lease's checkpoint in the log", 5.0)
-    stage.etcd(leader).put("after", "the checkpoint")  # acknowledged when everything before it is applied
+    stage.etcd(leader).delete("missing")  # acknowledged when everything before it is applied
 
 
 def checkpoint(lease: int, remaining_s: int) -> bytes:

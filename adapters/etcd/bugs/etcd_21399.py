@@ -31,6 +31,7 @@ def play(stage: Stage) -> str | None:
         return any(message["kind"] == kind for message in stage.monitor.held())
 
     stage.client("n1").write("x", 1)
+    stage.until(lambda: stage.etcd("n3").get("x", serializable=True), "n3 having x, so that it can be elected")
 
     # Keep two messages of one read for later: n3's confirmation that n1 leads, and the retry that n2 sends because its
     # response is late.

@@ -3,6 +3,9 @@
 The learner still has no vote in Raft. But etcd now accepts a second learner, although only one is allowed.
 """
 
+from functools import partial
+
+from raftmon.adapters.etcd.http import call
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
 
 SCENARIO = Scenario(
@@ -19,20 +22,19 @@ SCENARIO = Scenario(
 
 def play(stage: Stage) -> str | None:
     """Add a learner that never starts, update its address, list the members, and add another learner."""
-    etcdctl = stage.native("n1")
+    ask = partial(call, stage.etcd("n1").target, timeout_s=5.0)
     stage.add("n4", learner=True, start=False)
-    learner = next(member for member in etcdctl("member", "list")["members"] if member.get("isLearner"))
+    stage.write("n1", "x", 1)  # so that n1 has applied the addition
+    learner = next(member for member in ask("cluster/member/list", {})["members"] if member.get("isLearner"))
     address = f"http://{stage.peer_address('n4')}:2381"
-    etcdctl("member", "update", f"{learner['ID']:x}", f"--peer-urls={address}")
-
-    members = etcdctl("member", "list")["members"]
+    members = ask("cluster/member/update", {"ID": learner["ID"], "peerURLs": [address]})["members"]
     updated = next(member for member in members if member["ID"] == learner["ID"])
     if updated["peerURLs"] != [address]:
         raise CouldNotSetUp(f"the learner has the address {updated['peerURLs']}")
     if updated.get("isLearner"):
         return None
 
-    second_learner = ("--learner", f"--peer-urls=http://{stage.peer_address('n5')}:2380")
-    accepted = stage.within(lambda: etcdctl("member", "add", "n5", *second_learner), 10.0)
+    second_learner = {"isLearner": True, "peerURLs": [f"http://{stage.peer_address('n5')}:2380"]}
+    accepted = stage.within(lambda: ask("cluster/member/add", second_learner), 10.0)
     outcome = "is let in" if accepted else "is refused all the same"
     return f"after an update of its address a learner is listed as a voter, and a second learner {outcome}"

@@ -18,8 +18,7 @@ from raftmon.adapters.etcd.features.streams import WatchStream
 from raftmon.adapters.etcd.http import call, wants_user
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, Feature, Occurrence, await_result
-from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.driver.testing.features import REQUEST_S, Feature, Occurrence, await_response, await_result, sending_once
 from raftmon.setup.topology import Host
 
 _KEYS = ("a", "b", "c")
@@ -48,10 +47,8 @@ class Permissions(Feature):
         return base64.b64encode(f"{self.name}/{key}".encode()).decode()
 
     def _administer(self, through: Host, method: str, **body: Any) -> None:
-        try:
+        with sending_once(self.cluster, f"auth/{method} through {through.name} failed"):
             self._adapter.gateway(through)(f"auth/{method}", body, REQUEST_S)
-        except (Definite, Indefinite) as error:
-            raise NotSetUp(f"auth/{method} through {through.name} failed: {error}") from error
 
     def _add_user(self, through: Host, user: str, **rights: str) -> None:
         self._administer(through, "user/add", name=user, password="first")
@@ -76,10 +73,8 @@ class Permissions(Feature):
         """Enable authentication, or take away and give rights in every way."""
         self._former_rights = copy.deepcopy(self._rights)
         if number == 0:
-            try:
+            with sending_once(self.cluster, "authentication was not enabled"):
                 self._adapter.enable_authentication(through, REQUEST_S)
-            except (Definite, Indefinite) as error:
-                raise NotSetUp(f"authentication was not enabled: {error}") from error
             self._permit(through, "ann", c="READ")
             return
 
@@ -97,7 +92,7 @@ class Permissions(Feature):
         self._permit(through, "ann", b="READWRITE")
 
     def _ask(self, node: Host, method: str, body: Mapping[str, Any], token: str = "") -> dict[str, Any]:
-        """Return a response, or ``{"refused": reason}``. The request is repeated after other errors."""
+        """Return a response, or ``{"refused": reason}``."""
 
         def send() -> dict[str, Any]:
             try:
@@ -107,7 +102,7 @@ class Permissions(Feature):
                     return {"refused": str(error).rpartition(": ")[2]}
                 raise
 
-        return await_result(self.cluster, send, f"{node.name} did not answer {method}")
+        return await_response(self.cluster, send, f"{node.name} did not answer {method}")
 
     def _log_in(self, node: Host, user: str) -> str:
         response = self._ask(node, "auth/authenticate", {"name": user, "password": self._passwords[user]})

@@ -12,12 +12,12 @@ from raftmon.adapters.etcd.api import EtcdRefused
 from raftmon.adapters.etcd.features.keyspace import await_current
 from raftmon.adapters.etcd.features.watchers import Watchers
 from raftmon.adapters.etcd.features.wording import name_keys
-from raftmon.adapters.etcd.observer import member_api
+from raftmon.adapters.etcd.observer import ASK_S, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
 from raftmon.adapters.etcd.requests import API
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import await_result
+from raftmon.driver.testing.features import REQUEST_S, await_response
 from raftmon.search import NotDone
 from raftmon.setup.topology import Host
 
@@ -42,7 +42,7 @@ class WatchersAndLeases:
         self._anomalies: list[Anomaly] = []
         self._stopped = threading.Event()
 
-        first = 1 + min(await_result(cluster, partial(_read_revision, n), f"{n.name} is silent") for n in self._nodes)
+        first = 1 + min(await_response(cluster, partial(_read_revision, n), f"{n.name} is silent") for n in self._nodes)
         self._watchers = Watchers(cluster, "", first, self._probe)
         self._thread = threading.Thread(target=self._work, name="leases", daemon=True)
         self._thread.start()
@@ -59,10 +59,10 @@ class WatchersAndLeases:
         """Write a key, and return the revision."""
 
         def put() -> int:
-            with member_api(self._nodes[0]) as member:
+            with member_api(self._nodes[0], REQUEST_S) as member:
                 return member.put(f"{self._name}/probe", "")
 
-        return await_result(self._cluster, put, f"{self._nodes[0].name} did not answer a put")
+        return await_response(self._cluster, put, f"{self._nodes[0].name} did not answer a put")
 
     def _work(self) -> None:
         for number, node in enumerate(itertools.cycle(self._nodes), 1):
@@ -98,7 +98,7 @@ class WatchersAndLeases:
 
         for node in itertools.islice(itertools.cycle(self._nodes), len(self._held)):
             revoke = partial(self._revoke, node, self._held.pop())
-            await_result(self._cluster, revoke, f"{node.name} did not revoke a lease")
+            await_response(self._cluster, revoke, f"{node.name} did not revoke a lease", _REQUEST_S)
         self._watchers.check(self._check_keys())
 
     def _check_keys(self) -> int:
@@ -107,7 +107,7 @@ class WatchersAndLeases:
         for node in self._nodes:
             revisions.append(await_current(self._cluster, node))
             missing = f"{node.name} did not return its keys"
-            cells = await_result(self._cluster, partial(API.contents, node, [self._name]), missing)[self._name]
+            cells = await_response(self._cluster, partial(API.contents, node, [self._name]), missing, ASK_S)[self._name]
             if kept := [key for lease in self._revoked for key in _keys_of(lease) if key in cells]:
                 raise Anomaly("orphans", f"{node.name} keeps {name_keys(kept)}, whose lease has ended")
             if lost := [key for lease in self._held for key in _keys_of(lease) if cells.get(key, (0, 0))[1] != lease]:
@@ -125,5 +125,5 @@ def _keys_of(lease: int) -> list[str]:
 
 
 def _read_revision(node: Host) -> int:
-    with member_api(node) as member:
+    with member_api(node, REQUEST_S) as member:
         return member.local_revision()

@@ -11,11 +11,10 @@ from raftmon.adapters.etcd.features.key_features import Compaction, Transactions
 from raftmon.adapters.etcd.features.leases import Leases
 from raftmon.adapters.etcd.features.wal import LOG_FILES
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
+from raftmon.adapters.etcd.scripts import matrix, operations, regressions
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, FeatureSet, scale_limit_s
+from raftmon.driver.testing.features import REQUEST_S, FeatureSet, scale_limit_s, sending_once
 from raftmon.driver.testing.member_feature import MemberFeature
-from raftmon.driver.testing.outcomes import NotSetUp
-from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
 
 _FLAGS = (
@@ -36,10 +35,8 @@ def _choose_options(adapter: Any) -> dict[str, Any]:
 
 def _pad(cluster: TestCluster, node: Host, count: int) -> None:
     adapter: Any = cluster.inner.adapter
-    try:
+    with sending_once(cluster, f"a write through {node.name} failed"):
         adapter.pad_log(node, count, scale_limit_s(cluster, REQUEST_S))
-    except RaftmonError as error:
-        raise NotSetUp(f"a write through {node.name} failed: {error}") from error
 
 
 def _read_version(cluster: TestCluster, node: Host) -> str:
@@ -67,5 +64,6 @@ FEATURES = FeatureSet(
     unless=_find_obstacle,
     log_files=LOG_FILES,
     kept_entries=lambda adapter: adapter.kept_entries,
-    left_out="quotas and alarms, backups, upgrades, locks, proxies, clients with TLS, and large stores",
+    left_out="restores from backups, mixed versions, proxies, and large stores",
+    scripts={"requests": matrix.list_tests, "operations": operations.list_tests, "regressions": regressions.list_tests},
 )

@@ -9,18 +9,16 @@ from typing import Any
 
 from raftmon.adapters.capabilities import Hash
 from raftmon.adapters.etcd.adapter import CLIENT_PORT
-from raftmon.adapters.etcd.api import EtcdRefused
 from raftmon.adapters.etcd.features.wording import compare_properties, describe_response, name_keys
 from raftmon.adapters.etcd.http import call
-from raftmon.adapters.etcd.observer import member_api
-from raftmon.adapters.etcd.request_client import EtcdRequests
+from raftmon.adapters.etcd.observer import ASK_S, member_api
+from raftmon.adapters.etcd.request_client import WATCH_S, EtcdRequests
 from raftmon.adapters.etcd.requests import API
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.search.api.model import PossibleStates
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, await_result
-from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.driver.testing.features import REQUEST_S, await_response, sending_once
 from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import until
 
@@ -35,19 +33,21 @@ _SETTLE_S = 5.0
 
 
 def ask_gateway(cluster: TestCluster, node: Host, method: str, body: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the response to a request that changes nothing. It is repeated until the node responds."""
+    """Return the response to a request that changes nothing."""
     target = f"{node.address}:{CLIENT_PORT}"
-    return await_result(cluster, lambda: call(target, method, body, REQUEST_S), f"{node.name} did not answer {method}")
+    return await_response(
+        cluster, lambda: call(target, method, body, REQUEST_S), f"{node.name} did not answer {method}"
+    )
 
 
 def await_current(cluster: TestCluster, node: Host) -> int:
     """Wait until a node has applied all acknowledged writes, and return its revision."""
 
     def read_revision() -> int:
-        with member_api(node) as member:
+        with member_api(node, REQUEST_S) as member:
             return member.revision()
 
-    return await_result(cluster, read_revision, f"{node.name} did not answer a read")
+    return await_response(cluster, read_revision, f"{node.name} did not answer a read")
 
 
 def check_hashes(cluster: TestCluster) -> None:
@@ -57,7 +57,7 @@ def check_hashes(cluster: TestCluster) -> None:
 
     def read_hash(node: Host) -> tuple[int, int]:
         missing = f"{node.name} did not return its hash"
-        return await_result(cluster, lambda: system.hash_at(node, 0, REQUEST_S), missing)
+        return await_response(cluster, lambda: system.hash_at(node, 0, REQUEST_S), missing)
 
     hashes: dict[str, tuple[int, int]] = {}
 
@@ -103,15 +103,14 @@ class Keyspace:
         """Return the response to a filled request, without the model. Raises NotSetUp if a write gets none."""
 
         def send_once() -> Any:
-            try:
-                with contextlib.closing(EtcdRequests(node, self.name, REQUEST_S)) as client:
-                    return client.ask(request, arguments)
-            except EtcdRefused as error:
+            with contextlib.closing(EtcdRequests(node, self.name, REQUEST_S)) as client:
                 if API.requests[request].reads:
-                    raise
-                raise NotSetUp(f"a {request} through {node.name} got no response: {error}") from error
+                    return client.ask(request, arguments)
+                with sending_once(self._cluster, f"a {request} through {node.name} got no response"):
+                    return client.ask(request, arguments)
 
-        return await_result(self._cluster, send_once, f"{node.name} did not answer a {request}")
+        timeout_s = WATCH_S if request in ("watch", "progress") else REQUEST_S
+        return await_response(self._cluster, send_once, f"{node.name} did not answer a {request}", timeout_s)
 
     def ask(self, node: Host, request: str, **arguments: Any) -> Any:
         """Send a request, and return ``[revision, result]`` or ``["no", reason]`` if the model explains it."""
@@ -162,7 +161,7 @@ class Keyspace:
     def _read_store(self, node: Host) -> dict[str, tuple[Any, Any]]:
         """Return a node's own keys as (value and revisions, lease), and its revision under ``revision``."""
         missing = f"{node.name} did not return its keys"
-        return await_result(self._cluster, lambda: dict(API.contents(node, [self.name])[self.name]), missing)
+        return await_response(self._cluster, lambda: dict(API.contents(node, [self.name])[self.name]), missing, ASK_S)
 
     def _find_difference(self, node: Host) -> Anomaly | None:
         cells = self._read_store(node)

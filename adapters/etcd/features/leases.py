@@ -14,7 +14,12 @@ from raftmon.adapters.etcd.features.wording import name_keys
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, Occurrence, await_result, scale_limit_s
+from raftmon.driver.testing.features import (
+    REQUEST_S,
+    Occurrence,
+    await_response,
+    scale_limit_s,
+)
 from raftmon.driver.testing.outcomes import Undecided
 from raftmon.setup.topology import Host
 from raftmon.setup.util.waiting import until
@@ -31,11 +36,11 @@ _SHORT = "short"
 def renew(cluster: TestCluster, node: Host, lease: int) -> int:
     """Renew a lease through a node. Return its new time to live, or 0 if it does not exist."""
 
-    def send() -> list[int]:
+    def send() -> int:
         with contextlib.closing(EtcdApi(f"{node.address}:{CLIENT_PORT}", REQUEST_S)) as api:
-            return [api.keep_alive(lease)]
+            return api.keep_alive(lease)
 
-    return await_result(cluster, send, f"{node.name} did not answer the renewal of a lease")[0]
+    return await_response(cluster, send, f"{node.name} did not answer the renewal of a lease")
 
 
 class Leases(KeyFeature):

@@ -123,6 +123,7 @@ def test_only_an_adapter_that_declares_features_has_them():
 def test_an_old_release_shows_its_known_bugs_and_no_failure(tmp_path):
     """3.4.23 has no pre-vote, keeps 5,000 entries for slow followers, and has bugs that need no event."""
     tests = "authentication-without-any-event or watches-and-snapshot or test_vote_is_durable"
+    tests += " or etcd-18089 or token-expiry or client-certificates"
     options = ("--server", "etcd@3.4.23", "--jobs", 2, "--attempts", 5)
     done = raftmon("test", "all", "-k", tests, *options, cwd=tmp_path, timeout=800)
 
@@ -132,7 +133,8 @@ def test_an_old_release_shows_its_known_bugs_and_no_failure(tmp_path):
     answer = done.stdout.partition("version 3.4.23 showed")[2]
     fixes = dict(re.findall(r"^  (etcd-[\w-]+): .*; fixed in (.*)", answer, re.MULTILINE))
     assert fixes.items() >= {"etcd-nested-txn": "3.4.42", "etcd-15220": "3.4.25", "etcd-15271": "3.4.25"}.items()
-    assert "1 passed, 2 known bug in" in answer
+    assert fixes.items() >= {"etcd-18089": "3.4.34", "etcd-16241": "3.4.28", "etcd-unguarded": "3.4.42"}.items()
+    assert "1 passed, 5 known bug in" in answer
     tests = [json.loads(path.read_text()).get("test", {}) for path in tmp_path.glob("store/test-*/2*/results.json")]
     assert {bug["name"] for test in tests for bug in test.get("known_bugs", ())} >= fixes.keys()
     assert re.search(r"raftmon reproduce .*etcd-18667 .*--affected etcd@3.4.23", done.stdout)

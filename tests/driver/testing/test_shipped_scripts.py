@@ -18,9 +18,12 @@ pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
         ("restart", "kill-leader or restart-all-twice", 2),
         ("partition", "isolate-leader or halves", 2),
         ("features", "leases-and-snapshot", 1),
+        ("requests", "extreme-arguments", 1),
+        ("operations", "quota or lock-queue", 2),
+        ("regressions", "etcd-18089", 1),
         ("raft", "commit_needs_majority or no_vote_for_shorter_log", 2),
     ],
-    ids=["sanity", "multi-client", "restart", "partition", "features", "raft"],
+    ids=["sanity", "multi-client", "restart", "partition", "features", "requests", "operations", "regressions", "raft"],
 )
 def test_the_script_passes_on_etcd(tmp_path, script, selection, count):
     selecting = ["-k", selection] if selection else []

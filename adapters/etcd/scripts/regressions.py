@@ -1,0 +1,77 @@
+"""The script ``regressions``: plays the scenarios of fixed bugs on the server under test."""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from typing import Any
+
+from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
+from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
+from raftmon.driver.scenarios.execution import call_play
+from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, scenarios
+from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.testing.anomalies import Anomaly
+from raftmon.driver.testing.cluster_fixture import TestCluster
+from raftmon.driver.testing.features import (
+    OwnTest,
+    make_judge,
+    require_no_crash,
+)
+from raftmon.driver.testing.outcomes import NotSetUp
+
+LEFT_OUT = {
+    "etcd-19557": "it needs a second release",
+    "etcd-15248": "the bug is in the client",
+    "etcd-13429": "it needs etcdctl, and the test of the quota shows the bug",
+    "etcd-14571": "it needs etcdctl, and the test of authentication and snapshots shows the bug",
+    "etcd-15271": "it needs thousands of writes, and the test of watches and snapshots shows the bug",
+    "etcd-heal": "it measures an outage, which a busy machine also causes",
+    "etcd-reversed": "it needs many seconds of load",
+}
+"""Why a fixed bug's scenario is not played, besides those that must run alone or need more than TCP can do."""
+
+
+def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
+    inner = cluster.inner
+    judge = make_judge(cluster, "")
+    judge.occasion = f"in the scenario {bug.name}"
+    versions = judge.read_versions()
+
+    def play(stage: Stage) -> str | None:
+        if loaded.scenario.leader:
+            stage.hand_over(loaded.scenario.leader)
+        return loaded.play(stage)
+
+    with contextlib.closing(Stage(loaded.scenario, inner, inner.options.seed)) as stage:
+        result = call_play(play, stage)
+    with judge.judging():
+        if result["outcome"] == AttemptOutcome.SHOWN:
+            raise Anomaly(bug.name, str(result["sentence"]))
+
+    require_no_crash(cluster, f"the scenario {bug.name} did not end well")
+    if result["outcome"] == AttemptOutcome.NOT_SET_UP:
+        raise NotSetUp(result["sentence"])
+    if any(map(bug.affects, versions)):
+        raise NotSetUp("the scenario did not show the bug, although this version has it")
+    return f"not shown: {bug.title}"
+
+
+def _find_obstacle(adapter: Any) -> str | None:
+    return "the nodes' messages are encrypted" if adapter.peers_use_tls else None
+
+
+def list_tests(_is_exhaustive: bool) -> list[OwnTest]:
+    """Return a test for each quick scenario of a bug that some release has fixed."""
+    by_name = scenarios("etcd")
+    tests = []
+    for bug in KNOWN_BUGS:
+        if not bug.fixed_in or bug.name not in by_name or bug.name in LEFT_OUT:
+            continue
+        scenario = by_name[bug.name].scenario
+        if not (scenario.alone or scenario.beyond_tcp):
+            # The scenario decides, because some of them forge messages, which the checks of a run would doubt.
+            cluster = {"nodes": scenario.nodes, "spares": scenario.spares, "disks": scenario.disks, "judge": False}
+            options = {**scenario.options, "known_flags": True}
+            tests.append(OwnTest(bug.name, partial(_play, bug, by_name[bug.name]), cluster, options, _find_obstacle))
+    return tests
