@@ -27,6 +27,7 @@ from raftmon.setup.errors import (
 )
 from raftmon.setup.process.sandbox_init import EXIT_INTERRUPTED
 from tests.mutants.bugs import BUGS, SeededBug
+from tests.mutants.coverage.command import measure_coverage
 from tests.mutants.etcd_build import build_etcd
 from tests.mutants.journal import Journal
 from tests.mutants.real.catalog import BugSet
@@ -86,7 +87,8 @@ def _parse_arguments(words: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("bugs", nargs="*", metavar="BUG", help="run only these bugs, and write no tables")
     sets = [bug_set.value for bug_set in BugSet]
     parser.add_argument("--real", action="append", choices=sets, help="measure this set of real bugs; repeatable")
-    parser.add_argument("-k", metavar="EXPRESSION", help="with --real: run only these tests, and write no tables")
+    parser.add_argument("--coverage", action="store_true", help="measure only which of etcd's code the tests run")
+    parser.add_argument("-k", metavar="EXPRESSION", help="with --real or --coverage: run only these tests")
     parser.add_argument("--also", action="append", default=[], choices=COMMANDS, help="measure this script, too")
     parser.add_argument("--again", action="store_true", help="discard the results so far")
     parser.add_argument("--minutes", type=float, default=45, help="stop after this time (default: %(default)s)")
@@ -96,7 +98,9 @@ def _parse_arguments(words: Sequence[str]) -> argparse.Namespace:
 
     if arguments.real and arguments.also:
         parser.exit(EXIT_USAGE, "--real measures all scripts: leave --also out\n")
-    if arguments.k and not arguments.real:
+    if arguments.coverage and (arguments.real or arguments.bugs or arguments.also):
+        parser.exit(EXIT_USAGE, "--coverage measures an etcd without bugs: leave bugs, --real and --also out\n")
+    if arguments.k and not (arguments.real or arguments.coverage):
         parser.exit(EXIT_USAGE, "-k selects tests for real bugs: add --real SET\n")
     if not arguments.real and (unknown := [name for name in arguments.bugs if name not in BUGS]):
         parser.exit(EXIT_USAGE, f"{unknown[0]} is not in tests/mutants/bugs.toml: for a real bug, add --real SET\n")
@@ -113,10 +117,19 @@ def _report_survivors(trials: Sequence[Trial]) -> int:
     return EXIT_INVALID
 
 
+def _measure_coverage(arguments: argparse.Namespace, deadline_s: float) -> int:
+    options = ["--jobs", str(arguments.jobs)] if arguments.jobs else []
+    if arguments.k:
+        return measure_coverage([*options, "-k", arguments.k], None, deadline_s)
+    return measure_coverage(options, arguments.write, deadline_s)
+
+
 def _measure(arguments: argparse.Namespace) -> int:
     deadline_s = time.monotonic() + 60 * arguments.minutes
     if arguments.real:
         return measure_real_bugs(arguments, deadline_s)
+    if arguments.coverage:
+        return _measure_coverage(arguments, deadline_s)
 
     server = build_etcd()
     folder = server.with_name("trials")
@@ -146,8 +159,9 @@ def _measure(arguments: argparse.Namespace) -> int:
     tables = format_tables(trials)
     print(f"\n{tables}")
     if arguments.write is not None:
-        arguments.write.write_text(replace_tables(arguments.write.read_text(), tables))
-    return _report_survivors(trials)
+        arguments.write.write_text(replace_tables(arguments.write.read_text(), format_tables(trials, only_totals=True)))
+    coverage_status = _measure_coverage(arguments, deadline_s)
+    return _report_survivors(trials) or coverage_status
 
 
 def main(words: Sequence[str]) -> int:

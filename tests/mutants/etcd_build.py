@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import re
 import shutil
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from tests.mutants.etcd_edits import ADDED_FILES, EDITS, MODULES, VERSION
 from tests.mutants.real.catalog import OPEN_SETS, BugSet, read_bugs
 
 _GO_SOURCES = Path(__file__).with_name("go")
-_MODULE = "raftmon-build"
+MODULE = "raftmon-build"
 
 
 def _collect_edits(sets: Sequence[BugSet]) -> dict[str, list[Edit]]:
@@ -54,22 +55,29 @@ def _seed_source(module: Path, sets: Sequence[BugSet]) -> None:
         source = path.read_text()
         path.write_text(apply_edits(source, edits, name))
         package = next(line for line in source.splitlines() if line.startswith("package "))
-        path.with_name("seeded_switch.go").write_text(f'{package}\nimport "{_MODULE}/seeded"\nvar bug = seeded.Bug\n')
+        path.with_name("seeded_switch.go").write_text(f'{package}\nimport "{MODULE}/seeded"\nvar bug = seeded.Bug\n')
     for name, target in ADDED_FILES.items():
         (module / target).parent.mkdir(exist_ok=True)
         shutil.copy(_GO_SOURCES / name, module / target)
 
 
-def _build_into(sets: Sequence[BugSet], folder: Path) -> None:
+@contextlib.contextmanager
+def fetch_source(folder: Path) -> Iterator[tuple[Go, Path]]:
+    """Yield Go, and a temporary module in ``folder`` that has a copy of etcd's source."""
     go = Go(cache_home() / "toolchains")
     with temporary_folder(".build-", folder) as module:
         shutil.copy(_GO_SOURCES / "main.go", module)
-        go("begin a build of etcd", module, "mod", "init", _MODULE)
+        go("begin a build of etcd", module, "mod", "init", MODULE)
         go(f"fetch etcd {VERSION}", module, "get", f"go.etcd.io/etcd/server/v3@v{VERSION}")
         go("copy the source of etcd", module, "mod", "vendor")
+        yield go, module
+
+
+def _build_into(sets: Sequence[BugSet], folder: Path) -> None:
+    with fetch_source(folder) as (go, module):
         _seed_source(module, sets)
 
-        linker_flags = f"-s -w -X {_MODULE}/seeded.known={','.join(list_switches(sets))}"
+        linker_flags = f"-s -w -X {MODULE}/seeded.known={','.join(list_switches(sets))}"
         go.build(
             f"etcd {VERSION} with seeded bugs", ".", module, ("-trimpath", "-ldflags", linker_flags), folder / "etcd"
         )

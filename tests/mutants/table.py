@@ -18,7 +18,7 @@ def format_table(heading: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
     return "\n".join(lines)
 
 
-def format_tables(trials: Sequence[Trial]) -> str:
+def format_tables(trials: Sequence[Trial], *, only_totals: bool = False) -> str:
     """Return the totals of each command, and a row per bug. Raises KeyError if a command lacks the trial of a bug."""
     detections = {(trial.command, trial.bug): trial.detection for trial in trials}
     commands = list(dict.fromkeys(trial.command for trial in trials))
@@ -35,6 +35,8 @@ def format_tables(trials: Sequence[Trial]) -> str:
         rows.append([f"`{bug.name}`: {bug.description}", bug.section, f"`{bug.test}`", *cells])
 
     summary = format_table([f"of {len(BUGS)} bugs", *Detection], totals)
+    if only_totals:
+        return summary
     return summary + "\n\n" + format_table(["bug", "section", "directed test", *commands], rows)
 
 

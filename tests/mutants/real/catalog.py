@@ -12,14 +12,15 @@ from tests.mutants.edits import Edit
 
 
 class BugSet(enum.StrEnum):
-    """A set of real bugs. The tests are written with knowledge of the first two."""
+    """A set of real bugs. The tests are written with knowledge of all but the last."""
 
     DESCRIBED = "described"
+    EARLIER = "earlier"
     DEVELOPMENT = "development"
     HELD_BACK = "held-back"
 
 
-OPEN_SETS = (BugSet.DESCRIBED, BugSet.DEVELOPMENT)
+OPEN_SETS = (BugSet.DESCRIBED, BugSet.EARLIER, BugSet.DEVELOPMENT)
 """The etcd that people try their tests on has only these, so that it does not show the names of the others."""
 
 

@@ -39,8 +39,8 @@ class SetReport:
         findings = [Finding(**found | {"detection": Detection(found["detection"])}) for found in fields["findings"]]
         return cls(**fields | {"bug_set": BugSet(fields["bug_set"]), "findings": findings})
 
-    def format_tables(self) -> str:
-        """Return the share of bugs that were caught, the totals, and a row per bug."""
+    def format_tables(self, *, only_misses: bool = False) -> str:
+        """Return the share of bugs that were caught, the totals, and a row per bug or per miss."""
         counts = Counter(finding.detection for finding in self.findings)
         caught, total = counts[Detection.CAUGHT], len(self.findings)
         share = (
@@ -50,10 +50,14 @@ class SetReport:
         bugs = {bug.name: bug for bug in read_bugs(self.bug_set)}
         rows = []
         for finding in self.findings:
+            if only_misses and finding.detection is Detection.CAUGHT:
+                continue
             bug = bugs[finding.bug]
             test = f"`{finding.test.partition('::test_')[2]}`" if finding.test else ""
             title = f"[`{bug.name}`]({bug.fix}): {bug.description}"
             rows.append([title, str(finding.reaching_tests), finding.detection, test])
 
+        if not rows:
+            return share
         totals = format_table(_DETECTIONS, [[str(counts[detection]) for detection in _DETECTIONS]])
         return "\n\n".join([share, totals, format_table(["bug", "tests that reach it", "result", "by"], rows)])

@@ -48,4 +48,4 @@ def test_no_bug_is_in_two_sets() -> None:
 
 
 def test_the_usual_build_has_no_bug_that_is_held_back() -> None:
-    assert set(list_switches(OPEN_SETS)) == BUGS.keys() | names_of(BugSet.DESCRIBED, BugSet.DEVELOPMENT)
+    assert set(list_switches(OPEN_SETS)) == BUGS.keys() | names_of(BugSet.DESCRIBED, BugSet.EARLIER, BugSet.DEVELOPMENT)

@@ -1,0 +1,1 @@
+"""Which statements of etcd run under ``raftmon test all``."""
