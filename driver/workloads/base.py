@@ -195,14 +195,14 @@ class WorkloadHooks:
     pause_ms: Callable[[Call], float] = lambda call: 0.0
     """How long a slot waits before a call. The pause is between operations, so it is not part of any latency or
     interval. It is ignored if operations start at given times (``--rate``)."""
-    needs: tuple[type, ...] = ()
-    """Capabilities that the system's clients must have."""
     verbs: Mapping[str, str] = field(default_factory=dict)
     """Methods of the client that the workload calls -> the workload's option that must be 0 to avoid them."""
     optional: Mapping[type, str] = field(default_factory=dict)
     """Capabilities that it uses if the system's clients have them -> what it does otherwise."""
     leave_out: Callable[[type], None] = lambda capability: None
     """Called before the first operation for each of ``optional`` that the clients lack."""
+    needs: tuple[type, ...] = ()
+    """Capabilities that the system's clients must have."""
 
 
 def hooks(workload: object) -> WorkloadHooks:
