@@ -71,6 +71,12 @@ class FakeBench:
         self.results = {"": Detection.PASSED}
         self.calls: list[tuple[str, str]] = []
         self.most = 1000
+        self.coverage_pages: list[Path] = []
+        self.coverage_status = 0
+
+    def measure_coverage(self, _options, page, _deadline_s) -> int:
+        self.coverage_pages.append(page)
+        return self.coverage_status
 
     def run_trial(self, command, bug, _options, timeout_s) -> Trial:
         if len(self.calls) >= self.most:
@@ -87,11 +93,12 @@ class FakeBench:
 def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeBench:
     fake = FakeBench(tmp_path)
     monkeypatch.setattr(benchmark, "run_trial", fake.run_trial)
+    monkeypatch.setattr(benchmark, "measure_coverage", fake.measure_coverage)
     monkeypatch.setattr(benchmark, "build_etcd", lambda: tmp_path / "etcd")
     return fake
 
 
-def test_a_measurement_resumes_and_writes_only_a_complete_table(bench: FakeBench) -> None:
+def test_a_measurement_resumes_and_writes_only_a_complete_table(bench: FakeBench, capsys) -> None:
     bench.most = 10
     assert bench.measure() == 2
     assert bench.page.read_text() == EMPTY_PAGE
@@ -99,14 +106,23 @@ def test_a_measurement_resumes_and_writes_only_a_complete_table(bench: FakeBench
     bench.most = 1000
     assert bench.measure() == 0
     assert bench.calls == [("raft", ""), *(("raft", name) for name in BUGS), ("run", ""), ("run", "never_syncs")]
-    assert "| `one_vote` | named | not reached |" in bench.page.read_text()
+    assert "| `one_vote` | named | not reached |" in capsys.readouterr().out
+    assert f"| {len(BUGS)} | 0 | 0 | 0 | 0 |" in bench.page.read_text()
+    assert bench.coverage_pages == [bench.page]
 
 
-def test_a_survivor_fails_the_benchmark_and_is_in_the_table(bench: FakeBench) -> None:
+def test_a_survivor_fails_the_benchmark_and_is_in_the_table(bench: FakeBench, capsys) -> None:
     bench.results["votes_twice"] = Detection.PASSED
 
     assert bench.measure() == 1
-    assert "| `one_vote` | passed | not reached |" in bench.page.read_text()
+    assert "| `one_vote` | passed | not reached |" in capsys.readouterr().out
+    assert f"| {len(BUGS) - 1} | 0 | 1 | 0 | 0 |" in bench.page.read_text()
+
+
+def test_a_test_that_fails_on_the_etcd_with_counters_fails_the_benchmark(bench: FakeBench) -> None:
+    bench.coverage_status = 1
+
+    assert bench.measure() == 1
 
 
 def test_nothing_is_measured_if_the_control_fails(bench: FakeBench) -> None:

@@ -99,13 +99,15 @@ def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeBench:
     return fake
 
 
-def test_a_bug_runs_on_the_tests_that_reach_it_until_one_fails(bench: FakeBench) -> None:
+def test_a_bug_runs_on_the_tests_that_reach_it_until_one_fails(bench: FakeBench, capsys) -> None:
     bench.fail("common", "a::test_two")
 
     assert bench.measure("described") == 1
     assert [bench.tests_of(bug) for bug in BUGS[BugSet.DESCRIBED]] == [list(REACHED)[:2], ["a::test_two"], []]
     assert "**1 of 3** bugs (33%)" in bench.read_section("described")
-    assert "| 3 | caught | `two` |" in bench.read_section("described")
+    assert "| 3 | caught | `two` |" in capsys.readouterr().out
+    assert "`common`" not in bench.read_section("described")
+    assert "| 1 | passed |" in bench.read_section("described")
     assert "| 1 | 1 | 1 | 0 |" in bench.read_section("described")
 
 
@@ -179,7 +181,7 @@ def test_the_held_back_bugs_run_only_if_their_set_is_named(bench: FakeBench) -> 
 
     assert bench.measure("described", "secret") == 64
     assert bench.tests_of("secret") == []
-    assert bench.builds == [{BugSet.DESCRIBED, BugSet.DEVELOPMENT}]
+    assert bench.builds == [set(BugSet) - {BugSet.HELD_BACK}]
 
 
 @pytest.mark.parametrize(("words", "changes"), [(("secret",), ""), (("-k", "one"), ""), ((), "a changed test")])
