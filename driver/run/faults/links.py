@@ -5,11 +5,13 @@ They only add rules to directed links, and remove them.
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 from random import Random
 
+from raftmon.driver.quantities import counted
 from raftmon.driver.run.faults import grudges
 from raftmon.driver.run.faults.base import (
     Background,
@@ -190,6 +192,7 @@ class Intermittent(Partition):
         self._mtbf_s = mtbf_s
         self._background = Background(name)
         self._stopped_packets = 0
+        self._toggling = threading.Lock()  # a receipt during a toggle would miss the packets of that cut
 
     def start(self, target: Target, random: Random) -> Effect:
         """Cut the links for the first time, and start the thread that restores and cuts them in turn."""
@@ -200,26 +203,29 @@ class Intermittent(Partition):
 
     def _toggle(self, target: Target, name: str, links: frozenset[Link]) -> None:
         """Restore the links if they are cut, and cut them otherwise. ``name`` is the name of the rules."""
-        if self._rules_name is not None:
-            _matched, stopped = target.rule_counts(name)
-            self._stopped_packets += stopped
-            self._rules_name = None
-            target.remove_rules(name)
-        else:
-            target.add_rules(name, [self._rule_text(text, self._how) for text in grudges.conditions(links)])
-            self._rules_name = name
-            self.cuts += 1
+        with self._toggling:
+            if self._rules_name is not None:
+                _matched, stopped = target.rule_counts(name)
+                self._stopped_packets += stopped
+                self._rules_name = None
+                target.remove_rules(name)
+            else:
+                target.add_rules(name, [self._rule_text(text, self._how) for text in grudges.conditions(links)])
+                self._rules_name = name
+                self.cuts += 1
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the total number of packets that the cuts stopped."""
-        stopped = self._stopped_packets
-        if self._rules_name is not None:
-            _matched, stopped_by_current_cut = target.rule_counts(self._rules_name)
-            stopped += stopped_by_current_cut
+        with self._toggling:
+            cuts = counted(self.cuts, "cut")
+            stopped = self._stopped_packets
+            if self._rules_name is not None:
+                _matched, stopped_by_current_cut = target.rule_counts(self._rules_name)
+                stopped += stopped_by_current_cut
 
         if not stopped:
-            return Receipt("inconclusive", f"{self.cuts} cuts; nothing was sent on those links while they were active")
-        return Receipt("confirmed", f"{stopped:,} packets stopped in {self.cuts} cuts")
+            return Receipt("inconclusive", f"nothing was sent on those links during {cuts}")
+        return Receipt("confirmed", f"{stopped:,} packets stopped in {cuts}")
 
     def stop(self, target: Target) -> None:
         """Restore the links permanently. Raises the thread's exception, if there was one."""

@@ -66,8 +66,13 @@ class MemberFault(OnNodes):
         if self._joins:
             try:
                 members.add(node)
-            except Exception as error:  # a member that was added and did not start has to be removed, too
-                self._is_member = not self._leaves and not isinstance(error, Unavailable)
+            except Unavailable as why:
+                if not self._leaves:
+                    raise
+                effect = self._describe_effect((node,), "removed ", f" from the members, but did not replace it: {why}")
+                return replace(effect, changes_members=True)
+            except Exception:  # a member that was added and did not start has to be removed, too
+                self._is_member = not self._leaves
                 raise
             self._is_member = True
 

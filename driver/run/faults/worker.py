@@ -165,7 +165,8 @@ class FaultRecord:
 class _LeaderTrackingTarget:
     """The cluster as seen by one fault. ``witness`` is the source that last named the leader, or None.
 
-    If a fault waits for a leader, it gives up when the run is ``over``, because its effect would not be observed.
+    If a fault waits for its first leader, it gives up when the run is ``over``, because its effect would not be
+    observed. Once it has found one, it may have acted, and has to finish.
     """
 
     def __init__(self, target: Target, find: Callable[[], LeaderSeen | None], over: threading.Event) -> None:
@@ -173,6 +174,7 @@ class _LeaderTrackingTarget:
         self._find = find
         self._over = over
         self._was_leaderless = False
+        self._has_found_leader = False
         self.witness: str | None = None
 
     def leader(self) -> str | None:
@@ -184,8 +186,9 @@ class _LeaderTrackingTarget:
         seen = self._find()
         self.witness = seen.witness if seen else None
         self._was_leaderless |= seen is None
-        if self._was_leaderless and self._over.is_set():
+        if self._was_leaderless and not self._has_found_leader and self._over.is_set():
             raise Unavailable("the run ended before a leader was found")
+        self._has_found_leader |= seen is not None
         return seen
 
     def __getattr__(self, name: str) -> Any:

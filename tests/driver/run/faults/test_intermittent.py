@@ -78,5 +78,23 @@ def test_a_cut_that_is_still_on_counts_in_the_receipt():
     target = FakeTarget(leader="n1")
     fault = Intermittent("intermittent-partial", 60)
     fault.start(target, Random(1))
-    assert fault.receipt(target) == ("confirmed", "5 packets stopped in 1 cuts")
+    assert fault.receipt(target) == ("confirmed", "5 packets stopped in 1 cut")
+    fault.stop(target)
+
+
+def test_a_cut_that_ends_while_the_receipt_is_made_counts_in_it():
+    target = FakeTarget(leader="n1")
+    fault = Intermittent("intermittent-partial", 60)
+    effect = fault.start(target, Random(1))
+    toggle = threading.Thread(target=fault._toggle, args=(target, fault._rules_name, effect.links))
+
+    def count_during_toggle(name):
+        if threading.current_thread() is not toggle:
+            toggle.start()
+            toggle.join(0.2)
+        return (5, 5) if name in target.rules else (0, 0)
+
+    target.rule_counts = count_during_toggle
+    assert fault.receipt(target).verdict == "confirmed"
+    toggle.join()
     fault.stop(target)

@@ -84,6 +84,21 @@ def test_a_node_that_was_refused_as_a_member_is_not_put_out(tmp_path: Path, monk
     assert set(system.names) == set(NODES)
 
 
+def test_a_removal_is_reported_if_the_replacement_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    target = FakeTarget()
+    system = target.with_system(tmp_path)
+    monkeypatch.setattr("raftmon.driver.run.faults.membership.CHANGE_S", 0.0)
+    monkeypatch.setattr(target, "kill", lambda _node: system.refusals.append(Definite("unhealthy cluster")))
+    fault = make_fault("member-replace", {"node": "n2"}, NODES)
+
+    effect = fault.start(target, Random(1))
+    assert (effect.nodes, effect.changes_members) == (("n2",), True)
+    assert "did not replace it: the system refused to change its members: unhealthy cluster" in effect.sentence
+
+    fault.stop(target)
+    assert set(system.names) == set(NODES)
+
+
 def test_a_change_that_certainly_did_not_happen_is_asked_for_again(tmp_path: Path):
     target = FakeTarget()
     system = target.with_system(tmp_path)

@@ -180,6 +180,25 @@ def test_a_fault_that_waits_for_a_leader_does_nothing_once_the_run_is_over(tmp_p
     assert (target.log, crew.records[0].unavailable) == ([], "the run ended before a leader was found")
 
 
+def test_a_fault_that_has_acted_finishes_although_the_run_is_over(tmp_path: Path):
+    target = FakeTarget(leader=None)
+    target.with_system(tmp_path)
+    crew = workers(tmp_path, target, [PlannedFault("member-replace", 0.0, 3.0, {"node": "n2"})])
+    find, kill = target.find_leader, target.kill
+
+    def find_after_an_election():
+        seen = find()
+        target.leads = "n1"
+        return seen
+
+    target.find_leader = find_after_an_election
+    target.kill = lambda node: (kill(node), crew._over.set())
+    crew.begin(time.monotonic_ns())
+    join(crew)
+    assert (crew.records[0].unavailable, crew.records[0].to_row()["nodes"]) == (None, ["n2"])
+    assert target.log == ["kill n2", "start n2 fresh among n1,n2,n3"]
+
+
 class TransferTimesOut:
     name = "system"
     called_ns = 0
