@@ -98,7 +98,8 @@ def client_outages(
     """Return the outages during which a client waited for at least ``least_ms``.
 
     An outage that the end of the clients' work cuts off has ``at_least``. Later answers, such as the last reads, do not
-    count. An operation without a response counts as waiting for the clients' timeout.
+    count. An operation without a response counts as waiting for the clients' timeout. If no client asked for
+    ``least_ms`` at the start of an outage or at the end of their work, that time is left out.
     """
     columns = history.columns
     timeout_ns = round(config.get("op_timeout_s", 2.0) * 1e9)
@@ -121,12 +122,16 @@ def client_outages(
             is_slow = until_ns - columns.call_ns >= least_ms * 1e6
             is_waiting &= is_slow | ~is_answered
 
-        calls_ns = columns.call_ns[is_waiting]
-        if not len(calls_ns):
+        if not is_waiting.any():
             continue
-        waiting_since_ns = max(start_ns, float(calls_ns.min()))
-        if stop_ns - waiting_since_ns >= least_ms * 1e6:
-            noticed.append({**outage, "at_least": bool(last_answer_ns < (start_ns + stop_ns) / 2)})
+        at_least = bool(last_answer_ns < (start_ns + stop_ns) / 2)
+        idle_before_ms = max(0.0, float(columns.call_ns[is_waiting].min() - start_ns) / 1e6)
+        idle_after_ms = float(stop_ns - until_ns[is_waiting].max()) / 1e6 if at_least else 0.0
+        length_ms = outage["ms"] - (idle_after_ms if idle_after_ms >= least_ms else 0.0)
+        if length_ms - idle_before_ms >= least_ms:
+            skipped_ms = idle_before_ms if idle_before_ms >= least_ms else 0.0
+            start_s = round(outage["start_s"] + skipped_ms / 1000, 3)
+            noticed.append({"start_s": start_s, "ms": round(length_ms - skipped_ms, 1), "at_least": at_least})
     return noticed
 
 

@@ -72,6 +72,12 @@ def test_faults_have_the_newest_terms_of_their_beginning_and_their_end(tmp_path)
     assert [row["terms"] for row in with_terms(rows[:1], tmp_path / "absent.sqlite", 60 * MS)] == [None]
 
 
+def test_an_outage_of_rare_requests_lasts_only_while_they_wait():
+    rare = History([read(0, 10), read(5000, 7000, Outcome.FAIL), read(10_200, 10_210)])
+    outages = client_outages(rare, {"duration_s": 10}, RunFacts(began_ns=0, ended_ns=10_000 * MS))
+    assert outages == [{"start_s": 5.0, "ms": 2000.0, "at_least": True}]
+
+
 def test_a_time_in_which_nobody_asked_is_no_outage():
     idle = History([read(0, 10), read(2000, 2010)])
     assert client_outages(idle, TIMEOUT, RunFacts(began_ns=0, ended_ns=2020 * MS)) == []
