@@ -76,7 +76,7 @@ def test_applied_in_order(raft: TestRaft) -> None:
 
 @pytest.mark.cluster(unless=lacks_stores)
 def test_applied_once(raft: TestRaft) -> None:
-    """After a restart, a node does not apply an entry to a store that has it already (3.8)."""
+    """After a restart, a node does not apply an entry that its store already contains (3.8)."""
     leader, follower, _ = raft.nodes
     key = raft.new_key()
     client = raft.client(leader)

@@ -102,14 +102,14 @@ def test_recovers_from_half_change(raft: TestRaft, state: HalfChange) -> None:
 @pytest.mark.cluster(unless=lacks_snapshots, configure=with_early_snapshots)
 @pytest.mark.parametrize("state", BROKEN_SNAPSHOTS, ids=_name)
 def test_recovers_from_broken_snapshot(raft: TestRaft, state: BrokenSnapshot) -> None:
-    """A follower catches up although the transfer of a snapshot failed: this leader or the next repeats it (5.1)."""
+    """After a failed snapshot transfer, the same leader or the next one sends the snapshot again (5.1)."""
     _require_recovery(raft, state.reach(raft))
 
 
 @pytest.mark.cluster(unless=lacks_transfer)
 @pytest.mark.parametrize("state", BROKEN_HANDOVERS, ids=_name)
 def test_recovers_from_broken_handover(raft: TestRaft, state: BrokenHandover) -> None:
-    """After a transfer of the leadership that did not complete, some leader accepts writes again (3.10)."""
+    """After a leadership transfer that did not complete, some leader accepts writes again (3.10)."""
     _require_recovery(raft, state.reach(raft))
 
 

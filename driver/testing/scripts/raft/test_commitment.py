@@ -35,7 +35,7 @@ _LARGEST_VALUE = 200_000
 
 
 def test_leader_alone_commits_nothing(raft: TestRaft) -> None:
-    """An entry is not committed by being sent, nor by responses to heartbeats (3.5)."""
+    """Neither sending an entry nor getting heartbeat responses commits that entry (3.5)."""
     leader = raft.leader
     raft.only(raft.heartbeats(leader))
     write = raft.propose(leader)
@@ -65,7 +65,7 @@ def test_commit_needs_majority(raft: TestRaft) -> None:
 
 
 def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
-    """An acknowledgement counts for the entries of its append, not for those sent since (figure 2, matchIndex)."""
+    """An acknowledgement covers only the entries of its append, not later ones (figure 2, matchIndex)."""
     if not raft.traits.concurrent_writes:
         not_applicable("a leader has at most one uncommitted write")
     leader, follower, third = raft.nodes
@@ -176,7 +176,7 @@ def _prepare_old_entries(raft: TestRaft) -> tuple[int, int, str]:
 
 @pytest.mark.cluster(nodes=5)
 def test_old_ack_not_counted(raft: TestRaft) -> None:
-    """A leader counts no acknowledgement of an earlier term, neither a remembered nor a late one (figure 2, 3.3)."""
+    """A leader ignores acknowledgements from an earlier term, whether remembered or delivered late (figure 2, 3.3)."""
     require_all_vote(raft)
     if not raft.traits.concurrent_writes:
         not_applicable("a leader has at most one uncommitted write")

@@ -112,7 +112,7 @@ def test_vote_is_durable(raft: TestRaft) -> None:
 
 
 def test_vote_in_known_term_is_durable(raft: TestRaft) -> None:
-    """A node stores its vote even if it knew the term before, so that the vote is all that changes (3.8)."""
+    """A node stores its vote even if it already knew the term, and only the vote changes (3.8)."""
     require_pre_vote(raft)
     require_late_delivery(raft)
     voter, first, second = raft.nodes

@@ -124,7 +124,7 @@ def test_minority_reads_nothing(raft: TestRaft) -> None:
 
 
 def test_old_heartbeat_confirms_no_read(raft: TestRaft) -> None:
-    """Only responses to heartbeats that were sent after a read arrived confirm that read (6.4)."""
+    """A leader confirms a read only with heartbeats that it sent after the read arrived (6.4)."""
     _read_with_late_responses(raft, earlier_read_waits=False)
 
 

@@ -44,7 +44,7 @@ def test_gap_refused(raft: TestRaft) -> None:
 
 
 def test_previous_term_checked(raft: TestRaft) -> None:
-    """A follower refuses an append if its entry before it has another term (figure 2, AppendEntries 2)."""
+    """A follower refuses an append if the preceding entry's term does not match (figure 2, AppendEntries 2)."""
     if not raft.traits.concurrent_writes:
         not_applicable("a leader has at most one uncommitted write")
     follower, second, leader = raft.nodes
@@ -93,7 +93,7 @@ def test_conflict_truncated(raft: TestRaft) -> None:
 
 
 def test_late_append_cuts_nothing(raft: TestRaft) -> None:
-    """A follower that gets entries which it has already keeps its log as it is (figure 2, AppendEntries 3 and 4)."""
+    """A follower leaves its log unchanged if it already has an append's entries (figure 2, AppendEntries 3 and 4)."""
     require_late_delivery(raft)
     if not raft.traits.concurrent_writes:
         not_applicable("a leader has at most one uncommitted write")

@@ -177,7 +177,7 @@ def _lacks_deferred_compaction(adapter: object) -> str | None:
 
 @pytest.mark.cluster(unless=_lacks_deferred_compaction)
 def test_log_outlasts_snapshot(raft: TestRaft) -> None:
-    """A busy leader keeps the entries after a snapshot that it sends, or the follower needs one after another (5.1)."""
+    """A busy leader keeps the entries after a snapshot that it sends, so that one snapshot is enough (5.1)."""
     leader, follower, _ = raft.nodes
     raft.intercept(f"{follower}->{leader} MsgAppResp index > {raft.index} and not reject", "drop")
     snapshots = [_install_snapshot(raft, follower)[0]]

@@ -80,7 +80,7 @@ def test_heartbeats_keep_peace(raft: TestRaft) -> None:
 
 
 def test_timeout_starts_election(raft: TestRaft) -> None:
-    """A follower without a leader starts an election in a new term, and another one if it has no result (3.4)."""
+    """A follower without a leader starts an election in a new term, and tries again if no node wins (3.4)."""
     _, candidate, third = raft.nodes
     raft.only(pre_votes(candidate, third))
     began_ns = raft.now()
@@ -185,7 +185,7 @@ def test_isolated_leader_steps_down(raft: TestRaft) -> None:
 
 
 def test_leader_is_not_disrupted(raft: TestRaft) -> None:
-    """A node that hears its leader grants no vote, and keeps its term (4.2.3)."""
+    """A node that still hears from its leader grants no vote, and keeps its term (4.2.3)."""
     if not raft.traits.leader_stickiness:
         not_applicable("the adapter does not declare that followers stay with a leader (trait leader_stickiness)")
     leader, candidate, voter = raft.nodes
