@@ -1,7 +1,7 @@
 """raftmon runs a consensus cluster on one Linux host and intercepts every packet between its nodes.
 
-The rooms lie at the top of the repository (``monitor/``, ``adapters/``, ``driver/``, ``setup/``) and are packages of
-this one: ``raftmon.monitor`` and so on. What your own files import is small:
+The repository's top folders (``monitor/``, ``adapters/``, ``driver/``, ``setup/``) are subpackages of this package:
+``raftmon.monitor`` and so on. Your own files need only these modules:
 
 ``raftmon.rules``
     packet and message rules

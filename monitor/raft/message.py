@@ -113,10 +113,10 @@ class Channel:
 
     ``name`` is ``message``, ``msgapp``, ``pipeline`` or ``snapshot`` for etcd, ``route`` for nats, and usually ``peer``
     for other systems. ``system`` is the codec's name. ``ordered``, ``answers_bear_own_term``, ``stale_senders`` and
-    ``answers_last`` are explained in ``raftmon.monitor.raft.codecs.base.Codec``. ``opened_ns`` is the time at which the
-    protocol was recognised. ``source`` and ``target`` are the nodes' names, None until they are known. ``cluster`` is
-    the cluster's name in the protocol, if there is one. ``group`` is the Raft group of messages that name none. It is
-    None before the first message, and empty in the first cluster of a capture.
+    ``answers_last`` are explained in ``Codec``. ``opened_ns`` is the time at which the protocol was recognised.
+    ``source`` and ``target`` are the nodes' names, or None until they are known. ``cluster`` is the cluster's name in
+    the protocol, if there is one. ``group`` is the Raft group for messages that do not state their group. It is None
+    before the first message, and empty in the first cluster of a capture.
     """
 
     stream: int

@@ -9,7 +9,8 @@ from dataclasses import dataclass
 class Variant:
     """How one system implements Raft. With the defaults, the fewest rules are checked.
 
-    - ``acks_match``: the response to an accepted append contains its term, and the index up to which the logs agree.
+    - ``acks_match``: the response to an accepted append has the append's term, and the index up to which the logs
+      agree.
     - ``rejects_name_append``: a rejection carries the index of the entry before the rejected append.
     - ``heartbeats_commit``: a heartbeat contains the leader's full commit index, even if its receiver lacks those
       entries.
@@ -24,7 +25,7 @@ class Variant:
     - ``is_raft``: False for another protocol, for which no rule is checked.
     - ``not_asked``: a sentence about rules that are not checked because of the protocol's design. It is reported once
       per recording, and is not a violation.
-    - ``in_sync``: a group with a name commits an entry of any term once all in-sync nodes have it, as in Kafka.
+    - ``in_sync``: a named Raft group commits an entry of any term once all in-sync nodes have it, as in Kafka.
     - ``asks_voters``: a candidate asks only voters, and the voters change only by entries that ``changes_typed`` or
       ``change_types`` identify. If False, a leader and any one other node count as a majority.
     - ``acks_indexed``: a leader counts a copy only after a MsgAppResp with at least its index. ``acks_match`` implies

@@ -100,14 +100,14 @@ class Codec:
     ``name`` is stored in ``Channel.system`` and in the column ``system`` of the message database. ``summary`` is one
     line.
 
-    ``begins(start, from_start)`` gets the first bytes of one direction (at least 8 if ``from_start``, the connection's
-    start), or a segment from the middle. It returns whether they belong to this protocol, or None if it needs more
-    bytes (at most ``MAX_SNIFFED``). Either direction may come first, and the connection may have any protocol. A few
-    matching bytes are therefore no proof: return None until there are enough. ``joins(segment)`` is called if no start
-    identified the protocol. It returns whether a segment from the middle shows the protocol anywhere in it.
+    ``begins(start, from_start)`` returns whether some bytes belong to this protocol, or None if it needs more bytes (at
+    most ``MAX_SNIFFED``). If ``from_start`` is true, it gets at least the first 8 bytes of one direction. Otherwise it
+    gets a segment from the middle of the connection. Either direction may come first, and the connection may use any
+    protocol, so return None until enough bytes match. If no codec recognizes a connection in this way,
+    ``joins(segment)`` is called. It returns whether the protocol appears anywhere in a segment from the middle.
 
-    ``taps(output)`` is called once per capture, and returns a function that creates the taps of each connection. State
-    that the connections of a capture share belongs there.
+    ``taps(output)`` is called once per capture, and returns a function that creates the taps of each connection. Keep
+    any state that the connections share in that function.
 
     ``systems`` are glob patterns that match the ``name`` of adapters whose nodes use the protocol. ``editable`` means
     that message rules and triggers can read and edit the messages in place, as in etcd's peer protocol. If it is false,
@@ -140,10 +140,10 @@ class Codec:
     - ``unit_begins(segment)``: whether a segment from the middle begins with a unit (default: ``begins``)
     - ``refuses``: why an action on messages is impossible, by the action's keyword, as the second half of a sentence
     - ``in_order``: units cannot overtake each other. A delayed or held unit holds back all units after it
-    - ``instead_of(unit)``: what the receiver gets instead of a dropped unit, if it must get something; None for a unit
-      that cannot be dropped
+    - ``instead_of(unit)``: returns a replacement for a dropped unit, for protocols in which the receiver must get
+      something. It returns None if the unit cannot be dropped
     - ``forge(kind, fields, like)``: returns a forged unit, for the kinds in ``forges``. ``fields`` are term, index,
-      log_term, commit and reject, ``like`` is the last unit of the stream. Raises Malformed if that is impossible
+      log_term, commit and reject. ``like`` is the stream's last unit. Raises Malformed if it cannot forge the unit
     - ``forged_after(kind, unit)``: whether ``forge`` can create this kind after this unit (default: always)
     - ``rewriter``: writes fields of a unit. Without it, ``rewrite`` is refused
 

@@ -102,11 +102,11 @@ def made_message(
 
 
 class CodecTap(FramedTap):
-    """Base class of your own taps: it has the flow and the tap of the other direction, and creates messages.
+    """Base class of your own taps. It creates messages, and knows its flow and the other direction's tap.
 
     ``codec`` is the name of the codec, and ``channel_name`` is the name of its channels. ``source`` and ``target`` are
-    initially the addresses of both ends, or their names if the topology (or a greeting) has them. ``dials`` is whether
-    this side opened the connection; None if its start was not seen.
+    initially the addresses of both ends, or their names if the topology (or a greeting) has them. ``dials`` says
+    whether this side opened the connection. It is None if the connection's start was not captured.
     """
 
     codec = ""
@@ -149,7 +149,7 @@ class CodecTap(FramedTap):
 
 
 class LengthPrefixedTap(CodecTap):
-    """Messages that consist of a length of ``width`` bytes and the content. ``decode`` reads it (default: JSON)."""
+    """Messages whose content follows a length field of ``width`` bytes. ``decode`` parses it (default: JSON)."""
 
     width = 4
     byteorder: Any = "big"
