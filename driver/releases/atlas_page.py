@@ -36,7 +36,7 @@ def _about(table: AtlasTable) -> tuple[str, str]:
     measured = "".join(f" {provenance}." for provenance in table.measured if provenance)
     return (
         _BUGS_LEGEND if table.system else _FAULTS_LEGEND,
-        f"{counted(table.runs, 'run')}, which took {took} one after the other.{measured}",
+        f"{counted(table.runs, 'run')}, which took {took} in total.{measured}",
     )
 
 
