@@ -34,7 +34,8 @@ def attribute_to_injections(
     diagnosis = replace(diagnosis, findings=findings)
 
     if outage := _find_uncovered_outage(diagnosis, folder):
-        outage_causes = _list_texts(select_injections(injections, diagnosis.members, *_to_period_ns(diagnosis, outage)))
+        hosts = {*diagnosis.members, *(host for each in injections for host in each.nodes)}  # those of clients too
+        outage_causes = _list_texts(select_injections(injections, hosts, *_to_period_ns(diagnosis, outage)))
         causes = [*outage_causes, *causes]
         length = qualify(f"{outage['ms'] / 1e3:.1f} s", at_least=bool(outage.get("at_least")))
         what = f"operation succeeded for {length} from {outage['start_s']:.1f} s on"
@@ -43,12 +44,6 @@ def attribute_to_injections(
             diagnosis = replace(diagnosis, headline=f"{diagnosis.headline} No {what}.")
         else:
             diagnosis = replace(diagnosis, condition=Condition.DEGRADED, headline=f"degraded: no {what}.")
-
-    healed = [each for each in injections if each.kills and each.start_ns >= diagnosis.zero_ns and each.stop_ns]
-    if healed and diagnosis.condition is Condition.HEALTHY:
-        causes = [each.text for each in healed]
-        headline = "degraded: a member was down, which the packets do not show."
-        diagnosis = replace(diagnosis, condition=Condition.DEGRADED, headline=headline)
 
     if not causes:
         return diagnosis
@@ -83,11 +78,13 @@ def _advise_on_disturbance(finding: Finding, folder: RunFolder) -> Finding:
     if is_of_member:
         return _blame_shared_machine(finding) if is_own_cluster else finding
 
-    reasons = list(results.get("disturbed") or ())
+    disturbances = "; ".join(results.get("disturbed") or ())
     if is_own_cluster:
-        reasons.insert(0, "these links are its own, and a busy machine delays their packets")
-    advice = f"raftmon itself may be the cause: {'; '.join(reasons)}. {_LESS_LOAD}"
-    return replace(finding, advice=advice) if reasons else finding
+        cause = disturbances or "no rule acted on this link, and a busy machine delays the monitor"
+        reason = f"probably raftmon itself: {cause}. Effect: {finding.reason}"
+        return replace(finding, reason=reason, advice=_LESS_LOAD)
+    advice = f"raftmon itself may be the cause: {disturbances}. {_LESS_LOAD}"
+    return replace(finding, advice=advice) if disturbances else finding
 
 
 def _blame_shared_machine(finding: Finding) -> Finding:

@@ -134,7 +134,7 @@ def _describe_lost_quorum(traffic: Traffic, gap: Period, troubles: list[Suspicio
             return None
         return f"no follower answered a leader{when}."
 
-    count = f"only {left} of {size} members"
+    count = f"only {left} of {size} members" if left else f"none of {size} members"
     if here is None:
         return f"{count} could take part{when}: {_list_troubles(during)}."
     caveat = " The capture does not show whether the others reach each other."

@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import sqlite3
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -25,11 +25,12 @@ from raftmon.driver.analysis.findings import (
     statements,
 )
 from raftmon.driver.analysis.findings.attribution import attribute_to_injections
+from raftmon.driver.analysis.findings.halts import correct_by_halts, find_downtime
 from raftmon.driver.analysis.findings.headers import HeaderReader
 from raftmon.driver.analysis.findings.injected import read_injections
 from raftmon.driver.analysis.findings.links import ETCD_PEER_PORT, MemberNames, read_network
 from raftmon.driver.analysis.findings.ranking import rank_suspicions
-from raftmon.driver.analysis.findings.record import Cause, Diagnosis, Finding
+from raftmon.driver.analysis.findings.record import Diagnosis, Finding
 from raftmon.driver.analysis.findings.replication import read_replications
 from raftmon.driver.analysis.findings.series import Period
 from raftmon.driver.analysis.findings.symptoms import describe_symptom
@@ -41,7 +42,7 @@ from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.reading import TABLES, open_store
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.run_log import Halt, RunLog
+from raftmon.setup.util.run_log import RunLog
 
 LARGE_CAPTURE_BYTES = 64 << 20
 _LARGE_IF_INTERRUPTED_BYTES = 4 << 20  # an interrupted run has only seconds for its report
@@ -104,15 +105,15 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
         return Diagnosis(unseen=[_NO_TRAFFIC], zero_ns=source.zero_ns)
 
     detected = [each for detect in DETECTORS for each in detect(traffic)]
-    troubles = rank_suspicions(traffic, [each for each in detected if isinstance(each, Suspicion)])
+    log = RunLog() if source.folder is None else RunFolder(source.folder).read_log(source.run_offset_ns)
+    suspicions = correct_by_halts(traffic, [each for each in detected if isinstance(each, Suspicion)], log)
+    troubles = rank_suspicions(traffic, suspicions)
     assessment = condition.assess(traffic, troubles)
     leader = condition.find_last_leader(traffic)
 
-    log = RunLog() if source.folder is None else RunFolder(source.folder).read_log(source.run_offset_ns)
-
     shorten = traffic.names.shorten
     diagnosis = Diagnosis(
-        findings=[_make_finding(traffic, each, _find_restart(traffic, each, log.downtimes)) for each in troubles],
+        findings=[_make_finding(traffic, each, find_downtime(traffic, each, log)) for each in troubles],
         examined=_describe_examined(traffic),
         unseen=list(map(shorten, _list_unseen(traffic))),
         zero_ns=traffic.zero_ns,
@@ -207,24 +208,15 @@ def _exclude_setup(source: MessageSource, period: Period, zero_ns: int) -> Perio
     return Period(start_s, period.end_s) if period.start_s < start_s < period.end_s else period
 
 
-def _find_restart(traffic: Traffic, suspicion: Suspicion, downtimes: Sequence[Halt]) -> float | None:
-    """Return when a run restarted a dead member. Its peers may notice that only seconds later."""
-    start_s, end_s = suspicion.period
-    own = [each for each in downtimes if each.node == suspicion.member and traffic.to_seconds(each.start_ns) < end_s]
-    if suspicion.cause is not Cause.DEAD or not own or own[-1].stop_ns is None:
-        return None
-    restart_s = traffic.to_seconds(own[-1].stop_ns)
-    return restart_s if start_s < restart_s < traffic.period.end_s else None
-
-
-def _make_finding(traffic: Traffic, suspicion: Suspicion, restart_s: float | None) -> Finding:
+def _make_finding(traffic: Traffic, suspicion: Suspicion, downtime: Period | None) -> Finding:
     is_exact = suspicion.cause.traits.ends_with_recovery
     slack_s = STALL_S / 4 if is_exact else min(2 * STALL_S, suspicion.period.length_s / 4)
-    ongoing = traffic.period.end_s - suspicion.period.end_s <= slack_s and restart_s is None
+    if downtime is not None:
+        suspicion = replace(suspicion, period=downtime)
+        slack_s = 0.0
+    ongoing = traffic.period.end_s - suspicion.period.end_s <= slack_s
     if ongoing:
         suspicion = replace(suspicion, period=Period(suspicion.period.start_s, traffic.period.end_s))
-    elif restart_s is not None and restart_s < suspicion.period.end_s:
-        suspicion = replace(suspicion, period=Period(suspicion.period.start_s, restart_s))
 
     shorten = traffic.names.shorten
     link = suspicion.link if suspicion.is_directed else None

@@ -119,6 +119,7 @@ def select_injections(
     ]
     if list(mechanisms) == [Mechanism.KILL] and any(each.kills for each in matching):
         matching = [each for each in matching if each.kills]
+    matching = [each for each in matching if each.mechanisms != {Mechanism.DUPLICATE}] or matching  # TCP ignores copies
     if any(each.start_ns <= start_ns <= (each.stop_ns or start_ns) for each in matching):
         matching = [each for each in matching if (each.stop_ns or start_ns) >= start_ns]  # not what was over by then
     return sorted(matching, key=lambda each: (each.start_ns > start_ns + _ONSET_NS, abs(each.start_ns - start_ns)))

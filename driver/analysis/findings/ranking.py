@@ -110,16 +110,18 @@ def _join_slow_members(traffic: Traffic, suspicions: list[Suspicion], causes: tu
 
 
 def _choose_member(traffic: Traffic, suspicion: Suspicion, everything: _ByTime) -> str:
-    """Return the end of a link that has this trouble with more peers, or else the end that it cuts off."""
+    """Return the end of a link that was down, or has this trouble with more peers, or else is cut off by it."""
     assert suspicion.link is not None
     source, target = suspicion.link
     period = suspicion.period
     similar = {frozenset(each.link) for each in everything.find(period) if each.link and each.cause is suspicion.cause}
+    dead = {each.member for each in everything.find(period) if each.cause is Cause.DEAD and not each.alternatives}
     later_half = Period(period.end_s - max(period.length_s / 2, STALL_S), period.end_s)
 
     def weigh(member: str, other: str) -> tuple[int, ...]:
         return (
             member != UNKNOWN_PEER,
+            member in dead and suspicion.cause is Cause.UNREACHABLE,
             sum(member in pair for pair in similar),
             not traffic.has_steady_peer(member, other, later_half),
             member not in traffic.find_leaders(later_half),

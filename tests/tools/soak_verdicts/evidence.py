@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from tests.tools.soak_verdicts.plans import Effect, Plan
-from tests.tools.soak_verdicts.processes import Stretch
+from tests.tools.soak_verdicts.processes import MONITOR, Stretch
 
 _SESSIONS = ("watch", "observe")  # they end by the client's clock, also if the server is silent
 _LONG_STALL_MS = 100
@@ -101,14 +101,21 @@ class Evidence:
         edges = [0.0, *(time_s for time_s in answers if 0 <= time_s <= end_s), end_s]
         return [Period(*pair) for pair in itertools.pairwise(edges)]
 
-    def measure_wait_s(self, silence: Period) -> float:
-        """Return for how long before the end of a silence some client had been without an answer."""
+    def find_wait(self, silence: Period) -> Period:
+        """Return the part of a silence from its first request on. The last silence ends with its last request."""
         inner = Period(silence.start_s + 0.002, silence.stop_s - 0.002)
-        calls_s = [each.period.start_s for each in self.requests if each.period.overlaps(inner)]
-        return silence.stop_s - max(silence.start_s, min(calls_s, default=silence.stop_s))
+        waits = [each.period for each in self.requests if each.period.overlaps(inner)]
+        start_s = max(silence.start_s, min((each.start_s for each in waits), default=silence.stop_s))
+        if silence.stop_s < min(self.plan.duration_s, self.ended_s):
+            return Period(start_s, silence.stop_s)
+        return Period(start_s, min(silence.stop_s, max((each.stop_s for each in waits), default=start_s)))
+
+    def measure_wait_s(self, silence: Period) -> float:
+        """Return for how long during a silence some client had been without an answer."""
+        return self.find_wait(silence).length_s
 
     def measure_starvation(self, node: str, period: Period) -> float:
-        """Return for how many seconds per second a node's threads waited for a CPU during a period."""
+        """Return for how many seconds per second the threads of a node or the monitor waited for a CPU."""
         own = [each for each in self.stretches if each.node == node]
         during = [each for each in own if self.convert(each.first_ns, each.last_ns).overlaps(period)]
         if len(during) < 2:
@@ -131,7 +138,8 @@ def gather_evidence(plan: Plan, folder: Path, stretches: Sequence[Stretch]) -> E
 
     lives: dict[str, list[Period]] = {}
     runs: dict[str, list[Period]] = {}
-    for (node, _), group in itertools.groupby(sorted(stretches), key=lambda each: (each.node, each.pid)):
+    of_nodes = sorted(each for each in stretches if each.node != MONITOR)
+    for (node, _), group in itertools.groupby(of_nodes, key=lambda each: (each.node, each.pid)):
         own = list(group)
         life = _convert(began_ns, min(each.first_ns for each in own), max(each.last_ns for each in own))
         lives[node] = sorted([*lives.get(node, ()), life])

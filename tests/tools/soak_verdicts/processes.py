@@ -9,7 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-_NODE_LOG = re.compile(r"/nodes/([^/]+)/stdout\.log$")
+MONITOR = "monitor"
+"""The monitor is watched like a node, under this name."""
+_LOG = re.compile(rf"/nodes/([^/]+)/stdout\.log$|/{MONITOR}\.log$")
 _LONGEST_STRETCH_NS = 1_000_000_000
 
 
@@ -58,8 +60,8 @@ class ProcessWatcher:
             if pid in self._nodes:
                 continue
             with contextlib.suppress(OSError):
-                if log := _NODE_LOG.search(str(Path(f"/proc/{pid}/fd/1").readlink())):
-                    yield pid, log[1]
+                if log := _LOG.search(str(Path(f"/proc/{pid}/fd/1").readlink())):
+                    yield pid, log[1] or MONITOR
                     continue
             yield from self._find_new_nodes(pid)
 

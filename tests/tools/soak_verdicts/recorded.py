@@ -42,6 +42,7 @@ def pack(store: Path, name: str) -> None:
     for path in [*(folder / name for name in _TEXTS), *folder.glob("nodes/*/stdout.log")]:
         if path.exists():
             text = re.sub(r"/[^\s\"=]*/servers/", "/servers/", path.read_text().replace(str(folder), "/run"))
+            text = text.replace(str(store.resolve()), "/store").replace(sys.prefix, "/venv")
             files[str(path.relative_to(folder))] = text.encode()
     files[_OBSERVED] = json.dumps({"plan": plan.to_json(), "stretches": stretches}).encode()
 

@@ -60,6 +60,7 @@ SEEDED = {
     "periods: an outage does not last from one answer to the next": change_outages(verdict, ms=900.0),
     "periods: an outage is missing": change_result(statistics, "outages", lambda _: []),
     "periods: a member served a client": change_findings(lambda finding: {"end_ns": finding.end_ns + 9 * 10**9}),
+    "periods: a downtime does not end": change_findings(lambda finding: {"end_ns": finding.end_ns - 10**9}),
     "agreement: the timeline has other outages": change_outages(timeline, at_least=False),
     "agreement: the summary has other outages": change_result(summary, "outage_lines", lambda _: []),
     'agreement: the report says "consistent and available"': change_result(
@@ -88,6 +89,19 @@ def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
     assert [failure for failure in judge_again("watches-during-outage", tmp_path) if failure.check == "periods"] == []
 
 
-@pytest.mark.parametrize("name", ["leader-steps-down", "stuck-stream", "abandoned-connections"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "leader-steps-down",
+        "stuck-stream",
+        "abandoned-connections",
+        "dead-majority-closes-little",
+        "cut-off-member-closes-all",
+        "backlog-after-pause",
+        "all-dead-and-silent",
+        "paused-clients",
+        "rare-requests",
+    ],
+)
 def test_a_generated_run_that_invites_a_wrong_cause_gets_none(name, tmp_path):
     assert judge_again(name, tmp_path) == []

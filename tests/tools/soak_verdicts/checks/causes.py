@@ -10,6 +10,7 @@ from tests.tools.soak_verdicts.checks.base import Mistake
 from tests.tools.soak_verdicts.evidence import Act, Evidence, Period
 from tests.tools.soak_verdicts.outputs import Outputs
 from tests.tools.soak_verdicts.plans import Effect
+from tests.tools.soak_verdicts.processes import MONITOR
 
 _LOSING = Effect.DROP | Effect.NARROW  # a full queue drops packets
 _STALLING = Effect.DISK | Effect.MAINTENANCE
@@ -63,7 +64,8 @@ def _check_finding(finding: dict[str, Any], evidence: Evidence) -> Iterator[Mist
     sources = _find_sources(finding, period, members, evidence)
     if not sources:
         is_confirmed = cause in _OF_A_BUSY_MACHINE and _was_overloaded(members, period, evidence)
-        is_confirmed |= cause in _OF_A_SLOW_MONITOR and evidence.was_monitor_slow
+        if cause in _OF_A_SLOW_MONITOR and finding["reason"].startswith("probably raftmon itself"):
+            is_confirmed |= evidence.was_monitor_slow or evidence.measure_starvation(MONITOR, period) >= _STARVED
         # Waiting for a CPU makes a member late, but it does not explain a silence.
         if cause == "slow-process" or ("slow-process" in finding["alternatives"] and " late " in finding["symptom"]):
             is_confirmed |= evidence.measure_starvation(finding["member"], period) >= _STARVED

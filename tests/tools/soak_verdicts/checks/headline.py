@@ -13,6 +13,11 @@ _ALL_CLEAR = ("no problem found", "nothing to explain")
 
 
 def check_headline(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
+    headline = outputs.diagnosis.get("headline", "")
+    is_injected = any(outage["during"] for outage in outputs.results["outages"])
+    if len(outputs.results["outages"]) == 1 and is_injected and "raftmon injected" not in headline:
+        yield Mistake("the headline does not name the fault behind the outage", headline)
+
     client_faults = [act.period for act in evidence.acts if act.effect & Effect.CLIENTS]
     outages = [
         silence
@@ -25,7 +30,7 @@ def check_headline(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
 
     texts = outputs.list_texts()
     texts["the report's findings"] = outputs.report.partition("\nFindings\n")[2]
-    texts["explain --findings"] = outputs.diagnosis.get("headline", "")
+    texts["explain --findings"] = headline
     for name, text in texts.items():
         if text.lstrip().lower().startswith(_ALL_CLEAR):
             yield Mistake(f"{name} begins with an all-clear above an outage", f"nobody was served from {outages[0]}")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -14,7 +13,9 @@ from tests.tools.soak_verdicts.plans import Effect
 
 _CERTAIN_OUTAGE_S = 0.52  # the manual's 500 ms, and rounding
 _ROUNDING_S = 0.003
+_TIMEOUT_S = 2.0  # of the clients; a request with an unknown outcome counts as waiting that long
 _SIGNAL_S = 0.5  # between a signal and its record, or its effect
+_RESTART_S = 0.7  # between the launch of a process and the look that finds it
 _LOOK_S = 1.5  # between two looks at the processes, on a busy machine
 
 
@@ -36,9 +37,9 @@ def _check_outages(evidence: Evidence, outages: list[dict[str, Any]]) -> Iterato
     for outage in outages:
         period = Period(outage["start_s"], outage["start_s"] + outage["ms"] / 1000)
         stated.append(period)
-        silence = next((each for each in silences if math.dist(each, period) < _ROUNDING_S), None)
-        if silence is None:
-            yield Mistake("an outage does not last from one answer to the next", str(period))
+        silence = next((each for each in silences if each.overlaps(period, -_ROUNDING_S)), None)
+        if silence is None or not _covers_wait(period, silence, evidence.find_wait(silence)):
+            yield Mistake("an outage does not last from one answer to the next, while clients asked", str(period))
         elif silence is silences[-1] and not outage.get("at_least"):
             yield Mistake("an outage that was cut off is given as complete", str(period))
         elif silence is not silences[-1] and outage.get("at_least"):
@@ -48,6 +49,17 @@ def _check_outages(evidence: Evidence, outages: list[dict[str, Any]]) -> Iterato
         is_stated = any(silence.overlaps(period, -_ROUNDING_S) for period in stated)
         if silence.length_s >= _CERTAIN_OUTAGE_S <= evidence.measure_wait_s(silence) and not is_stated:
             yield Mistake("an outage is missing", str(silence))
+
+
+def _covers_wait(outage: Period, silence: Period, wait: Period) -> bool:
+    """Whether an outage lies in a silence, and has all the time in which clients waited, and little more."""
+    earliest_s = max(silence.start_s, wait.start_s - _CERTAIN_OUTAGE_S)
+    latest_s = min(silence.stop_s, wait.stop_s + _TIMEOUT_S + _CERTAIN_OUTAGE_S)
+    lateness_s = _SIGNAL_S if wait.stop_s < silence.stop_s else _ROUNDING_S  # of the record of a timeout
+    return (
+        earliest_s - _ROUNDING_S < outage.start_s < wait.start_s + _ROUNDING_S
+        and wait.stop_s - lateness_s < outage.stop_s < latest_s + _ROUNDING_S
+    )
 
 
 def _check_service(evidence: Evidence, availability: dict[str, Any]) -> Iterator[Mistake]:
@@ -89,16 +101,19 @@ def _check_process_ends(evidence: Evidence, timeline: str) -> Iterator[Mistake]:
 
 
 def _check_downtime(evidence: Evidence, finding: dict[str, Any]) -> Iterator[Mistake]:
-    """Check that a member answered no client while it is said to be down, and that it was down for no longer."""
+    """Check that a member answered no client while it is said to be down, and that it had no process until then."""
     node = finding["member"]
     period = evidence.convert(finding["start_ns"], finding["end_ns"])
     answers = (each.period for each in evidence.requests if each.is_answered and each.node == node)
     if served := next((each for each in answers if _lies_inside(each, period)), None):
         yield Mistake("a member served a client while it is said to be down", f"{finding['symptom']} But: {served}")
 
-    downtimes = [each.period for each in evidence.list_downtimes() if each.node == node]
-    if not any(each.overlaps(period, _SIGNAL_S) for each in downtimes):
+    own = (each.period for each in evidence.list_downtimes() if each.node == node)
+    downtimes = [each for each in own if each.overlaps(period, _SIGNAL_S)]
+    if not downtimes:
         yield Mistake("a member that is said to be down kept its process", finding["symptom"])
+    elif not finding["ongoing"] and all(abs(each.stop_s - period.stop_s) > _RESTART_S for each in downtimes):
+        yield Mistake("a downtime does not end with the restart", f"{finding['symptom']} But: {downtimes[-1]}")
 
 
 def _lies_inside(request: Period, period: Period) -> bool:
