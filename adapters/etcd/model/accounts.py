@@ -70,6 +70,7 @@ class Accounts:
             raise Refused(_INVALID)
 
     def enable(self, _request: Any) -> Expected:
+        """AuthEnable needs the user root with the role root."""
         if ROOT not in self.users:
             raise Refused("root user does not exist")
         if ROOT not in self.users[ROOT].roles:
@@ -78,13 +79,16 @@ class Accounts:
         return {}
 
     def disable(self, _request: Any) -> Expected:
+        """AuthDisable succeeds even if authentication is off."""
         self.is_enabled = False
         return {}
 
     def describe(self, _request: Any) -> Expected:
+        """AuthStatus says whether authentication is on."""
         return {"enabled": self.is_enabled}
 
     def authenticate(self, request: Any) -> Expected:
+        """Authenticate gives the same error for an unknown user and for a wrong password."""
         if not self.is_enabled:
             raise Refused("authentication is not enabled")
         if request.name not in self.users or self.users[request.name].password != request.password:
@@ -92,6 +96,7 @@ class Accounts:
         return {"token": Condition("a token", bool)}
 
     def add_user(self, request: Any) -> Expected:
+        """UserAdd creates a user without roles."""
         if not request.name:
             raise Refused("user name is empty")
         if request.name in self.users:
@@ -100,24 +105,29 @@ class Accounts:
         return {}
 
     def describe_user(self, request: Any) -> Expected:
+        """UserGet lists a user's roles."""
         return {"roles": self._find_user(request.name).roles}
 
     def list_users(self, _request: Any) -> Expected:
+        """UserList lists the users' names."""
         return {"users": set(self.users)}
 
     def delete_user(self, request: Any) -> Expected:
+        """UserDelete spares root while authentication is on."""
         self._protect_root(request.name)
         self._find_user(request.name)
         del self.users[request.name]
         return {}
 
     def change_password(self, request: Any) -> Expected:
+        """UserChangePassword has no effect on a user without a password."""
         user = self._find_user(request.name)
         if user.password is not None:
             self.users[request.name] = User(request.password, user.roles)
         return {}
 
     def grant_role(self, request: Any) -> Expected:
+        """UserGrantRole accepts the role root even if it was never added."""
         user = self._find_user(request.user)
         if request.role != ROOT:
             self._find_role(request.role)
@@ -125,6 +135,7 @@ class Accounts:
         return {}
 
     def revoke_role(self, request: Any) -> Expected:
+        """UserRevokeRole leaves root its role while authentication is on."""
         self._protect_root(request.name, request.role)
         user = self._find_user(request.name)
         if request.role not in user.roles:
@@ -133,6 +144,7 @@ class Accounts:
         return {}
 
     def add_role(self, request: Any) -> Expected:
+        """RoleAdd creates a role without permissions."""
         if not request.name:
             raise Refused("role name is empty")
         if request.name in self.roles:
@@ -141,6 +153,7 @@ class Accounts:
         return {}
 
     def describe_role(self, request: Any) -> Expected:
+        """RoleGet lists a role's permissions in the order of their keys."""
         permissions = [
             {"key": to_bytes(first), "range_end": to_bytes(end), "permType": kind}
             for (first, end), kind in sorted(self._find_role(request.role).items())
@@ -148,9 +161,11 @@ class Accounts:
         return {} if request.role == ROOT else {"perm": permissions}  # only some releases list what root may do
 
     def list_roles(self, _request: Any) -> Expected:
+        """RoleList lists the roles' names."""
         return {"roles": set(self.roles)}
 
     def delete_role(self, request: Any) -> Expected:
+        """RoleDelete also takes the role from its users."""
         self._protect_root(request.role)
         self._find_role(request.role)
         del self.roles[request.role]
@@ -158,6 +173,7 @@ class Accounts:
         return {}
 
     def grant_permission(self, request: Any) -> Expected:
+        """RoleGrantPermission replaces an earlier permission for the same range."""
         if not request.HasField("perm"):
             raise Refused("permission not given")
         first, end = _to_interval(range_of(request.perm))
@@ -170,6 +186,7 @@ class Accounts:
         return {}
 
     def revoke_permission(self, request: Any) -> Expected:
+        """RoleRevokePermission needs exactly the range that was granted."""
         permissions = dict(self._find_role(request.role))
         if permissions.pop(tuple(range_of(request)), None) is None:
             raise Refused("permission is not granted")

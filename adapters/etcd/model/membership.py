@@ -78,9 +78,11 @@ class Membership:
         return {"ID": number, "name": member.name, "peerURLs": member.peer_urls, "isLearner": member.is_learner}
 
     def list_members(self, _request: Any) -> Expected:
+        """MemberList lists the members in the order of their IDs."""
         return {"members": list(map(self._expect_member, sorted(self.members)))}
 
     def add(self, request: Any, response: Any) -> Expected:
+        """MemberAdd adds a member that has not started, under the ID that the server chose."""
         self._check_urls(request.peerURLs)
         if request.isLearner and sum(member.is_learner for member in self.members.values()) >= self.most_learners:
             raise Refused("too many learner members")
@@ -90,18 +92,21 @@ class Membership:
         return {"member": self._expect_member(response.member.ID), **self.list_members(request)}
 
     def remove(self, request: Any) -> Expected:
+        """MemberRemove must leave a quorum of running voters."""
         self._find(request.ID)
         del self.members[request.ID]
         self._check_quorum()
         return self.list_members(request)
 
     def update(self, request: Any) -> Expected:
+        """MemberUpdate replaces a member's peer URLs."""
         member = self._find(request.ID)
         self._check_urls(request.peerURLs, request.ID)
         self.members[request.ID] = member._replace(peer_urls=frozenset(request.peerURLs))
         return self.list_members(request)
 
     def promote(self, request: Any) -> Expected:
+        """MemberPromote needs a learner that has started."""
         member = self._find(request.ID)
         if not member.is_learner:
             raise Refused("can only promote a learner member")
@@ -119,6 +124,7 @@ class Membership:
         return {}
 
     def change_alarms(self, request: Any) -> Expected:
+        """Alarm raises, clears or lists alarms, and returns those that it affected."""
         named = {(request.memberID, request.alarm)}
         if request.action == ACTIVATE:
             self.alarms |= named

@@ -129,8 +129,8 @@ class Model:
         is_old_alarm = call.method == "Alarm" and self.minor < 5  # https://github.com/etcd-io/etcd/pull/11600
         if call.method not in _WITHOUT_HEADER and not is_old_alarm:
             expected["header"] = {"cluster_id": self.cluster_id, "member_id": self.membership.find_id(call.node)}
-        if call.method in _WITH_REVISION:
-            expected["header"] |= {"revision": after.store.revision, "raft_term": POSITIVE}
+            if call.method in _WITH_REVISION:
+                expected["header"] |= {"revision": after.store.revision, "raft_term": POSITIVE}
         return Prediction(refusals, expected, after)
 
     def _execute(self, call: Call, response: Any) -> Expected:

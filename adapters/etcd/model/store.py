@@ -135,6 +135,7 @@ class Store:
                 }
 
     def grant(self, request: Any, response: Any) -> Expected:
+        """LeaseGrant creates a lease. Without an ID in the request, the server chooses one."""
         if request.TTL > MOST_TTL_S:
             raise Refused("too large lease TTL")
         if request.ID in self.leases:
@@ -154,16 +155,19 @@ class Store:
         self._delete(*self.list_attached(lease))
 
     def revoke(self, request: Any) -> Expected:
+        """LeaseRevoke deletes a lease's keys in one revision."""
         self.end_lease(request.ID)
         return {}
 
     def renew(self, request: Any) -> Expected:
+        """LeaseKeepAlive answers with a TTL of 0 if the lease does not exist."""
         if (lease := self.leases.get(request.ID)) is None:
             return {"ID": request.ID, "TTL": 0}
         self.leases[request.ID] = Lease(lease.ttl_s, lease.ttl_s, self.sent_s)
         return {"ID": request.ID, "TTL": lease.ttl_s}
 
     def describe_lease(self, request: Any) -> Expected:
+        """LeaseTimeToLive answers with a TTL of -1 if the lease does not exist."""
         if (lease := self.leases.get(request.ID)) is None:
             return {"ID": request.ID, "TTL": -1}
         least_s = int(lease.left_s - (self.received_s - lease.renewed_s))
@@ -176,6 +180,7 @@ class Store:
         }
 
     def list_leases(self, _request: Any) -> Expected:
+        """LeaseLeases lists the IDs of all leases."""
         return {"leases": [{"ID": lease} for lease in sorted(self.leases)]}
 
     def campaign(self, request: Any) -> Expected:
@@ -188,6 +193,7 @@ class Store:
         return {"key": to_bytes(key), "leader": leader}
 
     def unlock(self, request: Any) -> Expected:
+        """Unlock deletes the lock's key, whoever holds it."""
         self._delete(to_text(request.key))
         return {}
 
@@ -198,6 +204,7 @@ class Store:
         return pair is not None and pair[1] == request.leader.rev
 
     def proclaim(self, request: Any) -> Expected:
+        """Proclaim changes the value of a candidate's key."""
         if not self._is_candidate(request):
             raise Refused("election: not leader")
         leader = request.leader
@@ -205,11 +212,13 @@ class Store:
         return {}
 
     def resign(self, request: Any) -> Expected:
+        """Resign deletes a candidate's key, unless it was created again since the campaign."""
         if self._is_candidate(request):
             self._delete(to_text(request.leader.key))
         return {}
 
     def find_elected(self, request: Any) -> Expected:
+        """Leader returns the candidate whose key was created first."""
         candidates = [[key, *pair] for key, pair in self.keys.items() if key.startswith(f"{to_text(request.name)}/")]
         if not candidates:
             raise Refused("election: no leader")
