@@ -96,8 +96,8 @@ def read_results(store):
 def test_the_first_example_of_the_manual_ends_with_a_verdict(tmp_path):
     manual = (Path(__file__).parents[3] / "docs" / "rules.md").read_text()
     command = shlex.split(manual.partition("```sh\n")[2].splitlines()[0])
-    assert command[:3] == ["raftmon", "run", "--rule"]
-    done = start_under(tmp_path, *command[2:])
+    assert command[:2] == ["raftmon", "run"]
+    done = start_under(tmp_path, *command[command.index("--rule") :])
     assert done.returncode in (0, 2), done.stdout + done.stderr  # the rule may keep a leader n1 from committing
     assert not read_results(tmp_path).get("error")
 
