@@ -14,6 +14,7 @@ from raftmon.driver.analysis.diagnosis.known_bugs import known_bugs_of, looks_li
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.scenarios.loader import scenarios
 from raftmon.setup.plugins.names import FOLDERS
+from raftmon.setup.util.events import NodeKilled, NodeStarted
 from raftmon.setup.util.run_log import RunLog
 
 READ_INDEX = Evidence("invariants", "invalid: Raft rule read_index violated", rule="read_index")
@@ -99,6 +100,19 @@ def test_what_needs_a_power_cut_is_named_after_one():
     assert looks_like(lost, config("nats@2.15.1", "nats")) == ""
     cut = Evidence("set-full", "found lost (75)", restarts=(CUT,))
     assert looks_like(cut, config("nats@2.15.1", "nats")).startswith("looks like nats-lazy-fsync (configure")
+
+
+@pytest.mark.parametrize(("down_ns", "restarts"), [(25, 1), (70, 0)])
+def test_a_restart_after_an_anomaly_is_no_evidence_of_its_cause(down_ns, restarts):
+    history = History(
+        [
+            Operation(0, "write", "k", 1, 1, 10, Outcome.OK),
+            Operation(0, "write", "k", 2, 11, 20, Outcome.OK),
+            Operation(1, "read", "k", 1, 50, 60, Outcome.OK),
+        ]
+    )
+    log = RunLog([NodeKilled(node="n1", time_ns=down_ns), NodeStarted(node="n1", time_ns=down_ns + 5)])
+    assert len(collect(RegisterChecker().check(history), history, None, log, {}, 0).restarts) == restarts
 
 
 @pytest.mark.parametrize("happened", [{"successions": ("n2 led after n1",)}, {"restarts": (NodeRestart("n1", 1, 2),)}])
