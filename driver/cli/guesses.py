@@ -9,7 +9,18 @@ from collections.abc import Collection, Sequence
 
 from raftmon.setup.errors import suggestion
 
-SCRIPT_NAMES = ("sanity", "multi-client", "restart", "partition", "features", "raft", "requests", "operations", "regressions", "all")
+SCRIPT_NAMES = (
+    "sanity",
+    "multi-client",
+    "restart",
+    "partition",
+    "features",
+    "raft",
+    "requests",
+    "operations",
+    "regressions",
+    "all",
+)
 _SAME_OPTIONS = {"--time-limit": "--duration", "--test-count": "--repeat"}
 """Jepsen's options that have the same meaning and unit as one of ours."""
 _SIMILAR_OPTIONS = {

@@ -93,9 +93,12 @@ def describe_unchecked(observed: Observed, registers: History) -> str:
 def describe_uncertain(observed: Observed) -> list[str]:
     """Return messages on the requests that were not understood, and on the results that were excused."""
     names = ", ".join(f"{name} {count:,}" for name, count in observed.not_understood.most_common(_MOST_NAMED))
+    uncertain = observed.not_understood.total()
+    excused = observed.excuses.excused
+    results = "result was" if excused == 1 else "results were"
     return counted(
-        (observed.not_understood.total(), f"requests have an unknown effect ({names})"),
-        (observed.excuses.excused, "results were not checked, as an uncertain effect or an expiry may explain them"),
+        (uncertain, f"{'request has' if uncertain == 1 else 'requests have'} an unknown effect ({names})"),
+        (excused, f"{results} not checked, as an uncertain effect or an expiry may be the reason"),
     )
 
 

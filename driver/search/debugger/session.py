@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict
 from typing import Any, NamedTuple
 
+from raftmon.driver.quantities import counted
 from raftmon.driver.search.debugger.console import Console
 from raftmon.driver.search.debugger.faults import SessionFaults
 from raftmon.driver.search.debugger.target import DebugTarget, SteppedNetwork
@@ -379,7 +380,7 @@ class StepSession:
         steps = swap_leader((step for step, _ in steps_with_effects), self._first_leader, _FIRST)
         trace = swap_leader((effect for _, effect in steps_with_effects), self._first_leader, _FIRST)
         self.world.keep(list(zip(steps, trace, strict=True)), file)
-        self.console.say(f"{len(steps_with_effects)} steps are in {file}: raftmon step {file} walks them again")
+        self.console.say(f"saved {counted(len(steps_with_effects), 'step')} in {file}; to replay: raftmon step {file}")
 
     def back(self, number: int) -> None:
         """Reset the cluster, and repeat the first ``number`` steps. Raises InputError if there were fewer."""

@@ -86,7 +86,7 @@ def test_an_effect_reaches_only_its_keys_and_its_time(check, script, verdict, jo
 
 def test_the_verdict_counts_what_it_does_not_cover(check):
     _, sentence, _ = check(redis_packets("SET x 1; EVAL code 1 x; GET x > $1 2"))
-    assert "1 requests have an unknown effect (EVAL 1); 1 results were not checked" in sentence
+    assert "1 request has an unknown effect (EVAL 1); 1 result was not checked" in sentence
 
 
 def test_a_result_that_only_a_script_on_another_key_explains_is_shown_with_it(tmp_path):
