@@ -203,7 +203,8 @@ def test_truncation_is_durable(raft: TestRaft) -> None:
     fault = _crash(raft, follower)
     end = _first_request(raft, follower, fault)
     if end.log_term <= raft.term:
-        raft.broken(f"the log of {follower} ends in term {end.log_term} again after a {fault}", ack, end)
+        state = f"ends in term {end.log_term} again" if end.log_term else "is empty"
+        raft.broken(f"the log of {follower} {state} after a {fault}", ack, end)
     last_sent = max(sent.last_index for sent in raft.messages(f"target {follower} MsgApp term > {raft.term}", after=0))
     if end.index > last_sent:
         raft.broken(f"{follower} was sent entries up to {last_sent}, and has {end.index} after a {fault}", ack, end)
