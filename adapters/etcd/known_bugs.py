@@ -10,6 +10,7 @@ from raftmon.driver.analysis.diagnosis.known_bugs import (
 from raftmon.driver.analysis.diagnosis.step_patterns import has_copied_read, has_wait_without_copy
 
 _CHANGELOG = "https://github.com/etcd-io/etcd/blob/main/CHANGELOG/CHANGELOG-3.5.md"
+_WATCH_CHECKERS = ("watch", "kubernetes")  # each has its own names for the anomalies
 
 KNOWN_BUGS = (
     KnownBug(
@@ -99,6 +100,7 @@ KNOWN_BUGS = (
         fixed_in=("3.4.25", "3.5.8", "3.6.0"),
         fixed_source="https://github.com/etcd-io/etcd/pull/15237",
         symptoms=["early progress"],
+        signature=Signature(_WATCH_CHECKERS, ("bookmark", "bookmarkable")),
     ),
     KnownBug(
         "https://github.com/etcd-io/etcd/pull/15248",
@@ -115,6 +117,7 @@ KNOWN_BUGS = (
         fixed_source="https://github.com/etcd-io/etcd/pull/15492",
         symptoms=["earlier event"],
         after=[Precondition.SNAPSHOT],
+        signature=Signature(_WATCH_CHECKERS, ("unordered", "ordered")),
     ),
     KnownBug(
         "https://github.com/etcd-io/etcd/issues/15528",

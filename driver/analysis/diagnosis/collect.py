@@ -31,10 +31,10 @@ from raftmon.driver.analysis.diagnosis.requests import (
     find_aborted_transaction,
     find_first_compaction_ns,
     find_first_defragmentation_ns,
+    find_first_snapshot_ns,
     find_revocation,
 )
 from raftmon.driver.checkers.base import Result
-from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import written_value
 from raftmon.driver.histories.history import History
@@ -97,7 +97,6 @@ def collect(
     witnesses = _read_witnesses(violation.get("witnesses", ()))
     compares_stores = result.checker == StoresAgree.name
     anomalies = _name_anomalies(result)
-    end_ns = _find_end_ns(result)
     data_by_node = _describe_last_reads(of_key)
     if key is None or compares_stores:
         data_by_node.update(stores)
@@ -111,7 +110,7 @@ def collect(
         broken=violation.get("sentence", ""),
         messages=witnesses,
         means=RULES.get(rule, INVARIANTS.get(rule, "")) if rule else "",
-        restarts=tuple(each for each in _find_restarts(log, group) if each.down_ns < end_ns),
+        restarts=tuple(_find_restarts(log, group)),
         stores=data_by_node,
         differ=compares_stores and not anomalies.isdisjoint(_STORES_DIFFER),
         copies=tuple(copies(wire, log)),
@@ -132,14 +131,8 @@ def collect(
         aborted=find_aborted_transaction(history, involved),
         compacted_ns=find_first_compaction_ns(wire),
         defragmented_ns=find_first_defragmentation_ns(log),
+        snapshot_ns=find_first_snapshot_ns(wire),
     )
-
-
-def _find_end_ns(result: Result) -> float:
-    """Return when an anomaly was complete, so that nothing later caused it. Infinite if that is not known."""
-    if result.checker != RegisterChecker().name or result.counterexample is None:
-        return math.inf
-    return max((each.return_ns or math.inf for each in result.counterexample.operations), default=math.inf)
 
 
 def _find_group(

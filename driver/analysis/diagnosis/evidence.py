@@ -289,7 +289,8 @@ class Evidence:
     the log has for the key, as JSON without quotes. ``anomalies`` are the names of what the checker found.
 
     ``revocation`` ended the anomaly's lease too early. ``aborted`` is an earlier transaction with writes that failed at
-    a read. ``compacted_ns`` and ``defragmented_ns`` are when the run's first compaction and defragmentation began.
+    a read. ``compacted_ns`` and ``defragmented_ns`` are when the run's first compaction and defragmentation began,
+    and ``snapshot_ns`` is when its first snapshot was sent.
     """
 
     checker: str
@@ -321,6 +322,7 @@ class Evidence:
     aborted: Operation | None = None
     compacted_ns: int = NEVER
     defragmented_ns: int = NEVER
+    snapshot_ns: int = NEVER
 
     @property
     def offender(self) -> str:

@@ -578,6 +578,8 @@ def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Expl
     # A server without that bug may abort a transaction without any harm.
     if evidence.aborted and any(Precondition.ABORTED_TRANSACTION in bug.after for bug in bugs):
         cause = _describe_aborted_transaction(evidence, evidence.aborted)
+    if cause is None and len(bugs) == 1 and symptoms.versions:
+        cause = f"probably a known bug of this version: {bugs[0].title}{_describe_user_rules(evidence)}"
     return Explanation(
         checker=evidence.checker,
         anomaly=evidence.sentence,

@@ -190,10 +190,12 @@ def recognize(symptoms: Symptoms, suspects: Iterable[KnownBug] | None = None) ->
 
 def symptoms_of(evidence: Evidence, config: Mapping[str, Any]) -> Symptoms:
     """Return the symptoms of an anomaly of a run. ``config`` is the run's configuration."""
-    has_power_cut = any(restart.lost for restart in evidence.restarts)
-    restarted_ns = max((restart.up_ns for restart in evidence.restarts), default=0)
+    restarts = [restart for restart in evidence.restarts if restart.down_ns <= evidence.complete_ns]
+    has_power_cut = any(restart.lost for restart in restarts)
+    restarted_ns = max((restart.up_ns for restart in restarts), default=0)
     facts = {
-        Precondition.RESTART: evidence.restarts,
+        Precondition.RESTART: restarts,
+        Precondition.SNAPSHOT: evidence.snapshot_ns < evidence.complete_ns,
         Precondition.POWER_CUT: has_power_cut,
         Precondition.POWER_CUT_OF_ONLY_NODE: has_power_cut and config.get("nodes") == 1,
         Precondition.LEADER_CHANGE: evidence.successions or evidence.together,

@@ -89,6 +89,13 @@ def find_first_compaction_ns(wire: sqlite3.Connection | None) -> int:
     return int(wire.execute(f"SELECT min(time_ns) FROM messages WHERE {HAS_COMPACTION}").fetchone()[0] or NEVER)
 
 
+def find_first_snapshot_ns(wire: sqlite3.Connection | None) -> int:
+    """Return when the first snapshot was sent, or NEVER."""
+    if wire is None:
+        return NEVER
+    return int(wire.execute("SELECT min(time_ns) FROM messages WHERE kind = 'MsgSnap'").fetchone()[0] or NEVER)
+
+
 def find_first_defragmentation_ns(log: RunLog) -> int:
     """Return when the first fault that defragments a node began, or NEVER."""
     return min((fault.start_ns for fault in log.faults if fault.started.fault.startswith("defragment")), default=NEVER)

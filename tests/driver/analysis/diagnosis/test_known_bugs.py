@@ -14,7 +14,6 @@ from raftmon.driver.analysis.diagnosis.known_bugs import known_bugs_of, looks_li
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.scenarios.loader import scenarios
 from raftmon.setup.plugins.names import FOLDERS
-from raftmon.setup.util.events import NodeKilled, NodeStarted
 from raftmon.setup.util.run_log import RunLog
 
 READ_INDEX = Evidence("invariants", "invalid: Raft rule read_index violated", rule="read_index")
@@ -102,8 +101,8 @@ def test_what_needs_a_power_cut_is_named_after_one():
     assert looks_like(cut, config("nats@2.15.1", "nats")).startswith("looks like nats-lazy-fsync (configure")
 
 
-@pytest.mark.parametrize(("down_ns", "restarts"), [(25, 1), (70, 0)])
-def test_a_restart_after_an_anomaly_is_no_evidence_of_its_cause(down_ns, restarts):
+@pytest.mark.parametrize(("down_ns", "is_named"), [(25, True), (70, False)])
+def test_a_power_cut_after_an_anomaly_names_no_bug(down_ns, is_named):
     history = History(
         [
             Operation(0, "write", "k", 1, 1, 10, Outcome.OK),
@@ -111,8 +110,16 @@ def test_a_restart_after_an_anomaly_is_no_evidence_of_its_cause(down_ns, restart
             Operation(1, "read", "k", 1, 50, 60, Outcome.OK),
         ]
     )
-    log = RunLog([NodeKilled(node="n1", time_ns=down_ns), NodeStarted(node="n1", time_ns=down_ns + 5)])
-    assert len(collect(RegisterChecker().check(history), history, None, log, {}, 0).restarts) == restarts
+    evidence = collect(RegisterChecker().check(history), history, None, RunLog(), {}, 0)
+    evidence = replace(evidence, restarts=(replace(CUT, down_ns=down_ns, up_ns=down_ns + 5),))
+    assert ("nats-lazy-fsync" in looks_like(evidence, config("nats@2.15.1", "nats"))) is is_named
+
+
+def test_a_watch_that_goes_back_is_a_known_bug_only_after_a_snapshot_and_before_its_fix():
+    back = Evidence("watch", "found unordered (1)", anomalies=frozenset({"unordered"}))
+    assert looks_like(back, config("etcd@3.4.23")) == ""
+    assert looks_like(replace(back, snapshot_ns=5), config("etcd@3.4.23")).startswith("looks like etcd-15271")
+    assert looks_like(replace(back, snapshot_ns=5), config("etcd@3.4.25")) == ""
 
 
 @pytest.mark.parametrize("happened", [{"successions": ("n2 led after n1",)}, {"restarts": (NodeRestart("n1", 1, 2),)}])
