@@ -45,7 +45,7 @@ _LONGEST_KILL_S = 30.0  # a process in uninterruptible sleep on a slow disk; pas
 
 
 class NodeStartError(RaftmonError):
-    """A node ended before it was ready, or was not ready in time. The message ends with the end of its log."""
+    """A node ended before it was ready, or was not ready in time. The message quotes its log."""
 
 
 def stands_still(pid: int) -> bool:
@@ -298,16 +298,17 @@ class NodeProcess:
         return f"ended with exit code {code} before it was ready{advice}"
 
     def _describe_start(self) -> str:
-        """Return where to find help, the end of the log, and the command unless those lines have it."""
+        """Return where to find help, what the log says, and the command unless those lines have it."""
         tail = self.tail()
         if _START_MARKER in tail:
             return f"see docs/troubleshooting.md; {self.log} ends:\n{tail}"
 
         # A stack trace or a usage text may have pushed the reason out of the tail.
         reason = self.last_word()
-        earlier = "" if reason in tail else f"\nan earlier line of that log says: {reason}"
-        command = shlex.join(self._argv)
-        return f"see docs/troubleshooting.md; its command is `{command}`; {self.log} ends:\n{tail}{earlier}"
+        context = f"see docs/troubleshooting.md; its command is `{shlex.join(self._argv)}`"
+        if reason not in tail:
+            return f'its log says "{reason}"; {context}; the log is {self.log}'
+        return f"{context}; {self.log} ends:\n{tail}"
 
     def tail(self, beside: str | None = None, lines: int = _TAIL_LINES) -> str:
         """Return the last lines of the node's log, or of that of one of the further programs."""

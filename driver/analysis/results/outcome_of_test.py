@@ -16,6 +16,7 @@ def result_of_test(test: TestRow) -> Result:
     """Return what the test's own code found, apart from the checks of its run."""
     name = test.get("name", "")
     finding = test.get("finding", "")
+    advice = "run the test again"
     match test.get("own_outcome"):
         case "ok" if bugs := [bug["name"] or bug["link"] for bug in test.get("known_bugs", ())]:
             valid, text = Valid.YES, f"{name} found only known bugs of this server: {', '.join(bugs)}"
@@ -31,11 +32,13 @@ def result_of_test(test: TestRow) -> Result:
             valid, text = Valid.UNKNOWN, f"{name} was not set up: {finding}"
         case "error" | "bad input":
             valid, text = Valid.UNKNOWN, f"{name} ended with an error: {finding}"
+            advice = "correct that error, and run the test again"
         case _:
             valid, text = Valid.UNKNOWN, f"{name} could not decide: {finding}"
+            advice += ". If it expects a request to fail, for example during a fault, catch that error"
 
     result = Result(valid, TEST_NAME, f"{valid.value}: {text}")
-    return result.with_advice("run the test again") if valid is Valid.UNKNOWN else result
+    return result.with_advice(advice) if valid is Valid.UNKNOWN else result
 
 
 def explain_test(test: TestRow | None) -> list[Explanation]:

@@ -138,7 +138,7 @@ def test_a_node_that_dies_before_it_is_ready_is_told_with_its_last_words(make):
 def test_a_failed_start_quotes_its_reason_from_above_a_long_text(make, reason, heading):
     node = make(f"print({reason!r}, {heading!r}, *range(40), sep=chr(10)); raise SystemExit(2)")
     node.start()
-    with pytest.raises(NodeStartError, match=f"says: {reason}$"):
+    with pytest.raises(NodeStartError, match=f'before it was ready; its log says "{reason}"'):
         node.wait_ready(lambda: False, 60)
 
 

@@ -73,7 +73,7 @@ function findStretch(lane, t) {
 }
 
 function describeStretch({ role, term }) {
-  if (role === "superseded") return "replaced, silent since";
+  if (role === "superseded") return "replaced, and silent";
   return term && role !== "down" ? `${role}, term ${term}` : role;
 }
 
