@@ -13,7 +13,7 @@ from raftmon.driver.histories.outages import qualify
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import OutageRow
 
-_ADVICE = "Nothing needs repair. `raftmon timeline` shows how the cluster reacted."
+_ADVICE = "raftmon did this on purpose. `raftmon timeline` shows how the cluster reacted."
 _LESS_LOAD = "Repeat the run with less load on this machine."
 _WORDS = {Condition.DEGRADED: "degraded", Condition.NO_QUORUM: "no quorum"}
 _NAMED_IN_HEADLINE = 3
@@ -69,7 +69,7 @@ def _advise_on_disturbance(finding: Finding, folder: RunFolder) -> Finding:
 
     TCP retransmits what the monitor passes on late, and a member that waits for a CPU is late with its writes too.
     """
-    is_of_member = finding.cause.traits.is_slowness
+    is_of_member = finding.cause.traits.is_slowness or finding.cause is Cause.PAUSED
     if finding.injected or not (is_of_member or finding.cause in _OF_A_SLOW_MONITOR):
         return finding
 
@@ -98,11 +98,14 @@ def _blame_shared_machine(finding: Finding) -> Finding:
 
 
 def _find_uncovered_outage(diagnosis: Diagnosis, folder: RunFolder) -> OutageRow | None:
-    """Return the longest outage of the clients that no finding overlaps."""
+    """Return the longest outage that overlaps no injected finding, and lies mostly outside the others."""
 
     def is_covered(outage: OutageRow) -> bool:
         start_ns, end_ns = _to_period_ns(diagnosis, outage)
-        return any(each.start_ns < end_ns and start_ns < each.end_ns for each in diagnosis.findings)
+        return any(
+            min(each.end_ns, end_ns) - max(each.start_ns, start_ns) > (0 if each.injected else (end_ns - start_ns) / 2)
+            for each in diagnosis.findings
+        )
 
     outages = itertools.filterfalse(is_covered, folder.results().get("outages") or ())
     return max(outages, key=lambda each: each["ms"], default=None)

@@ -25,7 +25,7 @@ from raftmon.driver.analysis.findings import (
     statements,
 )
 from raftmon.driver.analysis.findings.attribution import attribute_to_injections
-from raftmon.driver.analysis.findings.halts import correct_by_halts, find_downtime
+from raftmon.driver.analysis.findings.halts import correct_by_halts, date_deaths
 from raftmon.driver.analysis.findings.headers import HeaderReader
 from raftmon.driver.analysis.findings.injected import read_injections
 from raftmon.driver.analysis.findings.links import ETCD_PEER_PORT, MemberNames, read_network
@@ -109,11 +109,12 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
     suspicions = correct_by_halts(traffic, [each for each in detected if isinstance(each, Suspicion)], log)
     troubles = rank_suspicions(traffic, suspicions)
     assessment = condition.assess(traffic, troubles)
+    troubles = list(date_deaths(traffic, troubles, log))
     leader = condition.find_last_leader(traffic)
 
     shorten = traffic.names.shorten
     diagnosis = Diagnosis(
-        findings=[_make_finding(traffic, each, find_downtime(traffic, each, log)) for each in troubles],
+        findings=[_make_finding(traffic, each) for each in troubles],
         examined=_describe_examined(traffic),
         unseen=list(map(shorten, _list_unseen(traffic))),
         zero_ns=traffic.zero_ns,
@@ -208,13 +209,10 @@ def _exclude_setup(source: MessageSource, period: Period, zero_ns: int) -> Perio
     return Period(start_s, period.end_s) if period.start_s < start_s < period.end_s else period
 
 
-def _make_finding(traffic: Traffic, suspicion: Suspicion, downtime: Period | None) -> Finding:
+def _make_finding(traffic: Traffic, suspicion: Suspicion) -> Finding:
     is_exact = suspicion.cause.traits.ends_with_recovery
     slack_s = STALL_S / 4 if is_exact else min(2 * STALL_S, suspicion.period.length_s / 4)
-    if downtime is not None:
-        suspicion = replace(suspicion, period=downtime)
-        slack_s = 0.0
-    ongoing = traffic.period.end_s - suspicion.period.end_s <= slack_s
+    ongoing = traffic.period.end_s - suspicion.period.end_s <= (0.0 if suspicion.is_logged else slack_s)
     if ongoing:
         suspicion = replace(suspicion, period=Period(suspicion.period.start_s, traffic.period.end_s))
 

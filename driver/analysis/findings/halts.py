@@ -13,6 +13,7 @@ from raftmon.setup.util.events import NodeDied, RunStarted
 from raftmon.setup.util.run_log import Halt, RunLog
 
 _LIKE_A_DEAD_HOST = (Cause.UNREACHABLE, Cause.ONE_WAY_LOSS)
+_NO_PROCESS = "{} had no process."
 
 
 def correct_by_halts(traffic: Traffic, suspicions: Sequence[Suspicion], log: RunLog) -> list[Suspicion]:
@@ -29,15 +30,28 @@ def correct_by_halts(traffic: Traffic, suspicions: Sequence[Suspicion], log: Run
     return [*corrected, *_find_missed_deaths(traffic, corrected, log)]
 
 
-def find_downtime(traffic: Traffic, trouble: Suspicion, log: RunLog) -> Period | None:
-    """Return when a dead member had no process. Its peers may stop trying early, or notice a restart seconds late."""
-    own = _list_periods(traffic, log.downtimes, trouble.member) if trouble.cause is Cause.DEAD else []
-    own = [each for each in own if each.overlap_s(trouble.period) > 0]
-    if not own:
-        return None
-    has_crashed = any(death.node == trouble.member for death in log.select(NodeDied))  # which is noticed late
-    start_s = min(own[0].start_s, trouble.period.start_s) if has_crashed else own[0].start_s
-    return Period(max(start_s, traffic.period.start_s), min(own[-1].end_s, traffic.period.end_s))
+def date_deaths(traffic: Traffic, troubles: Iterable[Suspicion], log: RunLog) -> Iterator[Suspicion]:
+    """Yield the ranked troubles, with one for each downtime of a dead member, and with the times of the log.
+
+    Its peers may stop trying early, notice a restart seconds late, or miss that it ran between two downtimes.
+    """
+    dated: set[tuple[str, Period]] = set()
+    for trouble in troubles:
+        member = trouble.member
+        own = _list_periods(traffic, log.downtimes, member) if trouble.cause is Cause.DEAD else []
+        own = [each for each in own if each.overlap_s(trouble.period) > 0]
+        if not own:
+            yield trouble
+            continue
+
+        has_crashed = any(death.node == member for death in log.select(NodeDied))  # which is noticed late
+        words = trouble if len(own) == 1 else replace(trouble, reason=_NO_PROCESS.format(member), packets=())
+        for downtime in own:
+            if (member, downtime) not in dated:
+                dated.add((member, downtime))
+                is_earlier = has_crashed and len(own) == 1 and trouble.period.start_s < downtime.start_s
+                start_s = max(trouble.period.start_s if is_earlier else downtime.start_s, traffic.period.start_s)
+                yield replace(words, period=Period(start_s, min(downtime.end_s, traffic.period.end_s)), is_logged=True)
 
 
 def _list_periods(traffic: Traffic, halts: Iterable[Halt], member: str) -> list[Period]:
@@ -93,5 +107,5 @@ def _find_missed_deaths(traffic: Traffic, suspicions: Sequence[Suspicion], log: 
             packets = next((each.packets for each in silences if each.period.overlap_s(downtime) > 0), ())
             if packets or downtime.end_s != traffic.period.end_s:
                 period = Period(max(downtime.start_s, traffic.period.start_s), downtime.end_s)
-                reason = f"{member} had no process."
+                reason = _NO_PROCESS.format(member)
                 yield Suspicion(Cause.DEAD, period, reason, DEAD_ADVICE.format(member), packets, member)

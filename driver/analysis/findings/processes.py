@@ -5,6 +5,7 @@ A slow disk delays *every* write, whereas load delays some. So the tests use the
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator
 
 import numpy as np
@@ -62,7 +63,15 @@ def find_pauses(traffic: Traffic) -> Iterator[Suspicion]:
                 continue
 
             is_brief = gap.length_s < KEEPALIVE_S
-            if is_brief and _had_stepped_down(traffic, member, gap):
+            if is_brief and (_had_stepped_down(traffic, member, gap) or _waited_for_tcp(traffic, member, gap)):
+                continue
+            if is_brief and (packet := _find_surplus_read_index(traffic, member, gap)):
+                reason = (
+                    f"{member} gets late responses to requests for a read index that it repeated (packet {packet}). "
+                    "etcd blocks its Raft loop for a second if no read waits for such a response."
+                )
+                advice = f'Search the log of {member} for "timed out sending read state", and find what delayed them.'
+                yield Suspicion(Cause.BEHIND, gap, reason, advice, (packet,), member, symptom="sent nothing")
                 continue
 
             fact = f"{member} sends nothing, while its kernel acknowledges data ({format_evidence(ignored)})"
@@ -82,6 +91,22 @@ def find_pauses(traffic: Traffic) -> Iterator[Suspicion]:
                 alternatives=alternatives,
                 evidence=fact,
             )
+
+
+def _find_surplus_read_index(traffic: Traffic, member: str, gap: Period) -> int | None:
+    """Return the packet of a read index that a member of etcd got just before a gap, without having asked again."""
+    before = Period(gap.start_s - STALL_S, gap.start_s + STALL_S / 4)
+    messages = traffic.select_messages("MsgReadIndex", "MsgReadIndexResp", during=before) if traffic.is_etcd else []
+    own = [row for row in messages if member == row["source" if row["kind"] == "MsgReadIndex" else "target"]]
+    for earlier, later in itertools.pairwise(own):
+        if earlier["kind"] == later["kind"] == "MsgReadIndexResp":
+            return int(later["last_packet"])
+    return None
+
+
+def _waited_for_tcp(traffic: Traffic, member: str, gap: Period) -> bool:
+    """Whether lost data was retransmitted to or from a member. Until it arrives, the rest of its stream waits."""
+    return any(sent.during(gap).replaces_loss.any() for link, sent in traffic.links.items() if member in link)
 
 
 def _had_stepped_down(traffic: Traffic, member: str, gap: Period) -> bool:

@@ -205,8 +205,15 @@ def _find_silences_after_entries(traffic: Traffic, rhythm: Rhythm) -> Iterator[D
     silences = measure_delays(rhythm.entries, rhythm.requests.find_next_s(rhythm.entries.time_s + _BURST_S / 3))
     silences = _without_network(traffic, (rhythm.leader, rhythm.follower), silences)
     for long in silences[silences.delay_s >= max(0.6 * interval_s, _SLOW_WRITE_S)].split(RETRY_S):
-        if long.count_ticks() >= 2 * _MIN_WRITES and len(long) >= 0.8 * len(silences.during(long.period)):
+        is_usual = long.count_ticks() >= 2 * _MIN_WRITES and len(long) >= 0.8 * len(silences.during(long.period))
+        if is_usual and not _is_in_step(long, interval_s):
             yield _keep_longest(long)
+
+
+def _is_in_step(entries: Series, interval_s: float) -> bool:
+    """Whether entries keep the rhythm of the heartbeats, so that no heartbeat is ever due right after one."""
+    intervals = np.diff(entries.time_s) / interval_s
+    return bool(np.mean(np.abs(intervals - np.maximum(np.round(intervals), 1)) < 0.15) >= 0.7)
 
 
 def _find_late_responses(traffic: Traffic, member: str) -> Iterator[Delays]:

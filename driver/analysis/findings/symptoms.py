@@ -17,6 +17,8 @@ def describe_symptom(traffic: Traffic, suspicion: Suspicion, *, ongoing: bool) -
     member = suspicion.member
     period = suspicion.period
     peer = next((end for end in suspicion.link or () if end != member), "its peers")
+    if suspicion.cause is Cause.UNREACHABLE and suspicion.peers:
+        peer = enumerated(suspicion.peers)
     what = suspicion.symptom or _describe_silence(traffic, suspicion) or suspicion.cause.traits.symptom
     what = what.replace("{peer}", peer)
     subject = enumerated(sorted(suspicion.members))

@@ -56,6 +56,7 @@ class Suspicion:
     others: tuple[str, ...] = ()  # further members that have this trouble
     former_name: str = ""  # under which a member that has moved is still dialled
     peers: tuple[str, ...] = ()  # the other ends of all links with this trouble; the ranking fills it in
+    is_logged: bool = False  # whether ``period`` is exact, because it is from a run's log
 
     @property
     def members(self) -> tuple[str, ...]:

@@ -23,7 +23,9 @@ _SESSIONS = ("watch", "observe")  # they end by the client's clock, also if the 
 _LONG_STALL_MS = 100
 _SLOW_PACKET_US = 20_000
 _LOG_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\.\d+")
-_OVERLOAD = re.compile(r"slow fdatasync|sync duration of|heartbeat on time|overloaded|disk.*too long")
+_OVERLOAD = re.compile(
+    r"slow fdatasync|sync duration of|heartbeat on time|overloaded|disk.*too long|sending read state"
+)
 
 
 class Period(NamedTuple):
@@ -199,7 +201,7 @@ def _read_requests(path: Path, began_ns: int) -> Iterator[Request]:
 
 
 def _read_overloads(log: Path) -> Iterator[float]:
-    """Yield the wall time of each line in which a server complains about its disk or its processor."""
+    """Yield the wall time of each line in which a server complains about its disk, its processor or its Raft loop."""
     for line in log.read_text(errors="replace").splitlines():
         if _OVERLOAD.search(line) and (stamp := _LOG_TIME.search(line)):
             yield datetime.fromisoformat(stamp[0]).replace(tzinfo=UTC).timestamp()

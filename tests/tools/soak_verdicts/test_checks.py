@@ -101,6 +101,11 @@ def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
         "all-dead-and-silent",
         "paused-clients",
         "rare-requests",
+        "writes-in-step-with-heartbeats",
+        "stream-waits-for-lost-packet",
+        "late-read-indexes",
+        "two-downtimes",
+        "early-bookmark",
     ],
 )
 def test_a_generated_run_that_invites_a_wrong_cause_gets_none(name, tmp_path):
