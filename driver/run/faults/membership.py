@@ -7,6 +7,7 @@ decides.
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Callable
 from dataclasses import replace
@@ -21,6 +22,7 @@ from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Una
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host, node_at
 from raftmon.setup.util.mechanisms import Mechanism
+from raftmon.setup.util.waiting import until
 
 _REJOIN_S = 80.0
 """How long it may take until one node has left, joined and got its vote."""
@@ -151,6 +153,9 @@ CHANGE_S = 20.0
 """How long a change is retried before it counts as refused."""
 JOIN_S = 60.0
 """As ``CHANGE_S``, for a node that must start and copy the others' data before it is added."""
+_SPREAD_S = 2.0
+"""How long a new member's start waits until all nodes know of it. One that is cut off never will."""
+_GLANCE_S = 0.3
 ASK_S = 5.0
 PAUSE_S = 0.25
 VOTER = "voter"
@@ -212,7 +217,17 @@ class MemberChanges:
         )
 
         if not starts_before_joining and start:
+            until(lambda: not self._has_lagging_node(len(old_members), but=node), _SPREAD_S, PAUSE_S)
             self._target.start_fresh(node, new_members)
+
+    def _has_lagging_node(self, old_count: int, but: str) -> bool:
+        """Whether a node has yet to learn of a new member. A new etcd that asks such a node for the members exits."""
+        system = self._target.capability(Members)
+        for name in self._target.alive():
+            with contextlib.suppress(Definite, Indefinite, RaftmonError):
+                if name != but and len(system.members(self._target.topology.host(name), _GLANCE_S)) <= old_count:
+                    return True
+        return False
 
     def promote(self, node: str, timeout_s: float) -> None:
         """Make a learner a voter, as soon as the system allows it."""

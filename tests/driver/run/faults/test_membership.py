@@ -99,6 +99,23 @@ def test_a_removal_is_reported_if_the_replacement_is_refused(tmp_path: Path, mon
     assert set(system.names) == set(NODES)
 
 
+def test_a_new_member_starts_only_when_every_node_knows_of_it(tmp_path: Path):
+    target = FakeTarget(leader="n1")
+    system = target.with_system(tmp_path)
+    read_members = system.members
+    stale_lists = [list(NODES)] * 2
+
+    def read_late_on_n3(through, timeout_s):
+        if through.name == "n3" and stale_lists:
+            assert not target.log
+            return stale_lists.pop()
+        return read_members(through, timeout_s)
+
+    system.members = read_late_on_n3
+    make_fault("member-add", {}, NODES).start(target, Random(1))
+    assert (stale_lists, target.log) == ([], ["start n4 fresh among n1,n2,n3,n4"])
+
+
 def test_a_change_that_certainly_did_not_happen_is_asked_for_again(tmp_path: Path):
     target = FakeTarget()
     system = target.with_system(tmp_path)
