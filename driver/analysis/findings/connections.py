@@ -27,6 +27,7 @@ from raftmon.monitor.packets.view import RST
 
 _MIN_ATTEMPTS = 3
 _RESETS_WITHIN_S = 120.0
+_LOSSY_SHARE = 0.1
 _TLS_CLOSE_BYTES = (23, 24, 31)  # an encrypted alert, by version and cipher
 _STRAY = 5  # a reset among this many new connections that are closed at once belongs to them
 _REJECTIONS = """
@@ -116,7 +117,11 @@ def find_filtered_ports(traffic: Traffic) -> Iterator[Suspicion]:
         is_ignored = np.isinf(dials.acked_s) & np.isinf(dials.reset_s)
         for ignored in dials[is_ignored].split(RETRY_S, dials[~is_ignored]):
             others = sent.during(ignored.period)
-            working = others[others.is_new_data & (others.wait_s < STALL_S)]
+            working = others[others.is_new_data & (others.wait_s < STALL_S / 2)]
+            repeats = others[others.is_repeat & (others.size > 0) & (others.port != ignored.port[0])]
+            is_lasting = working and working.period.length_s >= ignored.period.length_s / 3
+            if len(repeats) > _LOSSY_SHARE * len(working) or not is_lasting:
+                continue  # the link loses the packets of other ports too
             if ignored.is_repeat.sum() >= 2 and working.count_ticks(STALL_S) >= max(2, ignored.period.length_s / 3):
                 reason = (
                     f"connections from {dialler} to port {ignored.port[0]} of {member} get no response "

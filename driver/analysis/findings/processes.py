@@ -105,8 +105,11 @@ def _find_surplus_read_index(traffic: Traffic, member: str, gap: Period) -> int 
 
 
 def _waited_for_tcp(traffic: Traffic, member: str, gap: Period) -> bool:
-    """Whether lost data was retransmitted to or from a member. Until it arrives, the rest of its stream waits."""
-    return any(sent.during(gap).replaces_loss.any() for link, sent in traffic.links.items() if member in link)
+    """Whether a member's data was lost, or data for it. Until that arrives, the rest of its stream waits."""
+    own = [sent.during(gap) for link, sent in traffic.links.items() if link[0] == member]
+    received = [sent.during(gap) for link, sent in traffic.links.items() if link[1] == member]
+    is_unheard = bool(own) and all(np.any(sent.is_repeat & (sent.size > 0)) for sent in own)
+    return is_unheard or any(sent.replaces_loss.any() for sent in (*own, *received))
 
 
 def _had_stepped_down(traffic: Traffic, member: str, gap: Period) -> bool:

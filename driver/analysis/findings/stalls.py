@@ -149,6 +149,10 @@ def _measure_leader(traffic: Traffic, rhythm: Rhythm) -> tuple[Delays, Delays]:
         late.append(Delays(due.time_s, due.packet, requests.find_next_s(due.time_s) - due.time_s - interval_s / 2))
     late.append(_select_late(measure_responses(traffic, rhythm.leader)))
     waits = _keep_longest(Delays.merge(late))
+    for other in siblings:  # the response that completes a majority may have been lost
+        responses = traffic.links.get((other.follower, other.leader))
+        if responses is not None and responses.replaces_loss.any():
+            waits = _without_network(traffic, (other.leader, other.follower), waits)
     return _without_network(traffic, link, waits), _without_network(traffic, link, writes)
 
 

@@ -20,6 +20,7 @@ from tests.tools.soak_verdicts.plans import Effect, Plan
 from tests.tools.soak_verdicts.processes import MONITOR, Stretch
 
 _SESSIONS = ("watch", "observe")  # they end by the client's clock, also if the server is silent
+_LAST_LOOK_S = 0.5  # between the last look that finds a process and the end of the cluster
 _LONG_STALL_MS = 100
 _SLOW_PACKET_US = 20_000
 _LOG_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\.\d+")
@@ -63,6 +64,7 @@ class Request(NamedTuple):
     period: Period
     outcome: str
     is_answered: bool
+    is_read: bool = False
 
 
 class Downtime(NamedTuple):
@@ -128,7 +130,8 @@ class Evidence:
         """Yield each end of a process before the clients had ended."""
         for node, lives in self.lives.items():
             for life, following in itertools.pairwise([*lives, Period(math.inf, math.inf)]):
-                if 0 < life.stop_s < self.plan.duration_s or (life.stop_s > 0 and following.start_s < math.inf):
+                is_early = life.stop_s < self.plan.duration_s - _LAST_LOOK_S
+                if life.stop_s > 0 and (is_early or following.start_s < math.inf):
                     yield Downtime(node, Period(life.stop_s, following.start_s))
 
 
@@ -195,7 +198,7 @@ def _read_requests(path: Path, began_ns: int) -> Iterator[Request]:
         period = _convert(began_ns, call["time_ns"], event["time_ns"])
         if call["f"] in _SESSIONS:
             period, is_answered = Period(-math.inf, -math.inf), False
-        yield Request(call.get("node", ""), period, event["type"], is_answered)
+        yield Request(call.get("node", ""), period, event["type"], is_answered, call["f"] == "read")
     for call in calls.values():
         yield Request(call.get("node", ""), _convert(began_ns, call["time_ns"], None), "info", is_answered=False)
 

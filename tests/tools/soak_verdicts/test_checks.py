@@ -106,6 +106,9 @@ def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
         "late-read-indexes",
         "two-downtimes",
         "early-bookmark",
+        "lost-connection-requests",
+        "lossy-follower",
+        "mute-leader",
     ],
 )
 def test_a_generated_run_that_invites_a_wrong_cause_gets_none(name, tmp_path):

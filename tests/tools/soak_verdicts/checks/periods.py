@@ -105,7 +105,8 @@ def _check_downtime(evidence: Evidence, finding: dict[str, Any]) -> Iterator[Mis
     node = finding["member"]
     period = evidence.convert(finding["start_ns"], finding["end_ns"])
     answers = (each.period for each in evidence.requests if each.is_answered and each.node == node)
-    if served := next((each for each in answers if _lies_inside(each, period)), None):
+    stays_at_node = evidence.plan.server.startswith("etcd")  # other systems' clients may go on to the leader
+    if stays_at_node and (served := next((each for each in answers if _lies_inside(each, period)), None)):
         yield Mistake("a member served a client while it is said to be down", f"{finding['symptom']} But: {served}")
 
     own = (each.period for each in evidence.list_downtimes() if each.node == node)

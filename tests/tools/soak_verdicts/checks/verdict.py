@@ -62,6 +62,8 @@ def _is_true_reason(checker: str, evidence: Evidence, results: dict[str, Any]) -
         return True
     if not any(each.is_answered and each.period.stop_s < evidence.ended_s for each in evidence.requests):
         return bool(evidence.acts)
+    if checker == "experiment" and not any(each.outcome == "ok" and not each.is_read for each in evidence.requests):
+        return any(act.period.start_s <= 0 for act in evidence.acts)
     if checker == "last-reads":
         final_reads = [each for each in evidence.requests if each.period.start_s > evidence.ended_s]
         lasted_s = max((each.period.stop_s for each in final_reads), default=0) - evidence.ended_s
