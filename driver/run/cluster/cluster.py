@@ -243,7 +243,7 @@ class Cluster(StartedCluster):
         acts = [] if self.monitor is None else self.monitor.acts()
         signalled = {act["node"] for act in acts if act["done_ns"] > self._started_ns.get(act["node"], 0)}
         return watch.describe_hindrance(
-            node for node in self._nodes if node in signalled and (node not in alive or self.stopped(node))
+            node for node in list(self._nodes) if node in signalled and (node not in alive or self.stopped(node))
         )
 
     def lift_user_rules(self, purpose: str) -> list[str]:
@@ -344,7 +344,7 @@ class Cluster(StartedCluster):
     def take_deaths(self) -> list[tuple[str, str]]:
         """Return (node, description) for each node or helper program that has ended by itself since the last call."""
         deaths = []
-        for name, process in self._nodes.items():
+        for name, process in list(self._nodes.items()):  # a fault may add a node meanwhile
             # These are the programs that run next to the node's server.
             for program, status in process.fallen().items():
                 if status:
