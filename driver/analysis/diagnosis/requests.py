@@ -84,16 +84,18 @@ def _branches_with_past_reads(transaction: Operation) -> Iterator[bool]:
 
 def find_first_compaction_ns(wire: sqlite3.Connection | None) -> int:
     """Return when the first compaction was requested, or NEVER."""
-    if wire is None:
-        return NEVER
-    return int(wire.execute(f"SELECT min(time_ns) FROM messages WHERE {HAS_COMPACTION}").fetchone()[0] or NEVER)
+    return _find_first_message_ns(wire, HAS_COMPACTION)
 
 
 def find_first_snapshot_ns(wire: sqlite3.Connection | None) -> int:
     """Return when the first snapshot was sent, or NEVER."""
+    return _find_first_message_ns(wire, "kind = 'MsgSnap'")
+
+
+def _find_first_message_ns(wire: sqlite3.Connection | None, condition: str) -> int:
     if wire is None:
         return NEVER
-    return int(wire.execute("SELECT min(time_ns) FROM messages WHERE kind = 'MsgSnap'").fetchone()[0] or NEVER)
+    return int(wire.execute(f"SELECT min(time_ns) FROM messages WHERE {condition}").fetchone()[0] or NEVER)
 
 
 def find_first_defragmentation_ns(log: RunLog) -> int:
