@@ -85,6 +85,13 @@ def test_a_known_bug_is_no_excuse_in_a_release_that_has_its_fix():
     assert [is_fixed(server, ["3.5.6", "3.6.0"]) for server in servers] == [False, False, True, True]
 
 
+def test_a_member_that_waits_after_late_read_indexes_is_not_called_paused(tmp_path):
+    judge_again("late-read-indexes", tmp_path)
+    causes = {finding.cause for finding in diagnose.diagnose_folder(tmp_path).findings if finding.member == "n4"}
+    assert Cause.BEHIND in causes
+    assert Cause.PAUSED not in causes
+
+
 def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
     assert [failure for failure in judge_again("watches-during-outage", tmp_path) if failure.check == "periods"] == []
 
