@@ -193,7 +193,7 @@ class Store:
         return {"key": to_bytes(key), "leader": leader}
 
     def unlock(self, request: Any) -> Expected:
-        """Unlock deletes the lock's key, whoever holds it."""
+        """Unlock deletes the lock's key, even if another client holds it."""
         self._delete(to_text(request.key))
         return {}
 

@@ -13,7 +13,7 @@ from raftmon.driver.histories.outages import qualify
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import OutageRow
 
-_ADVICE = "raftmon did this on purpose. `raftmon timeline` shows how the cluster reacted."
+_ADVICE = "This was done on purpose. `raftmon timeline` shows how the cluster reacted."
 _LESS_LOAD = "Repeat the run with less load on this machine."
 _WORDS = {Condition.DEGRADED: "degraded", Condition.NO_QUORUM: "no quorum"}
 _NAMED_IN_HEADLINE = 3

@@ -96,7 +96,7 @@ def _correct_slowness(traffic: Traffic, suspicion: Suspicion, log: RunLog) -> Su
 def _find_missed_deaths(traffic: Traffic, suspicions: Sequence[Suspicion], log: RunLog) -> Iterator[Suspicion]:
     """Yield the downtimes that were too short to notice, or that look like lost packets.
 
-    A node that never comes back, and that nobody misses, has left the cluster.
+    A node that never comes back, and that no peer misses, has left the cluster.
     """
     for member in traffic.members:
         deaths = [each.period for each in suspicions if each.cause is Cause.DEAD and each.member == member]
