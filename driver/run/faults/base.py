@@ -208,6 +208,14 @@ def need_leader(target: Target, wait_s: float | None = None) -> str:
     raise Unavailable(f"no leader was found for {wait_s:g} s{advice}")
 
 
+def choose_follower(followers: Sequence[str], target: Target, random: Random) -> str:
+    """Return a random follower. One that has no process is chosen only if none has, because no fault can act on it."""
+    drawn = random.choice(followers)
+    alive = target.alive()
+    running = [node for node in followers if node in alive]
+    return random.choice(running) if running and drawn not in running else drawn
+
+
 def select(selector: str, target: Target, random: Random) -> tuple[str, ...]:
     """Return the nodes that a selector refers to now, in the topology's order. Raises Unavailable if there is none."""
     nodes: Sequence[str] = target.topology.node_names()
@@ -223,7 +231,7 @@ def select(selector: str, target: Target, random: Random) -> tuple[str, ...]:
         others = [node for node in nodes if node != leader]
         if not others:
             raise Unavailable("a cluster of one node has no follower")
-        return (random.choice(others),)
+        return (choose_follower(others, target, random),)
 
     if selector == "all-but-one":
         if len(nodes) < 2:

@@ -19,6 +19,7 @@ from raftmon.driver.run.faults.base import (
     Receipt,
     Target,
     Unavailable,
+    choose_follower,
     need_leader,
     of_rules,
     select,
@@ -260,7 +261,7 @@ class Cut(Partition):
         roles: dict[str, str] = {}
         if not self._ends.isdisjoint(_ROLES):
             (leader,), others = _leader_and_others(target)
-            roles = {"leader": leader, "follower": random.choice(others)}
+            roles = {"leader": leader, "follower": choose_follower(others, target, random)}
 
         links = frozenset(
             Link(roles.get(link.source, link.source), roles.get(link.target, link.target)) for link in self._links

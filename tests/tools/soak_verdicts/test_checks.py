@@ -56,6 +56,9 @@ SEEDED = {
     "headline: explain begins with an all-clear": change_result(
         diagnose, "attribute_to_injections", lambda diagnosis: replace(diagnosis, findings=[], headline=NO_PROBLEM)
     ),
+    "headline: the headline does not name the fault": change_result(
+        diagnose, "attribute_to_injections", lambda diagnosis: replace(diagnosis, headline="degraded")
+    ),
     "periods: an outage that was cut off is given as complete": change_outages(verdict, at_least=False),
     "periods: an outage does not last from one answer to the next": change_outages(verdict, ms=900.0),
     "periods: an outage is missing": change_result(statistics, "outages", lambda _: []),

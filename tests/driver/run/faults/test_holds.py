@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
-from raftmon.driver.run.faults.nodes import Kill
+from raftmon.driver.run.faults.nodes import Kill, Pause
 from tests.driver.run.faults.fake_target import FakeTarget
 
 
@@ -32,6 +32,16 @@ def test_a_node_that_restarts_during_a_pause_is_paused_again(views):
     restart.kill("n1")
     restart.start("n1")
     assert cluster.log == ["pause n1", "kill n1", "start n1", "pause n1"]
+
+
+@pytest.mark.parametrize("dead", ["n2", "n3"])
+def test_a_fault_on_a_follower_passes_over_a_dead_node(dead):
+    for seed in range(10):
+        cluster = FakeTarget()
+        cluster.leads = "n1"
+        cluster.kill(dead)
+        Pause("pause-follower", "follower").start(cluster, Random(seed))
+        assert cluster.still == {"n2", "n3"} - {dead}
 
 
 def test_a_kill_names_only_the_nodes_that_it_killed():

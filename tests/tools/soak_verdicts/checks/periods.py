@@ -84,8 +84,14 @@ def _check_faults(evidence: Evidence, faults: list[dict[str, Any]]) -> Iterator[
         for node in fault["nodes"] if certain.length_s > 0 else ():
             if fault["name"].startswith("kill-") and any(map(certain.overlaps, evidence.lives.get(node, ()))):
                 yield Mistake("a node had a process while it is said to be killed", f"{node}, {period}")
-            if fault["name"].startswith("pause-") and any(map(certain.overlaps, evidence.runs.get(node, ()))):
+            if fault["name"].startswith("pause-") and any(map(certain.overlaps, _list_runs(evidence, node))):
                 yield Mistake("a node ran while it is said to be paused", f"{node}, {period}")
+
+
+def _list_runs(evidence: Evidence, node: str) -> list[Period]:
+    """Return the periods in which a node ran, without the moment between a new process's launch and its pause."""
+    launches_s = {life.start_s for life in evidence.lives.get(node, ())}
+    return [run for run in evidence.runs.get(node, ()) if run.start_s not in launches_s or run.length_s > _SIGNAL_S]
 
 
 def _check_process_ends(evidence: Evidence, timeline: str) -> Iterator[Mistake]:
