@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.raft.treatment import REMOVALS, Effect, Step, Treatment
 
@@ -61,16 +62,33 @@ def describe(action: str, head: MessageHead, ordinal: int = 1, changes: Sequence
     return f"{text} #{ordinal}" if ordinal > 1 else text
 
 
+class _Place(NamedTuple):
+    """A byte of a TCP stream."""
+
+    flow: bytes
+    sequence: int
+
+
+def _locate(data: bytes) -> tuple[_Place, _Place]:
+    """Return the places of a packet's first byte of payload, and of the byte after its last."""
+    view = PacketView(data)
+    start = view.seq or 0
+    return _Place(view.flow, start), _Place(view.flow, (start + view.payload_size) % (1 << 32))
+
+
 @dataclass(slots=True)
 class _Edit:
     packet: int
     step: Step
     left: int  # the number of such messages up to the edited one
+    held_before: tuple[int, ...]  # the held packets that this one continues
 
     def may_be_of(self, message: RaftMessage) -> bool:
         """Whether this edit may refer to the message. A term or index of None matches any."""
+        # An edit is noted on the packet that completes the header: the message's first one, unless that was held.
         return (
-            message.first_packet <= self.packet <= message.last_packet
+            (message.first_packet == self.packet or message.first_packet in self.held_before)
+            and self.packet <= message.last_packet
             and message.kind == self.step.kind
             and self.step.term in (None, message.term)
             and self.step.index in (None, message.index)
@@ -82,22 +100,26 @@ class EditLog:
 
     def __init__(self) -> None:
         self.open: dict[str, deque[_Edit]] = {}
-        self._held: deque[int] = deque(maxlen=_MAX_OPEN)  # packets that ended within a header
+        # Packets that ended within a header, by the places at which they are continued or retransmitted.
+        self._held: dict[_Place, tuple[int, ...]] = {}
 
-    def note(self, packet: int, treatment: Treatment) -> Treatment | None:
-        """Store a packet's steps on single messages until these are complete.
+    def note(self, packet: int, treatment: Treatment, data: bytes = b"") -> Treatment | None:
+        """Store a packet's steps on single messages until these are complete. ``data`` is the IP packet.
 
         Returns the rest, which applies to all messages of the packet, or None if there is no rest.
         """
         packet_steps = []
+        held_before = self._held.get(_locate(data)[0], ()) if self._held and treatment.steps else ()
         for step in treatment.steps:
             if step.kind:
                 same_kind = self.open.setdefault(step.kind, deque(maxlen=_MAX_OPEN))
-                same_kind.append(_Edit(packet, step, step.ordinal))
+                same_kind.append(_Edit(packet, step, step.ordinal, held_before))
                 continue
             packet_steps.append(step)
             if step.effect is Effect.HOLD_PACKET:
-                self._held.append(packet)
+                self._held.update(dict.fromkeys(_locate(data), (*held_before, packet)))
+                while len(self._held) > 2 * _MAX_OPEN:
+                    del self._held[next(iter(self._held))]
 
         if not packet_steps and not treatment.user_comment:
             return None
@@ -116,9 +138,7 @@ class EditLog:
 
         own_edits: list[_Edit] = []
         for edit in same_kind:
-            # An edit is noted on the packet that completes the header: the message's first one, unless that was held.
-            may_have_header = message.first_packet == edit.packet or message.first_packet in self._held
-            if may_have_header and edit.may_be_of(message):
+            if edit.may_be_of(message):
                 # Several messages may look the same, and the edit is of the one with its ordinal number.
                 edit.left -= 1
                 if edit.left == 0:

@@ -124,7 +124,7 @@ class MessageRecord:
             recorded = parse_treatment(comment)
             # Note which messages were changed, so that no node is blamed for them.
             self.checks.conformance.tampering.add_rewrites(recorded, time_ns)
-            of_packet = self._edits.note(number, recorded)
+            of_packet = self._edits.note(number, recorded, data)
             if of_packet is not None and of_packet.has(Effect.HOLD_PACKET):
                 delivered = True  # the packet is sent with the next segment
             if of_packet is not None and of_packet.has(Effect.DROP_PACKET):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
+import pytest
+
 from raftmon.monitor.message_rules.comments import EditLog, describe
 from raftmon.monitor.raft.message import MessageHead
 from raftmon.monitor.raft.treatment import HELD, parse_treatment
@@ -122,6 +124,20 @@ def test_messages_of_a_segment_that_is_held_keep_their_own_verdicts(tmp_path: Pa
         ("MsgAppResp", 12, HELD, 1),
         ("MsgAppResp", 13, None, 1),
     ]
+
+
+@pytest.mark.parametrize(("condition", "delivered"), [("", [0, 0]), ("entries = 2", [1, 0]), ("entries = 1", [0, 1])])
+def test_a_message_with_a_held_header_does_not_take_the_edit_of_the_next(tmp_path, condition, delivered):
+    made = Recorded(tmp_path, f"n1->n2 MsgApp {condition} drop")
+    large = entry(2, 10, put(b"k", bytes(2000)))
+    first, second = (
+        chunk(frame(raftpb(3, log_term=2, index=9, entries=entries))) for entries in ([large], [large, entry(2, 11)])
+    )
+    made.send(first[:16])
+    made.send(first[16:1000])
+    made.send(first[1000:] + second[:1000])
+    made.send(second[1000:])
+    assert [row[3] for row in made.rows()] == delivered
 
 
 def test_a_doubled_message_was_delivered_all_the_same(tmp_path: Path) -> None:
