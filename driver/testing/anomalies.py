@@ -54,7 +54,7 @@ class AnomalyJudge:
             yield
         except Anomaly as anomaly:
             self._cluster.spent = True
-            if not self._recognize(anomaly):
+            if not self.recognize(anomaly):
                 self.fail(anomaly)
             # The nodes' data may be damaged, so the verdict on the run does not count.
             self._cluster.activity.checked.append(Result(Valid.NO, TEST_NAME, self._describe(anomaly)))
@@ -71,7 +71,7 @@ class AnomalyJudge:
         try:
             yield
         except Anomaly as anomaly:
-            if not self._recognize(anomaly):
+            if not self.recognize(anomaly):
                 raise
 
     def fail(self, anomaly: Anomaly) -> NoReturn:
@@ -79,10 +79,14 @@ class AnomalyJudge:
         record_sighting(Sighting(self._feature, anomaly.symptom, self._describe(anomaly)))
         raise RuleBroken(self._describe(anomaly)) from None
 
+    def has_bug(self, name: str) -> bool:
+        """Whether a node's version has this known bug."""
+        return any(bug.affects(version) for bug in self._bugs if bug.name == name for version in self.read_versions())
+
     def _describe(self, anomaly: Anomaly, occasion: str = "") -> str:
         return f"{', '.join(filter(None, (self._feature, occasion or self.occasion)))}: {anomaly}"
 
-    def _recognize(self, anomaly: Anomaly) -> bool:
+    def recognize(self, anomaly: Anomaly) -> bool:
         """Record the first known bug of the nodes' versions that explains an anomaly. Return whether there is one."""
         if not any(anomaly.symptom in (bug.name, *bug.symptoms) for bug in self._bugs):
             return False

@@ -203,7 +203,9 @@ def send_watches(send: Sender) -> None:
 
 def send_leases(send: Sender) -> None:
     """Grant, use, renew and revoke leases, with the extreme IDs and times."""
-    other, negative = send.lease + 1, -send.lease
+    other = send.lease + 1
+    # On a release that loses a negative lease at a restart, the damage would end the test. Others show that bug.
+    negative = send.lease + 2 if send.session.judge.has_bug("etcd-12535") else -send.lease
     send("LeaseGrant", TTL=LEASE_S)
     send("LeaseGrant", ID=send.lease, TTL=2 * LEASE_S)
     send("LeaseGrant", ID=other, TTL=MOST_TTL_S + 1)

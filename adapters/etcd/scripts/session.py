@@ -202,6 +202,9 @@ class Session:
         failure = f"{self.name_node(call.node)} refused {call}"
         if required := prediction.required_refusals:
             failure += f' with another error than "{required[0].text}"'
+        # If the release has a bug that causes this very refusal, a disturbance at the same time is no excuse.
+        if matching and self.judge.recognize(Anomaly(matching[0].symptom, f"{failure}: {error}")):
+            return
         with self.judge.tolerating():
             self.fail(matching[0].symptom if matching else f"{call.method} refused", failure, error, sent_ns)
 
