@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from typing import Any
 
 from raftmon.driver.analysis.findings.causes import Cause, Role
 from raftmon.driver.analysis.findings.injected import Injection, select_injections
@@ -80,11 +81,19 @@ def _advise_on_disturbance(finding: Finding, folder: RunFolder) -> Finding:
 
     disturbances = "; ".join(results.get("disturbed") or ())
     if is_own_cluster:
-        cause = disturbances or "no rule acted on this link, and a busy machine delays the monitor"
+        cause = disturbances or f"no rule acted on this link{_describe_stall(results.get('monitor') or {})}"
         reason = f"probably raftmon itself: {cause}. Effect: {finding.reason}"
         return replace(finding, reason=reason, advice=_LESS_LOAD)
     advice = f"raftmon itself may be the cause: {disturbances}. {_LESS_LOAD}"
     return replace(finding, advice=advice) if disturbances else finding
+
+
+def _describe_stall(counters: Mapping[str, Any]) -> str:
+    """Return a clause with the longest measured delay of the monitor, or nothing if the run has no measurement."""
+    stall_ms = (counters.get("stalls_ms") or {}).get("monitor", 0.0)
+    packet_ms = (counters.get("own_time_us") or {}).get("max", 0.0) / 1000
+    longest_ms = max(stall_ms, packet_ms)
+    return f", and the monitor was delayed by up to {longest_ms:.0f} ms in this run" if longest_ms else ""
 
 
 def _blame_shared_machine(finding: Finding) -> Finding:

@@ -68,7 +68,7 @@ def find_pauses(traffic: Traffic) -> Iterator[Suspicion]:
             if is_brief and (packet := _find_surplus_read_index(traffic, member, gap)):
                 reason = (
                     f"{member} gets late responses to requests for a read index that it repeated (packet {packet}). "
-                    "etcd blocks its Raft loop for a second if no read waits for such a response."
+                    "Its Raft loop is probably blocked: etcd waits for a second if no read needs such a response."
                 )
                 advice = f'Search the log of {member} for "timed out sending read state", and find what delayed them.'
                 yield Suspicion(Cause.BEHIND, gap, reason, advice, (packet,), member, symptom="sent nothing")
