@@ -425,6 +425,15 @@ KNOWN_BUGS = (
         test="token-expiry",
     ),
     KnownBug(
+        "https://github.com/etcd-io/etcd/pull/12165",
+        name="etcd-12165",
+        title="a client whose token is invalid cannot log in again",
+        fixed_in=("3.4.28", "3.5.0"),
+        fixed_source="https://github.com/etcd-io/etcd/pull/16826",
+        symptoms=["login with an invalid token refused"],
+        test="healthy-cluster",
+    ),
+    KnownBug(
         "https://github.com/etcd-io/etcd/pull/20896",
         name="etcd-20896",
         title="--force-new-cluster keeps the learners",

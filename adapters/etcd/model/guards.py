@@ -72,6 +72,8 @@ def list_cluster_refusals(call: Call, membership: Membership) -> Iterator[Refusa
 
 def list_user_refusals(call: Call, accounts: Accounts, store: Store, membership: Membership) -> Iterator[Refusal]:
     """Yield the refusals that follow from the user's permissions."""
+    if call.method == "Authenticate" and call.user == FORGER:
+        yield Refusal("invalid auth token", "login with an invalid token refused", Standing.WRONG)
     if not accounts.is_enabled or call.method == "Authenticate":
         return
     if call.method == "MemberPromote" and call.node != membership.leader:
