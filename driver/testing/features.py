@@ -185,11 +185,17 @@ def lacks_features(adapter: object) -> str | None:
     return "the adapter declares no features (hook features)" if declared is None else declared.unless(adapter)
 
 
+def count_kept_entries(cluster: TestCluster) -> int:
+    """Return how many entries a leader keeps for slow followers besides ``snapshot_writes``."""
+    declared = features_of(cluster.inner.adapter)
+    return 0 if declared is None else declared.kept_entries(cluster.inner.adapter)
+
+
 def pad_past_kept_entries(cluster: TestCluster, leader: str) -> int:
-    """Add the entries that a leader keeps for slow followers besides ``snapshot_writes``. Return their number."""
+    """Add the entries of ``count_kept_entries`` to the log, and return their number."""
     inner = cluster.inner
     declared = features_of(inner.adapter)
-    if declared is None or not (count := declared.kept_entries(inner.adapter)):
+    if declared is None or not (count := count_kept_entries(cluster)):
         return 0
     declared.pad(cluster, inner.topology.host(leader), count)
     caught_up(inner.folder.path, _RECORDING_S)  # or the next step would miss its moment

@@ -20,7 +20,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     require_late_delivery,
 )
 from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
-from raftmon.driver.testing.scripts.raft.transfers import fall_behind
+from raftmon.driver.testing.scripts.raft.transfers import fall_behind, miss_writes
 from raftmon.driver.testing.steering.conditions import (
     LEADS,
     accepted,
@@ -205,6 +205,8 @@ def test_snapshot_brings_members(raft: TestRaft) -> None:
     # The last node stays behind, because a new member may ask the first one for the members.
     leader, _, follower = raft.nodes
     raft.only(f"not (source {follower} or target {follower})", raft.heartbeats(leader))
+    if raft.traits.defers_compaction:  # if the new member needs a snapshot, no compaction may follow for a while
+        miss_writes(raft, follower)
     add_spare(raft)
     _install_snapshot(raft, follower)
     raft.settle()

@@ -11,7 +11,7 @@ import enum
 from dataclasses import dataclass
 
 from raftmon.adapters.capabilities import Learners
-from raftmon.driver.testing.features import pad_past_kept_entries
+from raftmon.driver.testing.features import count_kept_entries, pad_past_kept_entries
 from raftmon.driver.testing.scripts.raft.awkward.reached import Reached
 from raftmon.driver.testing.scripts.raft.members import add_spare, begin_removal, start_spare
 from raftmon.driver.testing.steering.conditions import FOLLOWS, LEADS, accepted, delivered
@@ -73,7 +73,7 @@ class HalfChange:
         entry = self._spread_change(raft, subject, a, unaware)
         evidence = [entry, *(self._await_knowledge(raft, node, entry) for node in aware)]
         if self.committed:
-            self._write_after_change(raft, aware)
+            self._write_after_change(raft, aware, unaware)
         facts = [self._describe(unaware, subject)]
         if longest := names.get(self.longest_log):
             evidence.append(_extend_log(raft, longest, [a, b, subject]))
@@ -131,9 +131,11 @@ class HalfChange:
         raft.expect(f"{node}->{leader} {FOLLOWS}", accepted, after=commit)
         return commit
 
-    def _write_after_change(self, raft: TestRaft, aware: list[str]) -> None:
+    def _write_after_change(self, raft: TestRaft, aware: list[str], unaware: str) -> None:
         """Replicate later entries. A node may store its commit index only together with an entry."""
         if self.compacted:
+            if count_kept_entries(raft.cluster):  # or the leader answers each response with thousands of entries
+                raft.only(f"not (source {unaware} or target {unaware} (MsgApp or MsgSnap))")
             _cause_snapshot(raft)
         write = raft.propose(raft.leader)
         for node in aware:
