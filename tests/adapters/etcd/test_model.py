@@ -12,10 +12,12 @@ from raftmon.adapters.etcd.model.call import ANONYMOUS, Call
 from raftmon.adapters.etcd.model.membership import NOSPACE, Member, Membership
 from raftmon.adapters.etcd.model.server import Model
 from raftmon.adapters.etcd.scripts import matrix, operations
+from raftmon.adapters.etcd.scripts import session as session_module
 from raftmon.adapters.etcd.scripts.connection import CallError
 from raftmon.adapters.etcd.scripts.session import Session
 from raftmon.adapters.etcd.services import Method, read_methods
 from raftmon.driver.testing.anomalies import Anomaly
+from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.setup.binaries.servers import resolve
 
 METHODS = {
@@ -85,6 +87,17 @@ def test_the_right_outcome_passes_and_a_wrong_one_is_named(session, method, fiel
         exchange(session, method, fields, wrong)
 
     assert sentence in str(raised.value)
+
+
+@pytest.mark.parametrize("is_known", [True, False])
+def test_a_refusal_by_a_known_bug_is_not_excused_as_a_disturbance(session, monkeypatch, is_known):
+    monkeypatch.setattr(session_module, "require_no_crash", lambda *_: None)
+    monkeypatch.setattr(session_module, "find_excuse", lambda *_: "a rule acted on messages")
+    session.judge.recognize = lambda anomaly: is_known and anomaly.symptom == "no space without a put"
+    session.model.membership.alarms = {(1, NOSPACE)}
+
+    with contextlib.nullcontext() if is_known else pytest.raises(NotSetUp):
+        assert exchange(session, "Txn", {}, "UNAVAILABLE: database space exceeded") is None
 
 
 def test_a_delete_of_nothing_takes_no_revision(session):

@@ -287,6 +287,21 @@ def test_no_problem_is_found_only_without_an_outage(outages, headline, explain, 
     assert explain(folder.path, ["--findings"])["headline"].startswith(headline)
 
 
+@pytest.mark.parametrize(
+    ("monitor", "clause"),
+    [({}, "."), ({"stalls_ms": {"monitor": 310.0}}, ", and the monitor was delayed by up to 310 ms in this run.")],
+)
+def test_a_slow_link_without_a_rule_is_given_with_the_monitors_measured_delay(monitor, clause, tmp_path):
+    folder = RunFolder.create(tmp_path, "run")
+    (folder.path / "packets.pcapng").write_bytes(find_capture("slow-to").read_bytes())
+    decode_capture(folder.path / "packets.pcapng", folder.path / "messages.sqlite", NAMES)
+    folder.save("config.json", {"config": {"workload": "register"}})
+    folder.save("results.json", {"valid": "yes", "config": {"workload": "register"}, "monitor": monitor})
+
+    reason = diagnose.diagnose_folder(folder.path).findings[0].reason
+    assert reason.startswith(f"probably raftmon itself: no rule acted on this link{clause}")
+
+
 def test_a_cut_that_a_test_made_without_a_fault_counts_as_injected(explain, paused_run):
     start_ns = explain(paused_run, ["--findings"])["findings"][0]["start_ns"]
     cut = {
