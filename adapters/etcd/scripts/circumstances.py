@@ -140,10 +140,13 @@ def await_exit(session: Session, node: str, reason: str) -> None:
 
 
 def outrun(session: Session, follower: str) -> None:
-    """Leave a follower behind until the leader has sent it a snapshot. It stays absent in the model.
+    """Leave a follower behind, and wait until the leader has sent it a snapshot."""
+    leave_behind(session, follower)
+    await_result(session.cluster, lambda: was_sent_snapshot(session, follower), f"{follower} was sent no snapshot")
 
-    The cluster needs ``SNAPSHOT_COUNT``.
-    """
+
+def leave_behind(session: Session, follower: str) -> None:
+    """Make a follower need a snapshot. It stays absent in the model. The cluster needs ``SNAPSHOT_COUNT``."""
     cluster = session.cluster
     others = cluster.others(follower)
     with cluster.isolate(follower, "reject"):
@@ -158,11 +161,12 @@ def outrun(session: Session, follower: str) -> None:
         cluster.start(others)
         session.recover()
 
-    def was_sent() -> bool:
-        time.sleep(_METRICS_S)
-        return any(session.read_metric(node, "etcd_network_snapshot_send_success") for node in others)
 
-    await_result(cluster, was_sent, f"{follower} was sent no snapshot")
+def was_sent_snapshot(session: Session, follower: str) -> bool:
+    """Whether a follower has been sent a snapshot since ``leave_behind``."""
+    time.sleep(_METRICS_S)
+    others = session.cluster.others(follower)
+    return any(session.read_metric(node, "etcd_network_snapshot_send_success") for node in others)
 
 
 def send_snapshot(session: Session) -> None:

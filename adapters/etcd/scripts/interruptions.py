@@ -14,10 +14,12 @@ from raftmon.adapters.etcd.scripts.administration import ALL_KEYS, check_nodes, 
 from raftmon.adapters.etcd.scripts.circumstances import (
     SNAPSHOT_COUNT,
     crash,
+    leave_behind,
     outrun,
     restart_with,
     send_snapshot,
     stop_orderly,
+    was_sent_snapshot,
 )
 from raftmon.adapters.etcd.scripts.sender import LEASE_S, Sender
 from raftmon.adapters.etcd.scripts.session import Session
@@ -105,8 +107,10 @@ def send_two_snapshots(session: Session) -> str:
     session.ask("Put", key=b"z", value=_LARGE_VALUE)
     session.begin_event(f"{node} got two snapshots while it defragmented")
     with _stall(session, node):
-        for _ in range(2):
-            outrun(session, node)
+        outrun(session, node)
+        leave_behind(session, node)
+        # The stall may also block the follower's Raft loop, which then asks for no further snapshot.
+        has_second = until(lambda: was_sent_snapshot(session, node), session.timeout_s)
         folder = _find_snapshots(session, node)
         until(lambda: len(list(folder.glob("*.snap.db"))) < 2, _RELEASE_S)
     session.model.membership.absent.clear()
@@ -114,7 +118,7 @@ def send_two_snapshots(session: Session) -> str:
         session.recover()
     session.ask("Put", node, key=b"r")
     check_nodes(session)
-    return f"{node} caught up"
+    return f"{node} caught up" + ("" if has_second else ", but took no second snapshot while it was stalled")
 
 
 def interrupt_defragmentation(session: Session) -> str:
