@@ -344,7 +344,7 @@ KNOWN_BUGS = (
         fixed_in=("3.5.33", "3.6.14", "3.7.1"),
         fixed_source=_CHANGELOG,
         symptoms=["nested put despite alarm"],
-        test="alarm-NOSPACE",
+        test="quota",
     ),
     KnownBug(
         "https://github.com/etcd-io/etcd/pull/22386",

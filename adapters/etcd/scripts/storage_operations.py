@@ -34,6 +34,7 @@ def exceed_quota(session: Session) -> str:
         session.ask(method, **fields)
         session.ask("Alarm")
     session.expect_page(node, "/health", is_healthy=False)
+    session.ask("Txn", success=[{"request_txn": {"success": [{"request_put": {"key": b"r/nested"}}]}}])
     session.ask("Txn", success=[{"request_delete_range": {"key": put["key"]}}])
     session.ask("DeleteRange", key=put["key"])
 

@@ -68,7 +68,7 @@ def _run_bug(measurement: RealMeasurement, bug: RealBug, control: Sequence[Outco
     finding = measurement.run_bug(bug.name, control, bug.first_test)
     seconds = time.monotonic() - began_s
     print(
-        f"{bug.name:<34}{finding.detection:<12}{seconds:4.0f} s, tests that reach it: {finding.reaching_tests}",
+        f"{bug.name:<37} {finding.detection:<12}{seconds:4.0f} s, tests that reach it: {finding.reaching_tests}",
         flush=True,
     )
     if finding.test:
