@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
         ("partition", "isolate-leader or halves", 2),
         ("features", "leases-and-snapshot", 1),
         ("requests", "extreme-arguments", 1),
-        ("operations", "quota or lock-queue", 2),
+        ("operations", "watch-progress or lock-queue", 2),
         ("regressions", "etcd-18089", 1),
         ("raft", "commit_needs_majority or no_vote_for_shorter_log", 2),
     ],
