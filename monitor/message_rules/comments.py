@@ -1,9 +1,9 @@
 """Describes edits of single messages in packets' comments, and assigns them to the recorded messages.
 
 A comment is all that the recorder learns about a rule. ``monitor/raft/treatment.py`` parses it. An edit is decided at a
-message's header, often packets before its last byte arrives, and a packet may contain several messages. Kind, term and
-index distinguish them. If these are equal, the order decides (an append and the empty one before it often have all
-three in common).
+message's header, often packets before its last byte arrives, or else when the message has been gathered. A packet may
+contain several messages. Kind, term and index distinguish them. If these are equal, the order decides (an append and
+the empty one before it often have all three in common).
 """
 
 from __future__ import annotations
@@ -83,12 +83,12 @@ class _Edit:
     left: int  # the number of such messages up to the edited one
     held_before: tuple[int, ...]  # the held packets that this one continues
 
-    def may_be_of(self, message: RaftMessage) -> bool:
+    def may_be_of(self, message: RaftMessage, *, was_gathered: bool) -> bool:
         """Whether this edit may refer to the message. A term or index of None matches any."""
-        # An edit is noted on the packet that completes the header: the message's first one, unless that was held.
+        # Unless the message was gathered, an edit is noted on the packet that completes its header.
         return (
-            (message.first_packet == self.packet or message.first_packet in self.held_before)
-            and self.packet <= message.last_packet
+            (was_gathered or message.first_packet in (self.packet, *self.held_before))
+            and message.first_packet <= self.packet <= message.last_packet
             and message.kind == self.step.kind
             and self.step.term in (None, message.term)
             and self.step.index in (None, message.index)
@@ -102,6 +102,7 @@ class EditLog:
         self.open: dict[str, deque[_Edit]] = {}
         # Packets that ended within a header, by the places at which they are continued or retransmitted.
         self._held: dict[_Place, tuple[int, ...]] = {}
+        self._gathered: deque[int] = deque(maxlen=_MAX_OPEN)  # first packets of messages that are decided when complete
 
     def note(self, packet: int, treatment: Treatment, data: bytes = b"") -> Treatment | None:
         """Store a packet's steps on single messages until these are complete. ``data`` is the IP packet.
@@ -116,10 +117,12 @@ class EditLog:
                 same_kind.append(_Edit(packet, step, step.ordinal, held_before))
                 continue
             packet_steps.append(step)
-            if step.effect is Effect.HOLD_PACKET:
+            if step.awaits_header:
                 self._held.update(dict.fromkeys(_locate(data), (*held_before, packet)))
                 while len(self._held) > 2 * _MAX_OPEN:
                     del self._held[next(iter(self._held))]
+            elif step.effect is Effect.HOLD_PACKET:
+                self._gathered.extend((*held_before, packet))
 
         if not packet_steps and not treatment.user_comment:
             return None
@@ -137,8 +140,9 @@ class EditLog:
             return of_packet, delivered
 
         own_edits: list[_Edit] = []
+        was_gathered = message.first_packet < message.last_packet and message.first_packet in self._gathered
         for edit in same_kind:
-            if edit.may_be_of(message):
+            if edit.may_be_of(message, was_gathered=was_gathered):
                 # Several messages may look the same, and the edit is of the one with its ordinal number.
                 edit.left -= 1
                 if edit.left == 0:

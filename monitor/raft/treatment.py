@@ -15,7 +15,10 @@ import re
 from dataclasses import dataclass
 from enum import StrEnum
 
-HELD = "held: a message's header goes on in the next segment"
+HELD = "held: a message goes on in the next segment"
+"""The comment on the first segment of a message that is decided when it is complete."""
+
+HELD_HEADER = "held: the next segment completes a message's header"
 """The comment on a segment that is held until the next one, or a retransmission, arrives."""
 
 SAME = "same edit as before"
@@ -60,7 +63,8 @@ _PACKET_STEPS = {
     Effect.REWRITE_PACKET: re.compile(r"rewrite \d+ B to \d+ B|corrupt \d+ bits?|user verdict"),
     Effect.INJECT_PACKET: re.compile(r"inject \d+ B"),
     Effect.DUPLICATE_PACKET: re.compile(r"duplicate x\d+"),
-    Effect.HOLD_PACKET: re.compile(re.escape(HELD)),
+    # Older recordings have "a message's header goes on" for both reasons.
+    Effect.HOLD_PACKET: re.compile(rf"held: a message(?:'s header)? goes on in the next segment|{HELD_HEADER}"),
     Effect.DELAY_PACKET: re.compile(
         r"(?:delay|rate: held|held) (?P<ms>\d+(?:\.\d+)?(?:e\+\d+)?) ms|reorder|waits its turn"
     ),
@@ -75,6 +79,7 @@ class Step:
     The step of a message rule names its message by ``kind``, ``term`` and ``index`` (None: not in its header).
     ``ordinal`` counts the messages of the packet that have all three in common. A step on the packet has no ``kind``.
     ``delay_ms`` is the time for which the step delayed the packet. ``rejects`` is whether it answered with a reset.
+    ``awaits_header`` is whether it held the packet only until a header was complete.
     """
 
     effect: Effect
@@ -85,6 +90,7 @@ class Step:
     ordinal: int = 1
     delay_ms: float = 0.0
     rejects: bool = False
+    awaits_header: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,5 +139,6 @@ def _parse_step(part: str) -> Step:
 
     for effect, pattern in _PACKET_STEPS.items():
         if step := pattern.fullmatch(words):
-            return Step(effect, part, delay_ms=float(step.groupdict().get("ms") or 0), rejects=words == "reject")
+            delay_ms = float(step.groupdict().get("ms") or 0)
+            return Step(effect, part, delay_ms=delay_ms, rejects=words == "reject", awaits_header=words == HELD_HEADER)
     return Step(Effect.OTHER, part)

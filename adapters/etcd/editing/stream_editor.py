@@ -20,7 +20,7 @@ from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, Request, Response
 from raftmon.monitor.raft.message import MessageHead
-from raftmon.monitor.raft.treatment import HELD
+from raftmon.monitor.raft.treatment import HELD_HEADER
 
 HOLD_NS = 50_000_000
 _RESYNC_NS = 2_000_000_000
@@ -251,7 +251,7 @@ class StreamEditor:
             return None
 
         # Decided segments continue. Otherwise a long row of small messages would use up the sender's window.
-        edited = SegmentVerdict(keep=False, comment=HELD)
+        edited = SegmentVerdict(keep=False, comment=HELD_HEADER)
         while self._held:
             held_offset, held, held_token = self._held[0]
             if held_offset + len(held) > undecided:
@@ -282,7 +282,7 @@ class StreamEditor:
         )
         if overlaps_held:
             if now_ns - self._held_ns < HOLD_NS:
-                return SegmentVerdict(keep=False, comment=HELD)
+                return SegmentVerdict(keep=False, comment=HELD_HEADER)
             self._give_up()
             return self._pass_with_held(offset, payload)
         return SegmentVerdict(payload=self.patches.apply(offset, payload))

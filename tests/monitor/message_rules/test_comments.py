@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import sqlite3
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import pytest
 
 from raftmon.monitor.message_rules.comments import EditLog, describe
 from raftmon.monitor.raft.message import MessageHead
-from raftmon.monitor.raft.treatment import HELD, parse_treatment
+from raftmon.monitor.raft.treatment import HELD, HELD_HEADER, parse_treatment
 from raftmon.monitor.recorder.message_sink import MessageRecord
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import (
@@ -120,8 +121,8 @@ def test_messages_of_a_segment_that_is_held_keep_their_own_verdicts(tmp_path: Pa
     made.send(b"".join(chunk(frame(raftpb(4, index=index))) for index in (11, 12)) + next_one[:20])
     made.send(next_one[20:])
     assert made.rows() == [
-        ("MsgAppResp", 11, f"drop MsgAppResp term 2 index 11, {HELD}", 0),
-        ("MsgAppResp", 12, HELD, 1),
+        ("MsgAppResp", 11, f"drop MsgAppResp term 2 index 11, {HELD_HEADER}", 0),
+        ("MsgAppResp", 12, HELD_HEADER, 1),
         ("MsgAppResp", 13, None, 1),
     ]
 
@@ -138,6 +139,39 @@ def test_a_message_with_a_held_header_does_not_take_the_edit_of_the_next(tmp_pat
     made.send(first[1000:] + second[:1000])
     made.send(second[1000:])
     assert [row[3] for row in made.rows()] == delivered
+
+
+@pytest.mark.parametrize("header_bytes", [16, 500], ids=["split header", "whole header"])
+@pytest.mark.parametrize(
+    ("rule", "verdict"),
+    [
+        ("key = k drop", "drop MsgApp term 2 index 9"),
+        ('key = k rewrite key "other"', 'rewrite MsgApp term 2 index 9 (key "k" -> "other")'),
+        ("key = other drop", None),
+    ],
+)
+def test_a_message_that_is_decided_many_segments_after_its_first_has_its_edit(tmp_path, rule, verdict, header_bytes):
+    made = Recorded(tmp_path, f"n1->n2 MsgApp {rule}", "msgapp")
+    made.send(chunk(full(raftpb(3, log_term=2, index=9))))
+    large = chunk(full(raftpb(3, log_term=2, index=9, entries=[entry(2, 10, put(b"k", bytes(4000)))])))
+    for start, end in itertools.pairwise((0, header_bytes, 1000, 2000, 3000, len(large))):
+        made.send(large[start:end])
+    recorded = made.rows()[-1][2] or ""
+    assert next((step.text for step in parse_treatment(recorded).steps if step.kind), None) == verdict
+
+
+@pytest.mark.parametrize("held", [HELD, "held: a message's header goes on in the next segment"], ids=["new", "old"])
+def test_recordings_of_any_release_tie_an_edit_to_the_gathered_message(tmp_path, held):
+    made = Recorded(tmp_path, "n1->n2 MsgHeartbeat drop")
+    large = chunk(frame(raftpb(3, log_term=2, index=9, entries=[entry(2, 10, put(b"k", bytes(3000)))])))
+    for payload, comment in (
+        (large[:1000], held),
+        (large[1000:2000], ""),
+        (large[2000:], "drop MsgApp term 2 index 9"),
+    ):
+        made.take("server", payload, comment, True)
+        made.bench.wire.seq["server"] += len(payload)
+    assert made.rows() == [("MsgApp", 9, "drop MsgApp term 2 index 9", 0)]
 
 
 def test_a_doubled_message_was_delivered_all_the_same(tmp_path: Path) -> None:
