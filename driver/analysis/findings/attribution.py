@@ -58,7 +58,8 @@ def attribute_to_injections(
 def _select_causes(injections: Sequence[Injection], finding: Finding) -> list[Injection]:
     members = {*finding.members, *(finding.link or ())}
     mechanisms = {each for cause in (finding.cause, *finding.alternatives) for each in cause.traits.mechanisms}
-    return select_injections(injections, members, finding.start_ns, finding.end_ns, mechanisms)
+    causes = select_injections(injections, members, finding.start_ns, finding.end_ns, mechanisms)
+    return sorted(causes, key=lambda each: finding.link is not None and each.spares(finding.link))
 
 
 def _list_texts(injections: Sequence[Injection]) -> list[str]:

@@ -271,6 +271,15 @@ class Cause(StrEnum):
         explains=False,
         mechanisms=(Mechanism.CLOCK,),
     )
+    INJECTED_PACKETS = Traits(
+        name="injected-packets",
+        rank=55,
+        role=Role.ROOT,
+        symptom="had packets held back",
+        label="packets held back by a rule",
+        silences=False,
+        mechanisms=(Mechanism.LOSS, Mechanism.DELAY, Mechanism.RATE),
+    )
     SNAPSHOT = Traits(
         name="snapshot",
         rank=60,

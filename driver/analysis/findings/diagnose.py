@@ -28,6 +28,7 @@ from raftmon.driver.analysis.findings.attribution import attribute_to_injections
 from raftmon.driver.analysis.findings.halts import correct_by_halts, date_deaths
 from raftmon.driver.analysis.findings.headers import HeaderReader
 from raftmon.driver.analysis.findings.injected import read_injections
+from raftmon.driver.analysis.findings.interference import correct_by_interference
 from raftmon.driver.analysis.findings.links import ETCD_PEER_PORT, MemberNames, read_network
 from raftmon.driver.analysis.findings.ranking import rank_suspicions
 from raftmon.driver.analysis.findings.record import Diagnosis, Finding
@@ -105,9 +106,11 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
         return Diagnosis(unseen=[_NO_TRAFFIC], zero_ns=source.zero_ns)
 
     detected = [each for detect in DETECTORS for each in detect(traffic)]
-    log = RunLog() if source.folder is None else RunFolder(source.folder).read_log(source.run_offset_ns)
+    folder = None if source.folder is None else RunFolder(source.folder)
+    log = RunLog() if folder is None else folder.read_log(source.run_offset_ns)
+    injections = [] if folder is None else read_injections(folder, log, source.run_offset_ns)
     suspicions = correct_by_halts(traffic, [each for each in detected if isinstance(each, Suspicion)], log)
-    troubles = rank_suspicions(traffic, suspicions)
+    troubles = rank_suspicions(traffic, list(correct_by_interference(traffic, suspicions, injections)))
     assessment = condition.assess(traffic, troubles)
     troubles = list(date_deaths(traffic, troubles, log))
     leader = condition.find_last_leader(traffic)
@@ -125,11 +128,10 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
         leader=leader and shorten(leader),
         heartbeat_s=traffic.heartbeat_s and float(f"{traffic.heartbeat_s:.2g}"),
     )
-    if source.folder is None:
+    if folder is None:
         return diagnosis
     evidence = [shorten(trouble.evidence) for trouble in troubles]
-    folder = RunFolder(source.folder)
-    return attribute_to_injections(diagnosis, evidence, folder, read_injections(folder, log, source.run_offset_ns))
+    return attribute_to_injections(diagnosis, evidence, folder, injections)
 
 
 def _is_large_run(source: MessageSource) -> bool:
@@ -218,11 +220,12 @@ def _make_finding(traffic: Traffic, suspicion: Suspicion) -> Finding:
 
     shorten = traffic.names.shorten
     link = suspicion.link if suspicion.is_directed else None
+    start_ns, end_ns = traffic.to_ns(suspicion.period)
     return Finding(
         cause=suspicion.cause,
         member=shorten(suspicion.member),
-        start_ns=traffic.zero_ns + round(suspicion.period.start_s * 1e9),
-        end_ns=traffic.zero_ns + round(suspicion.period.end_s * 1e9),
+        start_ns=start_ns,
+        end_ns=end_ns,
         symptom=shorten(describe_symptom(traffic, suspicion, ongoing=ongoing)),
         reason=shorten(suspicion.reason),
         advice=shorten(suspicion.advice),

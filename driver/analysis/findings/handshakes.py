@@ -107,7 +107,8 @@ def classify_attempts(traffic: Traffic, link: Link) -> Attempts:
 
     is_tls = dialler.content == Content.TLS_HANDSHAKE
     has_certificate = is_tls & (listener.content == Content.TLS_HANDSHAKE)
-    has_objected = np.isfinite(dials.closed_s) & ((response_s <= dials.closed_s) | listener.closed_first)
+    # An objection comes at once. An end that closes later has timed out, or its process has ended.
+    has_objected = is_brief & ((response_s <= dials.closed_s) | listener.closed_first)
     conditions = {
         End.REFUSED: np.isinf(dials.acked_s),
         End.UNANSWERED: (answered == 0) & listener.closed_first & is_brief,
@@ -116,7 +117,7 @@ def classify_attempts(traffic: Traffic, link: Link) -> Attempts:
         End.ONLY_TLS: (dialler.content == Content.HTTP_REQUEST) & (listener.content == Content.TLS_ALERT),
         End.HELLO_REJECTED: is_tls & (listener.content == Content.TLS_ALERT),
         End.UPLOAD: has_certificate & (requested >= _UPLOAD_BYTES) & (responded <= _RESPONSE_BYTES),
-        End.LISTENER_REJECTED: has_certificate & (requested > 0) & (requested <= _ALERT_BYTES),
+        End.LISTENER_REJECTED: has_certificate & (requested > 0) & (requested <= _ALERT_BYTES) & is_brief,
         End.DIALLER_REJECTED: has_certificate & (requested > 0) & (responded <= _NO_RESPONSE_BYTES) & has_objected,
         End.ANSWERED: is_brief,
     }

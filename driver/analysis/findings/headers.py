@@ -29,7 +29,7 @@ from raftmon.monitor.packets.headers import (
 )
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import RST, TCP
-from raftmon.monitor.raft.treatment import parse_treatment
+from raftmon.monitor.raft.treatment import Effect, Treatment, parse_treatment
 
 _BATCH = 8192
 _LAYOUT = np.dtype(
@@ -82,6 +82,7 @@ class Headers(Series):
     reports_duplicate: Column  # D-SACK, RFC 2883
     content: Column  # see ``Content``
     age_s: Column  # since the wall-clock time that the payload states, or NaN
+    held_s: Column  # by a rule of the monitor; infinite if it dropped the packet
 
 
 class HeaderReader:
@@ -108,8 +109,11 @@ class HeaderReader:
         return Endpoint(str(ipaddress.ip_address(self._aliased[host] if host < len(self._aliased) else host)), port)
 
     def _read_batch(self, batch: list[CapturedPacket]) -> Headers:
-        rejected = [packet for packet in batch if packet.comment and _is_rejected(packet.comment)]
+        treatments = {row: parse_treatment(packet.comment) for row, packet in enumerate(batch) if packet.comment}
+        rejected = [batch[row] for row, treatment in treatments.items() if _is_rejected(treatment)]
         batch += [packet._replace(data=self._make_reset(packet.data)) for packet in rejected]
+        held_s = np.zeros(len(batch), np.float32)
+        held_s[list(treatments)] = list(map(_measure_hold_s, treatments.values()))
 
         heads = np.array([packet.data for packet in batch], f"S{_LAYOUT.itemsize}")
         raw = heads.view(_LAYOUT)
@@ -153,6 +157,7 @@ class HeaderReader:
             reports_duplicate=has_sack & ((raw["ack"] - raw["sack_end"]).astype(np.int32) >= 0),
             content=content,
             age_s=age_s,
+            held_s=held_s,
         )
         return headers[(tcp_bytes >= _TCP_HEADER_BYTES) & (headers.size >= 0) & (raw["fragment"] & 0x1FFF == 0)]
 
@@ -211,6 +216,13 @@ def _make_ip_header(source: int, target: int, tcp_bytes: int, protocol: int = TC
     return struct.pack(">BxH5xB2xII", _PLAIN_IPV4, length, protocol, source, target)
 
 
-def _is_rejected(comment: str) -> bool:
+def _is_rejected(treatment: Treatment) -> bool:
     """Whether the monitor answered the packet with a reset, which it does not record."""
-    return any(step.rejects for step in parse_treatment(comment).steps)
+    return any(step.rejects for step in treatment.steps)
+
+
+def _measure_hold_s(treatment: Treatment) -> float:
+    """Return ``Headers.held_s``. A rejection keeps no sender waiting."""
+    if treatment.has(Effect.DROP_PACKET):
+        return 0.0 if _is_rejected(treatment) else np.inf
+    return sum(step.delay_ms for step in treatment.steps) / 1000

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from raftmon.adapters.hooks import CRASH, POWER_CUT
+from raftmon.driver.analysis.findings.links import Link
 from raftmon.driver.analysis.results.rule_outcomes import describe_rules
 from raftmon.driver.checkers.availability.rule_windows import describe_window
 from raftmon.driver.storage.rule_owners import is_fault_rule, is_user_rule
@@ -21,7 +22,8 @@ _ONSET_NS = 250_000_000  # a trouble is dated from the last sign of health, whic
 class Injection(NamedTuple):
     """A fault or a rule, with times on the clock of the message database.
 
-    Without ``nodes``, it may affect any node. Without ``mechanisms``, it may have any effect.
+    Without ``nodes``, it may affect any node. Without ``mechanisms``, it may have any effect. ``links`` are such as
+    ``n1->n2``, and empty unless it is confined to them.
     """
 
     text: str
@@ -29,11 +31,16 @@ class Injection(NamedTuple):
     stop_ns: int | None
     nodes: frozenset[str]
     mechanisms: frozenset[str] = frozenset()
+    links: frozenset[str] = frozenset()
 
     @property
     def kills(self) -> bool:
         """Whether it ended the processes of its nodes."""
         return Mechanism.KILL in self.mechanisms
+
+    def spares(self, link: Link) -> bool:
+        """Whether it acts on other links only."""
+        return bool(self.links) and self.links.isdisjoint(("->".join(link), "->".join(link[::-1])))
 
 
 def read_injections(folder: RunFolder, log: RunLog, offset_ns: int) -> list[Injection]:
@@ -46,7 +53,7 @@ def read_injections(folder: RunFolder, log: RunLog, offset_ns: int) -> list[Inje
         nodes = frozenset([*row.get("nodes", ()), *(node for link in links for node in link.split("->"))])
         mechanisms = row.get("mechanisms") or ([Mechanism.KILL] if row.get("hard") in (CRASH, POWER_CUT) else [])
         stop_ns = row["stop_ns"] + offset_ns if row.get("stop_ns") else None
-        return Injection(text, row["start_ns"] + offset_ns, stop_ns, nodes, frozenset(mechanisms))
+        return Injection(text, row["start_ns"] + offset_ns, stop_ns, nodes, frozenset(mechanisms), frozenset(links))
 
     faults = [convert(_describe_fault(row), row) for row in folder.results().get("faults", ()) if _has_acted(row)]
     rules = [

@@ -336,7 +336,7 @@ def find_stalled_leaders(traffic: Traffic) -> Iterator[Suspicion]:
             gap = Period(start_s, traffic.find_next_message_s(leader, start_s + 0.1))
             is_handover = traffic.find_leaders(Period(start_s + 0.1, start_s + 0.8 * STALL_S))
             keepalives = _select_keepalives(traffic, link, gap)
-            if gap.length_s >= STALL_S and keepalives and not is_handover:
+            if gap.length_s >= STALL_S and keepalives and not (is_handover or _had_stepped_down(traffic, leader, gap)):
                 reason = (
                     f"the disk of the leader {leader} stalls: its heartbeats stop at the write of entry "
                     f"{pending.index[0]} (packet {pending.first_packet}), while its process keeps running (packet "

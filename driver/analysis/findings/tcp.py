@@ -44,6 +44,7 @@ class Segments(Series):
     round_trip_s: Column  # from the capture point to the target and back; NaN if ambiguous
     queued_s: Column  # how much longer than the fastest packet it took to the capture point; NaN if unknown
     age_s: Column  # see ``Headers``
+    held_s: Column  # likewise
 
     @property
     def is_dial(self) -> Column:
@@ -166,6 +167,7 @@ def trace_segments(headers: Headers, flow: Column) -> Segments:
         round_trip_s=np.where(is_measured, acked_s - headers.time_s, np.nan),
         queued_s=_measure_queueing(headers),
         age_s=headers.age_s,
+        held_s=headers.held_s,
     )
 
 

@@ -204,14 +204,17 @@ class Traffic:
         """Return a time of the message database as seconds after ``zero_ns``."""
         return (time_ns - self.zero_ns) / 1e9
 
+    def to_ns(self, period: Period) -> tuple[int, int]:
+        """Return a period's ends on the clock of the message database."""
+        return self.zero_ns + round(period.start_s * 1e9), self.zero_ns + round(period.end_s * 1e9)
+
     def select_messages(self, *kinds: str, during: Period | None = None) -> list[sqlite3.Row]:
         """Return the messages of some rare kinds, in the order of time."""
         query = f"""
             SELECT * FROM messages WHERE kind IN ({",".join("?" * len(kinds))}) AND grp = ? AND source IS NOT NULL
             AND time_ns BETWEEN ? AND ? ORDER BY time_ns
         """
-        limits_ns = [self.zero_ns + round(time_s * 1e9) for time_s in during or self.period]
-        return self.database.execute(query, (*kinds, self.group, *limits_ns)).fetchall()
+        return self.database.execute(query, (*kinds, self.group, *self.to_ns(during or self.period))).fetchall()
 
     def find_next_message_s(self, member: str, after_s: float) -> float:
         """Return when a member next sent a Raft message, or else when the recording ends."""

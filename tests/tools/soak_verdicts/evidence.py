@@ -45,13 +45,17 @@ class Period(NamedTuple):
 
 
 class Act(NamedTuple):
-    """A fault or a rule as it was carried out. Without ``nodes`` it may have reached any."""
+    """A fault or a rule as it was carried out. Without ``nodes`` it may have reached any.
+
+    ``links`` are those that a fault has recorded.
+    """
 
     name: str
     effect: Effect
     period: Period
     nodes: frozenset[str]
     is_rule: bool = False
+    links: frozenset[str] = frozenset()
 
     def reaches(self, *nodes: str) -> bool:
         return not self.nodes or not self.nodes.isdisjoint(nodes)
@@ -126,11 +130,11 @@ class Evidence:
             return 0.0
         return (during[-1].waited_ns - during[0].waited_ns) / (during[-1].first_ns - during[0].first_ns)
 
-    def list_downtimes(self) -> Iterator[Downtime]:
-        """Yield each end of a process before the clients had ended."""
+    def list_downtimes(self, until_s: float | None = None) -> Iterator[Downtime]:
+        """Yield each end of a process before a time, by default before the clients had ended, or with a restart."""
         for node, lives in self.lives.items():
             for life, following in itertools.pairwise([*lives, Period(math.inf, math.inf)]):
-                is_early = life.stop_s < self.plan.duration_s - _LAST_LOOK_S
+                is_early = life.stop_s < (self.plan.duration_s - _LAST_LOOK_S if until_s is None else until_s)
                 if life.stop_s > 0 and (is_early or following.start_s < math.inf):
                     yield Downtime(node, Period(life.stop_s, following.start_s))
 
@@ -176,7 +180,9 @@ def _list_acts(plan: Plan, records: Sequence[dict[str, Any]], began_ns: int, end
         if record["start_ns"] is not None and not record["unavailable"]:
             nodes = {*record["nodes"], *(node for link in record["links"] for node in link.split("->"))}
             period = _convert(began_ns, record["start_ns"], record["stop_ns"])
-            yield Act(record["name"], effects[record["name"]], period, frozenset(nodes))
+            yield Act(
+                record["name"], effects[record["name"]], period, frozenset(nodes), links=frozenset(record["links"])
+            )
     for rule in plan.rules:
         period = Period(-math.inf if rule.start_s is None else rule.start_s, rule.stop_s or ended_s)
         if rule.function:

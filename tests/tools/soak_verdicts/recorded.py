@@ -29,7 +29,10 @@ from tests.tools.soak_verdicts.trial import Failure, list_failures
 
 _DATA = Path(__file__).with_name("data")
 _BINARY = ("packets.pcapng", "messages.sqlite")
-_TEXTS = ("config.json", "results.json", "monitor.json", "events.jsonl", "history.jsonl", "stores.jsonl")
+_TEXTS = (
+    "config.json", "monitor-config.json", "results.json", "monitor.json", "events.jsonl", "history.jsonl",
+    "stores.jsonl",
+)  # fmt: skip
 _OBSERVED = "plan and processes.json"
 _STATUS = {"valid": 0, "invalid": 1, "unknown": 2}
 

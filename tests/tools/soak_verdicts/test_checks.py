@@ -72,8 +72,14 @@ SEEDED = {
 }
 
 
-def test_nothing_is_wrong_without_a_seeded_fault(tmp_path):
-    assert judge_again(RUN, tmp_path) == []
+@pytest.fixture(scope="module", autouse=True)
+def control(tmp_path_factory):
+    """The failures without a seeded fault. It comes first, as a command that is imported later would keep the fault."""
+    return judge_again(RUN, tmp_path_factory.mktemp("control"))
+
+
+def test_nothing_is_wrong_without_a_seeded_fault(control):
+    assert control == []
 
 
 @pytest.mark.parametrize("expected", SEEDED)
@@ -93,6 +99,33 @@ def test_a_member_that_waits_after_late_read_indexes_is_not_called_paused(tmp_pa
     causes = {finding.cause for finding in diagnose.diagnose_folder(tmp_path).findings if finding.member == "n4"}
     assert Cause.BEHIND in causes
     assert Cause.PAUSED not in causes
+
+
+@pytest.mark.parametrize(
+    ("name", "guess", "cause"),
+    [
+        ("very-slow-links", Cause.ONE_WAY_LOSS, Cause.INJECTED_PACKETS),
+        ("very-slow-node", Cause.UNREACHABLE, Cause.SLOW_LINK),
+        ("slow-disk-under-tls", Cause.SLOW_PROCESS, Cause.SLOW_DISK),
+    ],
+)
+def test_what_raftmon_injected_replaces_the_guess_from_the_packets(name, guess, cause, tmp_path, monkeypatch):
+    judge_again(name, tmp_path)
+    assert cause in {finding.cause for finding in diagnose.diagnose_folder(tmp_path).findings if finding.injected}
+
+    monkeypatch.setattr(diagnose, "correct_by_interference", lambda traffic, suspicions, injections: suspicions)
+    assert guess in {finding.cause for finding in diagnose.diagnose_folder(tmp_path).findings if not finding.injected}
+
+
+def test_a_link_with_a_fault_must_not_be_said_to_have_none(tmp_path, monkeypatch):
+    monkeypatch.setattr(diagnose, "correct_by_interference", lambda traffic, suspicions, injections: suspicions)
+    kinds = {failure.kind for failure in judge_again("very-slow-links", tmp_path)}
+    assert "a rule acted on a link that is said to have had none" in kinds
+
+
+def test_handshakes_that_time_out_do_not_show_a_rejected_certificate(tmp_path, monkeypatch):
+    monkeypatch.setattr(diagnose, "correct_by_interference", lambda traffic, suspicions, injections: suspicions)
+    assert judge_again("handshakes-time-out", tmp_path) == []
 
 
 def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
@@ -119,6 +152,12 @@ def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
         "lost-connection-requests",
         "lossy-follower",
         "mute-leader",
+        "very-slow-node",
+        "very-slow-links",
+        "jammed-leader",
+        "handshakes-time-out",
+        "slow-disk-under-tls",
+        "cut-beside-size-limit",
     ],
 )
 def test_a_generated_run_that_invites_a_wrong_cause_gets_none(name, tmp_path):

@@ -30,6 +30,7 @@ _EFFECTS_BEHIND = {
     "slow-process": Effect.CPU | Effect.MAINTENANCE,
     "removed-member": Effect.MEMBERS,
     "injected": ~Effect.CLIENTS,
+    "injected-packets": _LOSING | Effect.DELAY,
 }
 """What must have been done to the member, for each cause. No legal run has any other cause but a consequence."""
 _CONSEQUENCES = ("behind", "elections", "snapshot", "transfer", "no-leader", "unexplained", "missing")
@@ -37,6 +38,7 @@ _OF_A_BUSY_MACHINE = ("paused", "slow-disk", "slow-leader-disk", "slow-process",
 _OF_A_SLOW_MONITOR = ("slow-link", "packet-loss", "one-way-loss")  # TCP retransmits what is late
 _STARVED = 0.15  # seconds of waiting for a CPU per second
 _MARGIN_S = 0.5
+_NO_RULE = "no rule acted on this link"
 _ADVICE_FOR_OPERATORS = re.compile(r"firewall|iostat|iptables|\bping\b|\bdisk|fsync|swapping|CPU limit", re.IGNORECASE)
 
 
@@ -61,6 +63,9 @@ def _check_finding(finding: dict[str, Any], evidence: Evidence) -> Iterator[Mist
     members = [finding["member"], *finding.get("members", ()), *(finding["link"] or ())]
     detail = f"{finding['symptom']} Cause: {finding['reason']}"
 
+    if _NO_RULE in finding["reason"] and any(_acts_on_link(act, finding, period) for act in evidence.acts):
+        yield Mistake("a rule acted on a link that is said to have had none", detail)
+
     sources = _find_sources(finding, period, members, evidence)
     if not sources:
         is_confirmed = cause in _OF_A_BUSY_MACHINE and _was_overloaded(members, period, evidence)
@@ -78,6 +83,16 @@ def _check_finding(finding: dict[str, Any], evidence: Evidence) -> Iterator[Mist
         yield Mistake("the cause does not begin with the injection", detail)
     elif _ADVICE_FOR_OPERATORS.search(_remove_names(finding["advice"], evidence)):
         yield Mistake("an injected cause has advice for operators", finding["advice"])
+
+
+def _acts_on_link(act: Act, finding: dict[str, Any], period: Period) -> bool:
+    """Whether a fault dropped or delayed packets between the ends of a finding's link, in the middle of its period."""
+    ends = finding["link"] or ()
+    middle_s = period.start_s + period.length_s / 2
+    is_on_link = bool(ends) and "->".join(ends) in act.links
+    return (
+        is_on_link and bool(act.effect & (_LOSING | Effect.DELAY)) and act.period.start_s < middle_s < act.period.stop_s
+    )
 
 
 def _find_sources(finding: dict[str, Any], period: Period, members: list[str], evidence: Evidence) -> list[Act]:

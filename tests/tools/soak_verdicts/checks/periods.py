@@ -115,7 +115,7 @@ def _check_downtime(evidence: Evidence, finding: dict[str, Any]) -> Iterator[Mis
     if stays_at_node and (served := next((each for each in answers if _lies_inside(each, period)), None)):
         yield Mistake("a member served a client while it is said to be down", f"{finding['symptom']} But: {served}")
 
-    own = (each.period for each in evidence.list_downtimes() if each.node == node)
+    own = (each.period for each in evidence.list_downtimes(period.start_s + _SIGNAL_S) if each.node == node)
     downtimes = [each for each in own if each.overlaps(period, _SIGNAL_S)]
     if not downtimes:
         yield Mistake("a member that is said to be down kept its process", finding["symptom"])
