@@ -171,6 +171,8 @@ class StreamEditor:
         self._held: list[tuple[int, bytes, object]] = []  # segments as (stream offset, payload, token)
         self._held_ns = 0
         self._gap_since_ns = 0
+        self._gap_end_seq = 0
+        self._advances_until_settled = 2 if joined else 0
 
     @property
     def unread(self) -> int:
@@ -206,6 +208,8 @@ class StreamEditor:
         self._next_offset += size
         self._next_seq = (self._next_seq + size) & _SEQ_MASK
         self._gap_since_ns = 0
+        if self._advances_until_settled:
+            self._advances_until_settled -= 1
 
     def bytes_behind(self, seq: int) -> int:
         """Return how far a retransmission at ``seq`` is behind the stream's position, or 0 for any other segment."""
@@ -294,11 +298,18 @@ class StreamEditor:
         self.scanner = None
 
     def _handle_gap(self, seq: int, payload: bytes, now_ns: int, token: object) -> SegmentVerdict:
-        """Drop a segment after a gap: it comes again. After ``_RESYNC_NS``, join the stream here instead."""
+        """Drop a segment after a gap: it comes again. If the gap is not filled, join the stream here instead.
+
+        An editor that joined at a retransmission may wait for bytes that the receiver has already. The sender then
+        repeats the segment after them.
+        """
+        is_repeated = bool(self._gap_since_ns) and seq == self._gap_end_seq
         if not self._gap_since_ns:
             self._gap_since_ns = now_ns
+            self._gap_end_seq = seq
+        is_final = now_ns - self._gap_since_ns >= _RESYNC_NS or (is_repeated and self._advances_until_settled)
         cutting = self.scanner is not None and self.scanner.cutting  # a half-removed message would break the stream
-        if now_ns - self._gap_since_ns < _RESYNC_NS or cutting:
+        if not is_final or cutting:
             return SegmentVerdict(keep=False, comment="out of order: comes again in order")
 
         assert self._next_seq is not None

@@ -185,6 +185,19 @@ def test_a_rule_added_in_mid_stream_joins_at_the_next_whole_chunk() -> None:
     assert editor.segment(15, chunk(frame(raftpb(6))), 0, None).payload is not None
 
 
+@pytest.mark.parametrize(("in_order", "passes"), [(1, True), (2, False)])
+def test_an_editor_that_joined_at_a_retransmission_does_not_wait_for_what_has_arrived(in_order, passes) -> None:
+    editor = StreamEditor(lambda frame: False, joined=True)
+    message = chunk(frame(raftpb(8)))
+    for number in range(in_order):
+        assert editor.segment(number * len(message), message, 1, None).keep
+
+    after_gap = (in_order + 1) * len(message)
+    assert not editor.segment(after_gap, message, 2, None).keep
+    assert not editor.segment(after_gap + len(message), message, 3, None).keep
+    assert editor.segment(after_gap, message, 4, None).keep == passes
+
+
 def test_a_wanted_message_is_handed_over_whole_even_if_it_was_an_append() -> None:
     stream = STREAM_ANSWER + chunk(full(raftpb(3, log_term=2, index=9, entries=[entry(2, 10)])))
     stream += chunk(append_entries(ENTRIES, 10))
