@@ -22,10 +22,21 @@ _OF_A_SLOW_MONITOR = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cau
 
 
 def attribute_to_injections(
-    diagnosis: Diagnosis, evidence: Sequence[str], folder: RunFolder, injections: Sequence[Injection]
+    diagnosis: Diagnosis,
+    evidence: Sequence[str],
+    folder: RunFolder,
+    injections: Sequence[Injection],
+    peers: Sequence[Sequence[str]] = (),
 ) -> Diagnosis:
-    """Return the diagnosis of a run. ``evidence`` has the bare facts of each finding, or an empty string."""
-    matches = [_list_texts(_select_causes(injections, each)) for each in diagnosis.findings]
+    """Return the diagnosis of a run.
+
+    For each finding, ``evidence`` has the bare facts or an empty string, and ``peers`` the other ends of its links.
+    """
+    pairs = itertools.zip_longest(diagnosis.findings, peers)
+    matches = [
+        _list_texts(_select_causes(injections, each, ends or ()) or _select_silencers(injections, each, diagnosis))
+        for each, ends in pairs
+    ]
     attributed = [(_attribute(*each), each[2]) for each in zip(diagnosis.findings, evidence, matches, strict=True)]
 
     # What raftmon caused comes first, and of that what stopped the whole cluster.
@@ -55,11 +66,20 @@ def attribute_to_injections(
     return replace(diagnosis, headline=f"{word}: raftmon injected {listed}. Effect: {rest}")
 
 
-def _select_causes(injections: Sequence[Injection], finding: Finding) -> list[Injection]:
+def _select_causes(injections: Sequence[Injection], finding: Finding, peers: Sequence[str]) -> list[Injection]:
+    """Return what can have caused a finding. For a trouble of links, what acted on them replaces the rest."""
     members = {*finding.members, *(finding.link or ())}
     mechanisms = {each for cause in (finding.cause, *finding.alternatives) for each in cause.traits.mechanisms}
     causes = select_injections(injections, members, finding.start_ns, finding.end_ns, mechanisms)
-    return sorted(causes, key=lambda each: finding.link is not None and each.spares(finding.link))
+    on_its_links = [each for each in causes if not all(each.spares((finding.member, peer)) for peer in peers)]
+    return on_its_links if on_its_links and mechanisms else causes
+
+
+def _select_silencers(injections: Sequence[Injection], finding: Finding, diagnosis: Diagnosis) -> list[Injection]:
+    """Return what kept other members silent when a member began its elections. Empty for any other finding."""
+    silent = (each for each in diagnosis.findings if each.cause.traits.silences and finding.cause is Cause.ELECTIONS)
+    earlier = (each for each in silent if each.start_ns <= finding.start_ns <= each.end_ns)
+    return [injection for each in earlier for injection in _select_causes(injections, each, ())]
 
 
 def _list_texts(injections: Sequence[Injection]) -> list[str]:

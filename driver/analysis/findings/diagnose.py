@@ -131,7 +131,8 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
     if folder is None:
         return diagnosis
     evidence = [shorten(trouble.evidence) for trouble in troubles]
-    return attribute_to_injections(diagnosis, evidence, folder, injections)
+    peers = [list(map(shorten, trouble.peers)) for trouble in troubles]
+    return attribute_to_injections(diagnosis, evidence, folder, injections, peers)
 
 
 def _is_large_run(source: MessageSource) -> bool:

@@ -20,7 +20,9 @@ from raftmon.driver.analysis.findings.traffic import STALL_S, Suspicion, Traffic
 from raftmon.setup.util.mechanisms import Mechanism
 
 _NO_GUESSES = (Cause.DEAD, Cause.NO_ENTRIES)  # the run's log or the messages show these
-_MIN_HOLD_S = 0.1  # the detectors allow for shorter delays
+_MIN_HOLD_S = 0.005
+_MIN_SILENCING_HOLD_S = 0.1  # a shorter delay cannot look like a pause
+_ECHO_S = 0.25  # a packet that was held at all distorts what is measured for this long
 _ADVICE = "List the messages with `raftmon messages --where 'action ~ packet'`."
 
 
@@ -61,7 +63,9 @@ def _blame_monitor(traffic: Traffic, suspicion: Suspicion) -> Suspicion | None:
     """Return what the monitor did on the suspected link, or on a member's links, if that explains the signs."""
     period = Period(suspicion.period.start_s - STALL_S / 2, suspicion.period.end_s)
     ends = {suspicion.member} if suspicion.link is None else set(suspicion.link)
-    holds = {link: held for link in traffic.links if ends <= set(link) and (held := _find_holds(traffic, link, period))}
+    least_s = _MIN_SILENCING_HOLD_S if suspicion.cause is Cause.PAUSED else _MIN_HOLD_S
+    holds = {link: _find_holds(traffic, link, period, least_s) for link in traffic.links if ends <= set(link)}
+    holds = {link: held for link, held in holds.items() if held}
     if not holds or not _explains(Delays.merge(list(holds.values())), suspicion):
         return None
 
@@ -91,15 +95,16 @@ def _explains(holds: Delays, suspicion: Suspicion) -> bool:
     return any(_measure_cover_s(holds, each) > each.length_s / 2 for each in (period, onset))
 
 
-def _find_holds(traffic: Traffic, link: Link, period: Period) -> Delays:
+def _find_holds(traffic: Traffic, link: Link, period: Period, least_s: float) -> Delays:
     """Return the packets that the monitor kept from their receiver during a period, and for how long."""
     sent = traffic.links[link].during(Period(-np.inf, period.end_s))
-    sent = sent[sent.held_s >= _MIN_HOLD_S]
+    sent = sent[sent.held_s >= least_s]
 
     # A copy may arrive first, and a queue may be released early. A dropped acknowledgement is soon replaced.
     has_data = sent.is_new | sent.is_repeat
-    limit_s = np.where(has_data, np.minimum(sent.acked_s, sent.closed_s) - sent.time_s, STALL_S / 4)
-    holds = Delays(sent.time_s, sent.packet, np.clip(np.minimum(sent.held_s, limit_s), 0, period.end_s - sent.time_s))
+    limit_s = np.where(has_data, np.minimum(sent.acked_s, sent.closed_s) - sent.time_s, 0)
+    lengths_s = np.maximum(np.minimum(sent.held_s, limit_s), _ECHO_S)
+    holds = Delays(sent.time_s, sent.packet, np.minimum(lengths_s, period.end_s - sent.time_s))
     return holds[holds.time_s + holds.delay_s > period.start_s]
 
 

@@ -36,27 +36,32 @@ _IN_FLIGHT_S = 0.3  # packets that were under way when a link failed or recovere
 
 def find_blackouts(traffic: Traffic) -> Iterator[Suspicion]:
     """Yield the periods in which nothing that a member sent to a peer was acknowledged."""
-    for link, sent in traffic.links.items():
-        if not sent.is_repeat.any():
-            continue
-        sent = sent[(sent.is_new | sent.is_repeat) & (sent.wait_s >= 0)]
-        is_answered = np.minimum(sent.acked_s, sent.reset_s) - sent.time_s < _IN_FLIGHT_S
-        trips = traffic.round_trips[link]
-        last_trip_s = np.append(0, trips.delay_s)[trips.time_s.searchsorted(sent.time_s)]
-        is_answered |= ~np.isnan(sent.round_trip_s) | (sent.wait_s < 1.2 * last_trip_s)
-        for lost in sent[~is_answered].split(np.inf, sent[is_answered]):
-            period = lost.period
-            if period.length_s < STALL_S / 2 or lost.is_repeat.sum() < 2 or lost.size.min() >= _LARGE_BYTES:
-                continue
-            recovered_s = min(float(lost.acked_s.min()), traffic.period.end_s)
-            if 0 < recovered_s - period.end_s < 2 * STALL_S:
-                period = Period(period.start_s, recovered_s)
+    for link in traffic.links:
+        yield from _find_blackouts_of(traffic, link)
 
-            # On a very slow link, the acknowledgements may still be under way.
-            round_trip_s = traffic.measure_network_s(link, Period(period.start_s - STALL_S, period.end_s), 0.5)
-            if period.length_s >= max(STALL_S, 2 * round_trip_s):
-                suspicion = _find_dead_end(traffic, link, lost.period) or _explain_blackout(traffic, link, lost)
-                yield replace(suspicion, period=period)
+
+def _find_blackouts_of(traffic: Traffic, link: Link) -> Iterator[Suspicion]:
+    sent = traffic.links[link]
+    if not sent.is_repeat.any():
+        return
+    sent = sent[(sent.is_new | sent.is_repeat) & (sent.wait_s >= 0)]
+    is_answered = np.minimum(sent.acked_s, sent.reset_s) - sent.time_s < _IN_FLIGHT_S
+    trips = traffic.round_trips[link]
+    last_trip_s = np.append(0, trips.delay_s)[trips.time_s.searchsorted(sent.time_s)]
+    is_answered |= ~np.isnan(sent.round_trip_s) | (sent.wait_s < 1.2 * last_trip_s)
+    for lost in sent[~is_answered].split(np.inf, sent[is_answered]):
+        period = lost.period
+        if period.length_s < STALL_S / 2 or lost.is_repeat.sum() < 2 or lost.size.min() >= _LARGE_BYTES:
+            continue
+        recovered_s = min(float(lost.acked_s.min()), traffic.period.end_s)
+        if 0 < recovered_s - period.end_s < 2 * STALL_S:
+            period = Period(period.start_s, recovered_s)
+
+        # On a very slow link, the acknowledgements may still be under way.
+        round_trip_s = traffic.measure_network_s(link, Period(period.start_s - STALL_S, period.end_s), 0.5)
+        if period.length_s >= max(STALL_S, 2 * round_trip_s):
+            suspicion = _find_dead_end(traffic, link, lost.period) or _explain_blackout(traffic, link, lost)
+            yield replace(suspicion, period=period)
 
 
 def _find_dead_end(traffic: Traffic, link: Link, period: Period) -> Suspicion | None:
@@ -174,6 +179,10 @@ def _find_size_limits(
 ) -> Iterator[Suspicion]:
     """Yield the periods in which no payload of this size arrived, and smaller payloads arrived without loss."""
     source, target = link
+    for blackout in _find_blackouts_of(traffic, link):
+        if blackout.cause is not Cause.ONE_WAY_LOSS:  # a single stuck stream looks like that
+            vanished = vanished[~np.isin(vanished.packet, vanished.during(blackout.period).packet)]
+
     large = arrived[arrived.size >= size]
     blocked = _select_blocked_connections(vanished, large)
     for run in vanished.split(2 * RETRY_S, large):

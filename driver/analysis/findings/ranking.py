@@ -50,7 +50,8 @@ def rank_suspicions(traffic: Traffic, suspicions: list[Suspicion]) -> list[Suspi
     kept = []
     causes = _ByTime()
     for suspicion in sorted(_merge(blamed), key=lambda each: (each.cause.traits.rank, -each.period.length_s)):
-        if suspicion.cause.traits.role in (Role.OPERATION, Role.EFFECT) or not _is_explained(suspicion, causes):
+        stays = suspicion.cause.traits.role in (Role.OPERATION, Role.EFFECT) or suspicion.cause is Cause.INJECTED
+        if stays or not _is_explained(suspicion, causes):
             kept.append(suspicion)
             causes.add(suspicion)
     for slowness in (_DISKS, (Cause.SLOW_PROCESS,)):

@@ -19,6 +19,8 @@ from typing import Any, NamedTuple
 from tests.tools.soak_verdicts.plans import Effect, Plan
 from tests.tools.soak_verdicts.processes import MONITOR, Stretch
 
+TIMEOUT_S = 2.0
+"""Of the clients. A request with an unknown outcome counts as waiting that long."""
 _SESSIONS = ("watch", "observe")  # they end by the client's clock, also if the server is silent
 _LAST_LOOK_S = 0.5  # between the last look that finds a process and the end of the cluster
 _LONG_STALL_MS = 100
@@ -112,11 +114,17 @@ class Evidence:
     def find_wait(self, silence: Period) -> Period:
         """Return the part of a silence from its first request on. The last silence ends with its last request."""
         inner = Period(silence.start_s + 0.002, silence.stop_s - 0.002)
-        waits = [each.period for each in self.requests if each.period.overlaps(inner)]
+        waits = [self._find_request_wait(each) for each in self.requests if each.period.overlaps(inner)]
         start_s = max(silence.start_s, min((each.start_s for each in waits), default=silence.stop_s))
         if silence.stop_s < min(self.plan.duration_s, self.ended_s):
             return Period(start_s, silence.stop_s)
         return Period(start_s, min(silence.stop_s, max((each.stop_s for each in waits), default=start_s)))
+
+    def _find_request_wait(self, request: Request) -> Period:
+        """Return for how long a request waited. A client that is paused notices its timeout only afterwards."""
+        start_s, stop_s = request.period
+        was_paused = any(act.effect & Effect.CLIENTS and act.period.overlaps(request.period) for act in self.acts)
+        return Period(start_s, min(stop_s, start_s + TIMEOUT_S) if was_paused and request.outcome == "info" else stop_s)
 
     def measure_wait_s(self, silence: Period) -> float:
         """Return for how long during a silence some client had been without an answer."""

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from raftmon.driver.analysis import timeline
-from raftmon.driver.analysis.findings import diagnose
+from raftmon.driver.analysis.findings import diagnose, processes
 from raftmon.driver.analysis.findings.causes import Cause
 from raftmon.driver.analysis.findings.record import NO_PROBLEM
 from raftmon.driver.analysis.results import statistics, summary, verdict
@@ -94,8 +94,9 @@ def test_a_known_bug_is_no_excuse_in_a_release_that_has_its_fix():
     assert [is_fixed(server, ["3.5.6", "3.6.0"]) for server in servers] == [False, False, True, True]
 
 
-def test_a_member_that_waits_after_late_read_indexes_is_not_called_paused(tmp_path):
+def test_a_member_that_waits_after_late_read_indexes_is_not_called_paused(tmp_path, monkeypatch):
     judge_again("late-read-indexes", tmp_path)
+    monkeypatch.setattr(diagnose, "DETECTORS", (processes.find_pauses,))  # a rule on messages would explain it
     causes = {finding.cause for finding in diagnose.diagnose_folder(tmp_path).findings if finding.member == "n4"}
     assert Cause.BEHIND in causes
     assert Cause.PAUSED not in causes
@@ -158,6 +159,11 @@ def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
         "handshakes-time-out",
         "slow-disk-under-tls",
         "cut-beside-size-limit",
+        "reordered-packets",
+        "elections-beside-paused-majority",
+        "cut-before-size-limit",
+        "timeout-of-paused-client",
+        "dropped-heartbeats-after-delay",
     ],
 )
 def test_a_generated_run_that_invites_a_wrong_cause_gets_none(name, tmp_path):

@@ -87,9 +87,9 @@ def _check_finding(finding: dict[str, Any], evidence: Evidence) -> Iterator[Mist
 
 def _acts_on_link(act: Act, finding: dict[str, Any], period: Period) -> bool:
     """Whether a fault dropped or delayed packets between the ends of a finding's link, in the middle of its period."""
-    ends = finding["link"] or ()
+    ends = finding["link"] or (finding["member"], *re.findall(r" with (n\d+)", finding["symptom"]))
     middle_s = period.start_s + period.length_s / 2
-    is_on_link = bool(ends) and "->".join(ends) in act.links
+    is_on_link = "->".join(ends) in act.links
     return (
         is_on_link and bool(act.effect & (_LOSING | Effect.DELAY)) and act.period.start_s < middle_s < act.period.stop_s
     )

@@ -7,13 +7,12 @@ from collections.abc import Iterator
 from typing import Any
 
 from tests.tools.soak_verdicts.checks.base import Mistake
-from tests.tools.soak_verdicts.evidence import Evidence, Period
+from tests.tools.soak_verdicts.evidence import TIMEOUT_S, Evidence, Period
 from tests.tools.soak_verdicts.outputs import Outputs
 from tests.tools.soak_verdicts.plans import Effect
 
 _CERTAIN_OUTAGE_S = 0.52  # the manual's 500 ms, and rounding
 _ROUNDING_S = 0.003
-_TIMEOUT_S = 2.0  # of the clients; a request with an unknown outcome counts as waiting that long
 _SIGNAL_S = 0.5  # between a signal and its record, or its effect
 _RESTART_S = 0.7  # between the launch of a process and the look that finds it
 _LOOK_S = 1.5  # between two looks at the processes, on a busy machine
@@ -54,7 +53,7 @@ def _check_outages(evidence: Evidence, outages: list[dict[str, Any]]) -> Iterato
 def _covers_wait(outage: Period, silence: Period, wait: Period) -> bool:
     """Whether an outage lies in a silence, and has all the time in which clients waited, and little more."""
     earliest_s = max(silence.start_s, wait.start_s - _CERTAIN_OUTAGE_S)
-    latest_s = min(silence.stop_s, wait.stop_s + _TIMEOUT_S + _CERTAIN_OUTAGE_S)
+    latest_s = min(silence.stop_s, wait.stop_s + TIMEOUT_S + _CERTAIN_OUTAGE_S)
     lateness_s = _SIGNAL_S if wait.stop_s < silence.stop_s else _ROUNDING_S  # of the record of a timeout
     return (
         earliest_s - _ROUNDING_S < outage.start_s < wait.start_s + _ROUNDING_S
