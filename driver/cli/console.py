@@ -19,6 +19,7 @@ from rich.cells import cell_len
 from rich.console import Console, ConsoleOptions, RenderableType
 from rich.segment import Segment
 from rich.table import Table
+from rich.text import Text
 
 from raftmon.driver.cli.output import keep_lines_whole, neutral
 from raftmon.driver.wrapping import print_wrapped, terminal_columns
@@ -37,6 +38,9 @@ class NeutralConsole(Console):
 
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         """The segments of ``renderable``, each with neutral text."""
+        if isinstance(renderable, Text) and (spelled := neutral(renderable.plain)) != renderable.plain:
+            renderable = renderable.copy()
+            renderable.plain = spelled  # escapes take room, so the line must be broken with them, or its end is cropped
         for segment in super().render(renderable, options):
             yield segment if segment.control else segment._replace(text=neutral(segment.text))
 

@@ -52,7 +52,7 @@ def _templates() -> Environment:
 def render(template: str, **data: Any) -> str:
     """Return the page that a template makes of this data, such as ``report/web/report.html``.
 
-    Texts are escaped, and None is empty. Characters that turn the direction of text are spelled as on a terminal.
+    Texts are escaped, and None is empty. Control characters are spelled as on a terminal.
     Raises KeyError if the template needs data that is missing.
     """
     from jinja2 import UndefinedError
@@ -61,7 +61,7 @@ def render(template: str, **data: Any) -> str:
         page = _templates().get_template(template).render(data)
     except UndefinedError as error:
         raise KeyError(str(error)) from error
-    return TURNS_DIRECTION.sub(lambda match: neutral(match.group()), page)
+    return neutral(page)
 
 
 def drawn_text(text: str) -> Markup:

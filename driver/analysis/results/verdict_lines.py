@@ -11,6 +11,7 @@ from rich.text import Text
 
 from raftmon.driver.analysis.results.conclusions import Conclusion
 from raftmon.driver.checkers.base import Valid
+from raftmon.driver.escaping import neutral
 from raftmon.driver.storage.stored_results import ExplanationRow
 from raftmon.driver.wrapping import wrap_line
 
@@ -28,7 +29,7 @@ class _Wrapped:
         self._line = line
 
     def __rich_console__(self, _console: Console, options: ConsoleOptions) -> Iterator[Text]:
-        for paragraph in self._line.plain.split("\n"):
+        for paragraph in neutral(self._line.plain).split("\n"):
             # A line that begins with a time, or with an indent, goes on below its last column.
             indent = None if paragraph[:1] == " " else 0
             for row in wrap_line(paragraph, options.max_width, indent):

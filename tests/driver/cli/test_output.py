@@ -7,6 +7,7 @@ import os
 import pytest
 from rich.console import Console
 from rich.table import Table
+from rich.text import Text
 
 from raftmon.driver.cli import main
 from raftmon.driver.cli.console import NeutralConsole
@@ -63,3 +64,11 @@ def test_a_terminal_that_is_not_utf_8_shows_what_it_can(tmp_path):
     assert b"Bo\\u00eb \\ud83d\\udc4d" in done.stdout
     done = raftmon("check", path, "--json", env=plain, text=False)
     assert "Boë 👍" in json.dumps(json.loads(done.stdout), ensure_ascii=False)
+
+
+def test_escapes_do_not_push_words_out_of_a_table():
+    table = Table.grid()
+    table.add_row(Text("\x01\x01 one two \x01\x01 three four"))
+    stream = io.StringIO()
+    NeutralConsole(file=stream, width=20).print(table)
+    assert stream.getvalue().split() == ["\\u0001\\u0001", "one", "two", "\\u0001\\u0001", "three", "four"]

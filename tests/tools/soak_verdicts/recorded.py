@@ -13,12 +13,11 @@ import sys
 import tarfile
 from pathlib import Path
 
-from rich.console import Console
-
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from tests.tools.soak_verdicts.commands import call_here
 from tests.tools.soak_verdicts.execution import read_observations
@@ -72,7 +71,7 @@ def remake_outputs(path: Path) -> Outputs:
     folder.save(RESULTS, results.to_json())
     write_report(path)
 
-    console = Console(width=120, file=io.StringIO(), record=True)
+    console = NeutralConsole(width=120, file=io.StringIO(), record=True)
     console.print(box(results, str(path)))
     return collect_outputs(call_here, Printed(_STATUS[results.valid.value], console.export_text()), path)
 

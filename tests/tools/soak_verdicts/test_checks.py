@@ -160,6 +160,7 @@ def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
         "slow-disk-under-tls",
         "cut-beside-size-limit",
         "reordered-packets",
+        "control-characters-in-anomaly",
         "elections-beside-paused-majority",
         "cut-before-size-limit",
         "timeout-of-paused-client",
