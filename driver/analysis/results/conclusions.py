@@ -6,7 +6,7 @@ The summary box, ``raftmon check``, ``raftmon explain``, the report and ``raftmo
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from raftmon.adapters.registry import SYSTEMS
@@ -97,8 +97,22 @@ def list_conclusions(results: StoredResults) -> list[Conclusion]:
         return _VERDICT_ORDER[run_verdict].index(conclusion.verdict or Valid.YES), not breaks_raft, position
 
     protocol = name_protocol(results)
-    ordered = sorted(conclusions, key=importance)
+    ordered = _shorten_repeated_causes(sorted(conclusions, key=importance))
     return [line._replace(label=protocol) if line.label == _RAFT else line for line in ordered]
+
+
+def _shorten_repeated_causes(conclusions: Iterable[Conclusion]) -> Iterator[Conclusion]:
+    """Yield the lines. One whose anomaly has the cause of the last explained line refers to that."""
+    cause_above = None
+    for line in conclusions:
+        explanation = line.explanation
+        if explanation is None or explanation["rule_only"]:
+            yield line
+            continue
+        cause = explanation["blame"], explanation["known"]
+        shortened: ExplanationRow = {**explanation, "blame": "the same as above", "known": ""}
+        yield line._replace(explanation=shortened) if cause == cause_above else line
+        cause_above = cause
 
 
 def name_protocol(results: StoredResults) -> str:

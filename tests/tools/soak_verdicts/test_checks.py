@@ -12,7 +12,8 @@ from raftmon.driver.analysis.results import statistics, summary, verdict
 from raftmon.driver.checkers.availability import checker as availability
 from raftmon.driver.checkers.base import Result, Valid
 from tests.tools.soak_verdicts.checks.verdict import is_fixed
-from tests.tools.soak_verdicts.recorded import judge_again
+from tests.tools.soak_verdicts.outputs import unwrap
+from tests.tools.soak_verdicts.recorded import judge_again, remake_outputs
 
 pytestmark = pytest.mark.slow
 RUN = "kill-and-pause"
@@ -127,6 +128,14 @@ def test_a_link_with_a_fault_must_not_be_said_to_have_none(tmp_path, monkeypatch
 def test_handshakes_that_time_out_do_not_show_a_rejected_certificate(tmp_path, monkeypatch):
     monkeypatch.setattr(diagnose, "correct_by_interference", lambda traffic, suspicions, injections: suspicions)
     assert judge_again("handshakes-time-out", tmp_path) == []
+
+
+def test_a_cause_of_two_anomalies_is_told_once(tmp_path):
+    judge_again("control-characters-in-anomaly", tmp_path)
+    texts = remake_outputs(tmp_path).list_texts()
+    for name in ("summary", "check"):
+        assert unwrap(texts[name]).count("a failed transaction was applied on some nodes only") == 1
+        assert unwrap(texts[name]).count("why: the same as above") == 1
 
 
 def test_watches_do_not_split_the_outage_of_a_generated_run(tmp_path):
