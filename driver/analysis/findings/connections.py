@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from raftmon.driver.analysis.findings import remedies
 from raftmon.driver.analysis.findings.causes import Cause
 from raftmon.driver.analysis.findings.links import Link
 from raftmon.driver.analysis.findings.series import Period, merge_series
@@ -37,10 +38,9 @@ _REJECTIONS = """
 _REJECTION_CAUSES = {"cluster ID mismatch": Cause.CLUSTER_ID, "removed": Cause.REMOVED_MEMBER, "version": Cause.VERSION}
 """By the words in etcd's response. Its status is 412 for both a cluster ID and a version."""
 _REJECTION_ADVICE = {
-    Cause.CLUSTER_ID: "Compare `etcdctl endpoint status -w fields | grep ClusterID` of both. A member of another "
-    "cluster must be removed, and added again with an empty data directory.",
-    Cause.REMOVED_MEMBER: "`etcdctl member list` no longer has it: stop it. To bring it back, run `etcdctl member add "
-    "NAME --peer-urls=URL`, and start it with an empty data directory.",
+    Cause.CLUSTER_ID: "Compare `etcdctl endpoint status -w fields | grep ClusterID` of both. Find out which side "
+    f"has your data. {remedies.JOIN_THE_DATA}",
+    Cause.REMOVED_MEMBER: f"Look for it in `etcdctl member list`. {remedies.REJOIN}",
     Cause.VERSION: 'Search the logs for "version compatibility": the line has the versions of both. Upgrade by one '
     "minor version at a time.",
     Cause.REJECTED: "Read the logs of both, and compare their `etcdctl member list`.",

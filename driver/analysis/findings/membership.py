@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 import numpy as np
 
+from raftmon.driver.analysis.findings import remedies
 from raftmon.driver.analysis.findings.causes import Cause
 from raftmon.driver.analysis.findings.links import UNKNOWN_PEER, Link
 from raftmon.driver.analysis.findings.rhythm import select_streams
@@ -25,10 +26,7 @@ from raftmon.driver.analysis.findings.traffic import (
 from raftmon.driver.quantities import enumerated
 
 _LINK_ADVICE = "Check `ip -s link` and the kernel's log on {}, and its port on the switch."
-_UPDATE_ADVICE = (
-    "Find its ID with `etcdctl member list`, and run `etcdctl member update ID --peer-urls={url}` with another member "
-    "as the endpoint."
-)
+_UPDATE_ADVICE = f"Compare its address with its peer URL in `etcdctl member list`. {remedies.UPDATE_URL}"
 
 
 def find_unreachable_hosts(traffic: Traffic) -> Iterator[Suspicion]:
@@ -114,7 +112,7 @@ def find_moved_members(traffic: Traffic) -> Iterator[Suspicion]:
                 Cause.MOVED,
                 traffic.period,
                 f"{member} has moved: {fact}, and no peer reaches it there.",
-                _UPDATE_ADVICE.format(url=urls.partition(",")[0].replace(str(stated), host)),
+                _UPDATE_ADVICE,
                 (sighting.packet,),
                 member,
                 evidence=fact,
@@ -159,12 +157,11 @@ def _explain_move(traffic: Traffic, link: Link, calls: Series, old: list[str]) -
     """Explain a member that nobody dials, given the addresses that its peer dials without a response."""
     member = link[0]
     fact = _describe_calls(link, calls)
-    url = f"{'https' if traffic.is_encrypted else 'http'}://{member}:{traffic.network.listeners[old[0]].port}"
     return Suspicion(
         Cause.MOVED,
         traffic.period,
         f"{' or '.join(old)} has probably moved to {member}: {fact}, which dials {enumerated(old)} in vain.",
-        _UPDATE_ADVICE.format(url=url),
+        _UPDATE_ADVICE,
         (calls.first_packet,),
         member,
         evidence=fact,

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
+from raftmon.driver.analysis.findings import remedies
 from raftmon.driver.analysis.findings.causes import Cause
 from raftmon.driver.analysis.findings.rhythm import select_appends
 from raftmon.driver.analysis.findings.series import Delays, Period
@@ -40,13 +41,12 @@ _ALARM_TEXTS = {
     _NO_SPACE: (
         "NOSPACE",
         "the database of {member} has reached its quota, so the cluster accepts only reads and deletes",
-        "Run `etcdctl compact REVISION` with the revision of `etcdctl endpoint status -w json`, then `etcdctl defrag "
-        "--cluster` and `etcdctl alarm disarm`. Or raise --quota-backend-bytes.",
+        f"Check `etcdctl endpoint status`. {remedies.FREE_SPACE}",
     ),
     _CORRUPT: (
         "CORRUPT",
         "the data of {member} differs from that of its peers, so the cluster refuses requests",
-        "Compare `etcdctl endpoint hashkv --cluster`. Replace the member that differs, and run `etcdctl alarm disarm`.",
+        f"Compare `etcdctl endpoint hashkv --cluster`. {remedies.REPLACE_DATA}",
     ),
 }
 _CLOCK_LIMIT_S = 1.0  # etcd warns from here on
