@@ -14,6 +14,7 @@ from raftmon.driver.run.replay import replayed
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.driver.testing import plugin
 from raftmon.driver.workloads.registry import workload
+from raftmon.monitor.message_rules.triggers import parse_trigger, split_waiting
 from raftmon.monitor.rules.language import parse_rule
 from tests.promises import surface
 from tests.promises.difference import gone
@@ -45,7 +46,10 @@ def test_nothing_is_gone_without_a_reason(release: str) -> None:
 def test_documented_rules_and_command_lines_are_understood(release: str) -> None:
     old = surface_of(release)
     for line in old["rules"]:
-        assert parse_rule(line)
+        trigger, rule = split_waiting(line) or ("", line)
+        assert parse_rule(rule)
+        if trigger:
+            assert parse_trigger(trigger, ("n1", "n2", "n3"))
     assert [line for line in old["command lines"] if not surface.is_understood(line, PARSERS)] == []
 
 
