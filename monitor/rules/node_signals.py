@@ -24,7 +24,8 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.util import syscalls
 
 _SIGNAL_PROCESS_GROUP = 4  # PIDFD_SIGNAL_PROCESS_GROUP, Linux 6.9
-_MAX_ACTS = 1000
+_MAX_ACTS = 1000  # in one response
+MAX_UNTAKEN_ACTS = 100_000
 _START_TIME_FIELD = 19  # of /proc/PID/stat, counted from the field after the command's name
 
 
@@ -53,6 +54,18 @@ class NodeAct:
     done_ns: int
 
 
+@dataclass(frozen=True, slots=True)
+class ActBatch:
+    """The oldest ``acts`` that were not taken before.
+
+    ``standing`` has the pid of each node's current process that got a signal, with its kill, or else its last signal.
+    """
+
+    acts: list[NodeAct]
+    has_more: bool
+    standing: list[tuple[int, NodeAct]]
+
+
 def start_ticks(pid: int) -> int:
     """Return when a process started, in clock ticks since boot, which identifies it with its pid. Raises OSError."""
     text = Path(f"/proc/{pid}/stat").read_text()
@@ -68,7 +81,11 @@ class NodeSignals:
         self._pidfds: dict[str, int] = {}
         self._pids: dict[str, int] = {}
         self._reports = ThreadPoolExecutor(1, "node-acts")
-        self.acts: deque[NodeAct] = deque(maxlen=_MAX_ACTS)
+        self.acts: deque[NodeAct] = deque(maxlen=_MAX_ACTS)  # the latest
+        self._untaken: deque[NodeAct] = deque(maxlen=MAX_UNTAKEN_ACTS)
+        self._standing: dict[str, NodeAct] = {}
+        # Whoever sees a node die must find the signal here. Only packets that cause a signal take this lock.
+        self._lock = threading.RLock()
         self.missed = 0  # actions that could not be carried out
         self.keeper: StopListener | None = None  # the program that can resume frozen nodes
 
@@ -97,10 +114,20 @@ class NodeSignals:
         except OSError as error:
             raise InputError(f"the process of {node} cannot be found: {error}") from error
 
-        if (old_pidfd := self._pidfds.pop(node, None)) is not None:
-            os.close(old_pidfd)
-        self._pidfds[node] = pidfd
-        self._pids[node] = pid
+        with self._lock:
+            if (old_pidfd := self._pidfds.get(node)) is not None:
+                os.close(old_pidfd)
+            if self._pids.get(node) != pid:
+                self._standing.pop(node, None)
+            self._pidfds[node] = pidfd
+            self._pids[node] = pid
+
+    def take_acts(self) -> ActBatch:
+        """Hand the next signals over to the program that started the nodes."""
+        with self._lock:
+            acts = [self._untaken.popleft() for _ in range(min(len(self._untaken), _MAX_ACTS))]
+            standing = [(self._pids[node], act) for node, act in self._standing.items()]
+            return ActBatch(acts, bool(self._untaken), standing)
 
     def ended(self, node: str) -> bool:
         """Whether the node's process has ended. False if its process is not known."""
@@ -113,11 +140,12 @@ class NodeSignals:
             return self._freeze(rule, packet_ns)
 
         kills = isinstance(action, Kill)
-        if not self._send(node, signal.SIGKILL if kills else signal.SIGSTOP):
-            self.missed += 1
-            return False
+        with self._lock:
+            if not self._send(node, signal.SIGKILL if kills else signal.SIGSTOP):
+                self.missed += 1
+                return False
+            self._report(NodeAct(node, "killed" if kills else "paused", rule, packet_ns, time.monotonic_ns()))
 
-        self._report(NodeAct(node, "killed" if kills else "paused", rule, packet_ns, time.monotonic_ns()))
         if isinstance(action, Pause) and action.ms is not None:
             timer = threading.Timer(action.ms / 1000, self._resume, (node, self._pids[node], rule))
             timer.daemon = True
@@ -152,9 +180,10 @@ class NodeSignals:
         self._pidfds.clear()
 
     def _resume(self, node: str, pid: int, rule: str) -> None:
-        if self._pids.get(node) == pid and self._send(node, signal.SIGCONT):
-            now_ns = time.monotonic_ns()
-            self._report(NodeAct(node, "resumed", rule, now_ns, now_ns))
+        with self._lock:
+            if self._pids.get(node) == pid and self._send(node, signal.SIGCONT):
+                now_ns = time.monotonic_ns()
+                self._report(NodeAct(node, "resumed", rule, now_ns, now_ns))
 
     def _send(self, node: str, number: signal.Signals) -> bool:
         """Send a signal to a node's process group. Return False if its process is unknown or has ended."""
@@ -177,4 +206,9 @@ class NodeSignals:
 
     def _report(self, act: NodeAct) -> None:
         self.acts.append(act)
+        self._untaken.append(act)
+        earlier = self._standing.get(act.node)
+        is_dead = earlier is not None and earlier.what == "killed"  # it accepts signals until its parent reaps it
+        if act.node in self._pids and not is_dead:
+            self._standing[act.node] = act
         self._reports.submit(self._on_act, act)

@@ -135,7 +135,9 @@ def await_exit(session: Session, node: str, reason: str) -> None:
     session.await_effect(lambda: node not in inner.alive(), f"{node} keeps running, {reason}")
     if inner.node_processes[node].exit_codes[-1] == _EXIT_PANIC:
         require_no_crash(session.cluster, f"{node} did not end in an orderly way")
-    inner.take_deaths()
+    for death in inner.lives.list_lasting_deaths():
+        if death.node == node:
+            inner.lives.claim(death)
     session.close()
 
 

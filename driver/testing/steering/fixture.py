@@ -170,7 +170,6 @@ class TestRaft(SteeredNetwork):
         """Kill the nodes ``gone``, end all other faults, and return the nodes that must then make progress."""
         inner = self.cluster.inner
         self._require_alive()
-        inner.acts()
         self._gone |= set(gone)
         for node in self._gone & set(inner.alive()):
             FaultInjector(inner).inject("kill", node, host=False)

@@ -222,9 +222,11 @@ class SteeredNetwork:
         return reach_of(self.monitor.stats()).unread
 
     def _require_alive(self) -> None:
-        for node, death in self.cluster.inner.take_deaths():
-            if node not in self.may_exit:
-                raise RuleBroken(death)
+        # The verdict on the run judges the crashes of nodes that were started again, because a fault may excuse them.
+        lives = self.cluster.inner.lives
+        for death in lives.list_lasting_deaths():
+            if lives.claim(death) and death.node not in self.may_exit:
+                raise RuleBroken(death.describe())
 
     def _give_up(self, what: str) -> NoReturn:
         self._require_alive()

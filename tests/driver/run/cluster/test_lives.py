@@ -1,0 +1,202 @@
+"""The reported crashes equal the real ones, whoever else kills, pauses and starts nodes, and whoever asks meanwhile.
+
+The processes, the signals, the cluster and the monitor's ``NodeSignals`` are real. Only the network is left out.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import time
+from dataclasses import asdict
+from random import Random
+from types import SimpleNamespace
+
+import psutil
+import pytest
+
+from raftmon.adapters.base import NodeCommand
+from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
+from raftmon.driver.run.faults.nodes import Kill as KillFault
+from raftmon.driver.run.faults.nodes import Pause as PauseFault
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.testing.observed_cluster import ObservedCluster
+from raftmon.monitor.rules import node_signals
+from raftmon.monitor.rules.actions.kinds import Kill, Pause
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.topology import Topology
+from raftmon.setup.util.waiting import until
+
+SERVER = ["sleep", "600"]
+CRASH = signal.SIGUSR1  # it leaves no core file
+QUERIES = ("acts", "alive", "crashes", "stayed_down", "restarted")
+
+
+class Game:
+    """A cluster, the moves on its nodes, and what has really happened."""
+
+    def __init__(self, folder, beside=None):
+        self.crashed = []
+        self.signals_of_rules = 0
+        self.killed_by_rules = set()
+        self.signals = node_signals.NodeSignals(possible=True, on_act=lambda _act: None)
+        self._pids = {}
+
+        adapter = SimpleNamespace(name="sleep", command=lambda *_: NodeCommand(SERVER, "data", beside=beside or {}))
+        self.cluster = ObservedCluster(Topology.star(3), adapter, RunFolder(folder), ClusterOptions())
+        self.cluster.network = SimpleNamespace(popen=lambda _host, argv, **how: subprocess.Popen(argv, **how))
+        self.cluster.monitor = SimpleNamespace(
+            node=self._know, take_acts=lambda: asdict(self.signals.take_acts()), add_all=lambda *_: []
+        )
+        self.cluster._make_nodes()
+        for node in self.cluster.node_processes:
+            self.cluster.start(node)
+
+    def _know(self, node, pid, started):
+        self._pids[node] = pid
+        self.killed_by_rules.discard(node)
+        self.signals.know(node, pid, started)
+
+    def close(self):
+        self.cluster._stop_nodes()
+        self.signals.close()
+
+    def runs(self, node):
+        """Ask the kernel, so that the cluster learns nothing."""
+        return not self.signals.ended(node)
+
+    def _await_end(self, node):
+        assert until(lambda: not self.runs(node), 30, 0.001)
+
+    def crash(self, node):
+        if self.runs(node):
+            os.kill(self._pids[node], CRASH)
+            os.kill(self._pids[node], signal.SIGCONT)
+            self._await_end(node)
+            self.crashed.append(node)
+
+    def kill_by_rule(self, node):
+        if self.runs(node):
+            self.killed_by_rules.add(node)
+        self.signals_of_rules += self.signals.act(Kill(node), node, "r1", 0)
+        self._await_end(node)
+
+    def pause_by_rule(self, node):
+        for _ in range(150):
+            self.signals_of_rules += self.signals.act(Pause(node), node, "r2", 0)
+
+    def inject_kill(self, node):
+        self._inject(KillFault("kill", node))
+
+    def inject_pause(self, node):
+        if self.runs(node):
+            self._inject(PauseFault("pause", node))
+
+    def _inject(self, fault):
+        target = HoldingTarget(self.cluster, NodeHolds())
+        fault.start(target, Random(0))
+        fault.stop(target)
+
+    def stop(self, node):
+        self.cluster.stop(node, grace_s=0.01)
+
+    def wipe(self, node):
+        self.cluster.start_fresh(node, list(self._pids))
+
+    def revive(self, _node):
+        expected = self.killed_by_rules | set(filter(self.runs, self._pids))
+        self.cluster.revive()
+        assert set(filter(self.runs, self._pids)) == expected
+
+
+@pytest.fixture
+def game(tmp_path):
+    with contextlib.closing(Game(tmp_path)) as game:
+        yield game
+
+
+@pytest.mark.parametrize(("seed", "query_share"), [(1, 0.0), (1, 1.0), (2, 0.2)])
+def test_the_reported_crashes_are_the_real_ones_whatever_is_asked(game, seed, query_share):
+    cluster = game.cluster
+    moves = [game.kill_by_rule, game.inject_kill, game.inject_pause, game.stop, game.wipe, game.revive]
+    moves += [cluster.kill, cluster.pause, cluster.resume, *[game.crash, game.pause_by_rule, cluster.start] * 2]
+    random = Random(seed)
+    curiosity = Random(seed)
+    described = []
+
+    for _ in range(150):
+        random.choice(moves)(random.choice(["n1", "n2", "n3"]))
+        answers = {query: getattr(cluster, query)() for query in QUERIES if curiosity.random() < query_share}
+        described += answers.get("acts", [])
+
+    assert len(described + cluster.acts()) == game.signals_of_rules > 1000
+    assert len(game.crashed) > 3
+    assert sorted(crash["node"] for crash in cluster.crashes()) == sorted(game.crashed)
+    assert sorted(node for node, _ in cluster.take_deaths()) == sorted(game.crashed)
+    assert cluster.deaths() == []
+
+
+def test_the_kill_of_an_earlier_process_excuses_no_crash(game):
+    game.kill_by_rule("n1")
+    game.cluster.start("n1")
+    assert "n1 killed by rule r1" in game.cluster.acts()[0]
+    game.crash("n1")
+    assert [(row["node"], row["exit_code"]) for row in game.cluster.stayed_down()] == [("n1", -CRASH)]
+
+    game.cluster.start("n1")
+    assert game.cluster.stayed_down() == []
+    assert len(game.cluster.crashes()) == 1
+
+
+def test_a_kill_that_comes_too_late_excuses_no_crash(game):
+    game.crash("n1")
+    game.kill_by_rule("n1")
+    game.cluster.revive()
+    game.cluster.kill("n1")
+    assert [row["node"] for row in game.cluster.stayed_down()] == ["n1"]
+
+
+def test_a_kill_is_known_after_more_signals_than_the_monitor_keeps(tmp_path, monkeypatch):
+    monkeypatch.setattr(node_signals, "MAX_UNTAKEN_ACTS", 10)
+    with contextlib.closing(Game(tmp_path)) as game:
+        game.kill_by_rule("n1")
+        game.pause_by_rule("n1")
+        game.pause_by_rule("n2")
+        assert game.cluster.deaths() == []
+
+
+def test_reviving_ends_the_pauses_of_rules_only(game):
+    game.pause_by_rule("n1")
+    game.pause_by_rule("n2")
+    game.cluster.resume("n2")
+    game.cluster.pause("n2")
+    game.cluster.revive()
+    assert (game.cluster.stopped("n1"), game.cluster.stopped("n2")) == (False, True)
+
+
+def test_a_crash_has_its_own_time_and_not_that_of_the_question(game):
+    (life,) = game.cluster.lives._lives["n1"]
+    game.crash("n1")
+    assert until(lambda: life.ended_ns is not None, 30)
+    asked_ns = time.monotonic_ns()
+    assert game.cluster.crashes()[0]["at_ns"] < asked_ns
+
+
+def test_a_program_beside_the_server_crashes_unless_a_rule_kills_its_node(tmp_path):
+    with contextlib.closing(Game(tmp_path, beside={"sentinel": SERVER})) as game:
+        sentinels = [psutil.Process(game.cluster.processes(node)[1]) for node in ("n1", "n2")]
+        sentinels[0].send_signal(CRASH)
+        game.kill_by_rule("n2")
+        assert until(lambda: all(sentinel.status() == psutil.STATUS_ZOMBIE for sentinel in sentinels), 30)
+        assert [row["program"] for row in game.cluster.crashes()] == ["sentinel of n1"]
+        assert len(game.cluster.deaths()) == 1
+
+
+def test_a_dead_monitor_ends_whoever_waits(game, monkeypatch):
+    game.cluster.check_alive()
+    monkeypatch.setattr(game.cluster._monitor_process, "why_died", lambda _error: "the monitor was killed")
+    with pytest.raises(RaftmonError, match="the monitor was killed"):
+        game.cluster.wait_ready(1.0)
