@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields
-from typing import Any
+from typing import Any, Protocol
 
 CRASH = "crash"
 CRASH_OF_MOST = "crash-of-most"
@@ -21,6 +21,19 @@ UNCLEAR = "unclear"
 """Other faults: nodes may stop permanently, or it is unknown whether the system has to survive them."""
 LOCAL_READS = "local-reads"
 """The checker that replaces ``register`` in the ``promises`` of a system whose reads may be stale."""
+
+
+class ServerSettings(Protocol):
+    """The user's settings of a server, as an adapter has sorted them."""
+
+    def list_values(self) -> Mapping[str, str]:
+        """Return the value of each setting that is used."""
+
+    def describe(self) -> str:
+        """Say which settings are used, and which are not. May be empty."""
+
+    def record(self) -> Mapping[str, Any]:
+        """Return the options that a run records in place of the given ones."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +70,7 @@ class AdapterHooks:
         the name of a codec (``raftmon list codecs``) that decodes the traffic between nodes; not needed if the codec's
         ``systems`` include the adapter
     ``use_folder(path)``
-        called in a client host with the run's folder; with ``peers_use_tls`` also in the driver, before any node starts
+        called in a client host with the run's folder; with TLS also in the driver, before any node starts
     ``peers_use_tls``, ``clients_use_tls``
         whether that traffic is encrypted; everything that needs to read it is refused before any node starts
     ``environment_prefix``
@@ -71,6 +84,10 @@ class AdapterHooks:
         and is *unknown* if they do not
     ``use_codecs(names)``
         called once all nodes are ready, with the codecs that were given or recognized
+    ``server_settings``
+        the ``ServerSettings``, if the adapter sorts the user's settings
+    ``node_flags_option``
+        the option that takes the flags with which a test starts one node
     """
 
     nodes_needed: bool = True
@@ -93,12 +110,20 @@ class AdapterHooks:
     features: Any = None
     replicates_to_all: bool = False
     use_codecs: Any = lambda _names: None
+    server_settings: ServerSettings | None = None
+    node_flags_option: str = "server_flags"
 
 
 def hooks(adapter: object) -> AdapterHooks:
     """Return the adapter's hooks, with defaults for those that it lacks."""
     defined = {hook.name: getattr(adapter, hook.name) for hook in fields(AdapterHooks) if hasattr(adapter, hook.name)}
     return AdapterHooks(**defined)
+
+
+def record_options(adapter: object, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an adapter's options as a run records them: without secrets, and complete enough for a replay."""
+    settings = hooks(adapter).server_settings
+    return {**options, **settings.record()} if settings else dict(options)
 
 
 def nodes_needed(adapter: object) -> bool:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+import os
+import re
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
@@ -37,6 +39,13 @@ class Options:
         if value is not None and not isinstance(value, str):
             raise self._make_error(name, value, "a text")
         return value
+
+    def path(self, name: str) -> str | None:
+        """Return a path with ``~`` expanded. None by default, and for an empty text."""
+        value = self._take(name, "")
+        if not isinstance(value, str | os.PathLike):
+            raise self._make_error(name, value, "the path of a file")
+        return os.path.expanduser(value) or None
 
     def number(self, name: str, default: float | None, *, least: float = 0, most: float = 1e9) -> float | int | None:
         """Return a number in a range. An integer remains an int."""
@@ -78,12 +87,31 @@ class Options:
             raise self._make_error(name, value, "a list of texts")
         return tuple(value)
 
+    def server_flags(self, written: str) -> tuple[str, ...]:
+        """Return ``server_flags``. Those that match the pattern ``written`` must name no path outside the run."""
+        flags = self.words("server_flags")
+        pattern = rf"""(?:^|\s)-*(?P<name>{written})[=\s]+["']?(?P<path>[^\s"']+)"""
+        for match in re.finditer(pattern, " ".join(flags), re.IGNORECASE):
+            if leaves_node_folder(match["path"]):
+                raise InputError(
+                    f"the server flag {match['name']} would make {self._system} write to {match['path']}, outside the "
+                    "run: leave it out"
+                )
+        return flags
+
     def done(self) -> None:
         """Raise InputError if an option was given that the system does not have."""
         if self._given:
             unknown = ", ".join(sorted(map(repr, self._given)))
             known = ", ".join(self._known) or "no options at all"
             raise InputError(f"the system {self._system} has no option {unknown}; it has {known}")
+
+
+def leaves_node_folder(path: str) -> bool:
+    """Whether a node, which runs in its own folder, writes elsewhere if it is given this path."""
+    if path in ("/dev/null", "/dev/stdout", "/dev/stderr"):
+        return False
+    return path.startswith(("/", "~")) or ".." in Path(path).parts
 
 
 def system_option(text: str) -> tuple[str, Any]:

@@ -20,6 +20,7 @@ from raftmon.adapters.clients.script_text import escape_braces
 from raftmon.adapters.etcd.observer import ASK_S, EtcdObserver, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
 from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, apply_request, end_lease
+from raftmon.adapters.etcd.settings import keep_tuning
 from raftmon.search import ANY, Api, ApiObject, RequestKind
 from raftmon.setup.topology import Host
 
@@ -128,7 +129,7 @@ SCRIPT = ApiScript(
         "defragment": 'ctl("defrag", of=[{node}])',
     },
     response=_response,
-    flags=lambda options: [flag for flag in options.get("server_flags", ()) if flag not in _FASTER],
+    flags=lambda options: [flag for flag in keep_tuning(options.get("server_flags", ())) if flag not in _FASTER],
 )
 
 

@@ -1,109 +1,166 @@
-"""Refuses flags and ``ETCD_*`` variables that etcd would ignore, or that would cancel raftmon's own flags.
+"""Sorts the user's settings of etcd into those that the nodes get, and those that belong to the user's own cluster.
 
-etcd decides by the scheme of its URLs whether it uses TLS. With ``http://`` it only logs that it ignores certificates.
+Files, variables and flags are treated alike. Tuning values are used. Names, addresses, folders, certificates and
+secrets are set aside, and raftmon's own take their place.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+import os
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 
+from raftmon.adapters.etcd.flags import Setting, parse_flags, split_gates
 from raftmon.adapters.etcd.tls import EtcdTls
+from raftmon.adapters.options import leaves_node_folder
 from raftmon.setup.errors import InputError
 
-ENVIRONMENT_PREFIX = "ETCD_"
+CLIENT_PORT = 2379
+PEER_PORT = 2380
+WITHHELD = "(set aside)"
+"""What a run records in place of the value of a setting that it has set aside."""
 
-_CERTIFICATES = ("auto-tls", "cert-file", "key-file", "trusted-ca-file", "client-cert-file", "client-key-file")
-"""Flags that raftmon's own certificates replace. Each exists with the prefix ``peer-`` too."""
-_NEED_CLIENT_TLS = ("client-cert-auth", "client-crl-file", "client-cert-allowed-hostname")
-_NEED_PEER_TLS = (
-    "peer-client-cert-auth",
-    "peer-crl-file",
-    "peer-cert-allowed-cn",
-    "peer-cert-allowed-hostname",
-    "peer-skip-client-san-verification",
-    "cipher-suites",
-    "tls-min-version",
-    "tls-max-version",
+_FOLDERS = ("data-dir", "wal-dir")
+_OF_OTHER_CLUSTER = re.compile(
+    r"name|initial-cluster.*|.*advertise-.*|listen-client-http-urls|host-whitelist|discovery.*|proxy.*|force-new-cluster"
+    r"|.*cert-allowed-.*|.*crl-file|environment-file"
 )
+_SECRET = re.compile(r"password|passwd|passphrase|secret|credential|(?<!^auth)-token$|-key$")
+_CERTIFICATE = re.compile(r"(peer-)?(auto-tls|(client-)?(cert|key)-file|(trusted-)?ca-file)")
+_TLS_TUNING = ("cipher-suites", "tls-min-version", "tls-max-version")
 _PEER_URLS = ("listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster")
 _CLIENT_URLS = ("listen-client-urls", "advertise-client-urls")
-_FALSE = ("false", "f", "0")
+_LOCAL_URL = re.compile(r"https?://(0\.0\.0\.0|\[::\]|127\.0\.0\.1|localhost):\d+")
+
+SettingsByName = Mapping[str, Setting]
 
 
-class Setting(NamedTuple):
-    """A flag or a variable. ``name`` is that of the flag without dashes, and ``source`` is what the user wrote."""
+@dataclass(frozen=True, slots=True)
+class SortedSettings:
+    """The settings that the nodes get, those that they do not, and the cluster's mode of TLS."""
 
-    name: str
-    value: str
-    source: str
-
-
-def _parse_flags(flags: Sequence[str]) -> Iterator[Setting]:
-    for flag in flags:
-        if flag.startswith("-"):
-            name, _, value = flag.partition("=")
-            yield Setting(name.lstrip("-"), value, f"the server flag {name}")
+    used: SettingsByName
+    set_aside: SettingsByName
+    tls: str
 
 
-def _parse_variables(variables: Sequence[str]) -> Iterator[Setting]:
-    for variable in variables:
-        name, _, value = variable.partition("=")
-        flag = name.removeprefix(ENVIRONMENT_PREFIX).lower().replace("_", "-")
-        yield Setting(flag, value, f"the environment variable {name}")
+def index_settings(settings: Iterable[Setting]) -> dict[str, Setting]:
+    """Return the last setting of each name."""
+    return {setting.name: setting for setting in split_gates(settings)}
 
 
-def parse_settings(flags: Sequence[str], variables: Sequence[str]) -> list[Setting]:
-    """Return the settings of flags (``--name=value``) and of variables (``ETCD_NAME=VALUE``)."""
-    return [*_parse_flags(flags), *_parse_variables(variables)]
+def sort_settings(given: Iterable[Setting], tls: str | None, *, keeps_addresses: bool = False) -> SortedSettings:
+    """Sort settings, of which later ones replace earlier ones. Raises InputError.
+
+    Without a mode for ``tls``, the settings choose it. With ``keeps_addresses``, only those are set aside that would
+    write outside the run.
+    """
+    settings = index_settings(given)
+    if keeps_addresses:
+        tls = tls or "off"
+        set_aside = {name: setting for name, setting in settings.items() if writes_outside(setting)}
+    else:
+        tls = tls or _choose_tls(settings)
+        set_aside = {name: setting for name, setting in settings.items() if not _fits(setting, settings, EtcdTls(tls))}
+
+    if (file := settings.get("config-file")) and file.is_on and not keeps_addresses:
+        raise InputError(
+            f"{file.place or file.variable or 'the server flags'}: config-file makes etcd ignore all flags, also those "
+            f"that form the cluster: give --system-option config={file.text} instead"
+        )
+    used = {name: setting for name, setting in settings.items() if name not in set_aside}
+    return SortedSettings(used, set_aside, tls)
 
 
-def check_settings(flags: Sequence[str], variables: Sequence[str], tls: EtcdTls) -> None:
-    """Raise InputError for the first of the user's flags and variables that cannot have its effect."""
-    settings = parse_settings(flags, variables)
-    # A further listener, such as one for metrics, uses the certificates that the user gives for clients.
-    has_own_listener = any(setting.name.startswith("listen-") and "https://" in setting.value for setting in settings)
-
-    for setting in settings:
-        problem = _find_url_problem(setting, tls)
-        if problem is None and (setting.name.startswith("peer-") or not has_own_listener):
-            problem = _find_tls_problem(setting, tls)
-        if problem is not None:
-            raise InputError(f"{setting.source} {problem}")
+def keep_tuning(flags: Iterable[str]) -> list[str]:
+    """Return the flags that nodes without TLS get."""
+    return [setting.as_flag() for setting in sort_settings(parse_flags(flags), "off").used.values()]
 
 
-def _find_url_problem(setting: Setting, tls: EtcdTls) -> str | None:
-    """Return why a setting conflicts with raftmon's URLs, as the end of a sentence about the setting. Else None."""
-    if setting.name == "config-file":
-        return "makes etcd ignore all flags, also those that form the cluster: give each setting as --server-flag"
-
-    only_https = "https://" in setting.value and "http://" not in setting.value
-    if only_https and setting.name in _PEER_URLS and not tls.of_peers:
-        return "asks for TLS between peers: give --system-option tls=peers instead"
-    if only_https and setting.name in _CLIENT_URLS and not tls.of_clients:
-        return "asks for TLS with clients: give --system-option tls=all instead"
-    return None
+def writes_outside(setting: Setting) -> bool:
+    """Whether a setting can make a node write outside its own folder."""
+    if setting.name.startswith("listen-"):
+        return "unix" in setting.text
+    if setting.name == "log-outputs":
+        return any(":" in output or leaves_node_folder(output) for output in setting.text.split(","))
+    return setting.name in _FOLDERS and leaves_node_folder(setting.text)
 
 
-def _find_tls_problem(setting: Setting, tls: EtcdTls) -> str | None:
-    """Return why a setting of TLS would have no effect, as the end of a sentence about the setting. Else None."""
-    name = setting.name.removeprefix("experimental-")
-    if setting.value.lower() in _FALSE:
-        return None
-
-    if name.removeprefix("peer-") in _CERTIFICATES:
-        mode = "peers" if name.startswith("peer-") else "all"
-        return f"does not turn TLS on: leave it out, and let --system-option tls={mode} generate the certificates"
-    if name in _NEED_PEER_TLS and not tls.of_peers:
-        return "has no effect on a cluster without TLS: add --system-option tls=peers"
-    if name in _NEED_CLIENT_TLS and not tls.of_clients:
-        return "has no effect if clients connect without TLS: add --system-option tls=all"
-    return None
+def _choose_tls(settings: SettingsByName) -> str:
+    of_peers = _asks_for_tls(settings, _PEER_URLS, PEER_PORT, ("peer-cert-file", "peer-auto-tls"))
+    # A listener for metrics uses the certificate for clients too.
+    metrics = settings.get("listen-metrics-urls")
+    is_for_metrics = metrics and "https://" in metrics.text
+    if _asks_for_tls(settings, _CLIENT_URLS, CLIENT_PORT, () if is_for_metrics else ("cert-file", "auto-tls")):
+        return "all" if of_peers else "clients"
+    return "peers" if of_peers else "off"
 
 
-def check_conflicts(argv: Sequence[str], variables: Sequence[str]) -> None:
-    """Raise InputError if a variable sets the same as a flag on the command line: etcd then refuses to start."""
-    flag_names = {setting.name for setting in _parse_flags(argv)}
-    for setting in _parse_variables(variables):
-        if setting.name in flag_names:
-            raise InputError(f"{setting.source} conflicts with the flag --{setting.name} of every node: unset it")
+def _asks_for_tls(settings: SettingsByName, url_names: Iterable[str], port: int, certificates: Iterable[str]) -> bool:
+    """Etcd decides by the scheme of its URLs. Without any, a certificate shows what the user wants."""
+    urls = ",".join(settings[name].text for name in url_names if name in settings)
+    if "://" in urls:
+        return "https://" in urls and f"http://0.0.0.0:{port}" not in urls
+    return any(settings[name].is_on for name in certificates if name in settings)
+
+
+def _fits(setting: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
+    """Whether a setting has its effect on raftmon's nodes, and leaves them one cluster that raftmon can test."""
+    name = setting.name
+    if name in _FOLDERS or writes_outside(setting) or _OF_OTHER_CLUSTER.fullmatch(name) or _SECRET.search(name):
+        return False
+    if setting.value == WITHHELD:
+        return False
+    if name.startswith("listen-"):
+        return _can_listen(setting, settings, tls)
+    if name == "auth-token":
+        return all(_may_read(path, setting) for path in re.findall(r"-key=([^,]*)", setting.text))
+    if name == "enable-grpc-gateway":
+        return setting.is_on
+    if name == "log-outputs":
+        return not setting.place and "/" not in setting.text
+    if "log-rotation" in name:
+        return "log-outputs" in settings and _fits(settings["log-outputs"], settings, tls)
+    return _fits_tls(setting, settings, tls)
+
+
+def _fits_tls(setting: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
+    name = setting.name
+    has_own_listener = not tls.of_clients and _has_own_tls_listener(settings)
+    if _CERTIFICATE.fullmatch(name):
+        return not setting.is_on or (has_own_listener and not name.startswith("peer-"))
+    if name == "cipher-suites" and "ECDSA" not in setting.text:  # the kind of raftmon's keys
+        return has_own_listener
+    if name in _TLS_TUNING:
+        return tls.of_peers or tls.of_clients or has_own_listener
+    if name == "client-cert-auth":
+        return tls.of_clients or has_own_listener or not setting.is_on
+    if name in ("peer-client-cert-auth", "peer-skip-client-san-verification"):
+        return tls.of_peers or not setting.is_on
+    return True
+
+
+def _may_read(path: str, setting: Setting) -> bool:
+    """Whether nodes may use a key. That of a file of settings is a real cluster's, which would accept what it signs."""
+    return not setting.place and os.path.isabs(path) and os.access(path, os.R_OK)
+
+
+def _has_own_tls_listener(settings: SettingsByName) -> bool:
+    """Whether a listener with TLS, such as one for metrics, comes with a certificate that nodes can use."""
+    if not any(name.startswith("listen-") and "https://" in setting.text for name, setting in settings.items()):
+        return False
+    return "cert-file" in settings and _may_read(settings["cert-file"].text, settings["cert-file"])
+
+
+def _can_listen(setting: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
+    """Whether every node can listen on these URLs, and is then still reached at its own."""
+    urls = setting.text.split(",")
+    if not all(map(_LOCAL_URL.fullmatch, urls)):
+        return False
+    wildcard_urls = [url.replace("[::]", "0.0.0.0") for url in urls]
+    if setting.name == "listen-peer-urls":
+        return wildcard_urls == [f"{tls.peer_scheme}://0.0.0.0:{PEER_PORT}"]
+    if setting.name == "listen-client-urls" and f"{tls.client_scheme}://0.0.0.0:{CLIENT_PORT}" not in wildcard_urls:
+        return False
+    return "https://" not in setting.text or tls.of_clients or _has_own_tls_listener(settings)

@@ -8,15 +8,15 @@ from raftmon.adapters.tls_identity import TlsIdentity
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host
 
-MODES = ("off", "peers", "all")
+MODES = ("off", "peers", "clients", "all")
 
 
 class EtcdTls:
     """The TLS of one cluster. ``mode`` is one of MODES."""
 
     def __init__(self, mode: str) -> None:
-        self.of_peers = mode != "off"
-        self.of_clients = mode == "all"
+        self.of_peers = mode in ("peers", "all")
+        self.of_clients = mode in ("clients", "all")
         self.peer_scheme = "https" if self.of_peers else "http"
         self.client_scheme = "https" if self.of_clients else "http"
         self._client: TlsIdentity | None = None
@@ -42,7 +42,7 @@ class EtcdTls:
 
     def prepare_node(self, node: Host, node_folder: Path) -> list[str]:
         """Issue the node's certificate, and return etcd's flags for it. Empty without TLS."""
-        if not self.of_peers:
+        if not (self.of_peers or self.of_clients):
             return []
 
         from raftmon.adapters.certificates import issue_certificate  # cryptography is slow to import
@@ -62,5 +62,5 @@ class EtcdTls:
             f"trusted-ca-file={identity.authority}",
             "client-cert-auth=true",
         )
-        prefixes = ("--peer-", "--") if self.of_clients else ("--peer-",)
+        prefixes = [prefix for prefix, has_tls in (("--peer-", self.of_peers), ("--", self.of_clients)) if has_tls]
         return [prefix + setting for prefix in prefixes for setting in settings]

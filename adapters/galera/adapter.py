@@ -80,7 +80,9 @@ class GaleraAdapter:
     def __init__(self, options: Mapping[str, Any] | None = None) -> None:
         given = Options(self.name, options)
         self._server = given.text("server", None)
-        self._flags = given.words("server_flags")
+        self._flags = given.server_flags(
+            written=r"h|socket|[\w-]*(?:datadir|tmpdir|home.dir|directory|(?:log|pid).file|log.bin|log.error|relay.log)(?:.index)?"
+        )
         wait = given.number("sync_wait", None, most=15)
         self._flush = given.number("flush", 1, most=2)
         given.done()

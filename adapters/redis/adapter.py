@@ -40,7 +40,7 @@ class RedisServers:
     def __init__(self, given: Options) -> None:
         given.choice("mode", "sentinel", "cluster")  # see redis_adapter
         self._server = given.text("server", None)
-        self._flags = given.words("server_flags")
+        self._flags = given.server_flags(written="dir|logfile|pidfile|unixsocket|cluster-config-file")
         self._down_ms = given.number("down_ms", 1000, least=50)
         self._min_replicas = given.number("min_replicas", 0)
         self._wait = int(given.number("wait", 0) or 0)

@@ -9,8 +9,6 @@ from typing import Any
 
 import pytest
 
-from raftmon.adapters import environment
-from raftmon.adapters.hooks import hooks
 from raftmon.adapters.options import system_option
 from raftmon.adapters.raft_traits import with_defaults
 from raftmon.adapters.registry import system, with_server
@@ -30,13 +28,8 @@ def _list_tests(metafunc: pytest.Metafunc, script: str) -> Sequence[OwnTest]:
     return [OwnTest(script, lambda _cluster: "", unless=lambda _adapter: "raftmon has such tests only for etcd")]
 
 
-def _configure(test: OwnTest, adapter: object, given: dict[str, Any]) -> dict[str, Any]:
-    """Return the test's options above the user's. A variable gives way to the test's flag of the same name."""
-    prefix = hooks(adapter).environment_prefix
-    if variables := environment.choose_variables(prefix, given):
-        flags = [flag.lstrip("-").partition("=")[0] for flag in test.options.get("server_flags", ())]
-        replaced = tuple(f"{prefix}{flag.upper().replace('-', '_')}=" for flag in flags)
-        given = given | {environment.OPTION: [variable for variable in variables if not variable.startswith(replaced)]}
+def _configure(test: OwnTest, _adapter: object, given: dict[str, Any]) -> dict[str, Any]:
+    """Return the test's options above the user's."""
     return with_defaults(test.options, given)
 
 

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from raftmon.adapters.hooks import hooks
+from raftmon.adapters.hooks import hooks, record_options
 from raftmon.adapters.raft_traits import traits_of, with_defaults
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.quantities import duration_s
@@ -103,7 +103,7 @@ def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
         codecs=codecs,
         disks=bool(options.get("disks")),
         system=options["system"],
-        system_options=adapter_options,
+        system_options=record_options(adapter, adapter_options),
         start_timeout_s=start_s,
     )
     plan = ClusterPlan.star(

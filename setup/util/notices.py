@@ -17,6 +17,6 @@ def announce(words: str) -> None:
 
 def notify_once(sentence: str) -> None:
     """Print a note, unless this process, or the one that it was forked from, has printed it before."""
-    if sentence not in _said and sys.stderr is not None:
+    if sentence and sentence not in _said and sys.stderr is not None:
         _said.add(sentence)
         announce(sentence)

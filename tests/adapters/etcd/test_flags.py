@@ -1,10 +1,10 @@
-"""etcd 3.7 has other names for flags that were experimental."""
+"""etcd 3.6 has other names for flags that were experimental."""
 
 import sys
 
 import pytest
 
-from raftmon.adapters.etcd import adapter as etcd
+from raftmon.adapters.etcd import flags as etcd
 from raftmon.adapters.etcd.adapter import EtcdAdapter, translate_flags, version_numbers
 from raftmon.adapters.registry import with_server
 from raftmon.setup.topology import Topology
@@ -17,18 +17,23 @@ OLD = [
 ]
 
 
-def test_old_names_are_kept_as_long_as_etcd_knows_them():
-    for version in ((), (3, 4, 23), (3, 6, 17)):
+def test_old_names_are_kept_until_there_are_new_ones():
+    for version in ((), (3, 4, 23), (3, 5, 30)):
         assert translate_flags(OLD, version) == tuple(OLD)
 
 
-def test_what_became_a_feature_gate_is_one_from_3_7_on():
-    assert translate_flags(OLD, (3, 7, 0)) == (
+def test_what_became_a_feature_gate_is_one_from_3_6_on():
+    assert translate_flags(OLD, (3, 6, 0)) == (
         "--compaction-batch-limit=1",
         "--backend-batch-interval=30s",
         "--feature-gates=LeaseCheckpoint=true,InitialCorruptCheck=true",
     )
     assert translate_flags(["--max-txn-ops=9"], (3, 7, 0)) == ("--max-txn-ops=9",)
+
+
+def test_new_names_start_an_old_release():
+    flags = ["--feature-gates=InitialCorruptCheck=true", "--compaction-batch-limit=1"]
+    assert translate_flags(flags, (3, 5, 30)) == ("--experimental-initial-corrupt-check=true", OLD[0])
 
 
 def test_each_nodes_binary_is_asked_which_names_it_knows(tmp_path, monkeypatch):

@@ -1,4 +1,4 @@
-"""Flags and ``ETCD_*`` variables reach the nodes and are recorded, or they are refused."""
+"""Flags and ``ETCD_*`` variables reach the nodes and are recorded, or they are set aside."""
 
 import subprocess
 import sys
@@ -22,22 +22,71 @@ def make_command(options, folder):
     return system("etcd", {**options, "server": sys.executable}).command(topology.nodes[0], topology, folder)
 
 
+def in_each_form(name, value):
+    yield {"server_flags": [f"--{name}={value}"]}
+    yield {"server_flags": [f"-{name}", value]}
+    yield {"server_flags": f"--{name} {value}"}
+    yield {"environment": [f"ETCD_{name.upper().replace('-', '_')}={value}"]}
+    yield {"config": [f"--{name}={value}"]}
+
+
 @pytest.mark.parametrize(
-    ("flag", "tls", "advice"),
+    ("name", "value"),
     [
-        ("--peer-auto-tls", "off", "tls=peers"),
-        ("--peer-auto-tls", "peers", "leave it out"),
-        ("--peer-cert-file=peer.crt", "off", "tls=peers"),
-        ("-cert-file=server.crt", "peers", "tls=all"),
-        ("--client-cert-auth=true", "peers", "tls=all"),
-        ("--tls-min-version=TLS1.3", "off", "tls=peers"),
-        ("--listen-client-urls=https://127.0.0.1:2379", "off", "tls=all"),
-        ("--config-file=etcd.yml", "off", "ignore all flags"),
+        ("data-dir", "/srv/mine"),
+        ("wal-dir", "../../mine"),
+        ("log-outputs", "stderr,/srv/mine.log"),
+        ("listen-metrics-urls", "unix:///srv/mine"),
+        ("listen-client-urls", "http://mine:2379"),
+        ("name", "mine"),
+        ("initial-cluster-token", "mine"),
+        ("discovery-password", "mine"),
+        ("auth-token", "jwt,priv-key=/srv/mine.key"),
+        ("peer-cert-allowed-cn", "mine"),
+        ("trusted-ca-file", "/srv/mine.crt"),
     ],
 )
-def test_a_flag_without_its_effect_is_refused(flag, tls, advice):
-    with pytest.raises(InputError, match=advice):
-        system("etcd", {"server_flags": [flag], "tls": tls})
+def test_what_belongs_to_another_cluster_is_named_and_reaches_neither_node_nor_record(name, value, tmp_path):
+    for options in in_each_form(name, value):
+        assert make_command(options, tmp_path) == make_command({}, tmp_path)
+        said = system("etcd", options).server_settings.describe()
+        assert name in said.partition("set aside")[2].lower().replace("_", "-")
+        assert "mine" not in said + str(make_plan(RunConfig(options=options)).to_json())
+
+
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [
+        ("etcd", {"node_flags": ["--data-dir", "/srv/mine"]}),
+        ("consul", {"server_flags": ["-data-dir=/srv/mine"]}),
+        ("nats", {"server_flags": ["-sd", "../mine"]}),
+        ("redis", {"server_flags": ['dir "/srv/mine"']}),
+        ("galera", {"server_flags": ["--datadir=/srv/mine"]}),
+    ],
+)
+def test_a_folder_outside_the_run_is_refused_where_it_is_not_set_aside(name, options):
+    with pytest.raises(InputError, match="outside the run"):
+        system(name, options)
+
+
+def test_a_file_that_would_replace_all_flags_is_refused():
+    with pytest.raises(InputError, match="config=mine"):
+        system("etcd", {"server_flags": ["--config-file=mine"]})
+
+
+@pytest.mark.parametrize(
+    ("flags", "tls"),
+    [
+        (["--peer-auto-tls"], "peers"),
+        (["--peer-auto-tls=false"], "off"),
+        (["--peer-cert-file=a.crt", "--cert-file=a.crt"], "all"),
+        (["--peer-cert-file=a.crt", "--listen-peer-urls=http://db1:2380"], "off"),
+        (["--listen-client-urls=https://db1:2379,http://127.0.0.1:2379"], "clients"),
+    ],
+)
+def test_tls_is_on_where_the_settings_have_it_unless_the_option_decides(flags, tls):
+    assert system("etcd", {"server_flags": flags}).server_settings.tls == tls
+    assert system("etcd", {"server_flags": flags, "tls": "off"}).server_settings.tls == "off"
 
 
 @pytest.mark.parametrize(
@@ -45,18 +94,30 @@ def test_a_flag_without_its_effect_is_refused(flag, tls, advice):
     [
         (["--peer-auto-tls=false"], "off"),
         (["--tls-min-version=TLS1.3"], "peers"),
-        (["--listen-metrics-urls=https://127.0.0.1:2381", "--cert-file=metrics.crt"], "off"),
+        (["--listen-metrics-urls=https://127.0.0.1:2381", f"--cert-file={__file__}"], None),
+        (["--listen-client-urls=http://0.0.0.0:2379", "--log-outputs=stderr,etcd.log"], None),
+        ([f"--auth-token=jwt,priv-key={__file__}"], None),
     ],
 )
 def test_a_flag_with_an_effect_reaches_the_node(flags, tls, tmp_path):
-    assert make_command({"server_flags": flags, "tls": tls}, tmp_path / "n1").argv[-1] == flags[-1]
+    assert set(flags) <= set(make_command({"server_flags": flags, "tls": tls}, tmp_path / "n1").argv)
 
 
-@pytest.mark.parametrize(("name", "advice"), [("ETCD_PEER_AUTO_TLS", "tls=peers"), ("ETCD_NAME", "unset it")])
-def test_a_variable_without_its_effect_is_refused(name, advice, monkeypatch, tmp_path):
-    monkeypatch.setenv(name, "true")
-    with pytest.raises(InputError, match=f"{name} .*{advice}"):
-        make_command({}, tmp_path)
+def test_each_source_of_a_timeout_replaces_the_one_before(tmp_path):
+    sources = {
+        "config": ["--election-timeout=2000"],
+        "environment": ["ETCD_ELECTION_TIMEOUT=3000"],
+        "election_ms": 4000,
+        "server_flags": ["--election-timeout", "5000"],
+        "node_flags": ["--election-timeout=6000"],
+    }
+    options = {}
+    for seconds, (name, value) in enumerate(sources.items(), 2):
+        options[name] = value
+        command = make_command(options, tmp_path)
+        assert [flag for flag in command.argv if "election" in flag] == [f"--election-timeout={seconds}000"]
+        assert not command.env
+        assert system("etcd", options).raft_traits.election_timeout_s[0] == seconds
 
 
 def test_the_option_sets_only_variables_of_etcd():

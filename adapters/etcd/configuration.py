@@ -1,0 +1,159 @@
+"""Combines the adapter's options that configure etcd's servers."""
+
+from __future__ import annotations
+
+import shutil
+import textwrap
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from raftmon.adapters import environment
+from raftmon.adapters.etcd.flags import ENVIRONMENT_PREFIX, Setting, find_unknown, parse_flags, parse_variable
+from raftmon.adapters.etcd.settings import WITHHELD, index_settings, sort_settings, writes_outside
+from raftmon.adapters.etcd.tls import MODES
+from raftmon.adapters.options import Options
+from raftmon.setup.errors import InputError
+
+_HEARTBEAT_MS = 100
+_ELECTION_MS = 1000
+FLAG_OF_OPTION = {
+    "heartbeat_ms": "heartbeat-interval",
+    "election_ms": "election-timeout",
+    "snapshot_count": "snapshot-count",
+}
+
+
+def _read_file(given: Options, options: Mapping[str, Any]) -> list[Setting]:
+    """Return the settings of the option ``config``: a path, or the flags that a run has recorded in its place."""
+    if isinstance(options.get("config"), list | tuple):
+        return [setting._replace(place="the option config") for setting in parse_flags(given.words("config"))]
+    if (path := given.path("config")) is None:
+        return []
+
+    from raftmon.adapters.etcd.settings_files import read_settings  # YAML is slow to import
+
+    return read_settings(Path(path))
+
+
+def _read_single_options(given: Options, pre_vote: bool | None) -> list[Setting]:
+    values: dict[str, object] = {flag: given.number(option, None, least=1) for option, flag in FLAG_OF_OPTION.items()}
+    values["pre-vote"] = given.flag("pre_vote", pre_vote)
+    values["log-level"] = given.text("log_level", None)
+    return [Setting(flag, str(value).lower()) for flag, value in values.items() if value is not None]
+
+
+def _list_names(settings: Collection[Setting]) -> str:
+    return ", ".join(setting.variable or setting.name for setting in settings)
+
+
+class EtcdConfiguration:
+    """The settings of a file, of variables, of single options, of flags and of one node, in rising precedence.
+
+    ``used`` has those for the nodes by name, and ``tls`` is the mode of TLS. Raises InputError.
+    """
+
+    def __init__(
+        self, given: Options, options: Mapping[str, Any], *, pre_vote: bool | None, keeps_addresses: bool
+    ) -> None:
+        self._options = options
+        self._file = _read_file(given, options)
+        given.words(environment.OPTION)  # marks the option as known; the next line uses it
+        self._variables = list(map(parse_variable, environment.choose_variables(ENVIRONMENT_PREFIX, options)))
+        self._flags = parse_flags(given.words("server_flags"))
+        self._omits_unknown_flags = given.flag("known_flags", False)
+
+        tls = given.choice("tls", *MODES)
+        settings = sort_settings(
+            [*self._file, *self._variables, *_read_single_options(given, pre_vote), *self._flags],
+            tls if options.get("tls") else None,
+            keeps_addresses=keeps_addresses,
+        )
+        self.tls = settings.tls
+        self._set_aside = settings.set_aside
+
+        of_node = parse_flags(given.words("node_flags"))
+        for setting in of_node:
+            if writes_outside(setting) or setting.name == "config-file":
+                raise InputError(f"the flag {setting.as_flag()} could make a node write outside the run: leave it out")
+        self.used = {**settings.used, **index_settings(of_node)}
+        self.heartbeat_ms = self._read_milliseconds("heartbeat-interval", _HEARTBEAT_MS)
+        self.election_ms = self._read_milliseconds("election-timeout", _ELECTION_MS)
+
+    @property
+    def has_own_timers(self) -> bool:
+        """Whether a timer differs from etcd's default, or has a flag, which no option replaces."""
+        has_flag = any(setting.name == "heartbeat-interval" for setting in self._flags)
+        return has_flag or (self.heartbeat_ms, self.election_ms) != (_HEARTBEAT_MS, _ELECTION_MS)
+
+    def _read_milliseconds(self, name: str, default: int) -> int:
+        if (setting := self.used.get(name)) is None:
+            return default
+        if not setting.text.isdecimal():
+            place = setting.place or setting.variable or "the server flags"
+            raise InputError(f"{place}: {name} is {setting.text!r}: give a whole number of milliseconds")
+        return int(setting.text)
+
+    def _find_unknown(self, binary: str | None = None) -> list[Setting]:
+        """Return the settings that a binary lacks, and that etcd would ignore where the user has put them."""
+        binary = binary or shutil.which(self._options.get("server") or "etcd")
+        optional = [
+            setting
+            for setting in self.used.values()
+            if self._omits_unknown_flags or setting.place or (setting.variable and setting.depends_on_version)
+        ]
+        return find_unknown(optional, binary) if binary else []
+
+    def apply_to(self, own_flags: Sequence[str], binary: str) -> tuple[list[Setting], list[str]]:
+        """Return a node's flags and variables. No setting is among both, which etcd would refuse."""
+        flags = index_settings(parse_flags(own_flags))
+        variables = []
+        unknown = self._find_unknown(binary)
+        for name, setting in self.used.items():
+            if setting.variable and not (setting.place or setting.depends_on_version or name in flags):
+                variables.append(f"{setting.variable}={setting.text}")  # some have no flag
+            elif setting not in unknown:
+                flags[name] = setting
+        return list(flags.values()), variables
+
+    def list_values(self) -> dict[str, str]:
+        """Return the value of each setting that is used."""
+        values = {name: setting.text for name, setting in self.used.items()}
+        return values if self.tls == "off" else {**values, "tls": self.tls}
+
+    def describe(self) -> str:
+        """Say what has become of the user's settings. Empty if there are only flags, and all are used."""
+        if not (self._file or self._variables or self._set_aside):
+            return ""
+        unknown = self._find_unknown()
+        used = [setting for setting in self.used.values() if setting not in unknown]
+        parts = {
+            "used": ", ".join(f"{setting.name}={setting.text}" for setting in used),
+            "with raftmon's certificates": "" if self.tls == "off" else f"tls={self.tls}",
+            "set aside": _list_names(self._set_aside.values()),
+            "unknown to this release": _list_names(unknown),
+        }
+        wrapper = textwrap.TextWrapper(
+            shutil.get_terminal_size().columns, "  ", "    ", break_long_words=False, break_on_hyphens=False
+        )
+        rows = [wrapper.fill(f"{label}: {text}") for label, text in parts.items() if text]
+        return "\n".join(["your settings of etcd", *rows])
+
+    def record(self) -> dict[str, Any]:
+        """Return options with the same effect that need no file or shell, and have no value that was set aside."""
+        unknown_names = {setting.name for setting in self._find_unknown() if setting.place}
+
+        def withhold(settings: Sequence[Setting]) -> list[Setting]:
+            names = {*self._set_aside, *unknown_names}
+            return [setting._replace(value=WITHHELD) if setting.name in names else setting for setting in settings]
+
+        options: dict[str, Any] = {}
+        if self._file:
+            options["config"] = [setting.as_flag() for setting in withhold(self._file)]
+        if self._variables:
+            options[environment.OPTION] = [f"{one.variable}={one.text}" for one in withhold(self._variables)]
+        if (flags := withhold(self._flags)) != self._flags:
+            options["server_flags"] = [setting.as_flag() for setting in flags]
+        if self._set_aside:
+            options["tls"] = self.tls
+        return options
