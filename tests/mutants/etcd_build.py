@@ -14,7 +14,7 @@ from raftmon.setup.binaries.toolchains import Go
 from raftmon.setup.util.cache import cache_home, ensure_entry
 from raftmon.setup.util.temporary_folder import temporary_folder
 from tests.mutants.edits import Edit, apply_edits
-from tests.mutants.etcd_edits import ADDED_FILES, EDITS, MODULES, VERSION
+from tests.mutants.etcd_edits import ADDED_FILES, EDITS, MODULES, VERSION, WITNESS_EDITS
 from tests.mutants.real.catalog import OPEN_SETS, BugSet, read_bugs
 
 _GO_SOURCES = Path(__file__).with_name("go")
@@ -22,13 +22,15 @@ MODULE = "raftmon-build"
 
 
 def _collect_edits(sets: Sequence[BugSet]) -> dict[str, list[Edit]]:
-    """Return the edits of each file: those of the textbook bugs, and then those of the sets of real bugs."""
+    """Return the edits of each file: those of the textbook bugs, of the sets of real bugs, and of the witness."""
     edits = {name: list(of_file) for name, of_file in EDITS.items()}
     for bug_set in sets:
         for bug in read_bugs(bug_set):
             for file, edit in bug.edits:
                 module, _, path = file.partition("/")
                 edits.setdefault(f"{MODULES[module]}/{path}", []).append(edit)
+    for name, of_file in WITNESS_EDITS.items():
+        edits.setdefault(name, []).extend(of_file)
     return edits
 
 

@@ -7,6 +7,7 @@ from tests.mutants.edits import Edit
 VERSION = "3.6.18"
 _RAFT = "vendor/go.etcd.io/raft/v3"
 _SERVER = "vendor/go.etcd.io/etcd/server/v3"
+_TRANSPORT = f"{_SERVER}/etcdserver/api/rafthttp"
 MODULES = {"raft": _RAFT, "server": _SERVER}
 """The folder of each of etcd's Go modules in the module that is built."""
 
@@ -15,6 +16,7 @@ ADDED_FILES = {
     "raft.go": f"{_RAFT}/seeded.go",
     "server.go": f"{_SERVER}/etcdserver/seeded.go",
     "wal.go": f"{_SERVER}/storage/wal/seeded.go",
+    "witness.go": f"{_TRANSPORT}/witness.go",
 }
 """The place of each file of ``go/`` in the module that is built."""
 
@@ -123,3 +125,28 @@ EDITS: dict[str, tuple[Edit, ...]] = {
     ),
 }
 """The edits of each file."""
+
+WITNESS_EDITS = {
+    f"{_SERVER}/etcdserver/server.go": (
+        Edit("tr := &rafthttp.Transport{", "rafthttp.StartWitness(cfg.Name, b.cluster.nodeID)\n@"),
+    ),
+    f"{_TRANSPORT}/stream.go": (
+        Edit("type outgoingConn struct {", "@\ndialler string"),
+        _begin("streamWriter) run(", "var dialler string"),
+        Edit("<-cw.connc:", "@\ndialler = conn.dialler"),
+        Edit("<-msgc:", '@\nwitnessMessage("send", string(t), dialler, &m)'),
+        Edit("type streamReader struct {", "@\ndialler string"),
+        Edit("cr.ctx", "witnessDial(@, &cr.dialler)", after="req.WithContext("),
+        Edit("dec.decode()", "@\ncr.witnessDecoded(&m, err)"),
+    ),
+    f"{_TRANSPORT}/pipeline.go": (Edit("<-p.msgc:", '@\nwitnessMessage("send", "pipeline", "", &m)'),),
+    f"{_TRANSPORT}/snapshot_sender.go": (
+        _begin("snapshotSender) send(", 'witnessMessage("send", "snapshot", "", &merged.Message)'),
+    ),
+    f"{_TRANSPORT}/http.go": (
+        Edit("&outgoingConn{", "@\ndialler: r.RemoteAddr,"),
+        Edit("if err := h.r.Process(", 'witnessMessage("receive", "pipeline", "", &m)\n@', "pipelineHandler) Serve"),
+        Edit("if err := h.r.Process(", 'witnessMessage("receive", "snapshot", "", &m)\n@', "snapshotHandler) Serve"),
+    ),
+}
+"""The calls of ``go/witness.go``, which logs each Raft message for tests/witness. They seed no bug."""
