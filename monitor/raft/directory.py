@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 
 from raftmon.monitor.raft.message import Channel, Entry
+from raftmon.setup.topology import Link
 from raftmon.setup.util.run_log import RunLog
 
 MEMBER_ID = re.compile(r"[0-9a-f]{12,16}")
@@ -118,13 +119,14 @@ class Directory:
 
     ``renamed`` maps the hexadecimal form of ids to names that became known later. ``learnt_from`` are the entries that
     were last searched for names. ``incarnations`` records when a name moves to another node. ``clock`` returns the time
-    of the current packet in ns.
+    of the current packet in ns, and ``packet_link`` is its link if the monitor knows it.
     """
 
     def __init__(self, names: Mapping[str, str] | None = None, clock: Callable[[], int] = lambda: 0) -> None:
         self.labels = _Labels(clock)  # node id -> the name under which it is shown
         self.incarnations = Incarnations()
         self.labels[0] = None
+        self.packet_link: Link | None = None
         self.renamed: dict[str, str] = {}  # hexadecimal id or address -> the name that was learnt later
         self.learnt_from: tuple[Entry, ...] = ()  # the entries that were last searched for names
         self.addresses: dict[str, int] = {}  # listening IP:port -> node id
@@ -185,6 +187,19 @@ class Directory:
             channel.source = self._find_name(channel.source_address)
         if channel.target is None:
             channel.target = self._find_name(channel.target_address)
+
+        # If nodes share an address, only the listening end has a name.
+        if channel.source is None:
+            channel.source = self._find_other_end(channel.target)
+        if channel.target is None:
+            channel.target = self._find_other_end(channel.source)
+
+    def _find_other_end(self, node: str | None) -> str | None:
+        """Return the node with which this one exchanges the current packet, or None if that is not known."""
+        link = self.packet_link
+        if link is None:
+            return None
+        return {link.source: link.target, link.target: link.source}.get(node or "")
 
     def party(self, address: str) -> str:
         """Return the name of the node at ``IP:port``.

@@ -318,6 +318,7 @@ class MessageSink:
             clock="monotonic",
             wall_offset_ns=wall_offset_ns,
         )
+        self._directory = self.record.decoder.directory
         self._clock_ns = clock_ns
         self._oldest_unflushed_ns = 0
         self._flushes = 0
@@ -329,6 +330,7 @@ class MessageSink:
         if skipped and (packet.link.source in skipped or packet.link.target in skipped):
             return
 
+        self._directory.packet_link = packet.link
         record = self.record
         message_count = record.packet(
             packet.number, packet.time_ns, packet.data, packet.verdict_comment, packet.delivered
@@ -351,6 +353,7 @@ class MessageSink:
 
     def close(self) -> dict[str, Any]:
         """Complete the file, and return the decoder's counters, the results of all checks, and the lag in ms."""
+        self._directory.packet_link = None
         self.tick(self._clock_ns())
         return {**self.record.finish(), "lag_ms": self.lag_ns.summary(1e6), "flushes": self._flushes}
 

@@ -31,6 +31,8 @@ _LINK_HEARTBEAT = b"\x08\x08\x10\x00\x18\x00"  # without sender and receiver; 3.
 _LEAN_LINK_HEARTBEAT = b"\x08\x08"
 _MIN_ENTRY_BYTES = 8 + 4  # its length, term and index; 3.7 omits a type of 0
 _READ_INDEX_TYPES = (KINDS.index("MsgReadIndex"), KINDS.index("MsgReadIndexResp"))
+_FORWARDED_TYPES = tuple(map(KINDS.index, ("MsgProp", "MsgReadIndex", "MsgTransferLeader")))
+"""A follower passes these on to its leader with their first sender's id."""
 _U64_BYTES = 8
 
 # The types of frames in the msgapp stream
@@ -153,14 +155,20 @@ class Frames:
         """Update a channel whose ends were unknown, or known under another label, from the ids in a message."""
         out = self.out
         channel = self.channel
+        keeps_source = channel.source is not None and message.type in _FORWARDED_TYPES
         if channel.name in ("message", "msgapp"):  # only on these is the source the listening side
             host, _, port = channel.source_address.rpartition(":")
-            out.directory.seen(message.sender, host, int(port))
+            if not keeps_source:
+                out.directory.seen(message.sender, host, int(port))
             out.directory.seen(message.to, channel.target_address.rpartition(":")[0], None)
         else:
             host, _, port = channel.target_address.rpartition(":")
             out.directory.seen(message.to, host, int(port))
-        channel.source = out.directory.labels[message.sender]
+
+        if keeps_source:
+            channel.source = out.directory.renamed.get(channel.source or "", channel.source)
+        else:
+            channel.source = out.directory.labels[message.sender]
         channel.target = out.directory.labels[message.to]
         return channel.source, channel.target
 

@@ -12,7 +12,11 @@ from hypothesis import strategies as st
 
 from raftmon.adapters.etcd.codec.raftpb import read_message
 from raftmon.monitor.raft.decoder import Decoder
-from raftmon.monitor.raft.message import Entry, RaftMessage
+from raftmon.monitor.raft.message import KINDS, Entry, RaftMessage
+from raftmon.monitor.recorder.message_sink import MessageSink
+from raftmon.monitor.recorder.pipe import NOBODY, RecordedPacket
+from raftmon.setup.topology import Link
+from raftmon.testing import replay
 from tests.monitor.raft.wire import (
     DATA,
     GOLDEN,
@@ -295,3 +299,24 @@ def test_grpc_and_tls_are_foreign_not_unparsed() -> None:
     Wire(wire.decoder, port=41000).client(b"\x16\x03\x01\x02\x00\x01\x00\x01")
     assert wire.decoder.taps.unparsed == 0
     assert wire.decoder.taps.foreign == 32
+
+
+@pytest.mark.parametrize("kind", ["MsgProp", "MsgReadIndex", "MsgTransferLeader"])
+@pytest.mark.parametrize("origin", [B, 0x77])
+def test_a_forwarded_request_is_logged_with_its_link_and_not_with_its_origin(kind: str, origin: int) -> None:
+    wire = Wire(Decoder({"10.77.1.2": "n1", "10.77.2.2": "n2"})).stream()
+    wire.server(chunk(frame(raftpb(KINDS.index(kind), sender=origin))))
+
+    assert [(m.source, m.target) for m in wire.messages] == [("n1", "n2")]
+    assert wire.decoder.directory.addresses["10.77.1.2:2380"] == A
+
+
+@pytest.mark.parametrize(("link", "target"), [(Link("n1", "n3"), "n3"), (NOBODY, None)])
+def test_a_receiver_without_an_address_of_its_own_is_that_of_the_packets_link(tmp_path, link, target) -> None:
+    sink = MessageSink(tmp_path / "messages.sqlite", {"10.77.1.2:2380": "n1"})
+    data = Wire(syn=False).packet("server", chunk(append_entries([entry(5, 21)], 9)))
+    sink.packet(RecordedPacket(1, 1, link, data, "", delivered=True, sent=None))
+    sink.close()
+
+    outcomes = replay(["MsgApp drop"], tmp_path / "messages.sqlite")
+    assert [outcome.sample.link for outcome in outcomes] == ([Link("n1", target)] if target else [])
