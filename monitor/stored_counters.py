@@ -28,6 +28,7 @@ class RuleCounts(TypedDict):
     errors: int
     scripted: NotRequired[bool]
     removed: NotRequired[bool]
+    removed_ns: NotRequired[int]
     unable: NotRequired[dict[str, int]]
     changed: NotRequired[int]
     resized: NotRequired[int]

@@ -77,6 +77,7 @@ class StoredFault(TypedDict, total=False):
     stop_ns: int | None
     unavailable: str | None
     error: str | None
+    ended_early: bool
     recovered_ms: float | None
     receipt: ReceiptRow | None
     terms: list[int] | None

@@ -490,8 +490,7 @@ class TestCluster:
         if receipt and effect and (effect.links or isinstance(fault, NodeFault) or receipt.verdict == "mismatch"):
             self.activity.warnings.check_fault(record.planned.name, effect, receipt, place, self.inner.topology)
 
-        fault.stop(self.inner)
-        record.stop_ns = time.monotonic_ns()
+        record.stop(fault, self.inner)
         self.inner.log.record(record.to_heal_event(receipt))
 
     @property

@@ -62,6 +62,8 @@ def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> l
     counters = counters or {}
     warnings = [*describe_idle_rules(counters).values(), *counters.get("reloads_failed", ())]
     for fault in faults:
+        if fault.get("ended_early"):
+            warnings.append(f"the fault {fault['name']} ended early, because its rules were healed or removed")
         if fault.get("unavailable"):
             warnings.append(f"the fault {fault['name']} was not injected: {fault['unavailable']}")
         elif fault.get("links") and (fault.get("receipt") or {}).get("verdict") == "inconclusive":

@@ -125,6 +125,10 @@ class _RulesOnLinks:
         """Return a receipt with the number of packets that the rules stopped."""
         return of_rules(target, self._rules_name or "")
 
+    def find_early_end_ns(self, target: Target) -> int | None:
+        """Return when the user removed the rules, or None."""
+        return target.find_removal_ns(self._rules_name or "")
+
     def stop(self, target: Target) -> None:
         """Remove the rules."""
         if self._rules_name:

@@ -189,6 +189,9 @@ class FakeTarget:
         self.rules[name] = list(lines)
         self.log.append(f"add {name}")
 
+    def find_removal_ns(self, name: str) -> int | None:
+        return None
+
     def remove_rules(self, name: str) -> None:
         self.rules.pop(name)
         self.log.append(f"remove {name}")

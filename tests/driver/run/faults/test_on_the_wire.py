@@ -7,6 +7,7 @@ import time
 import orjson
 import pytest
 
+from raftmon.driver.analysis.results.experiment import collect_warnings
 from raftmon.driver.run.cluster.leadership import WIRE, log_statuses
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultWorkers
@@ -81,3 +82,19 @@ def _said(inner, role):
     """How many different nodes said that they have that role."""
     events = [orjson.loads(line) for line in inner.folder.events.read_bytes().splitlines()]
     return len({event["node"] for event in events if event["event"] == "status" and event["role"] == role})
+
+
+def test_a_fault_ends_when_the_user_heals_its_rules(cluster, monitor):
+    crew = FaultWorkers(cluster.inner, [PlannedFault("partial-partition", 0.0, 600.0)], seed="1")
+    crew.begin(time.monotonic_ns())
+    (record,) = crew.records
+    eventually(lambda: record.in_force_ns, "the partition")
+
+    before_ns = time.monotonic_ns()
+    monitor.heal()
+    after_ns = time.monotonic_ns()
+    crew.end()
+
+    assert before_ns < record.stop_ns < after_ns
+    assert record.to_heal_event(None).time_ns == record.stop_ns
+    assert "partial-partition ended early" in collect_warnings([record.to_json()], None)[0]
