@@ -132,6 +132,7 @@ class StoredCounters(TypedDict, total=False):
     rules_forgotten: int
     rules_spent: list[str]
     rules_hung: list[str]
+    rule_warnings: list[str]
     paused: bool
     tasks_finished: int
     tasks_failed: int

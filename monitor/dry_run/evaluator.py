@@ -31,10 +31,11 @@ from raftmon.monitor.rules.actions.kinds import (
 )
 from raftmon.monitor.rules.conditions import ALWAYS, Always
 from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_rule, with_items, write_action
 from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import Rule, RuleGate, RuleSet, named_roles, with_roles
-from raftmon.monitor.rules.scripts import Scripts, UserCodeError
+from raftmon.monitor.rules.scripts import Scripts
 from raftmon.monitor.rules.verdict import ACCEPT, Verdict
 from raftmon.setup.topology import Link
 
@@ -315,3 +316,7 @@ class DryRun:
     def get_stats(self) -> dict[str, dict[str, Any]]:
         """Return the counters of each rule that came into force; see ``Tallies.stats``."""
         return self._engine.stats()
+
+    def get_warnings(self) -> list[str]:
+        """Return the likely mistakes of the rules in Python."""
+        return self._engine.guard.warnings

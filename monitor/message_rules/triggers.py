@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -299,6 +300,7 @@ class TriggerWatch:
     def __init__(self) -> None:
         self.armed: dict[str, ArmedTrigger] = {}
         self._waiting: list[ArmedTrigger] = []
+        self._numbers = itertools.count(1)  # no name is used again, because its former owner may still disarm it
         self._newest = NewestLeader()
         self._occasion = Occasion()
 
@@ -316,17 +318,15 @@ class TriggerWatch:
         """Arm a trigger. Raises InputError if too many are already waiting."""
         if len(self._waiting) >= _MAX_ARMED:
             raise InputError(f"{_MAX_ARMED} triggers wait already, which is the maximum")
-        while len(self.armed) >= 2 * _MAX_ARMED:  # it also lists triggers that have fired or expired
-            self.armed.pop(next(iter(self.armed)))
-
-        number = len(self.armed) + 1
-        while f"t{number}" in self.armed:
-            number += 1
+        if len(self.armed) >= 2 * _MAX_ARMED:  # it also lists triggers that have fired or expired
+            waiting = {armed.name for armed in self._waiting}
+            del self.armed[next(name for name in self.armed if name not in waiting)]
 
         if not self._waiting:  # the state may be outdated, because no message was read while no trigger waited
             self._newest = NewestLeader()
             self._occasion = Occasion()
-        armed = self.armed[f"t{number}"] = ArmedTrigger(f"t{number}", trigger, now_ns, on_fire)
+        name = f"t{next(self._numbers)}"
+        armed = self.armed[name] = ArmedTrigger(name, trigger, now_ns, on_fire)
         self._waiting.append(armed)
         return armed
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from raftmon.monitor.message_rules.bound_rule import trigger_of
 from raftmon.monitor.rules.actions import kinds
+from raftmon.monitor.rules.actions.effects import check_node
 from raftmon.monitor.rules.language import write_action
 from raftmon.setup.errors import InputError
 
@@ -58,8 +59,5 @@ def _rewrite_assigned(assigned: Mapping[str, Any]) -> kinds.RewriteMessage:
 def _check_side_effect(action: kinds.Action, hosts: Sequence[str]) -> None:
     """Raise InputError if a replay has an invalid trigger, or if a kill or pause names an unknown node."""
     if isinstance(action, kinds.Replay):
-        trigger_of(action, ())
-    if not isinstance(action, kinds.Kill | kinds.Pause) or isinstance(action, kinds.Freeze):
-        return
-    if hosts and action.node not in (*hosts, "source", "target"):
-        raise InputError(f"there is no node {action.node!r}: give view.leader or one of {', '.join(hosts)}")
+        trigger_of(action, tuple(hosts))
+    check_node(action, hosts)

@@ -62,6 +62,7 @@ class PacketView:
 
     __slots__ = (
         "_payload",
+        "_scapy_packets",
         "ack",
         "data",
         "end",
@@ -100,6 +101,7 @@ class PacketView:
         self.malformed: str | None = None
         self.transport_offset = self.payload_offset = self.end = size
         self._payload: bytes | None = None
+        self._scapy_packets: tuple[Any, ...] = ()
 
         # The common case, IPv4 and TCP, is inlined: a call costs more than the parsing.
         if size >= 20 and 0x45 <= data[0] <= 0x4F:  # version 4, and a header of 5 to 15 words
@@ -321,12 +323,21 @@ class PacketView:
         from scapy.layers.inet6 import IPv6
         from scapy.packet import Raw
 
-        return {4: IP, 6: IPv6}.get(self.version or 0, Raw)(self.data)
+        packet = {4: IP, 6: IPv6}.get(self.version or 0, Raw)(self.data)
+        self._scapy_packets += (packet,)
+        return packet
 
     def __repr__(self) -> str:
         ends = f"{self.source_address}:{self.source_port} > {self.target_address}:{self.target_port}"
         trouble = f" malformed: {self.malformed}" if self.malformed else ""
         return f"<PacketView {self.link or ''} {ends} protocol {self.protocol} {self.size} B{trouble}>"
+
+
+def take_scapy_packets(view: PacketView) -> tuple[Any, ...]:
+    """Return the objects that ``view.scapy()`` has made since the last call."""
+    packets = view._scapy_packets
+    view._scapy_packets = ()
+    return packets
 
 
 _CHECKSUM_AT = {TCP: 16, UDP: 6, ICMP: 2, ICMPV6: 2}  # offset in the transport header

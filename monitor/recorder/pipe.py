@@ -78,7 +78,7 @@ def encode(frames: Sequence[PipeFrame | PlainFrame]) -> bytes:
             continue
 
         time_ns, link_id, data, text, delivered, sent = frame
-        comment = text.encode()[:0xFFFF]  # its length has 16 bits
+        comment = text.encode(errors="backslashreplace")[:0xFFFF]  # its length has 16 bits
         flags = (DELIVERED if delivered else 0) | (SENT_DIFFERS if sent is not None else 0)
         sent_bytes = sent or b""
         append(pack(time_ns, link_id, len(data), len(sent_bytes), len(comment), flags))

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any, NoReturn, TextIO
 
-from raftmon.monitor.rules.scripts import BREAKPOINT_ADVICE
+from raftmon.monitor.rules.guard import BREAKPOINT_ADVICE
 from raftmon.setup.errors import InputError
 
 PREFIX = "rules| "

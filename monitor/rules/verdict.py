@@ -64,6 +64,7 @@ class Task:
         self.name = name
         self.run = run
         self.limit_s = limit_s
+        self.rule = ""  # the name of the rule that first returned it
         self.started = False
         self.ended = False
         self.result: Any = None

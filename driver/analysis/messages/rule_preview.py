@@ -17,8 +17,9 @@ from raftmon.monitor.dry_run.recording import RecordedTraffic
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.monitor.rules.engine import RESIZED_ADVICE
+from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.script_options import parse_rule_options
-from raftmon.monitor.rules.scripts import Scripts, UserCodeError
+from raftmon.monitor.rules.scripts import Scripts
 from raftmon.setup.errors import InputError
 
 _SEED = "dry run"
@@ -130,5 +131,6 @@ class RulePreview:
             if counts and counts.get("resized"):
                 yield f"rule {name} {RESIZED_ADVICE}"
 
+        yield from self._dry_run.get_warnings()
         for description, count in self._traffic.gaps.items():
             yield f"{description}: {count:,}"

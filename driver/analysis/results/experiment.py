@@ -61,6 +61,7 @@ def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> l
     """Return what lacked its full effect although nothing failed. Warnings do not change the verdict."""
     counters = counters or {}
     warnings = [*describe_idle_rules(counters).values(), *counters.get("reloads_failed", ())]
+    warnings += counters.get("rule_warnings", ())
     for fault in faults:
         if fault.get("ended_early"):
             warnings.append(f"the fault {fault['name']} ended early, because its rules were healed or removed")

@@ -254,7 +254,8 @@ class ActionContext:
     """A link to which an action is bound, and what the action may use there.
 
     ``rng`` is the link's own random stream, ``rule`` the rule's name. ``nodes`` kills and pauses nodes.
-    ``mechanisms`` collects those of the actions that a user's function returns.
+    ``mechanisms`` collects those of the actions that a user's function returns. These may name ``hosts``, or any if
+    that is empty. ``warn`` is ``Guard.warn``.
     """
 
     link: Link
@@ -263,3 +264,5 @@ class ActionContext:
     nodes: NodeActor | None = None
     rule: str = ""
     mechanisms: set[Mechanism | None] = field(default_factory=set)
+    hosts: tuple[str, ...] = ()
+    warn: Callable[[str], None] = lambda _sentence: None

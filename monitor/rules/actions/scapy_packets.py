@@ -23,6 +23,15 @@ def is_scapy_packet(result: object) -> bool:
     return isinstance(result, getattr(sys.modules.get("scapy.packet"), "Packet", ()))
 
 
+def is_changed(packet: Any, view: PacketView) -> bool:
+    """Whether a result of ``view.scapy()`` has been changed."""
+    try:
+        data = bytes(packet)
+    except Exception:  # a field has a value that scapy cannot encode
+        return True
+    return data != view.data and data != bytes(view.scapy())
+
+
 def replace_packet(packet: Any, decision: Decision) -> bool:
     """Replace the packet of a decision, and return whether that changed it.
 

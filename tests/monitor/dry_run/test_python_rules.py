@@ -7,9 +7,10 @@ from pathlib import Path
 import pytest
 
 from raftmon.monitor.packets.view import PacketView, transport_sum_is_valid
+from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.replay import replay
 from raftmon.monitor.rules.script_options import parse_rule_options
-from raftmon.monitor.rules.scripts import UserCodeError, UserCodeHung, Watchdog
+from raftmon.monitor.rules.watchdog import UserCodeHung, Watchdog
 from raftmon.rules import delay, drop, forge, hold, kill, release, rewrite
 from raftmon.setup.errors import InputError
 
@@ -163,10 +164,10 @@ def test_only_the_import_of_scapy_is_exempt_from_the_time_limit(module, interrup
         return readings[-1]
 
     watchdog = Watchdog(clock_ns=read_clock)
-    slow_import = "watchdog.enter('rule')\nwhile len(readings) < 7: time.sleep(0.01)\nwatchdog.leave()"
+    slow_import = "while len(readings) < 4: time.sleep(0.01)"
     watchdog.start()
     try:
         with pytest.raises(UserCodeHung) if interrupted else contextlib.nullcontext():
-            exec(slow_import, {"__name__": module, "watchdog": watchdog, "readings": readings, "time": time})
+            watchdog.call(exec, slow_import, {"__name__": module, "readings": readings, "time": time})
     finally:
         watchdog.stop()

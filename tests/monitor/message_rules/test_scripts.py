@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from raftmon.adapters.etcd.codec.raftpb import read_message
+from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.rule import RuleSet
-from raftmon.monitor.rules.scripts import Scripts, UserCodeError
+from raftmon.monitor.rules.scripts import Scripts
 from raftmon.setup.errors import InputError
 from tests.monitor.message_rules.bench import LINKS, LOST, NAMES, PASSES, Bench
 from tests.monitor.raft.wire import append_entries, chunk, entry, frame, full, put, raftpb

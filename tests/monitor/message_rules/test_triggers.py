@@ -200,3 +200,18 @@ def test_a_node_that_lags_fires_again_only_after_it_had_caught_up() -> None:
     lags = [answer(0, 0), append(200, 1), append(201, 2), append(202, 3)]
     caught_up = [answer(203, 4), append(203, 5), append(400, 6), append(401, 7)]
     assert times_fired("n3 is catching up by 100 repeat", *lags, *caught_up) == 2
+
+
+def test_a_waiting_trigger_outlives_any_number_of_others() -> None:
+    watch = TriggerWatch()
+    trigger = parse_trigger("MsgSnap", ())
+    former = watch.arm(trigger, 0)
+    watch.disarm(former.name)
+    waiting = watch.arm(trigger, 0)
+    assert not watch.disarm(former.name)
+
+    brief = parse_trigger("MsgSnap within 1ms", ())
+    for _ in range(2100):
+        watch.arm(brief, 0)
+        watch.expire(10**9)
+    assert watch.armed[waiting.name] is waiting

@@ -13,8 +13,8 @@ from raftmon.monitor.queue.delivery import Delivery, TaskPool
 from raftmon.monitor.queue.handler import PacketHandler
 from raftmon.monitor.recorder.pipe import NO_LINK, FrameDecoder
 from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import ruleset_from_items
-from raftmon.monitor.rules.scripts import UserCodeError
 from raftmon.setup.topology import Topology
 from tests.monitor.playbook import Playbook
 from tests.run_logs import MemoryLog

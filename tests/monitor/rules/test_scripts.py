@@ -14,10 +14,11 @@ from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.rules.actions.kinds import MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_match, ruleset_from_items
 from raftmon.monitor.rules.replay import craft, replay
 from raftmon.monitor.rules.rule import RuleSet
-from raftmon.monitor.rules.scripts import Scripts, UserCodeError
+from raftmon.monitor.rules.scripts import Scripts
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 

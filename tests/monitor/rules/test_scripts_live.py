@@ -73,3 +73,18 @@ def test_an_exception_ends_a_strict_run(tmp_path: Path) -> None:
         dialled.sendall(b"x")
         assert live.process.wait(20) == 70
         assert "ZeroDivisionError" in live.process.stderr.read()
+
+
+def test_failures_of_a_task_and_of_a_hook_reach_the_results(tmp_path: Path) -> None:
+    script = tmp_path / "broken.py"
+    script.write_text(
+        "from raftmon.rules import Task, work\n"
+        "def done(): raise ValueError('\\ud800')\n"
+        "task = Task('job', done)\n"
+        "def packet(view): return work(task, hold=True)\n"
+    )
+    with Live(tmp_path, scripts=(str(script),)) as live:
+        live.connect()
+        counters = live.finish()
+    assert counters["rules"]["broken"]["first_error"].startswith("task 'job': ValueError")
+    assert collect_warnings((), counters) == ["done() of rule broken failed: ValueError: \\ud800 (broken.py:2)"]

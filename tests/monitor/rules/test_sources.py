@@ -14,7 +14,7 @@ import pytest
 import raftmon.rules
 from raftmon.monitor.control.shipping import pack_rule
 from raftmon.monitor.raft.message import LoggedOperation
-from raftmon.monitor.rules.scripts import UserCodeError
+from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.sources import RuleSource, list_variables
 from raftmon.rules import Link, MessageView, delay, drop
 from raftmon.setup.errors import InputError

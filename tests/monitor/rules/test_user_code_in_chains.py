@@ -11,8 +11,8 @@ from raftmon.monitor.rules.actions.kinds import Call, Drop
 from raftmon.monitor.rules.api import accept, delay, drop, rate
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.rule import Rule, RuleSet
-from raftmon.monitor.rules.scripts import UserCodeError
 from raftmon.monitor.rules.verdict import ACCEPT, Copy, Verdict
 from tests.monitor.rules.chains import LINKS, PACKET, chain_with, delays_ms, engine_with
 
