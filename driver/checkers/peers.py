@@ -12,6 +12,7 @@ from pathlib import Path
 
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.tcp_table import read_segment
+from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.errors import RaftmonError
 
 APART_ADVICE = (
@@ -72,5 +73,5 @@ def _links_with_data(capture: Path) -> Iterator[str]:
         for packet in islice(read_capture(capture), _MOST_PACKETS):
             segment = read_segment(packet.data)
             has_data = bool(segment.payload) if segment is not None else packet.data[_IP_PROTOCOL] != _ICMP
-            if has_data or packet.comment:  # the monitor comments on packets that a rule acted on
+            if has_data or parse_treatment(packet.comment).steps:
                 yield packet.interface

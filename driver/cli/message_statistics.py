@@ -120,13 +120,17 @@ def _describe_silence(silence: Mapping[str, Any]) -> str:
 def _describe_losses(losses: Mapping[str, Any] | None) -> str:
     if losses is None:
         return "not known: only a run records which packets were dropped"
-    if not (losses["lost"] or losses["late"] or losses["unknown"]):
+    if not any(losses.values()):
         return "none"
     clauses = [f"{losses['lost']:,} lost"]
     if losses["late"]:
-        clauses.append(f"{losses['late']:,} delivered later by TCP (up to {losses['longest_late_ms']:,.0f} ms)")
+        clauses.append(f"{losses['late']:,} delivered later (up to {losses['longest_late_ms']:,.0f} ms)")
     if losses["unknown"]:
         clauses.append(f"{losses['unknown']:,} stopped with an unknown outcome")
+    if losses["copies"]:
+        clauses.append(f"{losses['copies']:,} delivered again")
+    if losses["forged"]:
+        clauses.append(f"{losses['forged']:,} forged")
     return ", ".join(clauses)
 
 

@@ -81,6 +81,7 @@ def _print_csv(messages: Iterable[dict[str, Any]], _arguments: argparse.Namespac
         "arrival",
         "late_ms",
         "description",
+        "action",
     )
     writer = csv.writer(sys.stdout)
     writer.writerow(columns)

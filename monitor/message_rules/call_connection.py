@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -13,7 +13,7 @@ from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, MIN_SNIFFED, Codec
 from raftmon.monitor.raft.codecs.call_editor import CallEditor, ChooseEditor, Piece
 from raftmon.monitor.raft.codecs.framings import UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
-from raftmon.monitor.raft.message import RaftMessage
+from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.splice.direction import Edit, Insert, Keep, Overwrite, Remove
 from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.topology import Link
@@ -29,6 +29,7 @@ class WaitingPiece:
     direction: CallDirection
     piece: Piece
     blocked: bool = False
+    heads: Sequence[MessageHead] = ()  # of the messages whose delivery is to be reported
 
 
 class CallStage(Protocol):
@@ -49,7 +50,7 @@ class CallStage(Protocol):
     def decide(self, waiting: WaitingPiece, messages: list[RaftMessage]) -> None:
         """Evaluate the rules for the messages that a piece completes."""
 
-    def note_lost(self, messages: list[RaftMessage]) -> None:
+    def note_lost(self, direction: CallDirection, messages: list[RaftMessage]) -> None:
         """Record that messages are lost because their call has failed."""
 
 
@@ -66,6 +67,9 @@ class CallDirection:
         self.forth = forth  # whether this is the direction from the connection's opener
         self.lanes: dict[int, deque[WaitingPiece]] = {}  # by call; the pieces of one call keep their order
         self.outbox = bytearray()  # bytes to be inserted into the stream
+        self.outbox_heads: list[MessageHead] = []  # of the messages in these bytes
+        self.bytes_to_end = 0  # from the start of the unit that is being decided to the end of its last segment
+        self.earlier_messages = 0  # in that unit
         self.carries = False  # whether messages were read
         self.unread = 0  # bytes that passed without being decoded
         self.began_unit = False  # whether the last bytes may belong to a message that is not complete
@@ -157,6 +161,8 @@ class CallDirection:
             if size is None or size > len(self._buffer):
                 break
 
+            self.bytes_to_end = len(self._buffer)
+            self.earlier_messages = 0
             for unit in editor.split(self.forth, bytes(self._buffer[:size])):
                 self._take_unit(editor, unit, passing)
             del self._buffer[:size]
@@ -176,6 +182,7 @@ class CallDirection:
         if self._is_editing:
             # Later units rely on the shared bytes, so these pass whatever the rules decide.
             passing += piece.shared + self._route(piece, messages)
+        self.earlier_messages += len(messages)
 
     def _route(self, piece: Piece, messages: list[RaftMessage]) -> bytes:
         """Return the bytes of a piece if it passes now. Otherwise it waits in its lane, or is discarded.
@@ -184,7 +191,7 @@ class CallDirection:
         """
         waiting = WaitingPiece(self, piece)
         if piece.lane in self._lost_lanes:
-            self._owner.note_lost(messages)
+            self._owner.note_lost(self, messages)
         else:
             self._owner.decide(waiting, messages)
 
@@ -201,6 +208,7 @@ class CallDirection:
         waiting.blocked = False
         lane = self.lanes.get(waiting.piece.lane)
         while lane and not lane[0].blocked:
+            self.outbox_heads += lane[0].heads
             self.outbox += lane.popleft().piece.data
         if not lane:
             self.lanes.pop(waiting.piece.lane, None)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import heapq
 import itertools
-from collections import Counter, OrderedDict, deque
+from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -16,13 +16,13 @@ from typing import Any
 
 from raftmon.monitor.message_rules.bound_rule import BoundRule, KeptMessage
 from raftmon.monitor.message_rules.call_connection import CallConnection, CallDirection, WaitingPiece
-from raftmon.monitor.message_rules.comments import describe
+from raftmon.monitor.message_rules.deliveries import report_lost
 from raftmon.monitor.message_rules.dispatch import carry_out
-from raftmon.monitor.message_rules.spliced_connection import head_of
 from raftmon.monitor.message_rules.splicing import SplicingRules
 from raftmon.monitor.packets.view import ACK, SYN, Connection, PacketView
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
+from raftmon.monitor.raft.treatment import Effect
 from raftmon.monitor.rules.actions.decision import ActionEffect
 from raftmon.monitor.rules.actions.kinds import RewriteMessage
 from raftmon.monitor.splice.splicer import Splicer
@@ -52,13 +52,12 @@ class CallRules(SplicingRules):
         self._connections: OrderedDict[Connection, CallConnection] = OrderedDict()
         self._active_connections: set[CallConnection] = set()  # these may have bytes to insert, or to send again
         self._timers: list[tuple[int, int, Callable[[], None]]] = []  # a heap of (due_ns, serial number, callback)
+        self._delayed: list[tuple[int, int, KeptMessage]] = []  # the same for delayed messages and copies
         self._order = itertools.count()
         self._released: deque[KeptMessage] = deque()  # to be delivered at the next tick
         self._current: WaitingPiece | None = None  # the piece for which the rules are being evaluated
         self._now_ns = 0
         self._is_one_way = False
-        self._counted_packet: object = None
-        self._alike: Counter[tuple[object, ...]] = Counter()  # the messages of that packet so far
 
     def is_wanted(self, link: Link) -> bool:
         """Whether a rule, a trigger or a program may act on the messages of a link."""
@@ -142,14 +141,21 @@ class CallRules(SplicingRules):
 
     def decide(self, waiting: WaitingPiece, messages: list[RaftMessage]) -> None:
         """Evaluate the rules for the messages that a piece completes. The first that a rule decides counts for all."""
+        direction = waiting.direction
+        self._current = waiting
+        heads = self._read_heads(messages, direction.bytes_to_end, direction.earlier_messages)
+        self._evaluate_rules(waiting, heads)
+        if not waiting.blocked and waiting.piece.data and waiting.piece.lane in direction.lanes:
+            self._note_waiting()
+            waiting.heads = heads
+
+    def _evaluate_rules(self, waiting: WaitingPiece, heads: list[MessageHead]) -> None:
         link = waiting.direction.link
         editor = waiting.direction.connection.editor
         assert editor is not None
-        self._current = waiting
-        for message in messages:
+        for head in heads:
             self._is_one_way = editor.is_one_way
-            head = head_of(message)
-            decision = self._ask(link, head, self._count_alike(head))
+            decision = self._ask(link, head)
             if decision is None:
                 continue
 
@@ -161,18 +167,10 @@ class CallRules(SplicingRules):
                 carry_out(self, bound, action, kept, self._packet.departure_ns)
             return
 
-    def note_lost(self, messages: list[RaftMessage]) -> None:
+    def note_lost(self, direction: CallDirection, messages: list[RaftMessage]) -> None:
         """Record that messages are lost because their call has failed."""
-        self._packet.comments += [describe("drop", head, self._count_alike(head)) for head in map(head_of, messages)]
-
-    def _count_alike(self, head: MessageHead) -> int:
-        """Count a message, and return its number among those of the current packet that a comment cannot tell apart."""
-        if self._counted_packet is not self._packet:
-            self._counted_packet = self._packet
-            self._alike.clear()
-        key = (head.kind, head.term, head.index)
-        self._alike[key] += 1
-        return self._alike[key]
+        for head in self._read_heads(messages, direction.bytes_to_end, direction.earlier_messages):
+            self._note_step(Effect.DROP, head)
 
     def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
         do(KeptMessage(self._packet.now_ns, link, head, self._current, gate=self._acting))
@@ -182,7 +180,7 @@ class CallRules(SplicingRules):
     @property
     def waiting(self) -> int:
         """See ``Transport``."""
-        return len(self._timers)
+        return len(self._timers) + len(self._delayed)
 
     def accept(self, message: KeptMessage) -> None:
         """Do nothing, because a piece passes unless it is blocked."""
@@ -193,21 +191,27 @@ class CallRules(SplicingRules):
 
     def delay(self, message: KeptMessage, due_ns: int) -> None:
         """See ``Transport``."""
-        message.item.blocked = True
-        self._schedule(due_ns, partial(self._deliver, message))
+        self._block(Effect.DELAY, message)
+        heapq.heappush(self._delayed, (due_ns, next(self._order), message))
 
     def hold(self, bound: BoundRule, message: KeptMessage) -> None:
         """See ``Transport``."""
-        message.item.blocked = True
+        self._block(Effect.HOLD, message)
         bound.held.append(message)
+
+    def _block(self, effect: Effect, message: KeptMessage) -> None:
+        self._share_fate(effect, message.head)
+        message.item.blocked = True
+        message.item.heads = [message.head]
 
     def duplicate(self, bound: BoundRule, message: KeptMessage, times_ns: Sequence[int]) -> None:
         """See ``Transport``. Only one-way messages can have copies."""
         if not self._is_one_way:
             self.pass_instead(bound, message, NO_COPIES)
             return
+        self._share_fate(Effect.DUPLICATE, message.head)
         for due_ns in times_ns:
-            self._schedule(due_ns, partial(self._deliver, message))
+            heapq.heappush(self._delayed, (due_ns, next(self._order), message))
 
     def rewrite(self, bound: BoundRule, message: KeptMessage, action: RewriteMessage) -> None:
         """See ``Transport``."""
@@ -217,6 +221,7 @@ class CallRules(SplicingRules):
 
     def drop(self, bound: BoundRule, message: KeptMessage) -> None:
         """Lose the message, and let its call fail if somebody may wait for it."""
+        self._share_fate(Effect.DROP, message.head)
         self._lose_call(message.item)
 
     def _lose_call(self, waiting: WaitingPiece) -> None:
@@ -224,6 +229,8 @@ class CallRules(SplicingRules):
             waiting.direction.omit(waiting)
             self._active_connections.add(waiting.direction.connection)
             return
+        for earlier in waiting.direction.lanes.get(waiting.piece.lane, ()):
+            report_lost(earlier.heads, self._packet.now_ns)
         waiting.direction.lose(waiting.piece.lane)
         self._schedule(self._packet.now_ns + _FAILURE_NS, partial(self._fail_call, waiting))
 
@@ -237,10 +244,15 @@ class CallRules(SplicingRules):
         """See ``MessageRules.deliver_kept``. Can be called on any thread."""
         self._released.append(message)
 
+    def flush(self) -> None:
+        super().flush()
+        self._released.extend(message for _, _, message in sorted(self._delayed))
+        self._delayed.clear()
+
     @property
     def due_ns(self) -> int | None:
         """The time for the next ``tick``: 0 if work is waiting, None if there is none. Also drops idle connections."""
-        times = [self._timers[0][0]] if self._timers else []
+        times = [heap[0][0] for heap in (self._timers, self._delayed) if heap]
         for connection in list(self._active_connections):
             if any(direction.outbox and direction.between_units for direction in connection.directions):
                 return 0
@@ -255,6 +267,10 @@ class CallRules(SplicingRules):
         self._now_ns = now_ns
         while self._released:
             self._deliver(self._released.popleft())
+        while self._delayed and self._delayed[0][0] <= now_ns:
+            due_ns, _, message = heapq.heappop(self._delayed)
+            self._insertions.lateness_ns.add(now_ns - due_ns)
+            self._deliver(message)
         while self._timers and self._timers[0][0] <= now_ns:
             _, _, callback = heapq.heappop(self._timers)
             callback()
@@ -277,9 +293,11 @@ class CallRules(SplicingRules):
 
         is_copy = not waiting.blocked
         has_lane = waiting.piece.lane in direction.lanes  # False if its call has been dropped meanwhile
+        if editor.is_one_way and direction.ended:
+            waiting.heads = ()  # another connection reports them
         direction.unblock(waiting)
         if editor.is_one_way and (is_copy or direction.ended):
-            self._deliver_on_any(waiting, self._now_ns + _REDIAL_NS)  # no caller waits, so any connection will do
+            self._deliver_on_any(message, self._now_ns + _REDIAL_NS)  # no caller waits, so any connection will do
         elif is_copy and message.gate is not None:
             message.gate.could_not_act(NO_COPIES)
         elif not is_copy and direction.forth and (direction.ended or not has_lane):
@@ -293,8 +311,9 @@ class CallRules(SplicingRules):
         connection.is_lingering = False
         self._active_connections.add(connection)
 
-    def _deliver_on_any(self, waiting: WaitingPiece, until_ns: int) -> None:
+    def _deliver_on_any(self, message: KeptMessage, until_ns: int) -> None:
         """Deliver a one-way message on its own connection, or else on the newest one of its link."""
+        waiting: WaitingPiece = message.item
         own = waiting.direction
         side = 0 if own.forth else 1
         others = (connection.directions[side] for connection in reversed(self._connections.values()))
@@ -304,12 +323,14 @@ class CallRules(SplicingRules):
             )
             if has_same_ends and not direction.ended and direction.connection.editor is not None:
                 direction.outbox += waiting.piece.data
+                direction.outbox_heads.append(message.head)
                 self._active_connections.add(direction.connection)
                 return
 
         if self._now_ns < until_ns:
-            self._schedule(self._now_ns + _RETRY_NS, partial(self._deliver_on_any, waiting, until_ns))
+            self._schedule(self._now_ns + _RETRY_NS, partial(self._deliver_on_any, message, until_ns))
         else:
+            message.head.report_delivery(self._now_ns, has_arrived=False)
             self.undeliverable += 1
 
     def _fail_call(self, waiting: WaitingPiece) -> None:
@@ -329,7 +350,8 @@ class CallRules(SplicingRules):
         """Insert a direction's outbox into its stream if no unit is half sent, then release a FIN that waited."""
         splicer = direction.connection.splicer
         if direction.outbox and direction.between_units:
-            packets = splicer.insert(direction.forth, bytes(direction.outbox), self._now_ns)
+            heads, direction.outbox_heads = direction.outbox_heads, []
+            packets = self._insertions.insert(splicer, direction.forth, bytes(direction.outbox), heads, self._now_ns)
             if packets is None and not direction.ended:
                 self.undeliverable += 1
             direction.outbox.clear()

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
-from raftmon.monitor.raft.treatment import REMOVALS, Effect, Step, Treatment
+from raftmon.monitor.raft.treatment import Effect, Step, Treatment
 
 _MAX_OPEN = 256  # per kind; a message that was removed permanently never completes
 _MAX_CHANGES_SHOWN = 8
@@ -59,6 +59,8 @@ def describe(action: str, head: MessageHead, ordinal: int = 1, changes: Sequence
         if len(changes) > len(shown):
             shown.append(f"{len(changes) - len(shown)} more")
         text += f" ({'; '.join(shown)})"
+    if head.position is not None:
+        return f"{text} at {head.position}"
     return f"{text} #{ordinal}" if ordinal > 1 else text
 
 
@@ -112,6 +114,8 @@ class EditLog:
         packet_steps = []
         held_before = self._held.get(_locate(data)[0], ()) if self._held and treatment.steps else ()
         for step in treatment.steps:
+            if step.position is not None:
+                continue
             if step.kind:
                 same_kind = self.open.setdefault(step.kind, deque(maxlen=_MAX_OPEN))
                 same_kind.append(_Edit(packet, step, step.ordinal, held_before))
@@ -128,16 +132,11 @@ class EditLog:
             return None
         return Treatment(tuple(packet_steps), treatment.user_comment)
 
-    def assign(
-        self, message: RaftMessage, of_packet: Treatment | None, delivered: bool | None
-    ) -> tuple[Treatment | None, bool | None]:
-        """Return the treatment of one message, and whether it was delivered.
-
-        ``of_packet`` and ``delivered`` are those of its last packet. The stored edits of the message are added to them.
-        """
+    def take_steps(self, message: RaftMessage) -> list[Step]:
+        """Return the stored steps that probably refer to a message."""
         same_kind = self.open.get(message.kind)
         if not same_kind:
-            return of_packet, delivered
+            return []
 
         own_edits: list[_Edit] = []
         was_gathered = message.first_packet < message.last_packet and message.first_packet in self._gathered
@@ -147,13 +146,6 @@ class EditLog:
                 edit.left -= 1
                 if edit.left == 0:
                     own_edits.append(edit)
-        if not own_edits:
-            return of_packet, delivered
         for edit in own_edits:
             same_kind.remove(edit)
-
-        own_steps = tuple(edit.step for edit in own_edits)
-        if any(step.effect in REMOVALS for step in own_steps):
-            delivered = False
-        of_packet = of_packet or Treatment()
-        return Treatment(own_steps + of_packet.steps, of_packet.user_comment), delivered
+        return [edit.step for edit in own_edits]

@@ -19,6 +19,7 @@ from raftmon.monitor.message_rules.interest import KINDS_WITH_WRITES, kinds_matc
 from raftmon.monitor.message_rules.observer import ConnectionObserver
 from raftmon.monitor.message_rules.spliced_connection import (
     EditedDirection,
+    PendingUnit,
     QueuedUnit,
     SplicedConnection,
     UnitFate,
@@ -31,6 +32,7 @@ from raftmon.monitor.packets.view import ACK, SYN, Connection, PacketView
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
+from raftmon.monitor.raft.treatment import Effect
 from raftmon.monitor.rules.actions.decision import ActionEffect
 from raftmon.monitor.rules.actions.kinds import Accept, Forge, RewriteMessage
 from raftmon.monitor.rules.node_signals import NodeSignals
@@ -55,7 +57,10 @@ class SplicedRules(SplicingRules):
         self.unit = codec.unit
         self._connections: OrderedDict[Connection, SplicedConnection] = OrderedDict()
         self._inserter = UnitInserter(
-            self._connections, lambda packet: send(self._present(packet)), moves=not codec.in_order
+            self._connections,
+            lambda packet: send(self._present(packet)),
+            moves=not codec.in_order,
+            watch=self._insertions,
         )
         self._observer = ConnectionObserver(self, self._connections)
         self._has_message_rules = False  # whether any rule is on messages
@@ -115,9 +120,7 @@ class SplicedRules(SplicingRules):
                 self._acting.could_not_act(f"the message could not be forged ({error})")
             return
 
-        head = MessageHead(
-            action.kind, "spliced", term=action.term, log_term=action.log_term, index=action.index, entries=0
-        )
+        head = self._make_forged_head(link, action)
         self._inserter.give(KeptMessage(self._packet.now_ns, link, head, (direction, unit)))
 
     def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
@@ -137,6 +140,10 @@ class SplicedRules(SplicingRules):
     def tick(self, now_ns: int) -> None:
         self._inserter.tick(now_ns)
         self._observer.read_slice()
+
+    def flush(self) -> None:
+        super().flush()
+        self._inserter.flush()
 
     def _splicers(self) -> Iterable[Splicer]:
         return (connection.splicer for connection in self._connections.values())
@@ -199,14 +206,16 @@ class SplicedRules(SplicingRules):
             return fate
         passing = fate.instead if fate.lost else unit
         if not fate.lost or passing:
-            self._inserter.enqueue(direction, QueuedUnit(passing))
+            self._note_waiting()
+            self._inserter.enqueue(direction, QueuedUnit(passing, heads=self._heads))
         return UnitFate(lost=True)
 
     def _evaluate_rules(self, direction: EditedDirection, unit: bytes) -> UnitFate:
         """Decode a unit, and carry out the first decision on one of its messages. By default the unit passes."""
         self._current_unit = direction, unit
+        self._heads = []
         try:
-            heads = [head_of(message) for message in direction.read(unit)]
+            heads = self._read_heads(direction.read(unit), direction.bytes_to_end)
         except Exception as error:  # an error in a user's codec: the message passes, and the stream stays complete
             self.failed(error)
             return UnitFate()
@@ -256,37 +265,43 @@ class SplicedRules(SplicingRules):
     def delay(self, message: KeptMessage, due_ns: int) -> UnitFate:
         """Take a unit out of its stream until ``due_ns``. If the protocol needs its order, later units wait too."""
         direction, unit = message.item
+        self._share_fate(Effect.DELAY, message.head)
         if self.codec.in_order:
-            self._inserter.enqueue(direction, QueuedUnit(unit, due_ns))
+            self._inserter.enqueue(direction, QueuedUnit(unit, due_ns, heads=[message.head]))
             return _QUEUED
-        self._inserter.postpone(due_ns, direction, unit)
+        self._inserter.postpone(due_ns, PendingUnit(direction, unit, [message.head]))
         return UnitFate(lost=True)
 
     def hold(self, bound: BoundRule, message: KeptMessage) -> UnitFate:
         """Take a message out of its stream until its release. If the protocol needs its order, later ones wait too."""
+        self._share_fate(Effect.HOLD, message.head)
         bound.held.append(message)
         if not self.codec.in_order:
             return UnitFate(lost=True)
 
         direction, unit = message.item
-        queued = QueuedUnit(unit, held=True)
+        queued = QueuedUnit(unit, held=True, heads=[message.head])
         message.item = direction, queued
         self._inserter.enqueue(direction, queued)
         return _QUEUED
 
     def duplicate(self, bound: BoundRule, message: KeptMessage, times_ns: Sequence[int]) -> UnitFate:
         """Let a unit pass. Copies without a gap follow it directly."""
+        self._share_fate(Effect.DUPLICATE, message.head)
         if max(times_ns) <= self._packet.departure_ns:
+            for time_ns in times_ns:
+                message.head.report_delivery(time_ns, has_arrived=True)
             return UnitFate(copies=len(times_ns))
         direction, unit = message.item
         for due_ns in times_ns:
-            self._inserter.postpone(due_ns, direction, unit)
+            self._inserter.postpone(due_ns, PendingUnit(direction, unit, [message.head]))
         return UnitFate()
 
     def drop(self, bound: BoundRule, message: KeptMessage) -> UnitFate:
         """Remove a unit. If the protocol's receiver must get something, send the codec's replacement instead."""
         _, unit = message.item
         if self.codec.instead_of is None:
+            self._share_fate(Effect.DROP, message.head)
             return UnitFate(lost=True)
         try:
             instead = self.codec.instead_of(unit)
@@ -294,6 +309,8 @@ class SplicedRules(SplicingRules):
             instead = None
 
         if instead is not None:
+            self._share_fate(Effect.DROP, message.head)
+            self._heads = []  # the replacement has none of them
             return UnitFate(lost=True, instead=instead)
         if message.head.reject:  # it is already the refusal that would replace it
             return UnitFate()

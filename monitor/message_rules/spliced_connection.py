@@ -10,9 +10,10 @@ import itertools
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from raftmon.monitor.message_rules.bound_rule import KeptMessage
+from raftmon.monitor.message_rules.deliveries import InsertionWatch, report_lost
 from raftmon.monitor.message_rules.dispatch import MAX_WAITING
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.packets.view import FIN, Connection, PacketView
@@ -47,6 +48,7 @@ class QueuedUnit:
     unit: bytes
     due_ns: int = 0
     held: bool = False
+    heads: Sequence[MessageHead] = ()
 
 
 class UnitReader(Decoder):
@@ -96,6 +98,7 @@ class EditedDirection:
         self.last_unit = b""  # the model for forged messages
         self.carries = False  # whether messages were seen here; nodes may have other connections for other purposes
         self.began_unit = False  # whether the last bytes had the beginning of a unit, but not its end
+        self.bytes_to_end = 0  # from the start of the unit that is being decided to the end of its last segment
         self.dropped = False  # whether the last unit was removed permanently
         self.unread = 0  # bytes that passed without being decoded
 
@@ -259,6 +262,7 @@ class EditedDirection:
         """Remove a unit from the buffer, and return its edits. The rules see it only if it is ``readable``."""
         withheld = min(self._withheld, len(unit))  # its bytes that were removed from earlier segments
         self._withheld -= withheld
+        self.bytes_to_end = len(self._buffer)
         del self._buffer[: len(unit)]
         self._progress.resume = None
 
@@ -379,6 +383,14 @@ _REDIAL_NS = 500_000_000
 _ORPHAN_TIMEOUT_NS = 10_000_000_000  # how long a message waits for its link's next connection
 
 
+class PendingUnit(NamedTuple):
+    """A unit for a direction, with the headers of its messages. Without bytes, it is a reminder to drain the queue."""
+
+    direction: EditedDirection
+    unit: bytes = b""
+    heads: Sequence[MessageHead] = ()
+
+
 class UnitInserter:
     """Puts messages into the streams of ``connections``, which are sorted with the newest last.
 
@@ -393,17 +405,19 @@ class UnitInserter:
         send: Callable[[bytes], object],
         *,
         moves: bool = True,
+        watch: InsertionWatch | None = None,
     ) -> None:
+        self._watch = watch or InsertionWatch()
         self._may_change_connection = moves
         # Inserted units, with the stream offset at which each ends, until their receiver acknowledges them.
-        self._unacknowledged: deque[tuple[EditedDirection, bytes, int]] = deque(maxlen=MAX_WAITING)
+        self._unacknowledged: deque[tuple[PendingUnit, int]] = deque(maxlen=MAX_WAITING)
         # Units whose connection has ended, with the deadline for finding another one.
-        self._orphans: deque[tuple[int, EditedDirection, bytes]] = deque(maxlen=MAX_WAITING)
+        self._orphans: deque[tuple[int, PendingUnit]] = deque(maxlen=MAX_WAITING)
         self._next_check_ns = 0  # when to check their connections
         self._connections = connections
         self._send = send
         self.undeliverable = 0
-        self._scheduled: list[tuple[int, int, EditedDirection, bytes]] = []  # a heap by time and serial number
+        self._scheduled: list[tuple[int, int, PendingUnit]] = []  # a heap by time and serial number
         self._order = itertools.count()
         self._released: deque[KeptMessage] = deque()  # to be put back at the next tick
 
@@ -424,7 +438,7 @@ class UnitInserter:
         ]
         if self._scheduled:
             times.append(self._scheduled[0][0])  # the earliest time in the heap
-        if self._orphans or any(direction.connection.splicer.closed for direction, _, _ in self._unacknowledged):
+        if self._orphans or any(sent.direction.connection.splicer.closed for sent, _ in self._unacknowledged):
             times.append(self._next_check_ns)  # to move units to another connection
         return 0 if self._released else min(times, default=None)
 
@@ -435,15 +449,24 @@ class UnitInserter:
             self._put_back(self._released.popleft(), now_ns)
 
         while self._scheduled and self._scheduled[0][0] <= now_ns:
-            _, _, direction, unit = heapq.heappop(self._scheduled)
-            if unit:
-                self.put(direction, unit, now_ns)
-            else:  # an empty unit is a reminder to check the direction's queue
-                self.drain(direction, now_ns)
+            due_ns, _, pending = heapq.heappop(self._scheduled)
+            if due_ns:
+                self._watch.lateness_ns.add(now_ns - due_ns)
+            if pending.unit:
+                self.put(pending, now_ns)
+            else:
+                self.drain(pending.direction, now_ns)
 
         for connection in self._connections.values():
             if connection.splicer.due_ns is not None and connection.splicer.due_ns <= now_ns:
                 self._deliver(connection.splicer.tick(now_ns))
+
+    def flush(self) -> None:
+        """Make all delayed units due, in the order of their times."""
+        self._scheduled = [(0, next(self._order), pending) for _, _, pending in sorted(self._scheduled)]
+        for direction in {pending.direction for _, _, pending in self._scheduled}:
+            for queued in direction.queue:
+                queued.due_ns = 0
 
     def _put_back(self, message: KeptMessage, now_ns: int) -> None:
         """Put a released message into its stream, or into a newer stream of its link if its own has ended."""
@@ -454,25 +477,26 @@ class UnitInserter:
         if isinstance(item, QueuedUnit):  # it has kept its position in the direction's queue
             item.held = False
             self.drain(direction, now_ns)
-        elif direction.ended and self._may_change_connection:
-            self.put(self._find_successor(direction) or direction, item, now_ns)
-        else:
-            self.put(direction, item, now_ns)
+            return
+        if direction.ended and self._may_change_connection:
+            direction = self._find_successor(direction) or direction
+        self.put(PendingUnit(direction, item, [message.head]), now_ns)
 
-    def put(self, direction: EditedDirection, unit: bytes, now_ns: int, again: bytes | None = None) -> bool:
+    def put(self, pending: PendingUnit, now_ns: int, again: PendingUnit | None = None) -> bool:
         """Put a unit into the stream, and return True. If that is impossible now, retry it later and return False.
 
-        ``again`` is the data for the later attempt. By default it is the unit.
+        ``again`` replaces the unit in the later attempt.
         """
+        direction = pending.direction
         splicer = direction.connection.splicer
         if not direction.between_messages and not direction.ended:
-            self.postpone(now_ns + _RETRY_NS, direction, unit if again is None else again)
+            self.postpone(now_ns + _RETRY_NS, again or pending)
             return False
         if direction.ended and self._may_change_connection:  # the unit waits for the link's next connection
-            self._orphans.append((now_ns + _ORPHAN_TIMEOUT_NS, direction, unit))
+            self._orphans.append((now_ns + _ORPHAN_TIMEOUT_NS, pending))
             return True
 
-        packets = splicer.insert(direction.forth, unit, now_ns)
+        packets = self._watch.insert(splicer, direction.forth, pending.unit, pending.heads, now_ns)
         if packets is None:
             self.undeliverable += 1
         else:
@@ -480,42 +504,44 @@ class UnitInserter:
             if self._may_change_connection:
                 # Keep it until it is acknowledged, in case this connection breaks first.
                 end_offset = splicer.through(direction.forth)[0]
-                self._unacknowledged.append((direction, unit, end_offset))
+                self._unacknowledged.append((pending, end_offset))
         return True
 
     def _reroute_orphans(self, now_ns: int) -> None:
         """Move messages from broken connections to the link's next connection."""
         # An inserted unit becomes an orphan if its connection closes before the receiver has acknowledged it.
         for _ in range(len(self._unacknowledged)):
-            direction, unit, end_offset = self._unacknowledged.popleft()
+            pending, end_offset = self._unacknowledged.popleft()
+            direction = pending.direction
             splicer = direction.connection.splicer
             acknowledged = splicer.through(direction.forth)[1]
             if acknowledged >= end_offset:
                 continue
             if splicer.closed:
-                self._orphans.append((now_ns + _ORPHAN_TIMEOUT_NS, direction, unit))
+                self._orphans.append((now_ns + _ORPHAN_TIMEOUT_NS, pending))
             else:
-                self._unacknowledged.append((direction, unit, end_offset))
+                self._unacknowledged.append((pending, end_offset))
 
         # Each orphan goes into a newer stream, or waits for one until its deadline.
         for _ in range(len(self._orphans)):
-            until_ns, direction, unit = self._orphans.popleft()
+            until_ns, pending = self._orphans.popleft()
             orphaned_ns = until_ns - _ORPHAN_TIMEOUT_NS
-            stream = self._find_successor(direction, waited_ns=now_ns - orphaned_ns)
+            stream = self._find_successor(pending.direction, waited_ns=now_ns - orphaned_ns)
             if stream is not None and stream.between_messages:
-                self.put(stream, unit, now_ns)
+                self.put(pending._replace(direction=stream), now_ns)
             elif now_ns < until_ns:
-                self._orphans.append((until_ns, direction, unit))
+                self._orphans.append((until_ns, pending))
             else:
                 self.undeliverable += 1
+                report_lost(pending.heads, now_ns)
         self._next_check_ns = now_ns + _RETRY_NS
 
-    def postpone(self, due_ns: int, direction: EditedDirection, unit: bytes) -> None:
+    def postpone(self, due_ns: int, pending: PendingUnit) -> None:
         """Put a unit into the stream at ``due_ns``. If MAX_WAITING others wait, count it as undeliverable instead."""
         if len(self._scheduled) >= MAX_WAITING:
             self.undeliverable += 1
         else:
-            heapq.heappush(self._scheduled, (due_ns, next(self._order), direction, unit))
+            heapq.heappush(self._scheduled, (due_ns, next(self._order), pending))
 
     def enqueue(self, direction: EditedDirection, queued: QueuedUnit) -> None:
         """Add a unit to the queue of its direction."""
@@ -524,12 +550,13 @@ class UnitInserter:
             return
         direction.queue.append(queued)
         if not queued.held:
-            self.postpone(queued.due_ns, direction, b"")  # an empty unit is a reminder to drain the queue
+            self.postpone(queued.due_ns, PendingUnit(direction))
 
     def drain(self, direction: EditedDirection, now_ns: int) -> None:
         """Put the queued units that are due into the stream, in order, up to the first that must wait longer."""
         while direction.queue and not direction.queue[0].held and direction.queue[0].due_ns <= now_ns:
-            if not self.put(direction, direction.queue[0].unit, now_ns, again=b""):
+            first = direction.queue[0]
+            if not self.put(PendingUnit(direction, first.unit, first.heads), now_ns, again=PendingUnit(direction)):
                 return
             direction.queue.popleft()
 

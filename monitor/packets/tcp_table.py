@@ -316,7 +316,8 @@ def _address(raw: bytes) -> str:
     return ".".join(map(str, raw)) if len(raw) == 4 else str(ipaddress.IPv6Address(raw))
 
 
-def _reverse(key: bytes) -> bytes:
+def reverse_key(key: bytes) -> bytes:
+    """Return the ``Segment.key`` of the opposite direction."""
     size = (len(key) - 4) // 2
     return key[size : 2 * size] + key[:size] + key[-2:] + key[-4:-2]
 
@@ -418,6 +419,11 @@ class StreamTable:
         if bits & (_FIN | _RST):
             self._close(key, half, (seq + len(payload)) & _MASK, bits)
 
+    def find_next_seq(self, key: bytes) -> int | None:
+        """Return the sequence number of a direction's first byte that was not seen yet, or None if it is unknown."""
+        half = self._halves.get(key)
+        return None if half is None else half.next_seq
+
     def finish(self) -> None:
         """Deliver what is buffered after holes, and end every direction, because the capture is over."""
         for half in list(self._halves.values()):
@@ -509,13 +515,13 @@ class StreamTable:
             peer.consumer, half.consumer = self._open(peer_flow, flow)
 
         self._halves[key] = half
-        self._halves[_reverse(key)] = peer
+        self._halves[reverse_key(key)] = peer
         return half
 
     def _remove(self, key: bytes) -> None:
         """Forget a connection, and end those of its directions that are still open."""
         half = self._halves.pop(key)
-        self._halves.pop(_reverse(key), None)
+        self._halves.pop(reverse_key(key), None)
         self.forgotten += 1
         for side in (half, half.peer):
             side.forget()

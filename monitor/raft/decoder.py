@@ -147,6 +147,25 @@ class Decoder:
             return messages
         return ()
 
+    def locate_messages(self, number: int, time_ns: int, data: bytes) -> list[tuple[RaftMessage, int]]:
+        """Like ``packet``, but return each message with the number of bytes behind its frame in its last packet."""
+        located: list[tuple[RaftMessage, int]] = []
+
+        def end_frame(bytes_after: int) -> None:
+            located.extend((message, bytes_after) for message in self._out)
+            self._out.clear()
+
+        self.now_ns = time_ns
+        self.packets += 1
+        self.taps.on_frame = end_frame
+        try:
+            self.streams.packet(data, number)
+        finally:
+            self.taps.on_frame = None
+        end_frame(0)  # a body of HTTP ends with its segment
+        self.messages += len(located)
+        return located
+
     def finish(self) -> Sequence[RaftMessage]:
         """End the capture. Return the messages that were held back because of missing packets before them."""
         self.streams.finish()

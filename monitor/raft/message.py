@@ -15,7 +15,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from raftmon.setup.errors import InputError, suggestion
 
@@ -191,6 +191,26 @@ class RaftMessage:
         return ", ".join(parts)
 
 
+class StreamPosition(NamedTuple):
+    """Identifies a message by its connection, and the TCP sequence number at which its frame begins.
+
+    ``number`` counts the messages of that frame from 0.
+    """
+
+    source_port: int
+    target_port: int
+    seq: int
+    number: int = 0
+
+    def __str__(self) -> str:
+        text = f"{self.source_port}>{self.target_port}:{self.seq}"
+        return f"{text}+{self.number}" if self.number else text
+
+
+Receipt = Callable[[int, bool], None]
+"""Gets the time (ns) at which a delivery by the monitor ended, and whether the message arrived."""
+
+
 @dataclass(slots=True)
 class MessageHead:
     """The fields of a message's header. None if the bytes received so far do not contain the field.
@@ -203,6 +223,8 @@ class MessageHead:
 
     ``logged`` has the same operations as ``operations``, each with its key, value and detail. ``channel`` and
     ``system`` are the ``name`` and ``system`` of the message's ``Channel``. An empty ``channel`` means ``carrier``.
+
+    ``offset`` is where its frame begins, as the editor of its stream counts. ``position`` is the same for the recorder.
     """
 
     kind: str
@@ -229,6 +251,14 @@ class MessageHead:
     logged: list[LoggedOperation] = field(default_factory=list)
     channel: str = ""
     system: str = ""
+    offset: int = field(default=0, compare=False)
+    position: StreamPosition | None = field(default=None, compare=False)
+    receipts: tuple[Receipt, ...] = field(default=(), compare=False)
+
+    def report_delivery(self, time_ns: int, has_arrived: bool) -> None:
+        """Report that the monitor has delivered the message or a copy, or has given up. Any thread may call this."""
+        for receipt in self.receipts:
+            receipt(time_ns, has_arrived)
 
 
 ALL_KINDS: tuple[str, ...] = (

@@ -4,6 +4,9 @@ A comment has two parts. The first line is the monitor's, and lists its steps, s
 If a user's function returned a ``Verdict``, its comment follows on the next lines, and is never interpreted. A capture
 stores the two parts as two comments of the packet.
 
+A step on a message ends with the message's position, as in ``at 2380>41234:77``. The line may also report deliveries by
+the monitor, which have nothing to do with the packet.
+
 Older recordings have a user's comment in place of the monitor's line. A step therefore counts only in the monitor's
 exact words.
 """
@@ -14,6 +17,9 @@ import functools
 import re
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import NamedTuple
+
+from raftmon.monitor.raft.message import StreamPosition
 
 HELD = "held: a message goes on in the next segment"
 """The comment on the first segment of a message that is decided when it is complete."""
@@ -37,6 +43,8 @@ class Effect(StrEnum):
     REWRITE = "rewrite"
     DUPLICATE = "duplicate"
     FORGE = "forge"
+    REPLAY = "replay"
+    WAIT = "wait"  # behind a delayed or held message that it must not overtake
     DROP_PACKET = "drop packet"
     REWRITE_PACKET = "rewrite packet"
     INJECT_PACKET = "inject packet"
@@ -46,16 +54,31 @@ class Effect(StrEnum):
     OTHER = "other"
 
 
-REMOVALS = frozenset({Effect.DROP, Effect.HOLD, Effect.DELAY})
-"""These take a message out of its stream. The monitor delivers a held or delayed one itself, which is not recorded."""
+class Fate(StrEnum):
+    """What became of a message that did not pass at once."""
 
-MESSAGE_EFFECTS = frozenset({*REMOVALS, Effect.REWRITE, Effect.DUPLICATE, Effect.FORGE})
+    LOST = "lost"
+    LATE = "late"
+    UNKNOWN = "unknown"
+
+
+REMOVALS = frozenset({Effect.DROP, Effect.HOLD, Effect.DELAY})
+"""These take a message out of its stream. The monitor delivers a held or delayed one itself."""
+
+MESSAGE_EFFECTS = frozenset({*REMOVALS, Effect.REWRITE, Effect.DUPLICATE, Effect.FORGE, Effect.REPLAY, Effect.WAIT})
 """The effects of message rules. All others are those on a whole packet."""
 
 _RANK = {effect: rank for rank, effect in enumerate(Effect)}
+_POSITION = r"(?P<source_port>\d{1,5})>(?P<target_port>\d{1,5}):(?P<seq>\d{1,10})(?:\+(?P<number>\d{1,9}))?"
+_FORGED = (
+    r"forged (?P<kind>\w+) (?P<source>\S{1,99})->(?P<target>\S{1,99}) term (?P<term>\d{1,20})"
+    r" log_term (?P<log_term>\d{1,20}) index (?P<index>\d{1,20}) commit (?P<commit>\d{1,20}) reject (?P<reject>[01])"
+)
+_REPORT = re.compile(rf"monitor (?P<outcome>delivered|gave up) (?:{_POSITION}|{_FORGED}) (?P<us>\d{{1,15}}) us ago")
 _EDIT = re.compile(
-    r"(?P<text>(?P<effect>drop|delay|duplicate|hold|forge|rewrite) (?P<kind>\w+)"
+    r"(?P<text>(?P<effect>drop|delay|duplicate|hold|forge|rewrite|replay|wait) (?P<kind>\w+)"
     r" term (?P<term>\d{1,20}|\?) index (?P<index>\d{1,20}|\?)(?: \([^)]*\))?)(?: #(?P<ordinal>\d{1,9}))?"
+    rf"(?: at {_POSITION})?"
 )
 _PACKET_STEPS = {
     Effect.DROP_PACKET: re.compile(r"drop|reject|loss|loss burst|rate: queue full"),
@@ -72,12 +95,45 @@ _PACKET_STEPS = {
 _EXPORTED_MESSAGES = re.compile(r"; Msg\w+ \S+->\S+ term .*")  # `raftmon export` appends them to a comment
 
 
+class ForgedMessage(NamedTuple):
+    """A message that the monitor wrote in the name of ``source``."""
+
+    kind: str
+    source: str
+    target: str
+    term: int
+    log_term: int
+    log_index: int
+    commit: int
+    reject: bool
+
+    def __str__(self) -> str:
+        return (
+            f"forged {self.kind} {self.source}->{self.target} term {self.term} log_term {self.log_term}"
+            f" index {self.log_index} commit {self.commit} reject {self.reject:d}"
+        )
+
+
+class DeliveryReport(NamedTuple):
+    """The end of a delivery by the monitor, ``ago_ns`` before the packet whose comment has the report."""
+
+    message: StreamPosition | ForgedMessage
+    has_arrived: bool
+    ago_ns: int
+
+    def __str__(self) -> str:
+        outcome = "delivered" if self.has_arrived else "gave up"
+        return f"monitor {outcome} {self.message} {self.ago_ns // 1000} us ago"
+
+
 @dataclass(frozen=True, slots=True)
 class Step:
     """One thing that the monitor did. ``text`` is for display.
 
-    The step of a message rule names its message by ``kind``, ``term`` and ``index`` (None: not in its header).
-    ``ordinal`` counts the messages of the packet that have all three in common. A step on the packet has no ``kind``.
+    The step of a message rule has its message's ``position``, ``kind``, ``term`` and ``index`` (None: not in its
+    header). Older recordings have no position, but an ``ordinal`` among the equal messages of the packet.
+
+    A step on the packet has no ``kind``. ``splices`` is whether a splicer changed the packet.
     ``delay_ms`` is the time for which the step delayed the packet. ``rejects`` is whether it answered with a reset.
     ``awaits_header`` is whether it held the packet only until a header was complete.
     """
@@ -91,6 +147,8 @@ class Step:
     delay_ms: float = 0.0
     rejects: bool = False
     awaits_header: bool = False
+    position: StreamPosition | None = None
+    splices: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +157,7 @@ class Treatment:
 
     steps: tuple[Step, ...] = ()
     user_comment: str = ""
+    reports: tuple[DeliveryReport, ...] = ()
 
     def has(self, effect: Effect) -> bool:
         """Whether one of the steps has this effect."""
@@ -126,8 +185,29 @@ def join_comment(steps: str, user_comment: str) -> str:
 def parse_treatment(comment: str) -> Treatment:
     """Return what a packet's comment, or the column ``verdict`` of an older database, says that the monitor did."""
     monitors_line, _, user_comment = comment.partition("\n")
-    parts = (part for part in monitors_line.split(", ") if part not in ("", SAME, UNCHANGED))
-    return Treatment(tuple(map(_parse_step, parts)), user_comment)
+    steps = []
+    reports = []
+    for part in monitors_line.split(", "):
+        if report := _REPORT.match(part):
+            reports.append(_parse_report(report))
+        elif part not in ("", SAME, UNCHANGED):
+            steps.append(_parse_step(part))
+    return Treatment(tuple(steps), user_comment, tuple(reports))
+
+
+def _parse_position(match: re.Match[str]) -> StreamPosition | None:
+    if match["seq"] is None:
+        return None
+    return StreamPosition(*(int(match[name] or 0) for name in StreamPosition._fields))
+
+
+def _parse_report(match: re.Match[str]) -> DeliveryReport:
+    message: StreamPosition | ForgedMessage | None = _parse_position(match)
+    if message is None:
+        kind, source, target = match.group("kind", "source", "target")
+        term, log_term, index, commit = map(int, match.group("term", "log_term", "index", "commit"))
+        message = ForgedMessage(kind, source, target, term, log_term, index, commit, match["reject"] == "1")
+    return DeliveryReport(message, match["outcome"] == "delivered", int(match["us"]) * 1000)
 
 
 def _parse_step(part: str) -> Step:
@@ -135,10 +215,12 @@ def _parse_step(part: str) -> Step:
     if edit := _EDIT.fullmatch(words):
         term = None if edit["term"] == "?" else int(edit["term"])
         index = None if edit["index"] == "?" else int(edit["index"])
-        return Step(Effect(edit["effect"]), edit["text"], edit["kind"], term, index, int(edit["ordinal"] or 1))
+        ordinal = int(edit["ordinal"] or 1)
+        position = _parse_position(edit)
+        return Step(Effect(edit["effect"]), edit["text"], edit["kind"], term, index, ordinal, position=position)
 
     for effect, pattern in _PACKET_STEPS.items():
         if step := pattern.fullmatch(words):
             delay_ms = float(step.groupdict().get("ms") or 0)
             return Step(effect, part, delay_ms=delay_ms, rejects=words == "reject", awaits_header=words == HELD_HEADER)
-    return Step(Effect.OTHER, part)
+    return Step(Effect.OTHER, part, splices=words == "spliced")

@@ -10,14 +10,13 @@ import gc
 import os
 import sqlite3
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import orjson
 
 from raftmon.monitor.fidelity import Histogram, codec_failures
-from raftmon.monitor.message_rules.comments import EditLog
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.checks import MessageChecks
@@ -29,8 +28,9 @@ from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.database.unsent import continuous, unsent
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, RaftMessage
-from raftmon.monitor.raft.treatment import Effect, Treatment, parse_treatment
-from raftmon.monitor.recorder.dropped_segments import DroppedSegments
+from raftmon.monitor.raft.treatment import Treatment, parse_treatment
+from raftmon.monitor.recorder.fates import FateLog
+from raftmon.monitor.recorder.followed_stream import LoggedMessage
 from raftmon.monitor.recorder.run_notes import RunNotes
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import uncollected
@@ -100,9 +100,9 @@ class MessageRecord:
         self.decoder.directory.incarnations.restarts = restarts
         self.checks.conformance.tampering.logged = interventions
         self.store = fastest(MessageStore)(path, meta, live=live)
-        self._edits = EditLog()  # what rules did to single messages, from the packets' comments
-        self._dropped = DroppedSegments()
+        self.fates = FateLog(self.decoder, self.store)
         # Bound once, because they are called for each packet.
+        self._followed = self.fates.streams
         self._decode = self.decoder.packet
         self._store_message = self.store.add
         self._check_fast = self.checks.steady
@@ -118,41 +118,46 @@ class MessageRecord:
 
         ``comment`` is the packet's recorded comment. ``delivered`` is whether it was sent on, None if unknown.
         """
+        if comment or (self._followed and self.fates.may_follow(data)):
+            return self._add_treated_packet(number, time_ns, data, parse_treatment(comment or ""), delivered)
         messages = self._decode(number, time_ns, data)
-        of_packet = None
-        if comment:
-            recorded = parse_treatment(comment)
-            # Note which messages were changed, so that no node is blamed for them.
-            self.checks.conformance.tampering.add_rewrites(recorded, time_ns)
-            of_packet = self._edits.note(number, recorded, data)
-            if of_packet is not None and of_packet.has(Effect.HOLD_PACKET):
-                delivered = True  # the packet is sent with the next segment
-            if of_packet is not None and of_packet.has(Effect.DROP_PACKET):
-                self._dropped.add(number, data, of_packet)
         if not messages:
             return 0
 
         store_message = self._store_message
         check_fast = self._check_fast
-        edits = self._edits
         for message in messages:
-            if edits.open:  # rules acted on single messages, so this one's fate may differ from its packet's
-                treatment, arrived = edits.assign(message, of_packet, delivered)
-            else:
-                treatment = of_packet
-                arrived = delivered
-            if message.first_packet <= self._dropped.newest_packet:
-                treatment, arrived = self._dropped.mark(message.first_packet, data, treatment, arrived)
-            store_message(message, treatment, arrived)
-            if not check_fast(message, treatment, arrived):  # the fast path takes only routine messages
-                self._check(message, treatment, arrived)
-
-        # Store the nodes' states at regular intervals.
+            store_message(message, None, delivered)
+            if not check_fast(message, None, delivered):  # the fast path takes only routine messages
+                self._check(message, None, delivered)
         if time_ns >= self._state_due_ns:
-            self._state_due_ns = time_ns + _STATE_EVERY_NS
-            self._report_missing_bytes()
-            self.store.add_states(time_ns, self.checks.tracker)
+            self._store_states(time_ns)
         return len(messages)
+
+    def _add_treated_packet(
+        self, number: int, time_ns: int, data: bytes, recorded: Treatment, delivered: bool | None
+    ) -> int:
+        """See ``packet``. Rules have acted on this packet, or on its connection.
+
+        A message that a rule drops only at its retransmission is checked as one that may have arrived.
+        """
+        # Note which messages were changed, so that no node is blamed for them.
+        self.checks.conformance.tampering.add_rewrites(recorded, time_ns)
+        logged = self.fates.add_packet(number, time_ns, data, recorded, delivered)
+        self._check_logged(logged)
+        if logged and time_ns >= self._state_due_ns:
+            self._store_states(time_ns)
+        return len(logged)
+
+    def _check_logged(self, logged: Iterable[tuple[RaftMessage, LoggedMessage]]) -> None:
+        for message, row in logged:
+            if not self._check_fast(message, row.treatment, row.delivered):
+                self._check(message, row.treatment, row.delivered)
+
+    def _store_states(self, time_ns: int) -> None:
+        self._state_due_ns = time_ns + _STATE_EVERY_NS
+        self._report_missing_bytes()
+        self.store.add_states(time_ns, self.checks.tracker)
 
     def _report_missing_bytes(self) -> None:
         """Tell the conformance rules that bytes are missing, before a rule relies on them."""
@@ -208,6 +213,7 @@ class MessageRecord:
             self._counters_due_ns = decoder.now_ns + _COUNTERS_EVERY_NS
             self.store.set_meta({"counters": self._counters(), **decoder.taps.inferences.to_meta()})
         self._withdraw_doubted()
+        self.fates.flush()
         self.store.flush()
         self._free_memory()
 
@@ -225,12 +231,7 @@ class MessageRecord:
 
     def finish(self) -> dict[str, Any]:
         """Complete and close the file, and return the ``summary``."""
-        # These messages waited behind packets that were never captured.
-        for message in self.decoder.finish():
-            treatment, arrived = self._edits.assign(message, None, None)
-            self._store_message(message, treatment, arrived)
-            if not self._check_fast(message, treatment, arrived):
-                self._check(message, treatment, arrived)
+        self._check_logged(self.fates.finish())
 
         # Complete the checks, and withdraw violations that gaps or doubts may explain.
         self._report_missing_bytes()
@@ -328,6 +329,7 @@ class MessageSink:
         """Decode one packet, unless it is from or to one of the ``skipped_hosts``."""
         skipped = self._skipped_hosts
         if skipped and (packet.link.source in skipped or packet.link.target in skipped):
+            self.record.fates.add_reports(packet.number, packet.time_ns, parse_treatment(packet.verdict_comment))
             return
 
         self._directory.packet_link = packet.link

@@ -113,6 +113,18 @@ class Batch(NamedTuple):
         last_ns = max(self.last_ns, other.last_ns)
         return Batch(chunk, self.packets + other.packets, self.size + other.size, links, last_ns)
 
+    def add_comment(self, take_comment: Callable[[int], str]) -> Batch:
+        """Return the batch with ``take_comment(time_ns)`` before the comment of its last frame."""
+        start = end = 0
+        while end < len(self.chunk):
+            start = end
+            _, _, data_size, sent_size, comment_size, _ = FRAME_HEAD.unpack_from(self.chunk, start)
+            end += FRAME_HEAD.size + data_size + sent_size + comment_size
+
+        last = PipeFrame(*next(FrameDecoder().feed(self.chunk[start:])))
+        comment = ", ".join(filter(None, (take_comment(last.time_ns), last.comment)))
+        return self._replace(chunk=self.chunk[:start] + encode([last._replace(comment=comment)]))
+
     def split(self, until_ns: int) -> tuple[Batch | None, Batch | None]:
         """Return the frames up to ``until_ns``, and those after it. Either is None if there are none."""
         offset = 0

@@ -57,6 +57,8 @@ class Frames:
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
         """Decode the frames that ``data[start:end]`` completes, and buffer the rest. ``mark`` numbers the packet."""
         first_mark = mark  # the packet in which the current frame began
+        on_frame = self.out.taps.on_frame
+        bytes_after = 0 if on_frame is None else len(data) - end
         if self._held:  # an earlier packet ended inside a frame
             self._held += data[start:end]
             self._charge(end - start)
@@ -78,6 +80,8 @@ class Frames:
                 self._need = frame_end - start
                 self._charge(end - start)
                 return
+            if on_frame is not None:
+                on_frame(bytes_after + end - frame_end)
             start = frame_end
             first_mark = mark
 

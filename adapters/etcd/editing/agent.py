@@ -1,7 +1,8 @@
 """Delivers Raft messages to etcd nodes from the router, through ``POST /raft``, as a peer would.
 
 Its connections come from the router's own namespace and addresses, so they pass neither the queue nor any rule. What it
-sends cannot be mistaken for traffic between nodes. It never makes the loop wait.
+sends cannot be mistaken for traffic between nodes. If the nodes share that namespace, a mark on the
+sockets has the same effect. It never makes the loop wait.
 """
 
 from __future__ import annotations
@@ -10,24 +11,29 @@ import contextlib
 import heapq
 import http.client
 import ipaddress
+import itertools
+import os
 import select
 import socket
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 import orjson
 
 from raftmon.adapters.etcd.codec.raftpb import encode_message
 from raftmon.adapters.etcd.editing.handshakes import Handshakes, read_handshakes
+from raftmon.adapters.etcd.editing.pipeline import ACCEPTED, RESPONSE_BYTES, Pipeline, RefusedError
 from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor import cpu
-from raftmon.monitor.raft.message import KINDS, RaftMessage
+from raftmon.monitor.config import INJECT_MARK
+from raftmon.monitor.fidelity import Histogram
+from raftmon.monitor.raft.message import KINDS, RaftMessage, Receipt
 from raftmon.monitor.rules.actions.kinds import Forge
 from raftmon.setup.topology import Link
 
@@ -37,8 +43,6 @@ _END_S = 3.0
 _REREAD_S = 2.0  # between two readings of a capture that lacks a node
 _TIMEOUT_S = 2.0
 _SNAPSHOT_TIMEOUT_S = 60.0  # the node responds when the database is on its disk
-_RESPONSE_BYTES = 65536
-_ACCEPTED = b"HTTP/1.1 204"
 _PROPOSAL = bytes([8, KINDS.index("MsgProp")])  # the beginning of a raftpb.Message of this type
 _MOST_PROPOSALS = 100  # waiting for a leader; with more, the oldest is given up
 __all__ = ["ETCD_PEER_PORT", "EtcdPeers", "PostAgent", "copy_message", "encode_message", "forged_message"]
@@ -48,8 +52,12 @@ Make = Callable[[Mapping[str, int]], bytes | None]
 """Creates a raftpb.Message when the nodes' ids are known. Returns None if an id of its two ends is missing."""
 
 
-class RefusedError(OSError):
-    """The node answered, but did not accept the message."""
+class PostRequest(NamedTuple):
+    """An HTTP request. ``blocks`` are the rest of its body."""
+
+    data: bytes
+    blocks: list[bytearray]
+    is_proposal: bool
 
 
 class UnknownMemberError(OSError):
@@ -93,8 +101,27 @@ class EtcdPeers:
             if not was_contacted:
                 raise
             # The node was restarted since, perhaps as another member, so learn its ids again.
-            self._knows_all_ids = False
+            self.forget()
             self._post(target, make, database)
+
+    def forget(self) -> None:
+        """Have the ids requested again before the next message."""
+        self._knows_all_ids = False
+
+    def connect(self, target: str) -> socket.socket:
+        """Return a new connection to a node, which an attached monitor does not queue. Raises OSError."""
+        address, port = self._peers[target]
+        connection = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+        try:
+            with contextlib.suppress(PermissionError):  # then this process has no queue either
+                connection.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, INJECT_MARK)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            connection.settimeout(_TIMEOUT_S)
+            connection.connect((address, port))
+        except OSError:
+            connection.close()
+            raise
+        return connection
 
     def learn(self, target: str) -> None:
         """Request the cluster's id, its version and its members' ids, until all are known. Raises OSError."""
@@ -121,6 +148,7 @@ class EtcdPeers:
 
     def _request_members(self, target: str) -> None:
         connection = http.client.HTTPConnection(*self._peers[target], timeout=_TIMEOUT_S)
+        connection.sock = self.connect(target)
         try:
             connection.request("GET", "/members")
             response = connection.getresponse()
@@ -167,8 +195,8 @@ class EtcdPeers:
         while self._sockets:
             self._sockets.popitem()[1].close()
 
-    def _post(self, target: str, make: bytes | Make, database: SnapshotDatabase | None) -> None:
-        """Build the HTTP request for a message, and send it once. Raises OSError."""
+    def build_request(self, target: str, make: bytes | Make, database: SnapshotDatabase | None) -> PostRequest:
+        """Return the HTTP request for a message. Raises OSError."""
         self.learn(target)
         body = make if isinstance(make, bytes) else make(self.ids)
         if body is None:
@@ -184,11 +212,16 @@ class EtcdPeers:
         address, port = self._peers[target]
         size = len(body) + sum(map(len, blocks))
         header = f"POST {path} HTTP/1.1\r\nHost: {address}:{port}\r\nContent-Length: {size}\r\n".encode()
-        request = header + self._headers + b"\r\n" + body
-        if body.startswith(_PROPOSAL):
-            self._propose(target, request)
+        return PostRequest(header + self._headers + b"\r\n" + body, blocks, is_proposal=body.startswith(_PROPOSAL))
+
+    def _post(self, target: str, make: bytes | Make, database: SnapshotDatabase | None) -> None:
+        """Send a message once. Raises OSError."""
+        request = self.build_request(target, make, database)
+        if request.is_proposal:
+            self._propose(target, request.data)
         else:
-            self._exchange(target, request, blocks, _TIMEOUT_S if database is None else _SNAPSHOT_TIMEOUT_S)
+            timeout_s = _TIMEOUT_S if database is None else _SNAPSHOT_TIMEOUT_S
+            self._exchange(target, request.data, request.blocks, timeout_s)
 
     def _exchange(self, target: str, request: bytes, blocks: list[bytearray], timeout_s: float) -> None:
         """Send a request and further ``blocks`` of its body. Raises RefusedError unless the node accepts it."""
@@ -198,20 +231,16 @@ class EtcdPeers:
             connection.sendall(request)
             for block in blocks:
                 connection.sendall(block)
-            response = connection.recv(_RESPONSE_BYTES)
+            response = connection.recv(RESPONSE_BYTES)
             if not response:
                 raise ConnectionResetError("it closed the connection")
         except OSError:
             self._sockets.pop(target).close()
             raise
 
-        if not response.startswith(_ACCEPTED):  # the rest of the response may still be on its way
+        if not response.startswith(ACCEPTED):  # the rest of the response may still be on its way
             self._sockets.pop(target).close()
-            status_line, _, rest = response.partition(b"\r\n")
-            status = status_line[len("HTTP/1.1 ") :]
-            _, _, response_body = rest.rpartition(b"\r\n\r\n")
-            reason = (status + b" " + response_body[:100]).decode("utf-8", "replace").strip()
-            raise RefusedError(f"the node answered {reason}")
+            raise RefusedError.of(response)
 
     def _propose(self, target: str, request: bytes) -> None:
         """Send a proposal on a separate connection, because the node does not respond until it knows a leader."""
@@ -223,15 +252,14 @@ class EtcdPeers:
         if len(self._proposals) >= _MOST_PROPOSALS:
             self._proposals.popleft().close()
 
-        connection = socket.create_connection(self._peers[target], _TIMEOUT_S)
+        connection = self.connect(target)
         self._proposals.append(connection)
         connection.sendall(request)
 
     def _connection(self, target: str) -> socket.socket:
         connection = self._sockets.get(target)
         if connection is None:
-            connection = self._sockets[target] = socket.create_connection(self._peers[target], _TIMEOUT_S)
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            connection = self._sockets[target] = self.connect(target)
         return connection
 
 
@@ -284,6 +312,8 @@ class _Job:
     make: bytes | Make = field(compare=False)
     database: SnapshotDatabase | None = field(compare=False)
     on_failure: Callable[[str], None] | None = field(compare=False)
+    receipt: Receipt = field(compare=False)
+    is_retry: bool = field(default=False, compare=False)
 
     def report_failure(self, reason: str) -> None:
         if self.on_failure is not None:
@@ -310,6 +340,8 @@ class PostAgent:
         self._clock_ns = clock_ns
         self._senders: dict[str, _Sender] = {}
         self._senders_lock = threading.Lock()
+        self._lateness_ns = Histogram()
+        self._lateness_lock = threading.Lock()
 
     def post(
         self,
@@ -319,23 +351,37 @@ class PostAgent:
         *,
         database: SnapshotDatabase | None = None,
         on_failure: Callable[[str], None] | None = None,
+        receipt: Receipt = lambda _time_ns, _has_arrived: None,
     ) -> None:
         """Deliver a raftpb.Message at ``due_ns``. ``make`` may be a function that gets the nodes' ids.
 
         ``database`` follows a MsgSnap. ``on_failure(reason)`` is called, on any thread, if the agent cannot deliver a
-        message that a peer could have delivered.
+        message that a peer could have delivered. ``receipt`` is called in the same way when the delivery has ended.
         """
         with self._senders_lock:
             if target not in self._senders:
                 peers = EtcdPeers(self._peers, self.capture)
-                self._senders[target] = _Sender(target, peers, self._clock_ns, self._is_down)
-        self._senders[target].post(_Job(due_ns, 0, make, database, on_failure))
+                self._senders[target] = _Sender(target, peers, self._clock_ns, self._is_down, self._add_lateness)
+        self._senders[target].post(_Job(due_ns, 0, make, database, on_failure, receipt))
+
+    def _add_lateness(self, late_ns: int) -> None:
+        with self._lateness_lock:
+            self._lateness_ns.add(late_ns)
+
+    def flush(self) -> None:
+        """Deliver all waiting messages at once, in the order of their times."""
+        for sender in list(self._senders.values()):
+            sender.flush()
 
     def stats(self) -> dict[str, object]:
-        """Return the counters ``sent``, ``failed`` and ``overrun`` (refused, as too many waited), and recent errors."""
+        """Return the counters ``sent``, ``failed`` and ``overrun`` (refused, as too many waited), and recent errors.
+
+        ``lateness_ms`` is by how much delayed messages missed their time.
+        """
         senders = list(self._senders.values())
         counters = {name: sum(getattr(sender, name) for sender in senders) for name in ("sent", "failed", "overrun")}
-        return {**counters, "errors": [error for sender in senders for error in sender.errors]}
+        errors = [error for sender in senders for error in sender.errors]
+        return {**counters, "errors": errors, "lateness_ms": self._lateness_ns.summary(1e6)}
 
     def close(self) -> None:
         """Stop. Waiting messages are not sent."""
@@ -344,16 +390,30 @@ class PostAgent:
 
 
 class _Sender:
-    """Delivers one node's messages in order, in a separate thread, so that a silent node delays no other one."""
+    """Delivers one node's messages in order, in a separate thread, so that a silent node delays no other one.
 
-    def __init__(self, target: str, peers: EtcdPeers, clock_ns: Callable[[], int], down: Callable[[str], bool]) -> None:
+    Proposals have a connection of their own, because a node does not answer them until it knows a leader.
+    """
+
+    def __init__(
+        self,
+        target: str,
+        peers: EtcdPeers,
+        clock_ns: Callable[[], int],
+        down: Callable[[str], bool],
+        add_lateness: Callable[[int], None],
+    ) -> None:
         self._target = target
         self._peers = peers
         self._clock_ns = clock_ns
         self._is_down = down
-        self._jobs: list[_Job] = []
-        self._wake = threading.Condition()
-        self._number = 0
+        self._add_lateness = add_lateness
+        self._jobs: list[_Job] = []  # a heap
+        self._lock = threading.Lock()
+        self._wakeup = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self._pipelines: dict[bool, Pipeline[_Job]] = {}  # by whether they carry proposals
+        self._numbers = itertools.count()
+        self._reached_ns = 0  # when the last wait for the node ended; that wait is not the monitor's lateness
         self._closing = False
         self.sent = self.failed = self.overrun = 0
         self.errors: list[str] = []
@@ -362,48 +422,126 @@ class _Sender:
 
     def post(self, job: _Job) -> None:
         """Queue a job, or report its failure if the queue is full. Jobs with equal due times keep their order."""
-        with self._wake:
-            if len(self._jobs) >= _MAX_WAITING:
-                self.overrun += 1
-                job.report_failure("too many messages were waiting for their delivery")
-                return
-            self._number += 1
-            job.number = self._number
+        unanswered = sum(len(pipeline.unanswered) for pipeline in list(self._pipelines.values()))
+        if len(self._jobs) + unanswered >= _MAX_WAITING:
+            self.overrun += 1
+            job.report_failure("too many messages were waiting for their delivery")
+            job.receipt(self._clock_ns(), False)
+            return
+        with self._lock:
+            job.number = next(self._numbers)
             heapq.heappush(self._jobs, job)
-            self._wake.notify()
+            if self._jobs[0] is job:
+                self._wake()
+
+    def flush(self) -> None:
+        with self._lock:
+            self._jobs = [replace(job, due_ns=0, number=next(self._numbers)) for job in sorted(self._jobs)]
+            self._wake()
 
     def close(self) -> None:
-        with self._wake:
+        with self._lock:
+            self._wake()
             self._closing = True
-            self._wake.notify()
         self._thread.join(timeout=_END_S)
 
-    def _run(self) -> None:
-        """Send each job when it is due, until the sender is closed. The first job of the heap is the earliest."""
-        cpu.unpin()  # the loop's thread, which started this one, may be pinned to a CPU
-        while True:
-            with self._wake:
-                while not self._closing and (not self._jobs or self._jobs[0].due_ns > self._clock_ns()):
-                    wait_s = (self._jobs[0].due_ns - self._clock_ns()) / 1e9 if self._jobs else None
-                    self._wake.wait(wait_s)
-                if self._closing:
-                    return
-                job = heapq.heappop(self._jobs)
-            self._send(job)
-            del job  # frees a snapshot's database
+    def _wake(self) -> None:
+        if not self._closing:
+            os.eventfd_write(self._wakeup, 1)
 
-    def _send(self, job: _Job) -> None:
-        """Deliver a job's message, and count the result. The last ten errors are kept."""
+    def _run(self) -> None:
+        """Send each job when it is due, and read the responses, until the sender is closed."""
+        # This thread has inherited the CPU and the scheduling policy of the loop.
+        cpu.unpin()
+        cpu.interactive()
+        while self._wait():
+            self._send_due()
+        for pipeline in self._pipelines.values():
+            pipeline.close()
+        os.close(self._wakeup)
+
+    def _wait(self) -> bool:
+        """Wait until a job is due or a connection is ready, and serve the connections. Return False at the end."""
+        with self._lock:
+            if self._closing:
+                return False
+            wait_s = max(0, self._jobs[0].due_ns - self._clock_ns()) / 1e9 if self._jobs else None
+
+        readers: list[Any] = [self._wakeup, *self._pipelines.values()]
+        writers = [pipeline for pipeline in self._pipelines.values() if pipeline.has_unsent]
+        readable, _, _ = select.select(readers, writers, (), wait_s)
+        if self._wakeup in readable:
+            os.eventfd_read(self._wakeup)
+        for is_proposal, pipeline in list(self._pipelines.items()):
+            if pipeline in readable:
+                self._read_responses(is_proposal)
+        return True
+
+    def _send_due(self) -> None:
+        """Send all jobs that are due, in as few writes as possible."""
+        now_ns = self._clock_ns()
+        while job := self._take_due(now_ns):
+            if job.due_ns:
+                self._add_lateness(self._clock_ns() - max(job.due_ns, self._reached_ns))
+            self._enqueue(job)
+
+        for is_proposal, pipeline in list(self._pipelines.items()):
+            try:
+                pipeline.write()
+            except OSError as error:
+                self._replace_pipeline(is_proposal, error)
+
+    def _take_due(self, now_ns: int) -> _Job | None:
+        with self._lock:
+            is_due = self._jobs and self._jobs[0].due_ns <= now_ns and not self._closing
+            return heapq.heappop(self._jobs) if is_due else None
+
+    def _enqueue(self, job: _Job) -> None:
+        """Add a job's request to its connection, which is opened if necessary."""
         try:
-            self._peers.post(self._target, job.make, job.database)
+            request = self._peers.build_request(self._target, job.make, job.database)
+            if request.is_proposal not in self._pipelines:
+                self._pipelines[request.is_proposal] = Pipeline(self._peers.connect(self._target))
+                self._reached_ns = self._clock_ns()
         except OSError as error:
-            if self._is_down(self._target):
-                return
-            description = f"{self._target}: {error.strerror or error}"
-            # A node that starts or is paused, or that has removed the sender, takes no message from its peers either.
-            if not isinstance(error, ConnectionError | TimeoutError | RefusedError):
-                job.report_failure(f"a message could not be delivered to {description}")
-            self.errors = [*self.errors[-9:], description]
-            self.failed += 1
+            self._reached_ns = self._clock_ns()
+            self._fail(job, error)
         else:
-            self.sent += 1
+            self._pipelines[request.is_proposal].add(job, [request.data, *request.blocks])
+
+    def _read_responses(self, is_proposal: bool) -> None:
+        try:
+            for job, refusal in self._pipelines[is_proposal].read():
+                if refusal is None:
+                    job.receipt(self._clock_ns(), True)
+                    self.sent += 1
+                else:
+                    self._retry([job], refusal)
+        except OSError as error:
+            self._replace_pipeline(is_proposal, error)
+
+    def _replace_pipeline(self, is_proposal: bool, error: OSError) -> None:
+        pipeline = self._pipelines.pop(is_proposal)
+        pipeline.close()
+        self._retry(pipeline.unanswered, error)
+
+    def _retry(self, jobs: Collection[_Job], error: OSError) -> None:
+        """Send jobs once more. The node may have closed an idle connection, or restarted as another member."""
+        self._peers.forget()
+        for job in jobs:
+            if job.is_retry:
+                self._fail(job, error)
+            else:
+                self._enqueue(replace(job, is_retry=True))
+
+    def _fail(self, job: _Job, error: OSError) -> None:
+        """Give up a job, and count that. The last ten errors are kept."""
+        job.receipt(self._clock_ns(), False)
+        if self._is_down(self._target):
+            return
+        description = f"{self._target}: {error.strerror or error}"
+        # A node that starts or is paused, or that has removed the sender, takes no message from its peers either.
+        if not isinstance(error, ConnectionError | TimeoutError | RefusedError):
+            job.report_failure(f"a message could not be delivered to {description}")
+        self.errors = [*self.errors[-9:], description]
+        self.failed += 1

@@ -174,6 +174,7 @@ class MessageScanner:
             head.sender, head.receiver = self.ends
         elif head.sender:
             self.ends = (head.sender, head.receiver)
+        head.offset = self._buffer_spans[0][0]
         removed = self._decide(head)
         self._collected = bytearray() if head.wanted else None
         return removed

@@ -216,6 +216,11 @@ class StreamEditor:
         behind = 0 if self._next_seq is None else (self._next_seq - seq) & _SEQ_MASK
         return behind if behind <= _MAX_WINDOW else 0
 
+    def find_seq(self, offset: int) -> int:
+        """Return the sequence number of the byte at a stream offset."""
+        assert self._next_seq is not None
+        return (self._next_seq + offset - self._next_offset) & _SEQ_MASK
+
     def repeat_edits(self, seq: int, payload: bytes) -> bytes | None:
         """Return a retransmission's payload with its earlier edits, or None if it has none."""
         behind = self.bytes_behind(seq)

@@ -1,6 +1,6 @@
-"""Decides whether a dropped message was lost, or arrived later by a retransmission.
+"""Looks up whether a message that did not pass at once was lost, or arrived later.
 
-The evidence is the receiver's TCP acknowledgement in the run's capture, not the monitor's verdict.
+The recorder stores that. For a database before format 3, it is worked out from the acknowledgements in the capture.
 """
 
 from __future__ import annotations
@@ -9,32 +9,27 @@ import sqlite3
 from collections import defaultdict, deque
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
-from enum import StrEnum
 from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
+
+import orjson
 
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.query import read_meta
-from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Effect
+from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Effect, Fate
 
+_FIRST_FORMAT_WITH_FATES = 3
+_FATES = frozenset(Fate)
 _SEQUENCE_SPACE = 1 << 32
 _Endpoint = tuple[str | None, int | None]
 
 
-class Fate(StrEnum):
-    """What became of a message that did not pass at once."""
-
-    LOST = "lost"
-    LATE = "late"
-    UNKNOWN = "unknown"
-
-
 class Arrival(NamedTuple):
-    """The fate of a message. If it is LATE, ``late_ns`` is the time until its receiver acknowledged it."""
+    """The fate of a message. If it is LATE, ``late_ns`` is the time until it arrived."""
 
     fate: Fate
     late_ns: int = 0
@@ -84,7 +79,7 @@ def _covers(ack: int, end: int) -> bool:
 
 
 class Arrivals:
-    """Looks up the fate of a run's messages. The capture is read once, when the first answer needs it."""
+    """Looks up the fate of a run's messages. An older run's capture is read once, when an answer needs it."""
 
     def __init__(self, connection: sqlite3.Connection, capture: Path | None) -> None:
         self._connection = connection
@@ -92,6 +87,8 @@ class Arrivals:
 
     def find(self, message: sqlite3.Row) -> Arrival | None:
         """Return the fate of a row of ``messages``, or None if nothing is known to have stopped the message."""
+        if message["arrival"] in _FATES:
+            return Arrival(Fate(message["arrival"]), message["late_ns"] or 0)
         if message["delivered"] is None:
             return None
 
@@ -125,6 +122,8 @@ class Arrivals:
 
     @cached_property
     def _first_dropped(self) -> int | None:
+        if read_meta(self._connection)["schema_version"] >= _FIRST_FORMAT_WITH_FATES:
+            return None
         return min(self._dropped, default=None)
 
     @cached_property
@@ -137,6 +136,13 @@ class Arrivals:
         if read_meta(self._connection).get("finished"):
             last_packet = self._connection.execute("SELECT MAX(last_packet) FROM messages").fetchone()[0]
         return follow_dropped(read_capture(self._capture), self._dropped, last_packet)
+
+
+def list_copies_ms(message: sqlite3.Row) -> list[float]:
+    """Return how long after a row of ``messages`` each of its copies arrived."""
+    if message["copies_ns"] is None:
+        return []
+    return [round(late_ns / 1e6, 3) for late_ns in orjson.loads(message["copies_ns"])]
 
 
 def follow_dropped(

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from raftmon.driver.analysis.messages.arrivals import Fate
 from raftmon.driver.analysis.messages.snapshots import format_snapshot
 from raftmon.monitor.raft.entry_detail import parse_detail
+from raftmon.monitor.raft.treatment import Fate
 
 _SHOWN_OPERATIONS = 3
 _SHOWN_VALUE = 32
@@ -59,6 +59,16 @@ def format_context(context: str) -> str:
     return f"0x{context[:32]}"
 
 
+def format_copies(copies_ms: Sequence[float]) -> str:
+    """Say when the copies of a message arrived. Empty if there are none."""
+    if not copies_ms:
+        return ""
+    first, last = f"{copies_ms[0]:,.0f}", f"{copies_ms[-1]:,.0f}"
+    subject = "a copy" if len(copies_ms) == 1 else f"{len(copies_ms):,} copies"
+    span = first if first == last else f"{first} to {last}"
+    return f"{subject} arrived {span} ms later"
+
+
 def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
     """Return what the columns of a listing do not show. If ``complete``, no operation is left out."""
     parts = []
@@ -86,6 +96,8 @@ def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
         parts.append("lost")
     elif message["arrival"] == Fate.LATE:
         parts.append(f"arrived {message['late_ms']:,.0f} ms later")
+    if message["copies_ms"]:
+        parts.append(format_copies(message["copies_ms"]))
     if "would" in message:
         return f"{', '.join(parts)} => {', '.join(message['would'])}".lstrip()
     return ", ".join(parts)

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from raftmon.driver.analysis.messages.arrivals import Fate
 from raftmon.driver.analysis.messages.formatting import format_detail, shorten
+from raftmon.monitor.raft.treatment import Fate
 
 _LABEL_CHARACTERS = 140
 _SYNTAX = re.compile(r"[^\w ,.=/()\[\]…-]")

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
-from raftmon.driver.analysis.messages.arrivals import Arrivals, Fate
+from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.lag import measure_lag
 from raftmon.driver.analysis.messages.lookup import find_write, read_operation
 from raftmon.driver.analysis.messages.reader import MessageReader, read_member_ids
@@ -20,9 +20,17 @@ from raftmon.driver.analysis.messages.rule_preview import PreviewConfig, RulePre
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.driver.analysis.messages.unanswered import find_unanswered
-from raftmon.monitor.raft.database.query import Filter, read_meta, select_messages, statistics
+from raftmon.monitor.raft.database.query import (
+    Filter,
+    merge_by_time,
+    read_meta,
+    select_forged,
+    select_messages,
+    statistics,
+)
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import kinds_asked
+from raftmon.monitor.raft.treatment import Fate
 from raftmon.setup.errors import InputError
 
 _AROUND_NS = 5_000_000
@@ -126,7 +134,15 @@ def _count_losses(source: MessageSource) -> dict[str, Any] | None:
     stopped = list(filter(None, map(Arrivals(source.connection, source.capture).find, rows)))
     fates = Counter(arrival.fate for arrival in stopped)
     longest_ns = max((arrival.late_ns for arrival in stopped), default=0)
-    return {fate.value: fates[fate] for fate in Fate} | {"longest_late_ms": round(longest_ns / 1e6, 3)}
+    copies, forged = source.connection.execute(
+        "SELECT TOTAL(json_array_length(copies_ns)), (SELECT TOTAL(delivered) FROM forged) FROM messages"
+    ).fetchone()
+    return {
+        **{fate.value: fates[fate] for fate in Fate},
+        "longest_late_ms": round(longest_ns / 1e6, 3),
+        "copies": int(copies),
+        "forged": int(forged),
+    }
 
 
 def _validate_query(query: MessageQuery, source: MessageSource, note: Callable[[str], None]) -> Filter:
@@ -179,11 +195,14 @@ def _select_rows(
     source: MessageSource, wanted: Filter, before_wait: Callable[[], object], *, follow: bool
 ) -> Iterator[sqlite3.Row]:
     """Yield the rows that match. With ``follow``, wait for new ones until the recording is finished."""
+    forged_shown = 0
     while True:
         finished = bool(read_meta(source.connection).get("finished"))
         last_id = wanted.after_id
-        for row in select_messages(source.connection, wanted, zero_ns=source.zero_ns or None):
-            last_id = row["id"]
+        forged = select_forged(source.connection, wanted, source.zero_ns or None)[forged_shown:]
+        forged_shown += len(forged)
+        for row in merge_by_time(select_messages(source.connection, wanted, zero_ns=source.zero_ns or None), forged):
+            last_id = max(last_id, row["id"])
             yield row
         if finished or not follow:
             return
@@ -202,9 +221,9 @@ def _keep_lost(rows: Iterable[sqlite3.Row], arrivals: Arrivals, note: Callable[[
             if arrival.fate is Fate.LOST:
                 yield row
 
-    note(f"{fates[Fate.LOST]:,} lost, {fates[Fate.LATE]:,} delivered later by TCP")
+    note(f"{fates[Fate.LOST]:,} lost, {fates[Fate.LATE]:,} delivered later")
     if fates[Fate.UNKNOWN]:
         note(
-            f"the recording does not show whether {fates[Fate.UNKNOWN]:,} more arrived: a message rule acted on them "
-            "or their connection, or the run's packets are incomplete"
+            f"the recording does not show whether {fates[Fate.UNKNOWN]:,} more arrived: they were still "
+            "held or under way at its end, or an older raftmon made it"
         )

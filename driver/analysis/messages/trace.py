@@ -6,9 +6,10 @@ import sqlite3
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from raftmon.driver.analysis.messages.arrivals import Arrivals, Fate
+from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.writes import LoggedWrite
 from raftmon.monitor.raft.database.query import Filter, select_messages
+from raftmon.monitor.raft.treatment import Fate
 
 _REPLICATION = ("MsgApp", "MsgAppResp", "MsgHeartbeat", "MsgSnap")
 _SHOWN_ATTEMPTS = 3

@@ -13,19 +13,20 @@ import zlib
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from functools import lru_cache
+from itertools import islice
 from pathlib import Path
 from typing import Any, TypedDict
 
 import numpy as np
 import orjson
 
-from raftmon.driver.analysis.messages.arrivals import Arrivals
-from raftmon.driver.analysis.messages.formatting import format_context, format_operation
+from raftmon.driver.analysis.messages.arrivals import Arrivals, list_copies_ms
+from raftmon.driver.analysis.messages.formatting import format_context, format_copies, format_operation
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.monitor.packets.capture_reader import is_capture
-from raftmon.monitor.raft.database.query import Filter, read_meta
+from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS, Filter, merge_by_time, read_meta, select_forged
 from raftmon.monitor.raft.database.store import open_store, text_of
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import STEADY_KINDS
@@ -83,11 +84,12 @@ def pack_database(
                 _keep_excerpts(record, [zero_ns + int(at_s * 1e9) for at_s in moments])
 
             arrivals = Arrivals(record, capture)
+            forged = select_forged(record, Filter(where or None), zero_ns)[-MAX_LIVE_MESSAGES:]
             return MessageList(
-                count=count,
-                listed=record.execute("SELECT COUNT(*) FROM listed").fetchone()[0],
+                count=count + len(forged),
+                listed=record.execute("SELECT COUNT(*) FROM listed").fetchone()[0] + len(forged),
                 where=where,
-                messages=list(_pack_message_blocks(record, zero_ns, arrivals)),
+                messages=list(_pack_message_blocks(record, forged, zero_ns, arrivals)),
                 entries=list(_pack_entry_blocks(record)),
             )
     except (sqlite3.Error, TypeError, ValueError, AttributeError) as error:
@@ -126,13 +128,17 @@ def _keep_excerpts(record: sqlite3.Connection, moments_ns: Sequence[int]) -> Non
     record.executemany("INSERT INTO listed VALUES (?)", zip(kept))
 
 
-def _pack_message_blocks(record: sqlite3.Connection, zero_ns: int, arrivals: Arrivals) -> Iterator[str]:
+def _pack_message_blocks(
+    record: sqlite3.Connection, forged: Sequence[sqlite3.Row], zero_ns: int, arrivals: Arrivals
+) -> Iterator[str]:
     cursor = record.execute(
-        f"SELECT m.*, c.name AS stream FROM {_MESSAGES} WHERE m.id IN (SELECT id FROM listed) ORDER BY m.id"
+        f"SELECT {MESSAGE_COLUMNS} FROM {_MESSAGES} WHERE m.id IN (SELECT id FROM listed) ORDER BY m.id"
     )
     names = [name for name, *_ in cursor.description]
-    while rows := cursor.fetchmany(_BLOCK_ROWS):
+    merged = merge_by_time(cursor, forged)
+    while rows := list(islice(merged, _BLOCK_ROWS)):
         columns: dict[str, Sequence[Any]] = dict(zip(names, zip(*rows, strict=True), strict=True))
+        columns["stream"] = columns.pop("channel")
         columns["microseconds"] = [(time_ns - zero_ns + 500) // 1000 for time_ns in columns.pop("time_ns")]
 
         contexts = {context: format_context(context.hex()) for context in set(columns["context"]) if context}
@@ -145,6 +151,8 @@ def _pack_message_blocks(record: sqlite3.Connection, zero_ns: int, arrivals: Arr
         fates = list(map(arrivals.find, rows))
         columns["arrival"] = [arrival and arrival.fate for arrival in fates]
         columns["late_ms"] = [arrival and round(arrival.late_ns / 1e6) for arrival in fates]
+        columns["copies"] = [format_copies(list_copies_ms(row)) for row in rows]
+        del columns["late_ns"], columns["copies_ns"]
         yield _pack_block(columns, len(rows))
 
 

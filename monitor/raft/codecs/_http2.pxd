@@ -29,6 +29,7 @@ cdef class Http2TapInPython:
 
     @cython.locals(offset=int64_t, end=int64_t, size=int64_t, start=int64_t, stop=int64_t, kind=int64_t, flags=int64_t, stream=int64_t)
     cpdef data(self, bytes payload, object mark)
+    cdef _report_frame(self, int64_t bytes_after)
     cdef _keep(self, bytes rest, int64_t need)
     cdef _clear_buffer(self)
     cdef _lose(self)

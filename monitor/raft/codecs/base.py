@@ -39,6 +39,7 @@ class TapCounters:
     - ``tls``: the part of ``foreign`` that is TLS
     - ``why``: the first error of a codec's own code, and its source location
     - ``inferences``: what a codec inferred, and the rules that are skipped because it was unsure
+    - ``on_frame``: if set, a tap calls it after each frame, with the number of bytes of the segment that follow
     """
 
     unparsed: int = 0
@@ -47,6 +48,7 @@ class TapCounters:
     why: str = ""
     tls: int = 0
     inferences: Inferences = field(default_factory=Inferences)
+    on_frame: Callable[[int], None] | None = None
 
     def not_understood(self, size: int, error: Exception) -> None:
         """Count a message of ``size`` bytes for which a codec raised ``error``."""

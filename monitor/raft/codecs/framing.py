@@ -51,6 +51,7 @@ class FramedTap:
 
     max_message = 64 << 20
     peer: Any
+    _is_nested = False  # whether it reads the content of another tap's frames
 
     def __init__(self, out: Output, channel: Channel, *, joined: bool) -> None:
         self.out = out
@@ -150,6 +151,8 @@ class FramedTap:
                     self.out.taps.not_understood(len(raw), error)
                 trailing_bytes = 0
 
+            if self.out.taps.on_frame is not None and not self._is_nested:
+                self.out.taps.on_frame(len(buffer) - stop)
             offset = stop
             first_packet = mark
             if trailing_bytes:  # data after the message, which may extend into later packets

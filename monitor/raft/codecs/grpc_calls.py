@@ -136,6 +136,8 @@ class GrpcCalls(Calls):
 
 
 class _CallTap(FramedTap):
+    _is_nested = True
+
     def __init__(self, calls: GrpcCalls, stream: int, method: str, request: bool) -> None:
         super().__init__(calls.out, calls.requests if request else calls.responses, joined=False)
         self.max_message = calls.max_message + _PREFIX_BYTES

@@ -275,12 +275,17 @@ class Http2TapInPython:
                     stream = payload[offset + 5]  # in steps, as C would shift single bytes in 32 bits
                     stream = stream << 24 | payload[offset + 6] << 16 | payload[offset + 7] << 8 | payload[offset + 8]
                     self._handle_frame(kind, flags, stream, payload[start:stop], mark)
+                    self._report_frame(end - stop)
                 offset = stop
             if offset < end:
                 self._keep(payload[offset:], _FRAME_HEADER_BYTES)
         except Malformed:
             self._out.taps.unparsed += len(payload) - offset
             self._lose()
+
+    def _report_frame(self, bytes_after: int) -> None:
+        if self._out.taps.on_frame is not None:
+            self._out.taps.on_frame(bytes_after)
 
     def _keep(self, rest: bytes, need: int) -> None:
         """Buffer an incomplete frame until there are ``need`` bytes."""

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import heapq
 import sqlite3
+import sys
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from operator import itemgetter
 from typing import Any
 
 import orjson
@@ -17,12 +20,20 @@ from raftmon.setup.errors import InputError
 
 _MAX_UNANSWERED = 10_000
 _IF_DELAYED = f"CASE action WHEN '{Effect.DELAY_PACKET}' THEN verdict END"
-_COLUMNS = (
+MESSAGE_COLUMNS = (
     "m.id, m.time_ns, m.kind, m.source, m.target, m.term, m.log_term, m.log_index, m.commit_index, m.entries, "
     "m.first_index, m.last_index, m.reject, m.reject_hint, m.context, m.snapshot_index, m.snapshot_term, m.grp, "
     "c.name AS channel, c.system AS system, m.first_packet, m.last_packet, m.size, m.verdict, m.delivered, "
-    "m.action"
+    "m.action, m.arrival, m.late_ns, m.copies_ns"
 )
+_FORGED_AS_MESSAGES = """(
+    SELECT -id AS id, time_ns, kind, source, target, term, log_term, log_index, commit_index, 0 AS entries,
+        NULL AS first_index, NULL AS last_index, reject, 0 AS reject_hint, NULL AS context, NULL AS snapshot_index,
+        NULL AS snapshot_term, '' AS grp, packet AS first_packet, packet AS last_packet, 0 AS size,
+        'forged by the monitor' AS verdict, delivered, 'forge' AS action,
+        CASE WHEN NOT delivered THEN 'lost' END AS arrival, NULL AS late_ns, NULL AS copies_ns
+    FROM forged
+) m, (SELECT 'monitor' AS name, (SELECT system FROM channels LIMIT 1) AS system) c"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,10 +116,23 @@ def select_messages(
     """
     condition = wanted.condition(first_time(connection) if zero_ns is None else zero_ns)
     sql = (
-        f"SELECT {_COLUMNS} FROM messages m JOIN channels c ON c.id = m.channel WHERE {condition.sql} ORDER BY m.id"
-        + (f" LIMIT {int(limit)}" if limit is not None else "")
+        f"SELECT {MESSAGE_COLUMNS} FROM messages m JOIN channels c ON c.id = m.channel "
+        f"WHERE {condition.sql} ORDER BY m.id" + (f" LIMIT {int(limit)}" if limit is not None else "")
     )
     yield from connection.execute(sql, condition.parameters)
+
+
+def select_forged(connection: sqlite3.Connection, wanted: Filter, zero_ns: int | None = None) -> list[sqlite3.Row]:
+    """Return the selected forged messages, in the form of ``select_messages``. Their ids count down from -1."""
+    condition = replace(wanted, after_id=-sys.maxsize).condition(first_time(connection) if zero_ns is None else zero_ns)
+    sql = f"SELECT {MESSAGE_COLUMNS} FROM {_FORGED_AS_MESSAGES} WHERE {condition.sql} ORDER BY m.id DESC"
+    return connection.execute(sql, condition.parameters).fetchall()
+
+
+def merge_by_time(messages: Iterable[sqlite3.Row], forged: Iterable[sqlite3.Row]) -> Iterator[sqlite3.Row]:
+    """Yield the nodes' messages in their order, with the forged ones between them."""
+    time_of = itemgetter("time_ns")
+    yield from heapq.merge(messages, sorted(forged, key=time_of), key=time_of)
 
 
 def _state(row: sqlite3.Row) -> dict[str, Any]:

@@ -52,7 +52,7 @@ class LiveConnection(sqlite3.Connection):
         return super().execute(sql, parameters)
 
 
-SCHEMA_VERSION = 2
+SCHEMA_VERSION = 3
 
 TABLES = """
 CREATE TABLE meta (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID;
@@ -66,7 +66,12 @@ CREATE TABLE messages (
     entries INTEGER NOT NULL, first_index INTEGER, last_index INTEGER, reject INTEGER NOT NULL,
     reject_hint INTEGER NOT NULL, context BLOB, snapshot_index INTEGER, snapshot_term INTEGER, grp TEXT NOT NULL,
     channel INTEGER NOT NULL REFERENCES channels(id), first_packet INTEGER NOT NULL, last_packet INTEGER NOT NULL,
-    size INTEGER NOT NULL, verdict TEXT, delivered INTEGER, action TEXT
+    size INTEGER NOT NULL, verdict TEXT, delivered INTEGER, action TEXT, arrival TEXT, late_ns INTEGER, copies_ns TEXT
+);
+CREATE TABLE forged (
+    id INTEGER PRIMARY KEY, time_ns INTEGER NOT NULL, kind TEXT NOT NULL, source TEXT NOT NULL, target TEXT NOT NULL,
+    term INTEGER NOT NULL, log_term INTEGER NOT NULL, log_index INTEGER NOT NULL, commit_index INTEGER NOT NULL,
+    reject INTEGER NOT NULL, packet INTEGER NOT NULL, delivered INTEGER NOT NULL
 );
 CREATE TABLE entries (
     message INTEGER NOT NULL REFERENCES messages(id), position INTEGER NOT NULL, part INTEGER NOT NULL,

@@ -25,7 +25,7 @@ from raftmon.monitor.raft.database.reading import (
 )
 from raftmon.monitor.raft.directory import MEMBER_ID, find_member_ids
 from raftmon.monitor.raft.message import merge_effect, text_of
-from raftmon.monitor.raft.treatment import Treatment, parse_treatment
+from raftmon.monitor.raft.treatment import Fate, ForgedMessage, Treatment, parse_treatment
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.speedups.loader import twin
 
@@ -43,7 +43,10 @@ KEPT_VALUE = 256
 _LARGEST = (1 << 63) - 1
 MOST_TIMES = 16  # the same entry is written; a leader may send the same thousand entries a thousand times
 MAX_SENT = 40_000
-INSERT_MESSAGE = f"INSERT INTO messages VALUES ({','.join('?' * 25)})"
+INSERT_MESSAGE = f"INSERT INTO messages VALUES ({','.join('?' * 25)}, NULL, NULL, NULL)"
+_UPDATE_FATE = (
+    "UPDATE messages SET verdict = ?, action = ?, delivered = ?, arrival = ?, late_ns = ?, copies_ns = ? WHERE id = ?"
+)
 INSERT_ENTRY = f"INSERT INTO entries VALUES ({','.join('?' * 11)})"
 
 
@@ -237,6 +240,33 @@ class MessageStore:
 
     def _queue(self, table: str, *row: Any, statement: str = "INSERT") -> None:
         self._queued.append((f"{statement} INTO {table} VALUES ({','.join('?' * len(row))})", row))
+
+    def set_fate(
+        self,
+        message_id: int,
+        treatment: Treatment | None,
+        delivered: bool | None,
+        fate: Fate | None,
+        late_ns: int | None,
+        copies_ns: Sequence[int],
+    ) -> None:
+        """Queue an update of what became of a message. The times count from the message's own."""
+        treatment = treatment or Treatment()
+        action = treatment.action
+        row = (
+            treatment.text or None,
+            None if action is None else action.value,
+            delivered,
+            None if fate is None else fate.value,
+            late_ns,
+            orjson.dumps(sorted(copies_ns)).decode() if copies_ns else None,
+            message_id,
+        )
+        self._queued.append((_UPDATE_FATE, row))
+
+    def add_forged(self, message: ForgedMessage, time_ns: int, packet: int, delivered: bool) -> None:
+        """Queue a forged message. ``packet`` is the one whose comment reports it."""
+        self._queue("forged", None, time_ns, *message, packet, delivered)
 
     def add_channels(self, channels: Iterable[Channel]) -> None:
         """Queue channels. They replace earlier versions of the same channels."""

@@ -13,7 +13,7 @@ from raftmon.monitor.raft.database.store import MessageStore
 _CHANNEL = "INSERT INTO channels VALUES (1, 'peer', 'etcd', 'n1', 'n2', 'a:1', 'b:2')"
 _MESSAGE = (
     "INSERT INTO messages VALUES (1, {time}, 'MsgApp', 'n1', 'n2', 1, 1, 1, 1, 0, NULL, NULL, 0, 0, {context}, "
-    "NULL, NULL, 'g', 1, 1, 1, 10, NULL, 1, NULL, NULL, NULL)"
+    "NULL, NULL, 'g', 1, 1, 1, 10, NULL, 1, NULL, NULL, NULL, NULL, NULL, NULL)"
 )
 _ENDLESS = (
     "CREATE VIEW messages AS WITH RECURSIVE c(id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM c) "

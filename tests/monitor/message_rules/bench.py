@@ -29,10 +29,15 @@ class Agent:
 
     def __init__(self) -> None:
         self.posted: list[tuple[str, bytes, int]] = []
+        self.capture = None
+        self.receipts: list[Callable[[int, bool], None] | None] = []
         self.databases: list[bytes] = []
 
     def stats(self) -> dict[str, object]:
         return {}
+
+    def flush(self) -> None:
+        self.posted = [(target, body, 0) for target, body, _ in self.posted]
 
     def close(self) -> None:
         pass
@@ -45,7 +50,9 @@ class Agent:
         *,
         database: SnapshotDatabase | None = None,
         on_failure: Callable[[str], None] | None = None,
+        receipt: Callable[[int, bool], None] | None = None,
     ) -> None:
+        self.receipts.append(receipt)
         body = make if isinstance(make, bytes) else make({"n1": A, "n2": B})
         assert body is not None
         self.posted.append((target, body, due_ns))

@@ -14,6 +14,7 @@ def make_direction(*, ended):
     direction.connection.directions = [direction]
     direction.connection.splicer.due_ns = None
     direction.connection.splicer.insert = lambda _forth, unit, _now_ns: None if ended else [unit]
+    direction.connection.splicer.through.return_value = (7, 0)
     return direction
 
 

@@ -110,7 +110,7 @@ const Axis = {
 
 const TREATMENTS = {
   forge: "forged", "inject packet": "forged", hold: "held", "hold packet": "held", delay: "delayed",
-  drop: "dropped", "drop packet": "dropped",
+  drop: "dropped", "drop packet": "dropped", wait: "delayed", replay: "passed",
 };
 
 /** How a message was treated, from its `action` in messages.sqlite and whether it was delivered. */

@@ -25,7 +25,7 @@ function listFields(message, operations, run) {
   const { firstPacket, packet } = message;
   return [
     ["time", `${message.t.toFixed(6)} s`], ["fate", describeFate(message).text || "passed"], ["monitor", message.verdict],
-    ["term", message.term], ["index", message.index], ["log term", message.logTerm], ["commit", message.commit],
+    ["copies", message.copies], ["term", message.term], ["index", message.index], ["log term", message.logTerm], ["commit", message.commit],
     ["rejected", message.reject ? `yes, hint ${message.hint}` : "no"], ["context", message.context],
     ["snapshot", message.snapshot && `${message.snapshot}, term ${message.snapshotTerm}`], ["group", message.group],
     ["stream", message.stream], ["size", formatCount(message.size, "byte")],

@@ -55,7 +55,7 @@ class MessageTable {
       first: c.first_index[n], last: c.last_index[n], reject: c.reject[n], hint: c.reject_hint[n], context: c.context[n],
       snapshot: c.snapshot[n], snapshotTerm: c.snapshot_term[n], group: c.grp[n], stream: c.stream[n], size: c.size[n],
       firstPacket: c.first_packet[n], packet: c.last_packet[n], verdict: c.verdict[n], arrival: c.arrival[n],
-      lateMs: c.late_ms[n], how: treatment(c.action[n], c.delivered[n]),
+      lateMs: c.late_ms[n], copies: c.copies?.[n], how: treatment(c.action[n], c.delivered[n]),
     };
   }
 
@@ -102,6 +102,7 @@ const formatDuration = (ms) => (ms < 1000 ? `${Number(ms.toPrecision(3))} ms` : 
 function describeFate(message) {
   if (message.arrival === "lost") return { style: "lost", text: "lost" };
   if (message.arrival === "late") return { style: "late", text: `${message.lateMs ? formatDuration(message.lateMs) : "<1 ms"} late` };
+  if (message.copies) return { style: "changed", text: "repeated" };
   if (message.how === "passed") return message.arrival ? { style: "late", text: "unknown" } : { style: "", text: "" };
   return { style: { dropped: "lost", delayed: "late", held: "late" }[message.how] ?? "changed", text: message.how };
 }
@@ -153,7 +154,8 @@ function summarizeFold(table, positions) {
 function describeGap(table, position) {
   const t = table.getTime(position - 1);
   const missing = table.columns.id[position] - table.columns.id[position - 1] - 1;
-  if (missing > 0) return { t, style: "gap", text: `${formatCount(missing, "message")} left out of this page` };
+  const followsForged = table.columns.id[position - 1] < 0;
+  if (missing > 0 && !followsForged) return { t, style: "gap", text: `${formatCount(missing, "message")} left out of this page` };
   const silence = table.getTime(position) - t;
   return silence < SILENCE_S ? null : { t, style: "gap", text: `no message for ${formatDuration(silence * 1000)}` };
 }

@@ -110,6 +110,7 @@ def test_a_proposal_that_waits_for_a_leader_delays_no_message(peer: Peer) -> Non
     eventually(lambda: peer.got == [b"a leader's"], "the message behind the proposals")
     peer.led.set()
     eventually(lambda: peer.got[1:] == [PROPOSAL] * 50, "the proposals")
+    eventually(lambda: ended(agent) == 51, "the responses")
     assert (agent.stats()["sent"], agent.stats()["failed"]) == (51, 0)
     agent.close()
 
@@ -159,7 +160,7 @@ def test_the_first_message_to_a_restarted_node_arrives(peer: Peer, agent: PostAg
         agent.post("n1", b"after")
         eventually(lambda: ended(agent) == 2, "the second message")
         assert again.got == [b"after"]
-        assert agent.stats() == {"sent": 2, "failed": 0, "overrun": 0, "errors": []}
+        assert agent.stats().items() >= {"sent": 2, "failed": 0, "overrun": 0, "errors": []}.items()
 
 
 def test_a_message_is_made_anew_for_a_member_that_was_replaced(peer: Peer, agent: PostAgent) -> None:
