@@ -507,7 +507,7 @@ class _Sender:
             self._reached_ns = self._clock_ns()
             self._fail(job, error)
         else:
-            self._pipelines[request.is_proposal].add(job, [request.data, *request.blocks])
+            self._pipelines[request.is_proposal].add(job, request.data, request.blocks)
 
     def _read_responses(self, is_proposal: bool) -> None:
         try:

@@ -14,6 +14,8 @@ RESPONSE_BYTES = 65536
 _MAX_PARTS_PER_WRITE = 512
 _HEADER_END = b"\r\n\r\n"
 _CONTENT_LENGTH = re.compile(rb"\r\ncontent-length: *(\d{1,9})\r\n", re.IGNORECASE)
+_SERVER_BUFFER_BYTES = 4096
+_PADDING = b"\r\nX-Padding: " + b"x" * _SERVER_BUFFER_BYTES + b"\r\n"
 
 Token = TypeVar("Token")
 
@@ -47,10 +49,17 @@ class Pipeline(Generic[Token]):
         """Whether ``write`` has something to do."""
         return bool(self._unsent)
 
-    def add(self, token: Token, parts: Iterable[bytes | bytearray]) -> None:
-        """Queue the parts of a request."""
+    def add(self, token: Token, request: bytes, blocks: Iterable[bytearray]) -> None:
+        """Queue a request, and further ``blocks`` of its body.
+
+        After a response, etcd may wait for another byte from its socket although it has buffered the next request. So
+        a request that follows an unanswered one is made larger than that buffer.
+        """
+        if self.unanswered and len(request) <= _SERVER_BUFFER_BYTES:
+            request = request.replace(b"\r\n", _PADDING, 1)
         self.unanswered.append(token)
-        self._unsent.extend(memoryview(part) for part in parts if part)
+        self._unsent.append(memoryview(request))
+        self._unsent.extend(memoryview(block) for block in blocks if block)
 
     def write(self) -> None:
         """Send as much as the socket takes. Raises OSError."""
