@@ -65,7 +65,7 @@ def test_losses_are_counted(tmp_path, show):
     record(tmp_path, *(append("n1", "n2", 2, index) for index in (5, 6, 7)), dropped=(1, 3))
     assert "\nlosses     2 lost\n" in show(tmp_path / "messages.sqlite")
     losses = json.loads(show(tmp_path / "messages.sqlite", "--format", "json"))["losses"]
-    assert losses == {"lost": 2, "late": 0, "unknown": 0, "longest_late_ms": 0}
+    assert losses == {"lost": 2, "late": 0, "unknown": 0, "longest_late_ms": 0, "copies": 0, "forged": 0}
 
 
 def test_each_rule_has_one_result_and_the_summary_counts_the_unexercised(tmp_path, show):
