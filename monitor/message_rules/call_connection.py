@@ -14,6 +14,7 @@ from raftmon.monitor.raft.codecs.call_editor import CallEditor, ChooseEditor, Pi
 from raftmon.monitor.raft.codecs.framings import UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
+from raftmon.monitor.rules.actions.decision import Decision
 from raftmon.monitor.splice.direction import Edit, Insert, Keep, Overwrite, Remove
 from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.topology import Link
@@ -103,6 +104,12 @@ class CallDirection:
             return False
         editor = self.connection.editor
         return editor is None or editor.may_be_endless(self._buffer)
+
+    def check_position(self, decision: Decision) -> None:
+        """Move on if bytes before a packet have passed unseen. The connection cannot be read from then on."""
+        connection = self.connection
+        if decision.received_seq is not None and connection.splicer.skip_to(self.forth, decision.received_seq):
+            connection.is_foreign = True
 
     def pass_withheld(self) -> int:
         """Move the beginning of a unit to the outbox, and return its size."""

@@ -131,15 +131,39 @@ class SplicedRules(SplicingRules):
         stats = super().stats()
         stats["undeliverable"] += self._inserter.undeliverable
         stats["held"] += len(self._inserter)
+        stats["observer_overruns"] = self._observer.overruns
         return stats
 
     @property
     def due_ns(self) -> int | None:
-        return 0 if self._observer.is_behind else self._inserter.due_ns
+        return self._inserter.due_ns
 
     def tick(self, now_ns: int) -> None:
         self._inserter.tick(now_ns)
+
+    @property
+    def has_idle_work(self) -> bool:
+        return self._observer.is_behind
+
+    def do_idle_work(self) -> None:
         self._observer.read_slice()
+
+    def is_wanted(self, link: Link) -> bool:
+        """See ``UnitStage``."""
+        return bool(self._rules.get(link) or self.watch.waiting or self.table.open or not self._inserter.is_idle)
+
+    def settle(self, now_ns: int) -> bool:
+        """Forget the connections that have ended. Without rules, give those to the observer that need no splicer."""
+        self._inserter.tick(now_ns)
+        is_unused = not self._is_needed and self._inserter.is_idle
+        had_connections = bool(self._connections)
+        for key, connection in list(self._connections.items()):
+            splicer = connection.splicer
+            if splicer.closed or (splicer.is_over and splicer.is_acknowledged):
+                del self._connections[key]
+            elif is_unused and splicer.is_neutral and all(direction.is_at_rest for direction in connection.directions):
+                self._observer.take_back(key, self._connections.pop(key))
+        return is_unused and had_connections and not self._connections
 
     def flush(self) -> None:
         super().flush()
@@ -166,7 +190,6 @@ class SplicedRules(SplicingRules):
             reuses_ports = opens and connection.splicer.followed_by(is_from_opener, view.seq or 0)
             if not reuses_ports:
                 self._connections.move_to_end(key)
-                connection.directions[not is_from_opener].check_position(view)
                 return connection
 
         reverse_link = Link(link.target, link.source)
@@ -179,7 +202,8 @@ class SplicedRules(SplicingRules):
         connection = self._observer.hand_over(key)
         if connection is None or opens:
             connection = SplicedConnection(self, link, ports, joined=not opens)
-        connection.directions[link != connection.directions[0].link].check_position(view)
+        if not opens:
+            self.handshakes.inform(connection.splicer, view, forth=link == connection.directions[0].link)
         self._connections[key] = connection
         return connection
 

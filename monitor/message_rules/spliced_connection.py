@@ -16,13 +16,14 @@ from raftmon.monitor.message_rules.bound_rule import KeptMessage
 from raftmon.monitor.message_rules.deliveries import InsertionWatch, report_lost
 from raftmon.monitor.message_rules.dispatch import MAX_WAITING
 from raftmon.monitor.packets.tcp_table import Flow
-from raftmon.monitor.packets.view import FIN, Connection, PacketView
+from raftmon.monitor.packets.view import Connection
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, guess
 from raftmon.monitor.raft.codecs.framings import ResumableUnit, UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
-from raftmon.monitor.splice.direction import HALF, MASK, Edit, Insert, Keep, Remove
+from raftmon.monitor.rules.actions.decision import Decision
+from raftmon.monitor.splice.direction import Edit, Insert, Keep, Remove
 from raftmon.monitor.splice.splicer import Splicer
 from raftmon.setup.topology import Link
 
@@ -70,6 +71,9 @@ class UnitStage(Protocol):
     unit: Callable[[bytes | bytearray], int | None]
     failed: Callable[[Exception], None]
 
+    def is_wanted(self, link: Link) -> bool:
+        """Whether anything may act on the messages of a link, or put some into its streams."""
+
     def decide(self, direction: EditedDirection, unit: bytes) -> UnitFate:
         """Evaluate the rules for the messages of a unit."""
 
@@ -91,7 +95,7 @@ class EditedDirection:
         self._max_searched = _MAX_UNIT if isinstance(owner.unit, ResumableUnit) else _MAX_SEARCHED_AGAIN
         self._withheld = 0  # bytes at the beginning of the buffer that were already removed
         self._has_passed = False  # whether the buffer's bytes were only observed, so that the receiver has them
-        self._resumed_seq: int | None = None  # where the observed bytes ended, until the first ones are fed
+        self._is_joining = joined  # whether bytes may have passed unseen, until the first ones are fed
         self._oversized_remaining = 0  # remaining bytes of a message that is too large to buffer
         self.queue: deque[QueuedUnit] = deque()  # units that must not overtake each other
         self.taken: KeptMessage | None = None  # the last message that a table holds, if the order matters
@@ -111,6 +115,11 @@ class EditedDirection:
     def between_messages(self) -> bool:
         """Whether data can be inserted now."""
         return self._is_readable and not self._has_passed
+
+    @property
+    def is_at_rest(self) -> bool:
+        """Whether no byte is withheld."""
+        return not self._withheld and not self.queue
 
     @property
     def _is_readable(self) -> bool:
@@ -142,18 +151,23 @@ class EditedDirection:
 
     def resume_at(self, seq: int) -> None:
         """Begin splicing at the sequence number that follows the observed bytes."""
-        self._resumed_seq = seq
+        self._is_joining = True
         self.connection.splicer.join_at(self.forth, seq)
 
-    def check_position(self, view: PacketView) -> None:
-        """Join the stream at this packet if it is the first with data, and bytes before it were not observed."""
-        if self._resumed_seq is None or not (view.payload_size or (view.flags or 0) & FIN):
-            return
-        missed = ((view.seq or 0) - self._resumed_seq) & MASK
-        self._resumed_seq = None
-        if 0 < missed < HALF:
+    def check_position(self, decision: Decision) -> None:
+        """Move on if bytes before a packet have passed unseen."""
+        view = decision.view
+        splicer = self.connection.splicer
+        passed_seq = decision.received_seq
+        if self._is_joining:
+            if decision.join_seq is not None and splicer.next_seq(self.forth) is None:
+                splicer.join_at(self.forth, decision.join_seq)
+            if view.payload_size or view.fin:
+                self._is_joining = False
+                passed_seq = view.seq if decision.join_seq is None else decision.join_seq
+
+        if passed_seq is not None and (missed := splicer.skip_to(self.forth, passed_seq)):
             self.skip(missed)
-            self.connection.splicer.join_at(self.forth, view.seq or 0)
 
     def _count_unreadable(self, data: bytes) -> int:
         """Return how many of the stream's next bytes pass unread."""
@@ -196,6 +210,10 @@ class EditedDirection:
 
         while self._buffer and (size := self._find_next_cut()) is not None:
             edits += self._take_unit(bytes(self._buffer[:size]), readable=self._is_readable)
+
+        if self.is_at_rest and not self._owner.is_wanted(self.link):
+            self._has_passed = bool(self._buffer)
+            return [*edits, Keep(len(self._buffer))]
 
         # The receiver gets no part of a unit until it is complete and the rules have decided.
         edits.append(Remove(len(self._buffer) - self._withheld))
@@ -319,6 +337,10 @@ class SplicedConnection:
         self._codec = owner.codec
         self._begun = joined  # whether the connection's first bytes have passed
 
+    def renew_splicer(self) -> None:
+        """Replace a splicer that has nothing left to do by one that can join the connection later."""
+        self.splicer = Splicer(self.directions[0], self.directions[1])
+
     def begin_with(self, data: bytes, *, by_opener: bool) -> None:
         """Check the first bytes of the connection. If the protocol is foreign, pass everything until a unit begins."""
         if not self._begun and not by_opener and self._has_complete_unit(data):
@@ -423,6 +445,11 @@ class UnitInserter:
 
     def __len__(self) -> int:
         return len(self._scheduled)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether no message waits to be put back."""
+        return not (self._scheduled or self._released or self._orphans)
 
     def give(self, message: KeptMessage) -> None:
         """Put a message back at the next tick. Can be called on any thread."""

@@ -27,6 +27,9 @@ HELD = "held: a message goes on in the next segment"
 HELD_HEADER = "held: the next segment completes a message's header"
 """The comment on a segment that is held until the next one, or a retransmission, arrives."""
 
+BEHIND_GAP = "held: behind a gap"
+"""The comment on a segment that waits until the missing bytes before it have arrived."""
+
 SAME = "same edit as before"
 """The comment if an edit continues in another packet, or is repeated. It refers to no other message."""
 

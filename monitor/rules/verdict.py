@@ -34,9 +34,9 @@ class Verdict:
     when it has ended or was abandoned. Without copies, the packet is dropped immediately. To hold or drop later packets
     too, a rule returns the same Task until ``task.ended``.
 
-    The monitor sets the last two fields itself. ``steps`` is the monitor's own description of what your function's
+    The monitor sets the last three fields itself. ``steps`` is the monitor's own description of what your function's
     verdict does. Checks rely on ``steps``, never on your ``comment``. ``later`` is like ``inject``, but holds the
-    packets that message rules derive from a held packet.
+    packets that message rules derive from a held packet. ``absorbed`` means that the packet was meant for the monitor.
     """
 
     copies: tuple[Copy, ...]
@@ -47,6 +47,7 @@ class Verdict:
     task: Task | None = None
     steps: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     later: tuple[Copy, ...] = field(default=(), repr=False, kw_only=True)
+    absorbed: bool = field(default=False, repr=False, kw_only=True)
 
 
 ACCEPT = Verdict((Copy(),))

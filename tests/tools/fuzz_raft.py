@@ -20,6 +20,7 @@ from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.tcp_table import read_segment
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.recorder.message_sink import MessageRecord
+from raftmon.monitor.splice.segments import distance
 
 _DATA = Path(__file__).parents[1] / "monitor" / "raft" / "data"
 _MAX_BYTES = 64 << 20
@@ -61,7 +62,7 @@ def _swap(data: bytearray, rng: random.Random) -> None:
 _MUTATIONS: tuple[Callable[[bytearray, random.Random], None], ...] = (_flip, _scribble, _cut, _grow, _move, _swap)
 
 
-def _edit(editors: dict[bytes, StreamEditor], data: bytes, number: int, rng: random.Random) -> None:
+def _edit(editors: dict[bytes, StreamEditor], data: bytes, rng: random.Random) -> None:
     """The same packet through an editor that loses some of the messages it finds."""
     segment = read_segment(data)
     if segment is None or not segment.payload:
@@ -72,9 +73,13 @@ def _edit(editors: dict[bytes, StreamEditor], data: bytes, number: int, rng: ran
             frame.wanted = (id,) if rng.random() < 0.2 else ()
             return rng.random() < 0.3
 
-        editors[segment.key] = StreamEditor(decide, joined=True)
-    edited = editors[segment.key].segment(segment.seq, segment.payload, number * 10_000_000, None)
-    assert edited.payload is None or len(edited.payload) == len(segment.payload)
+        editors[segment.key] = StreamEditor(decide, segment.seq, joined=True, needs_whole=lambda _: rng.random() < 0.2)
+    editor = editors[segment.key]
+    if distance(segment.seq, editor.next_seq) > 0:
+        editor.finish()
+        editor.skip_to(segment.seq)
+    edited = editor.segment(segment.seq, segment.payload)
+    assert edited is None or len(edited) == len(segment.payload)
 
 
 def packets(system: str = "") -> list[bytes]:
@@ -128,7 +133,7 @@ def _once(
         if record.store.waiting >= 2000:
             record.flush()
         if edited:
-            _edit(editors, data, offset, rng)
+            _edit(editors, data, rng)
         held = decoder.streams.budget.used + decoder.buffers.used
         totals["held_max"] = max(totals["held_max"], held)
         assert 0 <= held <= 2 * _MAX_BYTES + (1 << 20), f"{held} bytes are held"

@@ -8,7 +8,7 @@ from __future__ import annotations
 import random
 
 from raftmon.monitor.packets.view import ACK, FIN, PSH, RST, SYN, PacketView, transport_sum_is_valid
-from raftmon.monitor.splice.direction import MASK, OutgoingSegment, build, parse
+from raftmon.monitor.splice.segments import MASK, OutgoingSegment, build, parse
 from raftmon.monitor.splice.splicer import MAX_EDITS, MAX_OWNED, Splicer
 from tests.monitor.splice.model import RandomEdits, template
 from tests.tools.fuzz_packets import mutated

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import struct
 
@@ -97,3 +98,21 @@ def write_full_message(raw: bytes, term: int, index: int) -> bytes:
     """
     position = write_fields([(_TYPE, KINDS.index("MsgBeat")), (_TERM, term), (_INDEX, index)])
     return b"".join(bytes([FULL_MESSAGE]) + write_frame(message) for message in (raw, position))
+
+
+def fit_into_chunks(carrier: str, frame: bytes, left_before: int, left_after: int) -> bytes:
+    """Return the bytes of a chunked body that replace a frame, with the chunk headers in it, by one of another length.
+
+    The old frame began ``left_before`` bytes before the end of a chunk, and ended ``left_after`` bytes before the end
+    of one. The receiver may have the first chunk's header, so link heartbeats fill that chunk behind a short frame.
+    """
+    filler = bytes([LINK_HEARTBEAT])
+    if carrier == "message":
+        filler = write_frame(write_fields([(_TYPE, KINDS.index("MsgHeartbeat"))]))
+    frame += filler * math.ceil((left_before - len(frame)) / len(filler))
+
+    rest = frame[left_before:]
+    next_chunk_size = len(rest) + left_after
+    if not next_chunk_size:
+        return frame
+    return b"%b\r\n%x\r\n%b" % (frame[:left_before], next_chunk_size, rest)

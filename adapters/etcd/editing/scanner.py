@@ -1,6 +1,6 @@
 """Finds the messages in one body of etcd's peer protocol as it passes, and the edits that make a message ineffective.
 
-Sans-I/O. A message is decided at its header, before the rest has arrived. The edits preserve all lengths, and
+Sans-I/O. A message is decided at its header, unless a rule needs all of it. The edits preserve all lengths, and
 ``node.Step`` ignores the result:
 
 - a complete message (``message``, ``pipeline``, ``snapshot``, msgapp's frame 02) gets type 1, MsgBeat, which is local;
@@ -52,9 +52,10 @@ _WIRE_TYPE_MASK = 7  # a protobuf tag is the field's number, followed by three b
 _VARINT_OR_BYTES = (0, 2)  # wire types
 _NORMAL_ENTRY = 0
 
+Span = tuple[int, int]
+"""(stream offset, size)."""
 Patch = tuple[int, bytes]
 """(stream offset, the new bytes at this offset)."""
-LONGEST_PATCH = 64
 
 ENTRY_HEAD = re.compile(rb"(?:\x08[\x00-\x7f])?\x10" + VARINT + rb"\x18" + VARINT, re.DOTALL).match
 """Matches a raftpb.Entry up to its index. The groups are term and index. etcd 3.7 omits the type of a normal entry."""
@@ -70,7 +71,7 @@ class MessageScanner:
     """Scans one body. ``carrier`` is ``message``, ``msgapp``, ``pipeline`` (with ``size``) or ``snapshot``.
 
     It is empty for a stream that is ``message`` or ``msgapp``, which the first bytes show. ``decide`` is called once
-    per message, and returns whether to remove it.
+    per message, and returns whether to remove it. If ``needs_whole(kind)``, it is called only at the message's end.
     """
 
     def __init__(
@@ -81,6 +82,7 @@ class MessageScanner:
         size: int = 0,
         state: tuple[int, int] | None = None,
         ends: tuple[int | None, int | None] = (None, None),
+        needs_whole: Callable[[str], bool] = lambda _kind: False,
     ) -> None:
         self.carrier = carrier
         self.state = state  # for msgapp: (term, index) before the next frame
@@ -88,11 +90,14 @@ class MessageScanner:
         self.cutting = False  # whether it is removing entries at the moment; it must not lose its position then
         self.between_frames = False  # whether the next byte begins a frame of a stream
         self.database: SnapshotDatabase | None = None  # set by ``decide`` if it wants a snapshot
+        self.frame_type = FULL_MESSAGE  # of the frame that is being decided
+        self.frame_spans: list[Span] = []  # where that frame is in the stream, if it is complete and a rule wants it
         self._snapshot: MessageHead | None = None  # once its database has begun
         self._decide = decide
+        self._needs_whole = needs_whole
         self._size = size
         self._buffer = bytearray()
-        self._buffer_spans: list[tuple[int, int]] = []  # where the buffer's bytes are in the stream: (offset, size)
+        self._buffer_spans: list[Span] = []  # where the buffer's bytes are in the stream
         self._patches: list[Patch] = []
         self._collected: bytearray | None = None
         self._steps = self._scan()
@@ -101,6 +106,11 @@ class MessageScanner:
     def undecided(self) -> int | None:
         """The stream offset of the first byte that must not pass yet, or None if all bytes may."""
         return self._buffer_spans[0][0] if self._buffer and self.carrier else None
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a message is under way that is undecided, or that a rule removes or keeps."""
+        return self.cutting or self._collected is not None or self.database is not None or self.undecided is not None
 
     @property
     def passes_database(self) -> bool:
@@ -114,6 +124,16 @@ class MessageScanner:
         self._buffer += data
         next(self._steps, None)  # until it needs more bytes
         return self._patches
+
+    def overwrite_frame(self, frame: bytes) -> None:
+        """Put a frame of the same length at ``frame_spans``, in place of other edits there."""
+        first_offset, _ = self.frame_spans[0]
+        while self._patches and self._patches[-1][0] >= first_offset:
+            self._patches.pop()
+        written = 0
+        for offset, size in self.frame_spans:
+            self._patches.append((offset, frame[written : written + size]))
+            written += size
 
     def finish(self) -> None:
         """Note the end of the body, which completes a snapshot."""
@@ -162,7 +182,9 @@ class MessageScanner:
         The buffer is not contiguous in the stream, because HTTP's chunk headers lie between its spans.
         """
         for stream_offset, length in self._buffer_spans:
-            if start < length and new:
+            if not new:
+                return
+            if start < length:
                 self._patches.append((stream_offset + start, new[: length - start]))
                 new = new[length - start :]
             start = max(0, start - length)
@@ -177,7 +199,18 @@ class MessageScanner:
         head.offset = self._buffer_spans[0][0]
         removed = self._decide(head)
         self._collected = bytearray() if head.wanted else None
+        self.frame_spans = self._locate(head.size) if head.wanted and head.size else []
         return removed
+
+    def _locate(self, size: int) -> list[Span]:
+        """Return where the buffer's first ``size`` bytes are in the stream. Empty if some have not arrived."""
+        spans = []
+        for offset, length in self._buffer_spans:
+            spans.append((offset, min(length, size)))
+            size -= length
+            if size <= 0:
+                return spans
+        return []
 
     def _finish_message(self, head: MessageHead, read: Callable[[bytes], bytes | None]) -> None:
         """Report a complete message to those who wanted it. ``read`` returns the raftpb.Message in its frame."""
@@ -212,7 +245,7 @@ class MessageScanner:
             self.between_frames = self.carrier != "snapshot"
             yield from self._wait(1)
             self.between_frames = False
-            kind = self._buffer[0] if self.carrier == "msgapp" else FULL_MESSAGE
+            kind = self.frame_type = self._buffer[0] if self.carrier == "msgapp" else FULL_MESSAGE
             if kind == LINK_HEARTBEAT:
                 leading_zeros = len(self._buffer) - len(self._buffer.lstrip(b"\0"))  # each is one heartbeat
                 yield from self._pass(leading_zeros)
@@ -233,9 +266,13 @@ class MessageScanner:
             raise Malformed(f"a frame of {size} bytes")
 
         yield from self._wait(framing + min(size, PEEK))
-        data = bytes(self._buffer[framing : framing + size])
-        if data[0] != _TYPE_TAG:
+        tag, type_number = self._buffer[framing : framing + 2]
+        if tag != _TYPE_TAG:
             raise Malformed("a message does not begin with its type")
+        if type_number < len(KINDS) and self._needs_whole(KINDS[type_number]):
+            yield from self._wait(framing + size)
+
+        data = bytes(self._buffer[framing : framing + size])
         head = peek(data, self.carrier, whole=len(data) == size)
         head.size = framing + size
         if self.carrier == "msgapp":  # later frames continue from this message's term and last index
@@ -308,6 +345,8 @@ class MessageScanner:
         head.term = head.log_term = term
         # The sizes of further entries are not known yet.
         head.size = _FIRST_ENTRY_OFFSET + size + _U64_BYTES if count == 1 else None
+        if self._needs_whole(head.kind):
+            yield from self._wait_for_entries(count)
         self._add_buffered_entries(head, count)
 
         self.cutting = self._should_remove(head)
@@ -316,6 +355,15 @@ class MessageScanner:
         self.state = (head.term, head.index + count)
         yield from self._pass(_PREFIX_BYTES)
         yield from self._pass_entries(count)
+
+    def _wait_for_entries(self, count: int) -> Iterator[None]:
+        """Wait until the buffer has all of an append."""
+        end = _PREFIX_BYTES
+        for _ in range(count):
+            end += _U64_BYTES + _U64.unpack_from(self._buffer, end)[0]
+            if end > MAX_FRAME:
+                raise Malformed(f"a frame of {end} bytes")
+            yield from self._wait(end + _U64_BYTES)  # with the next size, or the commit index
 
     def _pass_entries(self, count: int) -> Iterator[None]:
         """Consume the entries and the commit index of an append. Yields to wait for more bytes.

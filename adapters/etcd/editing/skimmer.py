@@ -8,17 +8,18 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, split_chunk
 from raftmon.adapters.etcd.editing.scanner import MessageScanner
-from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
+from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
 from raftmon.monitor.message_rules.stage import Reach
-from raftmon.monitor.packets.view import RST, SYN, TCP
+from raftmon.monitor.packets.view import FIN, RST, SYN, TCP
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Varints
 from raftmon.monitor.raft.message import KINDS, MessageHead
 from raftmon.monitor.rules.conditions.messages import HeadTest
+from raftmon.monitor.splice.segments import reverse_ports
 from raftmon.setup.network.nftables import HTTP_STARTS
 
 PACKETS_BEFORE_BYPASS = 64
@@ -29,7 +30,7 @@ _HEADERS = struct.Struct(">B5xHxB2x8s4sI4xBB")  # the fields of IPv4 and TCP tha
 _IPV4_WITHOUT_OPTIONS = 0x45
 _IP_HEADER_BYTES = 20
 _FRAGMENT_BITS = 0x3FFF
-_PROTOCOL = bytes([TCP])  # as in ``PacketView.flow``
+_CONTROL = SYN | FIN | RST
 _ID = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 _FIRST_FIELDS = re.compile(
     rb"\x08.\x10%b\x18%b(?:\x20%b)?(?:\x28%b)?(?:\x30%b)?" % (_ID, _ID, VARINT, VARINT, VARINT), re.DOTALL
@@ -49,22 +50,23 @@ def _compile_key_search(key_parts: Collection[bytes]) -> re.Pattern[bytes]:
 class Skimmer:
     """Skims the packets of one link, until its rules change.
 
-    ``streams`` are the link's editors by flow, ``tests`` the conditions of its rules. ``bypass`` is that of
-    ``MessageRules``. If the link's connections may be spliced, the caller sets ``spliced_ports`` to the port pairs of
-    those that are. Their splicers need every packet. ``reverse_streams`` are then the opposite link's editors.
+    ``tests`` are the conditions of its rules. ``bypass`` is that of ``MessageRules``. ``bypass_acknowledgements`` is
+    called now and then with the addresses and the ports of an acknowledgement.
     """
 
     def __init__(
         self,
-        streams: Mapping[bytes, StreamEditor],
+        streams: LinkStreams,
         interest: RuleInterest,
         tests: Sequence[HeadTest],
         reach: Reach,
         bypass: Callable[[bytes, bytes | None], None],
+        bypass_acknowledgements: Callable[[bytes, bytes], None],
     ) -> None:
-        self.spliced_ports: Container[bytes] | None = None
-        self.reverse_streams: Mapping[bytes, StreamEditor] = {}
-        self._streams = streams
+        self._editors = streams.editors
+        self._splices = streams.splices
+        self._reverse_splices = streams.reverse.splices
+        self._bypass_acknowledgements = bypass_acknowledgements
         self._matched = interest.matched
         self._tests = tests
         self._reach = reach
@@ -79,10 +81,10 @@ class Skimmer:
         if len(packet) < _HEADERS.size:
             return False
         version, fragment, protocol, addresses, ports, seq, words, flags = _HEADERS.unpack_from(packet)
-        if version != _IPV4_WITHOUT_OPTIONS or protocol != TCP or fragment & _FRAGMENT_BITS or flags & (SYN | RST):
+        if version != _IPV4_WITHOUT_OPTIONS or protocol != TCP or fragment & _FRAGMENT_BITS or flags & _CONTROL:
             return False
 
-        if self.spliced_ports and ports in self.spliced_ports:
+        if ports in self._splices or (self._reverse_splices and reverse_ports(ports) in self._reverse_splices):
             return False
 
         start = _IP_HEADER_BYTES + (words >> 4) * 4  # of the payload; TCP counts its header in words of four bytes
@@ -92,32 +94,21 @@ class Skimmer:
                 self._bypass_acknowledgements(addresses, ports)
             return True
 
-        stream = self._streams.get(addresses + _PROTOCOL + ports)
-        if stream is None or (scanner := stream.scanner) is None:
+        stream = self._editors.get(ports)
+        if stream is None:
             return False
         # No rule concerns these streams. They pass unread, and the kernel is asked now and then to forward them.
-        is_ignored = scanner.passes_database or (scanner.carrier == "msgapp" and "MsgApp" not in self._matched)
-        if is_ignored and stream.is_untouched and not packet.startswith(HTTP_STARTS, start):
+        if stream.may_skip(self._matched) and stream.is_at_rest and not packet.startswith(HTTP_STARTS, start):
             stream.skipped += 1
             if stream.skipped % _PACKETS_BEFORE_RETRY == PACKETS_BEFORE_BYPASS:
                 self._bypass(addresses, ports)
             return True
 
-        if not stream.is_between_frames(seq) or not self._skim_chunk(scanner, packet, start):
+        scanner = stream.scanner
+        if scanner is None or not stream.is_between_frames(seq) or not self._skim_chunk(scanner, packet, start):
             return False
         stream.advance(len(packet) - start)
         return True
-
-    def _bypass_acknowledgements(self, addresses: bytes, ports: bytes) -> None:
-        """Leave all acknowledgements to the kernel. If a splicer may need some, leave only those of a database."""
-        if self.spliced_ports is None:
-            self._bypass(addresses, None)
-            return
-
-        reverse_ports = ports[2:] + ports[:2]
-        for flow, stream in self.reverse_streams.items():
-            if flow.endswith(reverse_ports) and stream.scanner is not None and stream.scanner.passes_database:
-                self._bypass(addresses, ports)
 
     def _skim_chunk(self, scanner: MessageScanner, packet: bytes, start: int) -> bool:
         """Whether the payload is one chunk of complete messages that match no rule. If so, they count as read."""

@@ -1,9 +1,8 @@
-"""Edits one direction of a connection between etcd members in place.
+"""Edits one direction of a connection between etcd members, without damaging its stream.
 
-``StreamEditor`` removes messages from one direction of a TCP connection, without damaging the stream. It takes segments
-and returns edited ones. Edits are stored by stream offset and repeated on retransmissions. A segment that ends inside a
-message header is held until the next segment arrives, or until a retransmission after ``HOLD_NS``, so nothing is held
-forever.
+Most edits keep all lengths. They are stored by stream offset, and repeated on retransmissions. Two things need a
+splicer, whose ``EditPolicy`` the editor then is: bytes that must not pass before later ones have decided their message,
+and a rewritten frame of another length.
 """
 
 from __future__ import annotations
@@ -11,47 +10,37 @@ from __future__ import annotations
 import bisect
 import re
 from collections import deque
-from collections.abc import Callable
-from dataclasses import dataclass, field
+from collections.abc import Callable, Collection
+from typing import Any, NamedTuple
 
 from raftmon.adapters.etcd.codec import identify_stream, message_chunks
-from raftmon.adapters.etcd.editing.scanner import ENTRY_HEAD, LONGEST_PATCH, MessageScanner, Patch
+from raftmon.adapters.etcd.editing import frames
+from raftmon.adapters.etcd.editing.scanner import ENTRY_HEAD, MessageScanner, Patch
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, Request, Response
 from raftmon.monitor.raft.message import MessageHead
-from raftmon.monitor.raft.treatment import HELD_HEADER
+from raftmon.monitor.splice.direction import Edit, Insert, Keep, Remove
+from raftmon.monitor.splice.segments import MASK, distance
 
-HOLD_NS = 50_000_000
-_RESYNC_NS = 2_000_000_000
-_MOST_HELD = 16
 _MAX_WINDOW = 16 << 20  # no retransmission is further behind
-_MAX_PATCHES = 100_000
-_SEQ_MASK = 0xFFFFFFFF
-_SEQ_HALF = 0x80000000
+_FIELDS_OF_APP_ENTRIES = frozenset({"commit", "key", "value"})
 NO_FLOW = Flow("", 0, "", 0, True, True)
 _CHUNK_HEADER = re.compile(rb"(?:^|(?<=\r\n))[0-9a-f]{1,8}\r\n")
 _MESSAGE_START = re.compile(rb"(\x02)?\x00{4}.{4}\x08[\x02-\x17]\x10[\x80-\xff]{0,9}[\x00-\x7f]\x18", re.DOTALL).match
 _APPEND_START = re.compile(rb"\x01\x00{5}.{3}\x00{4}.{4}", re.DOTALL).match
 
 
-@dataclass(slots=True)
-class SegmentVerdict:
-    """What happens to a segment.
+class _Resize(NamedTuple):
+    """Puts ``data`` in the place of the stream's bytes from offset ``start`` to ``end``."""
 
-    ``payload`` is its new payload, or None if unchanged. ``keep`` is false if the segment is held or dropped.
-    ``released`` are (token, payload) of earlier held segments that now continue, in order. ``token`` is the argument
-    that ``segment`` got with them.
-    """
-
-    keep: bool = True
-    payload: bytes | None = None
-    released: list[tuple[object, bytes | None]] = field(default_factory=list)
-    comment: str = ""
+    start: int
+    end: int
+    data: bytes
 
 
 class _Patches:
-    """Edits by stream offset, in order. If there are too many, the oldest are removed."""
+    """Edits by stream offset, in order and without overlaps."""
 
     def __init__(self) -> None:
         self._patches: list[Patch] = []
@@ -61,14 +50,18 @@ class _Patches:
 
     def add(self, patches: list[Patch]) -> None:
         self._patches += patches
-        if len(self._patches) > _MAX_PATCHES:
-            del self._patches[: _MAX_PATCHES // 2]
+
+    def forget_before(self, offset: int) -> None:
+        """Remove the edits that end at this offset or earlier."""
+        del self._patches[: self._count_before(offset)]
+
+    def _count_before(self, offset: int) -> int:
+        return bisect.bisect_right(self._patches, offset, key=lambda patch: patch[0] + len(patch[1]))
 
     def apply(self, offset: int, payload: bytes) -> bytes | None:
         """Return the payload at this stream offset with its edits, or None if it has none."""
         end = offset + len(payload)
-        # A patch that begins before the payload may reach into it.
-        index = bisect.bisect_left(self._patches, (offset - LONGEST_PATCH, b""))
+        index = self._count_before(offset)
         edited: bytearray | None = None
         while index < len(self._patches) and self._patches[index][0] < end:
             patch_start, patch = self._patches[index]
@@ -104,7 +97,7 @@ class _EditingConversation:
         self._editor = editor
 
     def _scan_body(self, carrier: str, size: int = 0) -> Body:
-        return _ScannedBody(self._editor, MessageScanner(carrier, self._editor.decide, size=size, state=(0, 0)))
+        return _ScannedBody(self._editor, carrier, size=size, state=(0, 0))
 
     def on_request(self, request: Request, flow: Flow, mark: int) -> Body:
         """Return a scanner for a request's body if it is a snapshot or a Raft message."""
@@ -129,22 +122,20 @@ class _EditingConversation:
         for header, carrier in find_frames(data):
             if previous is None or previous.carrier in ("", carrier):
                 ends = (None, None) if previous is None else previous.ends
-                return header, _ScannedBody(self._editor, MessageScanner(carrier, self._editor.decide, ends=ends))
+                return header, _ScannedBody(self._editor, carrier, ends=ends)
         return None
 
 
 class _ScannedBody:
     """A body that contains messages."""
 
-    def __init__(self, editor: StreamEditor, scanner: MessageScanner) -> None:
+    def __init__(self, editor: StreamEditor, carrier: str, **known: Any) -> None:
         self._editor = editor
-        self.scanner = scanner
+        self.scanner = MessageScanner(carrier, editor.decide, needs_whole=editor.needs_whole, **known)
 
     def feed(self, data: bytes, start: int, end: int, mark: int) -> None:
         """See ``Body.feed``. ``mark`` is the stream offset of the segment's first byte."""
-        self._editor.scanner = self.scanner
-        offset = mark - self._editor.tap.held_before + start
-        self._editor.patches.add(self.scanner.feed(data[start:end], offset))
+        self._editor.scan(self.scanner, data[start:end], mark - self._editor.tap.held_before + start)
 
     def finish(self) -> None:
         self._editor.scanner = None
@@ -155,171 +146,191 @@ class _ScannedBody:
 
 
 class StreamEditor:
-    """Edits one direction of a connection. ``decide`` is that of MessageScanner. The caller sets ``carries``."""
+    """Edits one direction of a connection, from the byte ``seq`` on. ``joined`` means that its start was missed.
 
-    def __init__(self, decide: Callable[[MessageHead], bool], *, joined: bool = False) -> None:
+    ``decide`` and ``needs_whole`` are those of MessageScanner. The caller sets ``carries`` and ``skipped``.
+    """
+
+    def __init__(
+        self,
+        decide: Callable[[MessageHead], bool],
+        seq: int,
+        *,
+        joined: bool = False,
+        needs_whole: Callable[[str], bool] = lambda _kind: False,
+    ) -> None:
         self.decide = decide
+        self.needs_whole = needs_whole
         self.carries = False  # whether a Raft message was read on this connection
         self.skipped = 0  # segments that passed without ``segment`` or ``advance``; the position is lost then
-        self.patches = _Patches()
+        self.has_skipped = False  # whether it has joined again after that
+        self.first_seq = self.next_seq = seq & MASK
+        self.edits: list[Edit] = []  # what a splicer has to do with the new bytes of the last segment
         self.scanner: MessageScanner | None = None
         self._counters = TapCounters()
-        self._released_unread = 0
         self.tap = HttpTap(_EditingConversation(self), self._counters, NO_FLOW, joined=joined)
-        self._next_seq: int | None = None
         self._next_offset = 0
-        self._held: list[tuple[int, bytes, object]] = []  # segments as (stream offset, payload, token)
-        self._held_ns = 0
-        self._gap_since_ns = 0
-        self._gap_end_seq = 0
-        self._advances_until_settled = 2 if joined else 0
+        self._patches = _Patches()
+        self._resizes: list[_Resize] = []
+        self._withheld = bytearray()  # the last bytes before ``_next_offset``, as their sender wrote them
+        self._chunk_ends: list[int] = []  # the offsets at which the chunks of undecided bytes end
 
     @property
     def unread(self) -> int:
         """The number of bytes that passed without being decoded, so that no rule was evaluated for them."""
-        return self._counters.unparsed + self._counters.skipped + self._released_unread
+        return self._counters.unparsed + self._counters.skipped
 
     @property
-    def is_untouched(self) -> bool:
-        """Whether no segment was edited or is held, so that retransmissions may pass unseen."""
-        return not self._held and not self.patches
+    def is_busy(self) -> bool:
+        """Whether the next bytes are needed to complete what a rule has begun."""
+        return self.scanner is not None and self.scanner.is_busy
+
+    @property
+    def is_at_rest(self) -> bool:
+        """Whether all further segments may pass unseen, also retransmissions."""
+        return not self._patches and not self.is_busy
+
+    def may_skip(self, wanted_kinds: Collection[str]) -> bool:
+        """Whether the rest of the current body has no message of these kinds."""
+        scanner = self.scanner
+        if scanner is None:
+            return not wanted_kinds
+        has_others = scanner.carrier == "msgapp" and "MsgApp" not in wanted_kinds
+        return (has_others or not wanted_kinds or scanner.passes_database) and not scanner.is_busy
 
     def is_between_frames(self, seq: int) -> bool:
         """Whether the segment at ``seq`` is the next one, and begins both a chunk and a frame of a stream."""
         return (
-            seq == self._next_seq
+            seq == self.next_seq
             and self.scanner is not None
             and self.scanner.between_frames
             and self.tap.between_chunks
             and not self.skipped
         )
 
-    def can_hand_over(self, seq: int) -> bool:
-        """Whether another editor can continue with the segment at ``seq``, because no message is under way."""
-        if self.scanner is not None:
-            return self.is_between_frames(seq)
-        is_next = self._next_seq is None or self._next_seq == seq
-        is_inside_chunk = not self.tap.lost and not self.tap.between_chunks
-        return is_next and not self._held and not is_inside_chunk
-
-    def advance(self, size: int) -> None:
-        """Move on by ``size`` bytes of the stream."""
-        assert self._next_seq is not None
-        self._next_offset += size
-        self._next_seq = (self._next_seq + size) & _SEQ_MASK
-        self._gap_since_ns = 0
-        if self._advances_until_settled:
-            self._advances_until_settled -= 1
-
-    def bytes_behind(self, seq: int) -> int:
-        """Return how far a retransmission at ``seq`` is behind the stream's position, or 0 for any other segment."""
-        behind = 0 if self._next_seq is None else (self._next_seq - seq) & _SEQ_MASK
-        return behind if behind <= _MAX_WINDOW else 0
+    def is_repeated(self, seq: int) -> bool:
+        """Whether a segment at ``seq`` begins with bytes that the editor has read."""
+        return -_MAX_WINDOW <= distance(seq, self.next_seq) < 0
 
     def find_seq(self, offset: int) -> int:
         """Return the sequence number of the byte at a stream offset."""
-        assert self._next_seq is not None
-        return (self._next_seq + offset - self._next_offset) & _SEQ_MASK
+        return (self.next_seq + offset - self._next_offset) & MASK
 
-    def repeat_edits(self, seq: int, payload: bytes) -> bytes | None:
-        """Return a retransmission's payload with its earlier edits, or None if it has none."""
-        behind = self.bytes_behind(seq)
-        return self.patches.apply(self._next_offset - behind, payload) if behind else None
+    def advance(self, size: int) -> None:
+        """Move on by ``size`` bytes of the stream."""
+        self._next_offset += size
+        self.next_seq = (self.next_seq + size) & MASK
 
-    def start(self, seq: int) -> None:
-        """Set the sequence number of the stream's first byte."""
-        self._next_seq = seq & _SEQ_MASK
-
-    def segment(self, seq: int, payload: bytes, now_ns: int, token: object) -> SegmentVerdict:
-        """Process one segment with payload. ``token`` identifies its packet if it is held."""
-        if self._next_seq is None:
-            self._next_seq = seq
-        # The signed distance from the expected sequence number, which wraps around.
-        ahead = ((seq - self._next_seq + _SEQ_HALF) & _SEQ_MASK) - _SEQ_HALF
-        if ahead > 0:
-            return self._handle_gap(seq, payload, now_ns, token)
-
-        self._gap_since_ns = 0
-        offset = self._next_offset + ahead
-        if ahead + len(payload) <= 0:
-            return self._handle_retransmission(offset, payload, now_ns)
-
-        repeated_bytes = -ahead
-        fresh = payload[repeated_bytes:]
-        self.tap.data(fresh, self._next_offset)
-        if self.tap.lost:
-            self.scanner = None
-        self.advance(len(fresh))
-        return self._hold_if_undecided(offset, payload, now_ns, token) or self._pass_with_held(offset, payload)
-
-    def _hold_if_undecided(self, offset: int, payload: bytes, now_ns: int, token: object) -> SegmentVerdict | None:
-        """Hold the segment if it ends inside a message's header, which a rule may still edit. None if it can pass."""
-        scanner = self.scanner
-        undecided = scanner.undecided if scanner is not None else None
-        if undecided is None:
-            return None
-
-        # Decided segments continue. Otherwise a long row of small messages would use up the sender's window.
-        edited = SegmentVerdict(keep=False, comment=HELD_HEADER)
-        while self._held:
-            held_offset, held, held_token = self._held[0]
-            if held_offset + len(held) > undecided:
-                break
-            del self._held[0]
-            edited.released.append((held_token, self.patches.apply(held_offset, held)))
-
-        if len(self._held) >= _MOST_HELD:
-            self._give_up()
-            return None
-        if not self._held:
-            self._held_ns = now_ns
-        self._held.append((offset, payload, token))
-        return edited
-
-    def _pass_with_held(self, offset: int, payload: bytes) -> SegmentVerdict:
-        """Let a segment pass, and release all held segments, each with its edits."""
-        edited = SegmentVerdict(payload=self.patches.apply(offset, payload))
-        for held_offset, held, token in self._held:
-            edited.released.append((token, self.patches.apply(held_offset, held)))
-        self._held.clear()
-        return edited
-
-    def _handle_retransmission(self, offset: int, payload: bytes, now_ns: int) -> SegmentVerdict:
-        """Repeat the edits of a retransmission. For a held segment, it acts as the timeout."""
-        overlaps_held = any(
-            start < offset + len(payload) and offset < start + len(data) for start, data, _ in self._held
-        )
-        if overlaps_held:
-            if now_ns - self._held_ns < HOLD_NS:
-                return SegmentVerdict(keep=False, comment=HELD_HEADER)
-            self._give_up()
-            return self._pass_with_held(offset, payload)
-        return SegmentVerdict(payload=self.patches.apply(offset, payload))
-
-    def _give_up(self) -> None:
-        """Release the held segments with their incomplete message. The stream is joined again after it."""
-        self._released_unread += sum(len(payload) for _, payload, _ in self._held)
+    def skip_to(self, seq: int) -> None:
+        """Join the stream again at ``seq``, because the bytes before it have passed unread."""
+        self.advance((seq - self.next_seq) & MASK)
         self.tap.lose()
         self.scanner = None
+        self.skipped = 0
+        self.has_skipped = True
 
-    def _handle_gap(self, seq: int, payload: bytes, now_ns: int, token: object) -> SegmentVerdict:
-        """Drop a segment after a gap: it comes again. If the gap is not filled, join the stream here instead.
+    def acknowledge(self, ack: int) -> None:
+        """Forget the edits of bytes that the receiver has."""
+        self._patches.forget_before(self._next_offset + distance(ack, self.next_seq))
 
-        An editor that joined at a retransmission may wait for bytes that the receiver has already. The sender then
-        repeats the segment after them.
-        """
-        is_repeated = bool(self._gap_since_ns) and seq == self._gap_end_seq
-        if not self._gap_since_ns:
-            self._gap_since_ns = now_ns
-            self._gap_end_seq = seq
-        is_final = now_ns - self._gap_since_ns >= _RESYNC_NS or (is_repeated and self._advances_until_settled)
-        cutting = self.scanner is not None and self.scanner.cutting  # a half-removed message would break the stream
-        if not is_final or cutting:
-            return SegmentVerdict(keep=False, comment="out of order: comes again in order")
+    def repeat_edits(self, seq: int, payload: bytes) -> bytes | None:
+        """Return a payload with the edits that its bytes have got, or None if they have none."""
+        if not self._patches:
+            return None
+        return self._patches.apply(self._next_offset + distance(seq, self.next_seq), payload)
 
-        assert self._next_seq is not None
-        self._next_offset += (seq - self._next_seq) & _SEQ_MASK
-        self._next_seq = seq
-        self._gap_since_ns = 0
-        self._give_up()
-        return self.segment(seq, payload, now_ns, token)
+    def segment(self, seq: int, payload: bytes) -> bytes | None:
+        """Read a segment that leaves no gap, and set ``edits``. Return its payload if that was edited in place."""
+        fresh = payload[-distance(seq, self.next_seq) :]
+        self.edits = []
+        if fresh:
+            self.tap.data(fresh, self._next_offset)
+            if self.tap.lost:
+                self.scanner = None
+            self.edits = self._pass_decided(fresh)
+            self.advance(len(fresh))
+        return self.repeat_edits(seq, payload)
+
+    def scan(self, scanner: MessageScanner, data: bytes, offset: int) -> None:
+        """Read a part of a body, which is at this offset of the stream."""
+        self.scanner = scanner
+        self._chunk_ends.append(offset + len(data) + self.tap.left_in_chunk)
+        if patches := scanner.feed(data, offset):
+            self._patches.forget_before(self._first_unsent - _MAX_WINDOW)
+            self._patches.add(patches)
+
+    @property
+    def _first_unsent(self) -> int:
+        return self._next_offset - len(self._withheld)
+
+    def _pass_decided(self, fresh: bytes) -> list[Edit]:
+        """Return the edits by which the receiver gets all decided bytes, and no others. Empty if ``fresh`` passes."""
+        undecided = None if self.scanner is None else self.scanner.undecided
+        if undecided is None and not self._withheld and not self._resizes:
+            self._chunk_ends.clear()
+            return []
+
+        start = self._first_unsent
+        earlier_size = len(self._withheld)
+        self._withheld += fresh
+        decided_size = len(self._withheld) if undecided is None else max(0, undecided - start)
+        decided = bytes(self._withheld[:decided_size])
+        decided = self._patches.apply(start, decided) or decided
+        del self._withheld[:decided_size]
+        del self._chunk_ends[: bisect.bisect_right(self._chunk_ends, start + decided_size)]
+
+        if not self._resizes:
+            kept_size = max(0, decided_size - earlier_size)
+            return [Insert(decided[:earlier_size]), Keep(kept_size), Remove(len(fresh) - kept_size)]
+        while self._resizes:
+            resize = self._resizes.pop()
+            decided = decided[: resize.start - start] + resize.data + decided[resize.end - start :]
+        return [Insert(decided), Remove(len(fresh))]
+
+    def replace(self, head: MessageHead, raw: bytes, changed_fields: Collection[str]) -> bool:
+        """Put the raftpb.Message ``raw`` in the place of the message that is being decided, if that is possible."""
+        scanner = self.scanner
+        if scanner is None or not scanner.frame_spans:
+            return False
+        start, _ = scanner.frame_spans[0]
+        frame = _write_replacement(scanner, head, raw, changed_fields)
+        if frame is None or start < self._first_unsent:
+            return False
+
+        if len(frame) == head.size:
+            scanner.overwrite_frame(frame)
+            return True
+        end = sum(scanner.frame_spans[-1])
+        left_before = self._chunk_ends[bisect.bisect_right(self._chunk_ends, start)] - start
+        left_after = self._chunk_ends[bisect.bisect_left(self._chunk_ends, end)] - end
+        self._resizes.append(
+            _Resize(start, end, frames.fit_into_chunks(scanner.carrier, frame, left_before, left_after))
+        )
+        return True
+
+    def feed(self, data: bytes) -> list[Edit]:
+        """See ``EditPolicy.feed``. ``segment`` has read these bytes."""
+        return self.edits or [Keep(len(data))]
+
+    def finish(self) -> list[Edit]:
+        """See ``EditPolicy.finish``. It inserts the beginning of a message that never became complete."""
+        self.scanner = None
+        return [edit for edit in self._pass_decided(b"") if isinstance(edit, Insert)]
+
+
+def _write_replacement(
+    scanner: MessageScanner, head: MessageHead, raw: bytes, changed_fields: Collection[str]
+) -> bytes | None:
+    """Return a rewritten message as frames of its stream.
+
+    None in a request, whose length has passed, or if the frames need ids or a position that the stream has not shown.
+    """
+    if scanner.carrier == "message":
+        return frames.write_frame(raw)
+    if scanner.carrier != "msgapp":
+        return None
+    if scanner.frame_type == frames.APP_ENTRIES and _FIELDS_OF_APP_ENTRIES.issuperset(changed_fields):
+        return frames.write_app_entries(raw)
+    if head.sender and head.receiver and scanner.state is not None:
+        return frames.write_full_message(raw, *scanner.state)
+    return None

@@ -324,6 +324,11 @@ class HttpTap:
         """Whether the next byte is the first of a chunk's header."""
         return self._state == _SIZE and not self._held
 
+    @property
+    def left_in_chunk(self) -> int:
+        """The number of bytes in the current chunk that follow those that its body has got."""
+        return self._left
+
     def hole(self, size: int) -> None:
         """Skip missing bytes. Inside an ignored body of known length they do no harm, else a new start is needed."""
         if self._state in (_DATA, _LENGTH) and self._left > size and self._body is IGNORED:

@@ -29,6 +29,10 @@ class Order:
         self.horizon_ns = 0
         self._last_ns: dict[bytes, int] = {}
 
+    def clear(self) -> None:
+        """Let no packet wait for earlier ones, because those have been released."""
+        self.horizon_ns = 0
+
     def clamp(self, view: PacketView, due_ns: int) -> int:
         """Return when a packet that is due at ``due_ns`` may leave without overtaking its connection's earlier ones.
 
@@ -63,6 +67,13 @@ class Decision:
     takes no tokens. The message rules follow, and may edit or withhold the packet. ``finish`` duplicates it.
     """
 
+    absorbed = False
+
+    # For the ``Resequencer``. All three are sequence numbers of the packet's flow.
+    join_seq: int | None = None  # where message rules have to begin, if they do not follow the flow yet
+    received_seq: int | None = None  # the receiver has all bytes before it, so the message rules must not wait for them
+    missing_seq: int | None = None  # set by the message rules if they have ignored the packet for lack of this byte
+
     def __init__(self, view: PacketView) -> None:
         self.view = view
         self.now_ns = view.now_ns
@@ -89,9 +100,9 @@ class Decision:
         self.comments = [comment]
         return True
 
-    def withhold(self, comment: str) -> Literal[True]:
-        """Keep the packet from its receiver for a message rule. Unlike with ``lose``, the packet rules have acted."""
-        self.lost = self.ended = True
+    def absorb(self, comment: str) -> Literal[True]:
+        """End a packet that answers only the monitor. Unlike with ``lose``, the packet rules have acted."""
+        self.lost = self.ended = self.absorbed = True
         self.comments.append(comment)
         return True
 
@@ -100,6 +111,11 @@ class Decision:
         """The task for which the packet waits, if any."""
         task = None if self.verdict is None else self.verdict.task
         return None if task is None or task.ended else task
+
+    @property
+    def packet(self) -> bytes:
+        """The IP packet with all changes so far."""
+        return self.view.data if self.data is None else self.data
 
     def payload(self) -> bytes:
         """Return the payload with all rewrites so far."""
@@ -110,7 +126,7 @@ class Decision:
         if payload == self.payload():
             return False
 
-        before = self.view.data if self.data is None else self.data
+        before = self.packet
         after = with_payload(before, payload)
         if after is before:  # a fragment or a malformed packet
             return False
@@ -162,6 +178,8 @@ class Decision:
 
         if self.verdict is not None:
             verdict = self._complete_users_verdict(self.verdict, verdict)
+        if self.absorbed:
+            verdict = replace(verdict, absorbed=True)
         return self._add_spliced(verdict, due_ns) if self.spliced else verdict
 
     def _make_duplicates(self, due_ns: int) -> Iterator[Copy]:

@@ -14,7 +14,7 @@ from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
-from raftmon.monitor.splice.direction import OutgoingSegment, build, parse
+from raftmon.monitor.splice.segments import OutgoingSegment, build, parse
 from raftmon.setup.topology import Link
 from tests.monitor.splice.model import template
 

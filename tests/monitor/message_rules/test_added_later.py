@@ -19,7 +19,7 @@ from raftmon.monitor.rules.actions.kinds import MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.rule import Rule, RuleSet
-from raftmon.monitor.splice.direction import OutgoingSegment, build
+from raftmon.monitor.splice.segments import OutgoingSegment, build
 from raftmon.setup.topology import Link
 from raftmon.testing import eventually
 from tests.adapters.hashicorp.test_codec import answer, append

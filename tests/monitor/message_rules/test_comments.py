@@ -10,7 +10,7 @@ import pytest
 
 from raftmon.monitor.message_rules.comments import EditLog, describe
 from raftmon.monitor.raft.message import MessageHead
-from raftmon.monitor.raft.treatment import HELD, HELD_HEADER, parse_treatment
+from raftmon.monitor.raft.treatment import HELD, parse_treatment
 from raftmon.monitor.recorder.message_sink import MessageRecord
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import (
@@ -96,7 +96,7 @@ def test_of_two_messages_that_look_the_same_the_one_that_was_lost_says_so(tmp_pa
         ("MsgApp", 10, None, 1),
         ("MsgApp", 10, lost, 0),
         ("MsgApp", 10, None, 1),
-        ("MsgApp", 10, HELD, 1),
+        ("MsgApp", 10, None, 1),
         ("MsgApp", 10, lost, 0),
         ("MsgApp", 10, None, 1),
         ("MsgApp", 10, lost, 0),
@@ -121,8 +121,8 @@ def test_messages_of_a_segment_that_is_held_keep_their_own_verdicts(tmp_path: Pa
     made.send(b"".join(chunk(frame(raftpb(4, index=index))) for index in (11, 12)) + next_one[:20])
     made.send(next_one[20:])
     assert made.rows() == [
-        ("MsgAppResp", 11, f"drop MsgAppResp term 2 index 11, {HELD_HEADER}", 0),
-        ("MsgAppResp", 12, HELD_HEADER, 1),
+        ("MsgAppResp", 11, "drop MsgAppResp term 2 index 11", 0),
+        ("MsgAppResp", 12, None, 1),
         ("MsgAppResp", 13, None, 1),
     ]
 

@@ -11,14 +11,14 @@ from raftmon.adapters.nats.codec import CODEC as NATS
 from raftmon.adapters.pysyncobj.codec import CODEC
 from raftmon.adapters.zookeeper.codec import QUORUM
 from raftmon.monitor.message_rules.spliced import message_rules
-from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
+from raftmon.monitor.packets.view import ACK, FIN, PSH, RST, SYN
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
-from raftmon.monitor.splice.direction import OutgoingSegment, build, parse
+from raftmon.monitor.splice.segments import OutgoingSegment, build, parse
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 from tests.monitor.playbook import Playbook
-from tests.monitor.splice.model import template
+from tests.monitor.splice.model import is_probe, template
 
 NAMES = ("n1", "n2", "n3")
 MS = 1_000_000
@@ -63,11 +63,12 @@ class Bench(Playbook):
 
     def say(self, data):
         """n1's next bytes: the verdict, and what n2 gets, in order."""
-        verdict, copies = self.packet(0, self.seq, 501, data)
+        verdict, copies = self.packet(0, self.seq, 501, data, ACK | PSH)
         self.seq += len(data)
-        segments = [(self.seq - len(data), data) if copy is None else (copy.seq, copy.payload) for copy in copies]
+        unchanged = OutgoingSegment(self.seq - len(data), 501, ACK | PSH, 0, data, b"")
         beside = [parse(packet) for packet in verdict.inject if packet[12:16] == bytes((10, 0, 0, 1))]
-        out = [payload for _, payload in sorted(segments + [(one.seq, one.payload) for one in beside])]
+        segments = sorted([copy or unchanged for copy in copies] + beside, key=lambda segment: segment.seq)
+        out = [segment.payload for segment in segments if not is_probe(segment)]
         return verdict, b"".join(out)
 
     def play(self, event):

@@ -49,8 +49,9 @@ def test_every_fifth_append_is_lost_whatever_its_form() -> None:
 
 
 def test_a_rule_on_another_link_does_nothing() -> None:
-    bench = Bench("n2->n1 MsgVoteResp drop")
-    assert bench.engine.chain(0) is None
+    bench = Bench("n2->n1 MsgVoteResp drop").stream()
+    assert bench >> raftpb(6) << PASSES
+    assert Bench("n3->n1 MsgVoteResp drop").engine.chain(0) is None
 
 
 def test_conditions_on_term_index_and_key() -> None:
@@ -140,16 +141,15 @@ def test_a_message_is_forged_when_its_rule_s_time_has_come() -> None:
     assert bench.stage.due_ns is None, "nothing is left to be forged"
 
 
-def test_a_header_that_goes_on_in_the_next_segment_holds_the_first_one_back() -> None:
+def test_a_header_that_goes_on_in_the_next_segment_is_withheld() -> None:
     bench = Bench("MsgVoteResp drop").stream()
     piece = chunk(frame(raftpb(6)))
     first = bench.send(piece[:13])
-    assert first.copies == ()
-    assert "held" in first.comment
+    assert first.copies[0].data[40:] == piece[:4], "only the header of the chunk passes"
     second = bench.send(piece[13:])
     assert len(second.inject) == 1
     assert len(second.copies) == 1
-    body = (second.inject[0][40:] + (second.copies[0].data or b"")[40:]).split(b"\r\n", 1)[1][:-2]
+    body = (second.inject[0][40:] + (second.copies[0].data or b"")[40:])[:-2]
     assert read_message(body, 8, len(body)).type == 1
 
 

@@ -7,7 +7,8 @@ import socket
 import struct
 
 from raftmon.monitor.packets.view import ACK, FIN, PSH, SYN, transport_sum_is_valid
-from raftmon.monitor.splice.direction import MASK, Edit, Insert, Keep, OutgoingSegment, Remove, build, parse
+from raftmon.monitor.splice.direction import Edit, Insert, Keep, Remove
+from raftmon.monitor.splice.segments import MASK, OutgoingSegment, build, parse
 from raftmon.monitor.splice.splicer import Splicer
 
 MSS = 40
@@ -20,6 +21,11 @@ def template(source: str, target: str, source_port: int, target_port: int) -> by
         struct.pack("!BBHHHBBH", 0x45, 0, 40, 1, 0x4000, 64, 6, 0) + socket.inet_aton(source) + socket.inet_aton(target)
     )
     return ip + struct.pack("!HHIIBBHHH", source_port, target_port, 0, 0, 0x50, ACK, 0, 0, 0)
+
+
+def is_probe(segment: OutgoingSegment) -> bool:
+    """Whether a segment of the splicer only asks for an acknowledgement."""
+    return segment.payload == b"\0" and segment.flags == ACK
 
 
 class Pass:
@@ -186,13 +192,13 @@ class End:
         place = ((segment.seq - (self.peer_isn or 0) - 1 - have + _HALF) & MASK) - _HALF + have
         if segment.payload or segment.flags & FIN or place < have:
             self.owes = True
-        limit = have + self.room()
+        limit = have if self.fin_seen else have + self.room()
         if len(segment.payload) > 1:  # one byte may be a probe
             assert place + len(segment.payload) <= self.announced, "sent beyond the window"
         for at, byte in enumerate(segment.payload, place):
             if have <= at < limit:
                 assert self.got.setdefault(at, byte) == byte, "two versions of one byte"
-            elif 0 <= at < have:
+            elif 0 <= at < have and not is_probe(segment):
                 assert self.received[at] == byte, "two versions of one byte"
         if segment.flags & FIN:
             self.fin_at = place + len(segment.payload)

@@ -8,20 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
-from raftmon.monitor.splice.direction import (
-    Departure,
-    EditMap,
-    Insert,
-    Keep,
-    OutgoingSegment,
-    Remove,
-    build,
-    options_with,
-    parse,
-    stamp_option,
-)
+from raftmon.monitor.splice.direction import Departure, EditMap, Insert, Keep, Remove
+from raftmon.monitor.splice.segments import OutgoingSegment, build, options_with, parse, stamp_option
 from raftmon.monitor.splice.splicer import MAX_OWNED, Splicer
-from tests.monitor.splice.model import Pass, RandomEdits, run, template
+from tests.monitor.splice.model import Pass, RandomEdits, is_probe, run, template
 from tests.tools.fuzz_splice import fuzz
 
 
@@ -81,28 +71,36 @@ def _shape(segments):
 
 def test_what_is_taken_out_is_acknowledged_to_its_sender_and_what_follows_moves_up():
     talk = _Talk([Remove(4)], [Keep(3)])
-    assert _shape(talk.say(True, 1000, 5000, b"lost")) == [(True, 1000, 5000, b""), (False, 5000, 1004, b"")]
+    assert _shape(talk.say(True, 1000, 5000, b"lost")) == [(True, 999, 5000, b"\0")]
+    assert _shape(talk.say(False, 5000, 1000)) == [(False, 5000, 1004, b"")]
     assert _shape(talk.say(True, 1004, 5000, b"abc")) == [(True, 1000, 5000, b"abc")]
     assert _shape(talk.say(False, 5000, 1003)) == [(False, 5000, 1007, b"")]
-    assert _shape(talk.say(True, 1000, 5000, b"lost")) == [(True, 1003, 5000, b""), (False, 5000, 1007, b"")]
+    assert _shape(talk.say(True, 1000, 5000, b"lost")) == [(True, 1002, 5000, b"\0")]
 
 
 @pytest.mark.parametrize("edits", [[Remove(4)], [Remove(1), Keep(3)], [Keep(4), Insert(b"new")]])
 def test_a_lost_acknowledgement_of_the_newest_segment_is_repeated(edits):
     talk = _Talk(edits)
-    delivered = sum(len(segment.payload) for _, segment in talk.say(True, 1000, 5000, b"last"))
+    delivered = sum(len(segment.payload) for _, segment in talk.say(True, 1000, 5000, b"last") if not is_probe(segment))
     talk.say(False, 5000, 1000 + delivered)  # lost on its way from the splicer to the sender
 
-    assert (False, 5000, 1004, b"") in _shape(talk.say(True, 1000, 5000, b"last"))
+    assert _shape(talk.say(True, 1000, 5000, b"last")) == [(True, 999 + delivered, 5000, b"\0")]
+    assert _shape(talk.say(False, 5000, 1000 + delivered)) == [(False, 5000, 1004, b"")]
 
 
-def test_a_retransmission_probes_a_window_that_inserted_bytes_have_closed():
+def test_bytes_beyond_a_window_that_insertions_have_used_up_need_no_retransmission():
     talk = _Talk(begins=True)
     talk.splicer.insert(True, bytes(1000), 0)
-    assert not any(segment.payload for _, segment in talk.say(True, 1000, 5000, b"own"))
-    talk.say(False, 5000, 2000, window=0)  # the update that opens the window again is lost
+    assert b"own" not in [segment.payload for _, segment in talk.say(True, 1000, 5000, b"own")]
 
-    assert (True, 2000, 5000, b"o") in _shape(talk.say(True, 1000, 5000, b"own"))
+    assert (True, 2000, 5000, b"own") in _shape(talk.say(False, 5000, 2000))
+
+
+def test_an_insertion_does_not_wait_behind_an_unacknowledged_removal():
+    talk = _Talk([Keep(3), Remove(4)])
+    talk.say(True, 1000, 5000, b"abclost")
+
+    assert [parse(packet).payload for packet in talk.splicer.insert(True, b"new", 0)] == [b"new"]
 
 
 def test_what_is_put_in_is_sent_again_until_acknowledged_and_its_acknowledgement_stays_here():
@@ -199,7 +197,7 @@ def test_sack_blocks_get_the_senders_numbers():
 def _send_stamped(talk, seq, data, stamp, now_ns, departure):
     packet = build(talk.heads[True], OutgoingSegment(seq, 5000, ACK, 1000, data, stamp_option((stamp, 0))))
     outcome = talk.splicer.packet(True, packet, now_ns, departure)
-    return b"".join(parse(one).payload for one in (outcome.packet, *outcome.extra) if one)
+    return b"".join(parse(one).payload for one in (outcome.packet, *outcome.extra) if not is_probe(parse(one)))
 
 
 def test_an_insertion_waits_for_its_delayed_packet_and_has_no_newer_timestamp():

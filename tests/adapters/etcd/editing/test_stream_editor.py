@@ -8,8 +8,9 @@ from hypothesis import strategies as st
 
 from raftmon.adapters.etcd.codec.raftpb import read_message
 from raftmon.adapters.etcd.editing.scanner import disguised_entry
-from raftmon.adapters.etcd.editing.stream_editor import HOLD_NS, StreamEditor
+from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
+from raftmon.monitor.splice.direction import Insert, Keep
 from tests.adapters.etcd.codec.test_conversation import ENTRIES, MSGAPP
 from tests.monitor.raft.wire import (
     STREAM_ANSWER,
@@ -27,28 +28,17 @@ from tests.monitor.raft.wire import (
 LOCAL = {"MsgHup", "MsgBeat", "MsgUnreachable", "MsgSnapStatus", "MsgCheckQuorum"}
 
 
-def _through(editor: StreamEditor, pieces: list[bytes], first: int = 5000) -> bytes:
-    """Send pieces as segments through the editor; the stream its receiver sees. What is held comes again, as in TCP."""
-    out: dict[int, bytes] = {}
-    seq, now_ns = first, 0
+def _through(editor: StreamEditor, pieces: list[bytes]) -> bytes:
+    """Send pieces as segments through the editor, and return the stream that its receiver sees."""
+    received = b""
     for piece in pieces:
-        now_ns += 1000
-        edited = editor.segment(seq, piece, now_ns, (seq, piece))
-        for (held_seq, held), payload in edited.released:  # type: ignore[misc]
-            out[held_seq] = held if payload is None else payload
-        if edited.keep:
-            out[seq] = piece if edited.payload is None else edited.payload
-        seq += len(piece)
-    seq = first
-    for piece in pieces:  # the sender's retransmissions of what was never let go
-        if seq not in out:
-            edited = editor.segment(seq, piece, now_ns + 2 * HOLD_NS, (seq, piece))
-            for (held_seq, held), payload in edited.released:  # type: ignore[misc]
-                out[held_seq] = held if payload is None else payload
-            assert edited.keep
-            out[seq] = piece if edited.payload is None else edited.payload
-        seq += len(piece)
-    return b"".join(out[place] for place in sorted(out))
+        payload = editor.segment(editor.next_seq, piece) or piece
+        for edit in editor.feed(payload):
+            if isinstance(edit, Insert):
+                received += edit.data
+            elif isinstance(edit, Keep):
+                received += payload[: edit.size]
+    return received
 
 
 def _cut(data: bytes, sizes: list[int]) -> list[bytes]:
@@ -95,28 +85,23 @@ def test_in_any_segmentation_exactly_the_chosen_messages_are_lost(
         seen.append(frame)
         return len(seen) - 1 in chosen
 
-    editor = StreamEditor(decide)
+    editor = StreamEditor(decide, 100)
     pieces = _cut(stream, cuts)
-    held_up = any(len(piece) < 200 for piece in pieces[:-1])
     result = _through(editor, pieces)
     assert len(result) == len(stream), "every length is kept"
     left, _wire = _received(kind, result)
     real = [m for m in left if m.kind not in LOCAL]
-    if not held_up:  # tiny segments may be let go undecided: never wrongly, only unlost
-        expected = [m for number, m in enumerate(whole) if number not in chosen]
-        assert [(m.kind, m.term, m.index, m.commit, [e.data for e in m.entries]) for m in real] == [
-            (m.kind, m.term, m.index, m.commit, [e.data for e in m.entries]) for m in expected
-        ]
-    known = [(m.kind, m.term, m.index, m.commit, [e.data for e in m.entries]) for m in whole]
-    for m in real:
-        assert (m.kind, m.term, m.index, m.commit, [e.data for e in m.entries]) in known
+    expected = [m for number, m in enumerate(whole) if number not in chosen]
+    assert [(m.kind, m.term, m.index, m.commit, [e.data for e in m.entries]) for m in real] == [
+        (m.kind, m.term, m.index, m.commit, [e.data for e in m.entries]) for m in expected
+    ]
 
 
 def test_after_losing_entries_the_receivers_decoder_is_where_it_would_have_been() -> None:
     """Zero-filling a non-empty append panicked followers: the place in the log must still advance."""
     stream = STREAM_ANSWER + chunk(full(raftpb(3, log_term=2, index=9, entries=[entry(2, 10)])))
     stream += chunk(append_entries(ENTRIES, 10)) + chunk(append_entries([], 13))
-    editor = StreamEditor(lambda frame: frame.entries == 3)
+    editor = StreamEditor(lambda frame: frame.entries == 3, 100)
     left, _ = _received("msgapp", _through(editor, _cut(stream, [400])))
     real = [m for m in left if m.kind == "MsgApp"]
     assert [(m.index, m.commit, len(m.entries)) for m in real] == [(9, 0, 1), (13, 13, 0)]
@@ -137,65 +122,25 @@ def test_every_entry_has_room_for_its_disguise(term: int, index: int, size: int)
 
 def test_retransmissions_get_the_same_edits() -> None:
     stream = STREAM_ANSWER + chunk(frame(raftpb(8))) + chunk(frame(raftpb(6, term=3)))
-    editor = StreamEditor(lambda frame: frame.kind == "MsgVoteResp")
-    once = editor.segment(100, stream, 1, None)
-    again = editor.segment(100, stream, 2, None)
-    part = editor.segment(100 + 40, stream[40:], 3, None)
-    assert once.payload is not None
-    assert again.payload == once.payload
-    assert part.payload == once.payload[40:]
+    editor = StreamEditor(lambda frame: frame.kind == "MsgVoteResp", 100)
+    once = editor.segment(100, stream)
+    assert once is not None
+    assert editor.segment(100, stream) == once
+    assert editor.segment(100 + 40, stream[40:]) == once[40:]
 
 
-def test_a_header_in_two_segments_is_held_and_decided_with_the_next() -> None:
-    stream = STREAM_ANSWER + chunk(frame(raftpb(6, term=3)))
-    cut = len(STREAM_ANSWER) + 4 + 9  # right before the type
-    editor = StreamEditor(lambda frame: True)
-    first = editor.segment(100, stream[:cut], 1, "first")
-    assert not first.keep
-    second = editor.segment(100 + cut, stream[cut:], 2, "second")
-    assert second.keep
-    assert [token for token, _ in second.released] == ["first"]
-    result = (second.released[0][1] or stream[:cut]) + (second.payload or stream[cut:])
-    assert [m.kind for m in _received("message", result)[0]] == ["MsgBeat"]
-
-
-def test_a_held_segment_that_comes_again_late_is_let_go() -> None:
-    stream = STREAM_ANSWER + chunk(frame(raftpb(6, term=3)))
-    cut = len(STREAM_ANSWER) + 4 + 9
-    editor = StreamEditor(lambda frame: True)
-    assert not editor.segment(100, stream[:cut], 0, "first").keep
-    assert not editor.segment(100, stream[:cut], HOLD_NS - 1, "again").keep
-    late = editor.segment(100, stream[:cut], HOLD_NS, "late")
-    assert late.keep
-    assert late.payload is None
-
-
-def test_segments_out_of_order_wait_for_the_missing_one() -> None:
-    stream = STREAM_ANSWER + chunk(frame(raftpb(6, term=3)))
-    editor = StreamEditor(lambda frame: True)
-    assert editor.segment(100, stream[:50], 0, None).keep
-    assert not editor.segment(100 + 90, stream[90:], 1, None).keep
-    assert editor.segment(100 + 50, stream[50:90], 2, None).keep
-    assert editor.segment(100 + 90, stream[90:], 3, None).payload is not None
+def test_the_beginning_of_a_header_passes_when_its_stream_ends() -> None:
+    stream = STREAM_ANSWER + chunk(frame(raftpb(6, term=3)))[:15]
+    editor = StreamEditor(lambda frame: True, 100)
+    passed = _through(editor, [stream])
+    (rest,) = editor.finish()
+    assert (len(rest.data), passed + rest.data) == (11, stream)
 
 
 def test_a_rule_added_in_mid_stream_joins_at_the_next_whole_chunk() -> None:
-    editor = StreamEditor(lambda frame: frame.kind == "MsgVoteResp", joined=True)
-    assert editor.segment(1, b"half a chunk\r\n", 0, None).payload is None
-    assert editor.segment(15, chunk(frame(raftpb(6))), 0, None).payload is not None
-
-
-@pytest.mark.parametrize(("in_order", "passes"), [(1, True), (2, False)])
-def test_an_editor_that_joined_at_a_retransmission_does_not_wait_for_what_has_arrived(in_order, passes) -> None:
-    editor = StreamEditor(lambda frame: False, joined=True)
-    message = chunk(frame(raftpb(8)))
-    for number in range(in_order):
-        assert editor.segment(number * len(message), message, 1, None).keep
-
-    after_gap = (in_order + 1) * len(message)
-    assert not editor.segment(after_gap, message, 2, None).keep
-    assert not editor.segment(after_gap + len(message), message, 3, None).keep
-    assert editor.segment(after_gap, message, 4, None).keep == passes
+    editor = StreamEditor(lambda frame: frame.kind == "MsgVoteResp", 1, joined=True)
+    assert editor.segment(1, b"half a chunk\r\n") is None
+    assert editor.segment(15, chunk(frame(raftpb(6)))) is not None
 
 
 def test_a_wanted_message_is_handed_over_whole_even_if_it_was_an_append() -> None:
@@ -208,7 +153,7 @@ def test_a_wanted_message_is_handed_over_whole_even_if_it_was_an_append() -> Non
         frame.wanted = (done.append,)
         return False
 
-    editor = StreamEditor(decide)
+    editor = StreamEditor(decide, 100)
     assert _through(editor, _cut(stream, [300, 50, 200])) == stream
     first, second = (read_message(found.raw or b"", 0, len(found.raw or b"")) for found in done)
     assert (first.index, len(first.entries)) == (9, 1)
@@ -228,7 +173,7 @@ def test_an_append_that_cannot_be_passes_and_is_not_rebuilt() -> None:
         frame.wanted = (done.append,)
         return False
 
-    editor = StreamEditor(decide)
+    editor = StreamEditor(decide, 100)
     assert _through(editor, [stream]) == stream
     assert len(done) == 1
 
@@ -248,9 +193,9 @@ def test_requests_are_edited_too(path: bytes) -> None:
         seen.append(frame)
         return True
 
-    editor = StreamEditor(decide)
-    edited = editor.segment(1, stream, 0, None)
+    editor = StreamEditor(decide, 100)
+    edited = editor.segment(100, stream)
     wire = Wire()
-    wire.client(edited.payload or b"")
+    wire.client(edited or b"")
     assert [m.kind for m in wire.messages] == ["MsgBeat"]
     assert seen[0].keys == [b"key"]

@@ -16,7 +16,7 @@ from raftmon.monitor.packets.view import ACK, PacketView
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.rules.language import parse_rule, write_rule
 from raftmon.monitor.rules.verdict import Verdict
-from raftmon.monitor.splice.direction import MASK, OutgoingSegment, build
+from raftmon.monitor.splice.segments import MASK, OutgoingSegment, build
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError
 from tests.monitor.message_rules.bench import NAMES, Bench
@@ -228,8 +228,7 @@ def test_a_large_post_is_decided_when_it_is_complete(key: bytes, delivered: int)
 
     connection.transmit(b"POST /raft HTTP/1.1\r\nContent-Length: %d\r\n\r\n" % len(proposal) + proposal)
 
-    assert proposal not in connection.received
-    assert [body for _, body, _ in connection.agent.posted] == [proposal] * delivered
+    assert (connection.received.count(proposal), connection.agent.posted) == (delivered, [])
 
 
 @pytest.mark.parametrize(("action", "term_received"), [("delay 1s", 1), ("duplicate", 300)])
