@@ -13,7 +13,7 @@ from typing import Any
 from raftmon.monitor.dry_run.samples import MessageSample, Sample
 from raftmon.monitor.message_rules.bound_rule import KeptMessage
 from raftmon.monitor.message_rules.spliced import message_rules
-from raftmon.monitor.message_rules.stage import MessageRules, PacketAtHand
+from raftmon.monitor.message_rules.stage import Choice, MessageRules, PacketAtHand
 from raftmon.monitor.message_rules.triggers import ArmedTrigger, parse_trigger, split_waiting
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.message import MessageHead
@@ -34,7 +34,7 @@ from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_rule, with_items, write_action
 from raftmon.monitor.rules.node_signals import NodeSignals
-from raftmon.monitor.rules.rule import Rule, RuleGate, RuleSet, named_roles, with_roles
+from raftmon.monitor.rules.rule import Rule, RuleSet, named_roles, with_roles
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.monitor.rules.verdict import ACCEPT, Verdict
 from raftmon.setup.topology import Link
@@ -159,17 +159,17 @@ class _DryStage(MessageRules):
     def deliver_kept(self, message: KeptMessage) -> None:
         self._released.append(message.head)
 
-    def _choose_actions(self, link: Link, gate: RuleGate, head: MessageHead) -> Sequence[Action]:
-        actions = super()._choose_actions(link, gate, head)
-        for action in actions:
-            self.note_action(gate.name, action)
-        return actions
+    def _choose(self, link: Link, head: MessageHead, now_ns: int) -> Iterator[Choice]:
+        for bound, actions in super()._choose(link, head, now_ns):
+            for action in actions:
+                self.note_action(bound.gate.name, action)
+            yield bound, actions
 
     def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
         do(KeptMessage(self._packet.now_ns, link, head))
 
     def _forge(self, link: Link, action: Forge) -> None:
-        # What a function returns is noted in _choose_actions.
+        # What a function returns is noted in _choose.
         if self._acting is not None and isinstance(self._acting.rule.action, Forge):
             self.note_action(self._acting.name, action)
 

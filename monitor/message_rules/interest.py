@@ -54,47 +54,38 @@ def _required_key_parts(match: Match) -> frozenset[bytes]:
 
 @dataclass(frozen=True, slots=True)
 class RuleInterest:
-    """The kinds of messages that the rules of a link need. Each set contains the next one.
+    """The kinds of messages that the rules of a link need.
 
     - ``matched``: a rule may match them
-    - ``detailed``: a rule needs more of them than term, log term and index
     - ``complete``: none of their bytes may pass before the last one has arrived
-    - ``rewritten``: a rule may change their length
-
-    The rules that need details match only messages that have one of ``key_parts`` in a key, unless a part is empty.
+    - ``keyed``: a rule may match them only if they have one of ``key_parts`` in a key
     """
 
     matched: frozenset[str] = frozenset()
-    detailed: frozenset[str] = frozenset()
     complete: frozenset[str] = frozenset()
-    rewritten: frozenset[str] = frozenset()
-    key_parts: frozenset[bytes] = _ANY_KEY
+    keyed: frozenset[str] = frozenset()
+    key_parts: frozenset[bytes] = frozenset()
 
     @classmethod
     def of(cls, rules: Iterable[Rule]) -> RuleInterest:
         """Return which kinds of messages these rules may match, and how much of each they need to read."""
         matched: set[str] = set()
-        detailed: set[str] = set()
         complete: set[str] = set()
-        rewritten: set[str] = set()
+        with_any_key: set[str] = set()
         key_parts: set[bytes] = set()
         for rule in rules:
             if rule.stage != "message" or isinstance(rule.action, Forge):
                 continue
             kinds = kinds_matched(rule.match)
             matched |= kinds
-            if isinstance(rule.action, MessageCall | RewriteMessage):  # a user's function may rewrite, too
-                rewritten |= kinds
-                key_parts |= _required_key_parts(rule.match)
-            elif fields_read(rule.match) - _FIRST_FIELDS:  # it needs more than term, log term and index
-                detailed |= kinds
-                complete |= kinds & KINDS_WITH_WRITES  # the others are small
-                key_parts |= _required_key_parts(rule.match)
+            required = _required_key_parts(rule.match)
+            if b"" in required:
+                with_any_key |= kinds
+            else:
+                key_parts |= required
 
-        return cls(
-            matched=frozenset(matched),
-            detailed=frozenset(detailed | rewritten),
-            complete=frozenset(complete | rewritten),
-            rewritten=frozenset(rewritten),
-            key_parts=frozenset(key_parts),
-        )
+            if isinstance(rule.action, MessageCall | RewriteMessage):  # a user's function may rewrite, too
+                complete |= kinds
+            elif fields_read(rule.match) - _FIRST_FIELDS:  # it needs more than term, log term and index
+                complete |= kinds & KINDS_WITH_WRITES  # the others are small
+        return cls(frozenset(matched), frozenset(complete), frozenset(matched - with_any_key), frozenset(key_parts))

@@ -116,32 +116,7 @@ class MessageView:
     @classmethod
     def of(cls, head: MessageHead, link: Link, now_ns: int, leader: str | None = None) -> MessageView:
         """Return the view of a message that passes on ``link``."""
-        plain: Any = head  # its bytes are converted by __post_init__
-        return cls(
-            link=link,
-            kind=head.kind,
-            term=head.term,
-            index=head.index,
-            log_term=head.log_term,
-            commit=head.commit,
-            entries=head.entries,
-            keys=plain.keys,
-            size=head.size,
-            now_ns=now_ns,
-            context=plain.context,
-            operations=tuple(head.operations),
-            leader=leader,
-            reject=bool(head.reject),
-            reject_hint=head.reject_hint or 0,
-            snapshot_index=head.snapshot_index or 0,
-            first_index=head.first_index,
-            last_index=head.last_index,
-            values=tuple(operation.value for operation in plain.logged if operation.key),
-            logged=tuple(head.logged),
-            group=head.group,
-            channel=head.channel or head.carrier,
-            system=head.system,
-        )
+        return cls(link=link, now_ns=now_ns, leader=leader, **{name: read(head) for name, read in _READERS.items()})
 
     @property
     def source(self) -> str:
@@ -154,16 +129,88 @@ class MessageView:
         return self.link.target
 
 
-_FIELD_NAMES = tuple(field.name for field in fields(MessageView))
-_read_fields = attrgetter(*_FIELD_NAMES)
+_PLAIN_FIELDS = (
+    "term",
+    "index",
+    "log_term",
+    "commit",
+    "entries",
+    "size",
+    "first_index",
+    "last_index",
+    "group",
+    "system",
+)
+_READERS: dict[str, Callable[[MessageHead], Any]] = {
+    **{name: attrgetter(name) for name in _PLAIN_FIELDS},
+    "kind": lambda head: _KindName(head.kind),
+    "keys": lambda head: tuple(TextBytes(_encode(key)) for key in head.keys),
+    "context": lambda head: None if head.context is None else TextBytes(_encode(head.context)),
+    "operations": lambda head: tuple(head.operations),
+    "reject": lambda head: bool(head.reject),
+    "reject_hint": lambda head: head.reject_hint or 0,
+    "snapshot_index": lambda head: head.snapshot_index or 0,
+    "values": lambda head: tuple(TextBytes(_encode(operation.value)) for operation in head.logged if operation.key),
+    "logged": lambda head: tuple(map(with_text_bytes, head.logged)),
+    "channel": lambda head: head.channel or head.carrier,
+}
+"""How each field of a view follows from the message."""
+
+_read_fields = attrgetter(*(field.name for field in fields(MessageView)))
 
 
-def call_with_view(function: Callable[[MessageView], object], view: MessageView) -> tuple[object, dict[str, Any]]:
-    """Call a user's function. Return its result, and the new values of the fields that it changed in the view."""
-    before = _read_fields(view)
-    result = function(view)
-    after = _read_fields(view)
+class PassingView(MessageView):
+    """A view that computes a field only when it is read. Its ``__dict__`` has the fields that were assigned."""
 
-    if after == before:
-        return result, {}
-    return result, {name: new for name, old, new in zip(_FIELD_NAMES, before, after, strict=True) if new != old}
+    __slots__ = ("__dict__", "_computed", "_head")
+    _computed: dict[str, Any]
+    _head: MessageHead
+
+    @classmethod
+    def over(cls, head: MessageHead, link: Link, now_ns: int, leader: str | None) -> PassingView:
+        """Return the view of a message that passes on ``link``."""
+        view = cls.__new__(cls)
+        view._head = head
+        view._computed = {"link": link, "now_ns": now_ns, "leader": leader}
+        return view
+
+    def show_to(self, function: Callable[[MessageView], object]) -> tuple[object, dict[str, Any]] | None:
+        """Call a user's function. Return its result and the fields that it changed, or None if there is neither."""
+        result = function(self)
+        if result is None and not self.__dict__:
+            return None
+        changed = {name: new for name, new in self.__dict__.items() if new != self._compute(name)}
+        return None if result is self else result, changed
+
+    def _compute(self, name: str) -> Any:
+        if name not in self._computed:
+            if name not in _READERS:
+                raise AttributeError(f"'MessageView' object has no attribute {name!r}")
+            self._computed[name] = _READERS[name](self._head)
+        return self._computed[name]
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, MessageView) and _read_fields(self) == _read_fields(other)
+
+    __hash__ = MessageView.__hash__
+
+    def __repr__(self) -> str:
+        return repr(MessageView(*_read_fields(self)))
+
+    def __reduce__(self) -> tuple[type, tuple[object, ...]]:
+        return MessageView, _read_fields(self)
+
+
+class _LazyField:
+    """A field of ``PassingView``. It has no ``__set__``, so an assigned value goes to ``__dict__``, and hides it."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+
+    def __get__(self, view: PassingView | None, _owner: type) -> Any:
+        return self if view is None else view._compute(self._name)
+
+
+for _field in fields(MessageView):
+    setattr(PassingView, _field.name, _LazyField(_field.name))
+PassingView.__name__ = MessageView.__name__  # for the texts of users' exceptions

@@ -1,14 +1,16 @@
 """Recognizes packets that no rule on messages concerns, at a fraction of the cost of editing them.
 
 These are acknowledgements, a snapshot's database, a msgapp stream while no rule may match an append, and segments of
-complete messages that match no rule. The kernel is asked to forward the first three, if there are many.
+complete messages on which no rule acts. The kernel is asked to forward the first three, if there are many.
 """
 
 from __future__ import annotations
 
+import contextlib
 import re
 import struct
 from collections.abc import Callable, Collection, Sequence
+from typing import Any
 
 from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, split_chunk
 from raftmon.adapters.etcd.editing.scanner import MessageScanner
@@ -16,9 +18,8 @@ from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
 from raftmon.monitor.message_rules.stage import Reach
 from raftmon.monitor.packets.view import FIN, RST, SYN, TCP
-from raftmon.monitor.raft.codecs.protobuf import VARINT, Varints
+from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints
 from raftmon.monitor.raft.message import KINDS, MessageHead
-from raftmon.monitor.rules.conditions.messages import HeadTest
 from raftmon.monitor.splice.segments import reverse_ports
 from raftmon.setup.network.nftables import HTTP_STARTS
 
@@ -36,6 +37,8 @@ _FIRST_FIELDS = re.compile(
     rb"\x08.\x10%b\x18%b(?:\x20%b)?(?:\x28%b)?(?:\x30%b)?" % (_ID, _ID, VARINT, VARINT, VARINT), re.DOTALL
 ).match
 _SIZE_BYTES = 8
+_FIELDS_OF_ENTRIES = frozenset({"keys", "operations", "logged"})
+_KINDS_WITHOUT_ENTRIES = frozenset({"MsgAppResp", "MsgHeartbeat", "MsgHeartbeatResp"})  # the frequent ones
 _varint_values = Varints()
 
 
@@ -47,10 +50,38 @@ def _compile_key_search(key_parts: Collection[bytes]) -> re.Pattern[bytes]:
     return re.compile(b"|".join(map(re.escape, key_parts)))
 
 
+class _SkimmedHead(MessageHead):
+    """The header of a complete frame. The fields beyond the first ones are decoded only if a rule reads one."""
+
+    __slots__ = ("_decoded", "_frame")
+
+    def __init__(self, kind: str, carrier: str, frame: bytes, term: int, log_term: int, index: int) -> None:
+        self.kind = kind
+        self.carrier = carrier
+        self.term = term
+        self.log_term = log_term
+        self.index = index
+        self._frame = frame
+        self._decoded: MessageHead | None = None
+
+    def __getattr__(self, name: str) -> Any:
+        if name in _FIELDS_OF_ENTRIES and self.kind in _KINDS_WITHOUT_ENTRIES:
+            return []
+        if self._decoded is None:
+            self._decoded = MessageHead(self.kind, self.carrier)
+            with contextlib.suppress(Malformed):
+                MessageScanner(self.carrier, self._adopt, state=(self.term or 0, self.index or 0)).feed(self._frame, 0)
+        return getattr(self._decoded, name)
+
+    def _adopt(self, decoded: MessageHead) -> bool:
+        self._decoded = decoded
+        return False
+
+
 class Skimmer:
     """Skims the packets of one link, until its rules change.
 
-    ``tests`` are the conditions of its rules. ``bypass`` is that of ``MessageRules``. ``bypass_acknowledgements`` is
+    ``preview`` and ``bypass`` are those of ``MessageRules``. ``bypass_acknowledgements`` is
     called now and then with the addresses and the ports of an acknowledgement.
     """
 
@@ -58,7 +89,7 @@ class Skimmer:
         self,
         streams: LinkStreams,
         interest: RuleInterest,
-        tests: Sequence[HeadTest],
+        preview: Callable[[Sequence[MessageHead | None], int], bool],
         reach: Reach,
         bypass: Callable[[bytes, bytes | None], None],
         bypass_acknowledgements: Callable[[bytes, bytes], None],
@@ -68,16 +99,16 @@ class Skimmer:
         self._reverse_splices = streams.reverse.splices
         self._bypass_acknowledgements = bypass_acknowledgements
         self._matched = interest.matched
-        self._tests = tests
+        self._preview = preview
         self._reach = reach
         self._bypass = bypass
         self._acknowledgements = 0
-        self._head = MessageHead("", "")  # used for every message, as creating one costs more than the rest
-        self._detailed = interest.detailed
+        self._heartbeat_term = 0
+        self._keyed = interest.keyed
         self._find_key_part = _compile_key_search(interest.key_parts).search
 
-    def passes(self, packet: bytes) -> bool:
-        """Whether an IP packet passes unchanged. If not, nothing was consumed, and the link's editor must get it."""
+    def passes(self, packet: bytes, now_ns: int) -> bool:
+        """Whether an IP packet passes unchanged. If not, the link's editor must get it."""
         if len(packet) < _HEADERS.size:
             return False
         version, fragment, protocol, addresses, ports, seq, words, flags = _HEADERS.unpack_from(packet)
@@ -105,67 +136,51 @@ class Skimmer:
             return True
 
         scanner = stream.scanner
-        if scanner is None or not stream.is_between_frames(seq) or not self._skim_chunk(scanner, packet, start):
+        if scanner is None or not stream.is_between_frames(seq) or not self._skim_chunk(scanner, packet, start, now_ns):
             return False
         stream.advance(len(packet) - start)
         return True
 
-    def _skim_chunk(self, scanner: MessageScanner, packet: bytes, start: int) -> bool:
-        """Whether the payload is one chunk of complete messages that match no rule. If so, they count as read."""
-        frames = split_chunk(scanner.carrier, packet, start)
-        if not frames:
-            return False
-
+    def _skim_chunk(self, scanner: MessageScanner, packet: bytes, start: int, now_ns: int) -> bool:
+        """Whether the payload is one chunk of complete messages on which no rule acts. If so, they count as read."""
         state = scanner.state  # (term, index) of a msgapp stream; it is stored only if all frames pass
-        for offset, end in frames:
+        heads: list[MessageHead | None] = []
+        for offset, end in split_chunk(scanner.carrier, packet, start):
             if scanner.carrier == "message":
-                if not self._skim_message(packet, offset + _SIZE_BYTES, end):
+                first_fields = self._read_first_fields(packet, offset + _SIZE_BYTES, end)
+                if first_fields is None:
                     return False
+                kind, term, log_term, index = first_fields
+            elif state is not None and packet[offset] == APP_ENTRIES:
+                kind = "MsgApp"
+                term, index = state
+                log_term = term
+                state = term, index + int.from_bytes(packet[offset + 1 : offset + 1 + _SIZE_BYTES], "big")
             else:
-                state = self._skim_append(packet, offset, state)
-                if state is None:
-                    return False
+                return False
 
+            if kind not in self._matched or (kind in self._keyed and not self._find_key_part(packet, offset, end)):
+                heads.append(None)
+            else:
+                heads.append(_SkimmedHead(kind, scanner.carrier, packet[offset:end], term, log_term, index))
+
+        if not heads or not self._preview(heads, now_ns):
+            return False
         scanner.state = state
-        self._reach.read += len(frames)
+        self._reach.read += len(heads)
         return True
 
-    def _skim_message(self, packet: bytes, start: int, end: int) -> bool:
-        """Whether the first fields of the message ``packet[start:end]`` show that no rule matches it."""
+    def _read_first_fields(self, packet: bytes, start: int, end: int) -> tuple[str, int, int, int] | None:
+        """Return kind, term, log term and index of ``packet[start:end]``. None if the editor must read it."""
         fields = _FIRST_FIELDS(packet, start, end)
-        if fields is None:
-            return False
-        type_number = packet[start + 1]
-        if type_number >= len(KINDS):
-            return False
-
-        kind = KINDS[type_number]
-        # Heartbeats are always read: they have the ids and the term that appends leave out.
-        if kind == "MsgHeartbeat" or self._needs_details(kind, packet, start):
-            return False
-        if kind not in self._matched:
-            return True
-        term, log_term, index = fields.groups()
-        return not self._matches(kind, _varint_values[term], _varint_values[log_term], _varint_values[index])
-
-    def _skim_append(self, packet: bytes, start: int, state: tuple[int, int] | None) -> tuple[int, int] | None:
-        """Return the stream's (term, index) after an append that matches no rule, or None for any other frame."""
-        if state is None or packet[start] != APP_ENTRIES or self._needs_details("MsgApp", packet, start):
+        if fields is None or packet[start + 1] >= len(KINDS):
             return None
-        term, index = state
-        if self._matches("MsgApp", term, term, index):
+        kind = KINDS[packet[start + 1]]
+        raw_term, raw_log_term, raw_index = fields.groups()
+        term = _varint_values[raw_term]
+
+        # A term's first heartbeat has the ids that appends leave out. One without a term only keeps the link open.
+        if kind == "MsgHeartbeat" and (not term or term != self._heartbeat_term):
+            self._heartbeat_term = term
             return None
-        entry_count = int.from_bytes(packet[start + 1 : start + 1 + _SIZE_BYTES], "big")
-        return term, index + entry_count
-
-    def _needs_details(self, kind: str, packet: bytes, start: int) -> bool:
-        return kind in self._detailed and self._find_key_part(packet, start) is not None
-
-    def _matches(self, kind: str, term: int, log_term: int, index: int) -> bool:
-        """Whether any rule matches a message with these fields. One header object is reused, for speed."""
-        head = self._head
-        head.kind = kind
-        head.term = term
-        head.log_term = log_term
-        head.index = index
-        return any(test(head) for test in self._tests)
+        return kind, term, _varint_values[raw_log_term], _varint_values[raw_index]

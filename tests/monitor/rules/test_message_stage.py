@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from raftmon.adapters.etcd.editing.skimmer import Skimmer
+from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
 from raftmon.monitor.message_rules.stage import Reach
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
@@ -110,7 +111,7 @@ def test_message_rules_see_what_was_accepted_but_not_what_was_lost() -> None:
 def test_packets_without_payload_are_left_out_where_the_stage_says_so(reads: bool) -> None:
     stage = Stage()
     if not reads:
-        stage.skimmer = lambda _link: Skimmer({}, RuleInterest(), (), Reach(), lambda *_: None).passes
+        stage.skimmer = lambda _link: Skimmer(LinkStreams(None), RuleInterest(), None, Reach(), None, None).passes
     chain = chain_with(LETTERS, message_stage=stage)
     for flags in (ACK, ACK | FIN):
         assert chain(craft(THERE, flags=flags, payload=b""), 0) is ACCEPT

@@ -1,0 +1,81 @@
+"""A function cannot tell whether a message came by the skimmer, which decodes lazily, or by the editor."""
+
+import copy
+from dataclasses import replace
+
+import pytest
+
+from raftmon.adapters.etcd.editing import scanner
+from raftmon.monitor.rules.actions.kinds import Drop, MessageCall
+from raftmon.monitor.rules.conditions import ALWAYS
+from raftmon.monitor.rules.message_view import MessageView
+from raftmon.monitor.rules.rule import Rule, RuleSet
+from tests.adapters.etcd.editing.test_whole_messages import FIRST_APPEND, OpenConnection, transaction
+from tests.monitor.message_rules.bench import NAMES
+from tests.monitor.raft.wire import append_entries, chunk, entry, frame, put, raftpb
+
+FIRST_FRAMES = {"msgapp": FIRST_APPEND, "message": frame(raftpb(4))}
+FRAMES = {
+    "msgapp": [
+        append_entries([entry(2, 10, put(b"k", b"v")), entry(2, 11, transaction((b"a", b"1")))], 9),
+        append_entries([], 10),
+        append_entries([entry(2, 12)], 11),
+    ],
+    "message": [
+        frame(raftpb(2, entries=[entry(0, 0, put(b"k", b"v"))], commit=9)),
+        frame(raftpb(9, context=b"read", commit=10)),
+        frame(raftpb(4, index=7, commit=11)),
+    ],
+}
+
+
+def transmit(carrier, function, segment_bytes=1448):
+    connection = OpenConnection()
+    connection.engine.load(RuleSet((Rule("own", ALWAYS, MessageCall(function)),), NAMES), 0)
+    connection.transmit(chunk(FIRST_FRAMES[carrier]))
+    connection.transmit(chunk(b"".join(FRAMES[carrier])), segment_bytes)
+    return connection
+
+
+@pytest.mark.parametrize("carrier", FRAMES)
+def test_views_are_equal_on_both_paths_also_after_their_call(carrier):
+    skimmed, edited = [], []
+    transmit(carrier, skimmed.append)
+    transmit(carrier, edited.append, segment_bytes=7)
+
+    assert [replace(view, now_ns=0) for view in skimmed] == [replace(view, now_ns=0) for view in edited]
+    assert skimmed[1].keys[0] == "k"
+    assert type(copy.deepcopy(skimmed[1])) is MessageView
+    assert {copy.deepcopy(skimmed[1])} == {skimmed[1]}
+
+
+@pytest.mark.parametrize("carrier", FRAMES)
+@pytest.mark.parametrize("dropped", [9, 10, 11])
+def test_a_function_that_acts_within_a_packet_gets_each_message_once(carrier, dropped):
+    seen = []
+
+    def message(view):
+        seen.append(view.commit)
+        return Drop() if view.commit == dropped else None
+
+    connection = transmit(carrier, message)
+
+    assert seen == [0, 9, 10, 11]
+    assert [got.commit for got in connection.decode(carrier)] == [commit for commit in seen if commit != dropped]
+    assert connection.stage.stats()["links"]["n1->n2"]["read"] == 4
+
+
+@pytest.mark.parametrize(("field", "decoded_entries"), [("index", 0), ("keys", 3)])
+def test_entries_are_decoded_only_if_a_function_reads_them(field, decoded_entries, monkeypatch):
+    decoded, values = [], []
+    monkeypatch.setattr(scanner, "add_key", lambda _head, raw: decoded.append(raw))
+
+    transmit("msgapp", lambda view: values.append(getattr(view, field)))
+
+    assert (len(values), len(decoded)) == (4, decoded_entries)
+
+
+def test_an_assignment_to_an_unknown_field_is_an_error_of_the_rule():
+    connection = transmit("msgapp", lambda view: setattr(view, "comit", 0))
+
+    assert "no attribute 'comit'" in connection.engine.stats()["own"]["first_error"]
