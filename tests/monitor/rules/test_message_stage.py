@@ -11,7 +11,7 @@ from raftmon.adapters.etcd.editing.skimmer import Skimmer
 from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
 from raftmon.monitor.message_rules.stage import Reach
-from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
+from raftmon.monitor.packets.view import ACK, PSH, RST, SYN
 from raftmon.monitor.rules.actions.decision import Decision
 from raftmon.monitor.rules.actions.kinds import Action
 from raftmon.monitor.rules.conditions import ALWAYS
@@ -113,7 +113,7 @@ def test_packets_without_payload_are_left_out_where_the_stage_says_so(reads: boo
     if not reads:
         stage.skimmer = lambda _link: Skimmer(LinkStreams(None), RuleInterest(), None, Reach(), None, None).passes
     chain = chain_with(LETTERS, message_stage=stage)
-    for flags in (ACK, ACK | FIN):
+    for flags in (ACK, ACK | PSH):
         assert chain(craft(THERE, flags=flags, payload=b""), 0) is ACCEPT
     assert stage.seen == (2 if reads else 0)
     for packet in (
