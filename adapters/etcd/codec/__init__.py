@@ -41,6 +41,7 @@ _APP_ENTRIES = 1
 _FULL_MESSAGE = 2
 _FRAMING_BYTES = {0: 8, _APP_ENTRIES: 17, _FULL_MESSAGE: 9}
 """By the first byte: the bytes before the message or the first entry. The last eight are its size."""
+_EMPTY_APPENDS = re.compile(rb"(?:\x01\x00{8}.{8})+", re.DOTALL).match  # a count of 0 entries, and the commit index
 _TYPE_TAG = 0x08
 _RECEIVER_TAG = 0x10
 _LAST_MESSAGE_TYPE = 23
@@ -70,9 +71,9 @@ def identify_stream(data: bytes, start: int, end: int) -> str | None:
     framing = _FRAMING_BYTES.get(frame_type)
     if framing is None:
         return None
-    if frame_type == _APP_ENTRIES and end - start == framing:  # only a count of entries, and the commit index
-        entry_count = _U64(data, start + 1)[0]
-        return None if entry_count else "msgapp"
+    if empty_appends := _EMPTY_APPENDS(data, start, end):
+        rest = empty_appends.end()
+        return "msgapp" if rest == end or identify_stream(data, rest, end) == "msgapp" else None
 
     body_start = start + framing
     is_huge = any(data[start + 1 : start + 4])  # no real size or count needs its highest bytes

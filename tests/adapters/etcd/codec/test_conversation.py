@@ -320,3 +320,9 @@ def test_a_receiver_without_an_address_of_its_own_is_that_of_the_packets_link(tm
 
     outcomes = replay(["MsgApp drop"], tmp_path / "messages.sqlite")
     assert [outcome.sample.link for outcome in outcomes] == ([Link("n1", target)] if target else [])
+
+
+def test_a_stream_is_joined_at_a_chunk_that_begins_with_several_empty_appends() -> None:
+    wire = Wire(syn=False)
+    wire.server(chunk(append_entries([], 9) + append_entries([], 10) + append_entries([entry(5, 21)], 10)))
+    assert ([message.index for message in wire.messages], wire.decoder.lost_at_join) == ([20], 2)
