@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol, runtime_checkable
+from typing import Any, BinaryIO, NamedTuple, Protocol, runtime_checkable
 
 from raftmon.setup.topology import Host, Topology
 
@@ -308,6 +308,22 @@ class Snapshot(Protocol):
 
     def snapshot(self, node: Host, timeout_s: float) -> str:
         """Save or send a snapshot, and return a description. Raises RaftmonError if it is refused or damaged."""
+
+
+@runtime_checkable
+class Backups(Protocol):
+    """Capability: a new cluster can be made from a backup. ``initial_backup`` is the option ``backup``, or None."""
+
+    initial_backup: Path | None
+
+    def save_backup(self, node: Host, file: BinaryIO, timeout_s: float) -> None:
+        """Write a backup of a running node's data. Raises RaftmonError."""
+
+    def restore_backup(self, backup: Path, node: Host, topology: Topology, data: Path, generation: int) -> None:
+        """Replace the ``data`` of a stopped node. Each ``generation`` is another cluster. Raises InputError."""
+
+    def clear_keys(self, node: Host, pattern: str, timeout_s: float) -> int:
+        """Remove the keys that match a regular expression, with their history, and return their number."""
 
 
 class Leadership(NamedTuple):

@@ -88,6 +88,10 @@ class AdapterHooks:
         the ``ServerSettings``, if the adapter sorts the user's settings
     ``node_flags_option``
         the option that takes the flags with which a test starts one node
+    ``forcing_flags``
+        the names of the flags with which a node rewrites its log, against Raft's rules
+    ``list_alarms(node, timeout_s)``
+        the names of the alarms that a node reports
     """
 
     nodes_needed: bool = True
@@ -112,6 +116,8 @@ class AdapterHooks:
     use_codecs: Any = lambda _names: None
     server_settings: ServerSettings | None = None
     node_flags_option: str = "server_flags"
+    forcing_flags: Collection[str] = ()
+    list_alarms: Any = lambda _node, _timeout_s: ()
 
 
 def hooks(adapter: object) -> AdapterHooks:

@@ -130,9 +130,17 @@ def with_defaults(options: Mapping[str, Any], defaults: Mapping[str, Any]) -> di
     return merged
 
 
+def with_required_flags(options: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:
+    """Return ``with_defaults``, but the ``server_flags`` of ``defaults`` come last, so that they count."""
+    merged = with_defaults(options, {**defaults, "server_flags": []} if "server_flags" in defaults else defaults)
+    if "server_flags" in defaults:
+        merged["server_flags"] = [*merged["server_flags"], *defaults["server_flags"]]
+    return merged
+
+
 def with_early_snapshots(adapter: object, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return an adapter's options with those that make its server compact the log after few writes."""
-    return with_defaults(options, traits_of(adapter).snapshot_options)
+    return with_required_flags(options, traits_of(adapter).snapshot_options)
 
 
 def lacks_snapshots(adapter: object) -> str | None:

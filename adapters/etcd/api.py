@@ -9,7 +9,9 @@ from __future__ import annotations
 import collections
 import contextlib
 import hashlib
+import itertools
 import os
+import re
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
@@ -77,6 +79,7 @@ def watch_requests(
         yield progress
 
 
+_PAGE_KEYS = 10_000
 _SHA256_BYTES = 32
 _SECTOR_BYTES = 512
 
@@ -199,6 +202,19 @@ class EtcdApi:
     def delete(self, key: str) -> int:
         """Delete a key, and return the revision."""
         return int(self._call(self._kv.DeleteRange, rpc_pb2.DeleteRangeRequest(key=key.encode())).header.revision)
+
+    def delete_matching(self, pattern: re.Pattern[bytes]) -> int:
+        """Delete the keys that match a pattern as a whole, and return their number. Neighbours take one request."""
+        count = 0
+        page = rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", keys_only=True, limit=_PAGE_KEYS)
+        while keys := [pair.key for pair in self._call(self._kv.Range, page).kvs]:
+            for matches, group in itertools.groupby(keys, lambda key: bool(pattern.fullmatch(key))):
+                if matches:
+                    neighbours = list(group)
+                    request = rpc_pb2.DeleteRangeRequest(key=neighbours[0], range_end=neighbours[-1] + b"\0")
+                    count += self._call(self._kv.DeleteRange, request).deleted
+            page.key = keys[-1] + b"\0"
+        return count
 
     def compact(self, revision: int, *, physical: bool = True) -> None:
         """Discard the history before a revision. ``physical`` waits until this is complete."""

@@ -9,14 +9,15 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters import environment
+from raftmon.adapters.etcd.backups import check_backup
 from raftmon.adapters.etcd.flags import ENVIRONMENT_PREFIX, Setting, find_unknown, parse_flags, parse_variable
 from raftmon.adapters.etcd.settings import WITHHELD, index_settings, sort_settings, writes_outside
 from raftmon.adapters.etcd.tls import MODES
 from raftmon.adapters.options import Options
 from raftmon.setup.errors import InputError
 
-_HEARTBEAT_MS = 100
-_ELECTION_MS = 1000
+HEARTBEAT_MS = 100
+ELECTION_MS = 1000
 FLAG_OF_OPTION = {
     "heartbeat_ms": "heartbeat-interval",
     "election_ms": "election-timeout",
@@ -63,6 +64,9 @@ class EtcdConfiguration:
         self._flags = parse_flags(given.words("server_flags"))
         self._omits_unknown_flags = given.flag("known_flags", False)
 
+        backup = given.path("backup")
+        self.backup = None if backup is None else Path(backup).absolute()
+
         tls = given.choice("tls", *MODES)
         settings = sort_settings(
             [*self._file, *self._variables, *_read_single_options(given, pre_vote), *self._flags],
@@ -77,14 +81,14 @@ class EtcdConfiguration:
             if writes_outside(setting) or setting.name == "config-file":
                 raise InputError(f"the flag {setting.as_flag()} could make a node write outside the run: leave it out")
         self.used = {**settings.used, **index_settings(of_node)}
-        self.heartbeat_ms = self._read_milliseconds("heartbeat-interval", _HEARTBEAT_MS)
-        self.election_ms = self._read_milliseconds("election-timeout", _ELECTION_MS)
+        self.heartbeat_ms = self._read_milliseconds("heartbeat-interval", HEARTBEAT_MS)
+        self.election_ms = self._read_milliseconds("election-timeout", ELECTION_MS)
 
     @property
     def has_own_timers(self) -> bool:
         """Whether a timer differs from etcd's default, or has a flag, which no option replaces."""
         has_flag = any(setting.name == "heartbeat-interval" for setting in self._flags)
-        return has_flag or (self.heartbeat_ms, self.election_ms) != (_HEARTBEAT_MS, _ELECTION_MS)
+        return has_flag or (self.heartbeat_ms, self.election_ms) != (HEARTBEAT_MS, ELECTION_MS)
 
     def _read_milliseconds(self, name: str, default: int) -> int:
         if (setting := self.used.get(name)) is None:
@@ -119,6 +123,8 @@ class EtcdConfiguration:
     def list_values(self) -> dict[str, str]:
         """Return the value of each setting that is used."""
         values = {name: setting.text for name, setting in self.used.items()}
+        if self.backup:
+            values["backup"] = str(self.backup)
         return values if self.tls == "off" else {**values, "tls": self.tls}
 
     def describe(self) -> str:
@@ -140,7 +146,10 @@ class EtcdConfiguration:
         return "\n".join(["your settings of etcd", *rows])
 
     def record(self) -> dict[str, Any]:
-        """Return options with the same effect that need no file or shell, and have no value that was set aside."""
+        """Return options with the same effect in any folder and shell, without the values that were set aside.
+
+        Raises InputError for a value or a backup that etcd would refuse.
+        """
         unknown_names = {setting.name for setting in self._find_unknown() if setting.place}
 
         def withhold(settings: Sequence[Setting]) -> list[Setting]:
@@ -156,4 +165,7 @@ class EtcdConfiguration:
             options["server_flags"] = [setting.as_flag() for setting in flags]
         if self._set_aside:
             options["tls"] = self.tls
+        if self.backup:
+            check_backup(self.backup)
+            options["backup"] = str(self.backup)
         return options

@@ -14,6 +14,7 @@ from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet, FleetStats
 from raftmon.driver.run.clients.plan import ClientPlan, connect_timeout_s
+from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
 from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.testing.blocks import block
 from raftmon.driver.testing.client_host import stays_on_router
@@ -89,6 +90,7 @@ class TestClients:
             pin=pin,
         )
 
+        clear_workload_keys(inner, name, parameters)
         fleet = ClientFleet(inner.topology, inner.folder.path, plan, inner.launch)
         try:
             fleet.start()

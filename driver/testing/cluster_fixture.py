@@ -6,6 +6,7 @@ import contextlib
 import functools
 import importlib
 import itertools
+import shlex
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -15,6 +16,8 @@ from signal import SIGKILL, SIGTERM
 from typing import Any
 
 from raftmon.adapters.base import Client
+from raftmon.adapters.capabilities import Backups
+from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.applications.events import read_application_events
 from raftmon.driver.analysis.applications.verdict import check_holders
 from raftmon.driver.analysis.results.results import FinalReads
@@ -83,6 +86,8 @@ class Activity:
     checked_holders: Result | None = None
     given_rules: set[str] = field(default_factory=set)
     warnings: RunWarnings = field(default_factory=RunWarnings)
+    undone_periods_ns: list[tuple[int, int]] = field(default_factory=list)  # from a backup to its restore
+    forced_ns: int = 0  # when a node first started with one of the ``forcing_flags``
 
     @property
     def saw_anomaly(self) -> bool:
@@ -121,6 +126,7 @@ class TestCluster:
         self._faults_in_force: list[tuple[Fault, FaultRecord]] = []
         self._events: EventWriter | None = None
         self._processes = itertools.count(FIRST_PROCESS)
+        self._backups_ns: dict[Path, int] = {}  # when each was taken
         self._recorded: list[RecordedClient] = []
 
     @property
@@ -222,6 +228,8 @@ class TestCluster:
     def recorded(self, node: str, timeout_s: float | None = None) -> RecordedClient:
         """Return a new client of that node. All its operations are recorded in the history, and checked."""
         node = resolve_host(self, "cluster.recorded", node)
+        if self.inner.restore_count > len(self.activity.undone_periods_ns):  # it can read the keys of an initial backup
+            self.activity.used_plain_client = True
         if self._events is None:
             self._events = EventWriter(self.inner.folder.history, FIRST_PROCESS)
         inner = self.connect(node, timeout_s)
@@ -375,25 +383,66 @@ class TestCluster:
         for application in ended:
             application.kill()  # its descendants may still run
 
-    def start(self, *nodes: Names) -> None:
+    def start(self, *nodes: Names, flags: str | Sequence[str] = ()) -> None:
         """Start dead nodes with their existing data, or restart the programs that have exited on client hosts.
 
-        A role means the nodes that were killed or stopped in that role.
+        A role means the nodes that were killed or stopped in that role. ``flags`` are added for this start only.
         """
         hosts = self._resolve_former_victims("cluster.start", nodes, self._down_as)
         self._require_started("cluster.start", hosts)
         for host in hosts:
-            if host in self.client_hosts:
+            if flags:
+                self._start_with(host, shlex.split(flags) if isinstance(flags, str) else flags)
+            elif host in self.client_hosts:
                 for application in self._find_applications(host):
                     application.start()
             else:
                 self.inner.start(host)
+
+    def _start_with(self, node: str, flags: Sequence[str]) -> None:
+        if node in self.client_hosts or self._is_running(node):
+            raise InputError(f"cluster.start: flags are only for a node that is down, which {node} is not")
+        self.spent = True
+        if any(flag.lstrip("-").removesuffix("=true") in hooks(self.inner.adapter).forcing_flags for flag in flags):
+            self.activity.forced_ns = self.activity.forced_ns or time.monotonic_ns()
+        self.inner.start_once_with(node, flags)
 
     def restart(self, *nodes: Names) -> None:
         """Kill all these nodes, then start them."""
         hosts = self._resolve_victims("cluster.restart", nodes, {})
         self.kill(host for host in hosts if host in self.client_hosts or self._is_running(host))
         self.start(hosts)
+
+    def backup(self, node: str = "leader", timeout_s: float = 60.0) -> Path:
+        """Save a backup of a running node's data in the run's folder, and return its path."""
+        adapter = self._require_backups("cluster.backup")
+        host = self.inner.topology.host(resolve_host(self, "cluster.backup", node))
+        path = self.inner.folder.node(host.name) / f"backup-{len(self._backups_ns) + 1}.db"
+        self._backups_ns[path] = time.monotonic_ns()
+        with path.open("wb") as file:
+            adapter.save_backup(host, file, timeout_s)
+        return path
+
+    def restore(self, backup: str | Path) -> None:
+        """End all nodes, start them as a new cluster from a backup, and wait until they serve.
+
+        If that undoes recorded writes, the checks of the history do not count.
+        """
+        self._require_backups("cluster.restore")
+        path = Path(backup).expanduser().absolute()
+        self.spent = True
+        while self._clients:
+            self._clients.popitem()[1].close()
+        self.inner.restore(path)
+        self._down_as.clear()
+        self.activity.undone_periods_ns.append((self._backups_ns.get(path, 0), time.monotonic_ns()))
+        self.activity.used_plain_client |= path not in self._backups_ns
+        self.inner.wait_ready(nodes=self.inner.topology.nodes)
+
+    def _require_backups(self, call: str) -> Backups:
+        if not isinstance(self.inner.adapter, Backups):
+            raise InputError(f"{call}: the adapter of {self.inner.adapter.name} lacks the capability Backups")
+        return self.inner.adapter
 
     def pause(self, *nodes: Names) -> ActiveFault:
         """Stop nodes, or the programs on client hosts, with SIGSTOP until ``resume``."""

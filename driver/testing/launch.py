@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
+from raftmon.adapters.hooks import hooks
 from raftmon.adapters.options import system_option
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.adapters.registry import system_meant, with_server
@@ -23,6 +24,7 @@ from raftmon.driver.testing import scripts
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, InputError
 from raftmon.setup.process.limits import START_S, free_memory, has_cpu_quota
 from raftmon.setup.process.python_child import end_with_parent, module_command
+from raftmon.setup.util.notices import notify_once
 
 if TYPE_CHECKING:
     from raftmon.driver.run.cluster.plan import ClusterPlan
@@ -115,7 +117,10 @@ def run_scripts(config: ScriptConfig, say: Callable[[str], None]) -> int:
     from raftmon.driver.testing.deadlines import script_timeout_s
     from raftmon.driver.testing.kept_runs import open_invocation
 
-    election_timeout_s = traits_of(_check_config(config).adapter).election_timeout_s[1]
+    adapter = _check_config(config).adapter
+    if settings := hooks(adapter).server_settings:
+        notify_once(settings.describe())
+    election_timeout_s = traits_of(adapter).election_timeout_s[1]
     if config.test_timeout_s is None:
         config = replace(config, test_timeout_s=script_timeout_s(config.start_timeout_s, election_timeout_s))
     with open_invocation(config.store) as invocation:

@@ -15,6 +15,7 @@ import pytest
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import START_S
 
+DEFAULT_NODES = 3
 SHORT_NAMES = ("system", "server", "system-option", "nodes", "client-hosts", "rules", "seed", "start-timeout", "store")
 _ALIASES = pytest.StashKey[set[str]]()
 """The short names under which ``config.getoption`` returns raftmon's values."""
@@ -40,7 +41,7 @@ def add_options(parser: pytest.Parser) -> None:
     add("server-flag FLAG", "an extra flag for the server", action="append", default=[])
     add("system-option K=V", "an option of its adapter", action="append", default=[])
     add("codec CODEC", "reads the nodes' messages: a name or FILE.py", action="append", default=[])
-    add("nodes N", "nodes of a cluster (default: 3)", type=int, default=3)
+    add("nodes N", f"nodes of a cluster (default: {DEFAULT_NODES})", type=int, default=DEFAULT_NODES)
     add("client-hosts N", "client hosts (default: 1)", type=int, default=1)
     add("rule RULE", "a rule in every cluster", action="append", default=[])
     add("rules FILE.py", "your own rules, in every cluster", action="append", default=[])
@@ -98,7 +99,7 @@ def release_aliases(config: pytest.Config) -> None:
             setattr(config.option, option.dest, getattr(option, "default", None))
 
 
-def read_markers(node: pytest.Item | pytest.Module) -> dict[str, Any]:
+def read_markers(node: pytest.Item | pytest.Collector) -> dict[str, Any]:
     """Return the keywords of the markers ``cluster``. The closest marker wins. Raises InputError."""
     options: dict[str, Any] = {}
     for mark in reversed(list(node.iter_markers("cluster"))):
@@ -126,7 +127,7 @@ def _read_keyword(test: str, name: str, value: Any) -> Any:
     return value
 
 
-def cluster_options(node: pytest.Item | pytest.Module) -> dict[str, Any]:
+def cluster_options(node: pytest.Item | pytest.Collector) -> dict[str, Any]:
     """Return the options of a test's or a module's cluster, from the command line and the markers."""
     from raftmon.adapters.options import system_option
     from raftmon.adapters.registry import system_meant

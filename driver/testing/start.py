@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks, record_options
 from raftmon.adapters.raft_traits import traits_of, with_defaults
 from raftmon.adapters.registry import system, with_server
@@ -67,25 +68,32 @@ def fetch_server(name: str, server: str | None) -> str:
     return ""
 
 
-def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
-    """Check the plugin's options, and return the plan. Any other name is passed to the adapter. Raises InputError."""
-    start_s = duration_s(str(options.get("start_timeout", START_S)), "--start-timeout")
-    check_start_timeout(start_s)
-
+def choose_adapter(options: Mapping[str, Any]) -> tuple[Adapter, dict[str, Any]]:
+    """Return the adapter for the plugin's options, and its own options. Raises InputError."""
     adapter_options = {name: value for name, value in options.items() if name not in _PLUGIN_OPTIONS}
     adapter_options = with_server(options["system"], options.get("server"), adapter_options)
     if flags := options.get("server_flags"):
         adapter_options["server_flags"] = list(flags)
     adapter = system(options["system"], adapter_options)
     if options.get("steered"):
-        if reason := why_not_steerable(spoken_codec(adapter, options.get("codecs", ()))):
-            not_applicable(reason)
         adapter_options = with_defaults(adapter_options, traits_of(adapter).options)
         adapter = system(options["system"], adapter_options)
-        options = {**options, "rule": (FOLLOW_STREAMS, *options.get("rule", ()))}
     if configure := options.get("configure"):
         adapter_options = configure(adapter, adapter_options)
         adapter = system(options["system"], adapter_options)
+    return adapter, adapter_options
+
+
+def plan_cluster(options: Mapping[str, Any], test: str) -> ClusterPlan:
+    """Check the plugin's options, and return the plan. Any other name is passed to the adapter. Raises InputError."""
+    start_s = duration_s(str(options.get("start_timeout", START_S)), "--start-timeout")
+    check_start_timeout(start_s)
+
+    adapter, adapter_options = choose_adapter(options)
+    if options.get("steered"):
+        if reason := why_not_steerable(spoken_codec(adapter, options.get("codecs", ()))):
+            not_applicable(reason)
+        options = {**options, "rule": (FOLLOW_STREAMS, *options.get("rule", ()))}
 
     scripts = tuple(os.path.abspath(path) for path in options["rules"])
     for script in scripts:

@@ -203,6 +203,8 @@ class WorkloadHooks:
     """Called before the first operation for each of ``optional`` that the clients lack."""
     needs: tuple[type, ...] = ()
     """Capabilities that the system's clients must have."""
+    own_keys: str = r"([abkst]|set|leases?-|alive-)?\d[\d-]*|lock/lock\d+/.*"
+    """A regular expression for the keys that must be missing at its start. They are deleted from a restored backup."""
 
 
 def hooks(workload: object) -> WorkloadHooks:

@@ -258,6 +258,7 @@ class WatchWorkload(WithParameters):
     """
 
     name = "watch"
+    own_keys = f"{PREFIX}.*"
     needs: tuple[type, ...] = (Watch, Revision)
 
     def __init__(
@@ -391,6 +392,7 @@ class KubernetesWorkload(WithParameters):
     """
 
     name = "kubernetes"
+    own_keys = f"{PODS}.*"
     needs: tuple[type, ...] = (Objects, Lease)
 
     def __init__(
@@ -568,6 +570,7 @@ class MixedWorkload(WithParameters):
     """
 
     name = "mixed"
+    own_keys = rf"{PREFIX}.*|a\d+"
     needs: tuple[type, ...] = (Transactions, Watch, Revision)
 
     def __init__(

@@ -24,13 +24,14 @@ _FLAGS = (
     "--experimental-compaction-batch-limit=10",
     "--strict-reconfig-check=false",
     "--bcrypt-cost=4",
+    "--auto-compaction-retention=0",
 )
 _SLOW_BATCHES = "--experimental-compaction-sleep-interval=300ms"
 
 
 def _choose_options(adapter: Any) -> dict[str, Any]:
     flags = [*_FLAGS, _SLOW_BATCHES] if adapter.has_flag(_SLOW_BATCHES) else list(_FLAGS)
-    return {"user": "root:secret", "server_flags": flags}
+    return {"user": "root:secret", "tls": "off", "server_flags": flags}
 
 
 def _pad(cluster: TestCluster, node: Host, count: int) -> None:
@@ -64,6 +65,6 @@ FEATURES = FeatureSet(
     unless=_find_obstacle,
     log_files=LOG_FILES,
     kept_entries=lambda adapter: adapter.kept_entries,
-    left_out="restores from backups, mixed versions, proxies, and large stores",
+    left_out="mixed versions, proxies, and large stores",
     scripts={"requests": matrix.list_tests, "operations": operations.list_tests, "regressions": regressions.list_tests},
 )

@@ -26,5 +26,5 @@ def _fill_file(_cluster: TestCluster, node: Host) -> None:
 LOG_FILES = LogFiles(
     pattern="member/wal/*.wal",
     fill=_fill_file,
-    options={"snapshot_count": _SNAPSHOT_ENTRIES, "server_flags": ["--max-wals=1"]},
+    options={"server_flags": [f"--snapshot-count={_SNAPSHOT_ENTRIES}", "--max-wals=1"]},
 )

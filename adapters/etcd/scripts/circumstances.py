@@ -14,6 +14,7 @@ from raftmon.adapters.etcd.model.accounts import ROOT
 from raftmon.adapters.etcd.model.membership import CORRUPT, NOSPACE
 from raftmon.adapters.etcd.scripts.administration import USERS
 from raftmon.adapters.etcd.scripts.session import Session
+from raftmon.driver.analysis.diagnosis.known_bugs import Precondition
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.features import await_result, require_no_crash
 from raftmon.driver.testing.outcomes import RuleBroken
@@ -168,7 +169,10 @@ def was_sent_snapshot(session: Session, follower: str) -> bool:
     """Whether a follower has been sent a snapshot since ``leave_behind``."""
     time.sleep(_METRICS_S)
     others = session.cluster.others(follower)
-    return any(session.read_metric(node, "etcd_network_snapshot_send_success") for node in others)
+    was_sent = any(session.read_metric(node, "etcd_network_snapshot_send_success") for node in others)
+    if was_sent:  # with TLS, no message shows it
+        session.judge.happened.add(Precondition.SNAPSHOT)
+    return was_sent
 
 
 def send_snapshot(session: Session) -> None:

@@ -14,7 +14,7 @@ from raftmon.adapters.etcd.scripts.session import PASSWORD, Session
 from raftmon.adapters.etcd.services import Method, read_methods
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import OwnTest, lacks_features, make_judge
+from raftmon.driver.testing.features import OwnTest, make_judge
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable
 
 _FLAGS = (
@@ -22,6 +22,7 @@ _FLAGS = (
     # etcd's defaults, on which the model relies
     "--strict-reconfig-check=true",
     "--auto-compaction-retention=0",
+    "--client-cert-auth=false",  # only tokens name users; a trusted authority still makes TLS mutual
 )
 
 
@@ -49,16 +50,18 @@ def _run(steps: Callable[[Session], str], cluster: TestCluster) -> str:
             raise NotSetUp(f"a request that only prepares or observes failed: {error}") from error
 
 
-def _find_obstacle(flags: Sequence[str], tls: str, adapter: Any) -> str | None:
+def _find_obstacle(flags: Sequence[str], adapter: Any) -> str | None:
     for flag in flags:
         if flag.startswith("--experimental-") and not adapter.has_flag(flag):
             return f"this release lacks {flag.partition('=')[0]}"
-    return None if tls else lacks_features(adapter)
+    return None
 
 
 def declare_test(
     title: str, steps: Callable[[Session], str], flags: Sequence[str] = (), tls: str = "", **cluster: Any
 ) -> OwnTest:
     """Return a test whose servers have these flags. ``cluster`` has keywords of the marker."""
-    options = {"user": f"{ROOT}:{PASSWORD}", "server_flags": [*_FLAGS, *flags]} | ({"tls": tls} if tls else {})
-    return OwnTest(title, partial(_run, steps), {"nodes": 3, **cluster}, options, partial(_find_obstacle, flags, tls))
+    options = {"user": f"{ROOT}:{PASSWORD}", "backup": None, "server_flags": [*_FLAGS, *flags]}
+    if tls:
+        options["tls"] = tls
+    return OwnTest(title, partial(_run, steps), {"nodes": 3, **cluster}, options, partial(_find_obstacle, flags))

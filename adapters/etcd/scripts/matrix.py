@@ -112,6 +112,8 @@ def run_rows(session: Session, rows: Sequence[Row]) -> str:
 
     unsent = sorted(session.methods.keys() - session.sent.keys())
     remark = f"; not sent: {enumerated(unsent)}" if unsent else ""
+    if session.adapter.peers_use_tls:
+        remark += "; none cancelled, because of TLS"
     return f"{session.sent.total():,} requests of {len(session.sent)} kinds in {len(rows)} contexts{remark}"
 
 

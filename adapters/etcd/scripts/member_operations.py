@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import shutil
 from functools import partial
 from http import HTTPStatus
 
 from raftmon.adapters.etcd.model.call import Behaviour
-from raftmon.adapters.etcd.scripts.administration import ALL_KEYS, check_nodes, make_peer_url, start_member
+from raftmon.adapters.etcd.scripts.administration import (
+    ALL_KEYS,
+    check_nodes,
+    create_users,
+    make_peer_url,
+    set_authentication,
+    start_member,
+)
 from raftmon.adapters.etcd.scripts.circumstances import await_exit, crash, cut_all_links, restart_with, stop_follower
 from raftmon.adapters.etcd.scripts.connection import CallError
 from raftmon.adapters.etcd.scripts.sender import Sender
-from raftmon.adapters.etcd.scripts.session import Session
+from raftmon.adapters.etcd.scripts.session import PASSWORD, Session
 from raftmon.adapters.etcd.scripts.watching import Watching
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.outcomes import not_applicable
@@ -113,6 +121,34 @@ def force_new_cluster(session: Session) -> str:
     session.ask("Put", lost, key=b"r")
     check_nodes(session)
     return f"{survivor} kept its data, dropped 2 voters and a learner, and let {lost} join"
+
+
+def restore_backup(session: Session) -> str:
+    """All members start from a backup. They have its keys, history, leases and users, and nothing that came later."""
+    cluster = session.cluster
+    create_users(session)
+    set_authentication(session, enabled=True)
+    sender = Sender(session, 0)
+    sender.stock()
+    session.await_applied()
+    backup = cluster.backup(session.followers[0])
+    saved = copy.deepcopy(session.model)
+    session.ask("LeaseRevoke", ID=sender.lease)
+    session.ask("UserAdd", name="later", password=PASSWORD)
+    lost_revision = session.ask("Put", key=b"r/later").header.revision
+
+    session.begin_event("all members were restored from a backup")
+    session.close()
+    cluster.restore(backup)
+    session.begin(saved)
+    check_nodes(session)
+    for node in cluster.nodes:
+        session.ask("Put", node, key=b"r")
+    session.begin_event("they crashed")
+    crash(session)
+    check_nodes(session)
+    set_authentication(session, enabled=False)
+    return f"3 members went back from revision {lost_revision} to {saved.store.revision}, with leases and users"
 
 
 def lose_leader(session: Session) -> str:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
+from raftmon.adapters.etcd.configuration import ELECTION_MS, FLAG_OF_OPTION, HEARTBEAT_MS
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
 from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
 from raftmon.driver.scenarios.execution import call_play
@@ -57,8 +59,12 @@ def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
     return f"not shown: {bug.title}"
 
 
-def _find_obstacle(adapter: Any) -> str | None:
-    return "the nodes' messages are encrypted" if adapter.peers_use_tls else None
+def _choose_options(of_scenario: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a scenario's options in a form that replaces the user's. Its timing needs its own timers."""
+    values = {"heartbeat_ms": HEARTBEAT_MS, "election_ms": ELECTION_MS, **of_scenario}
+    flags = [f"--{flag}={values[option]}" for option, flag in FLAG_OF_OPTION.items() if option in values]
+    flags += of_scenario.get("server_flags", ())
+    return {**of_scenario, "server_flags": flags, "known_flags": True, "tls": "off", "backup": None}
 
 
 def list_tests(_is_exhaustive: bool) -> list[OwnTest]:
@@ -72,6 +78,6 @@ def list_tests(_is_exhaustive: bool) -> list[OwnTest]:
         if not (scenario.alone or scenario.beyond_tcp):
             # The scenario decides, because some of them forge messages, which the checks of a run would doubt.
             cluster = {"nodes": scenario.nodes, "spares": scenario.spares, "disks": scenario.disks, "judge": False}
-            options = {**scenario.options, "known_flags": True}
-            tests.append(OwnTest(bug.name, partial(_play, bug, by_name[bug.name]), cluster, options, _find_obstacle))
+            options = _choose_options(scenario.options)
+            tests.append(OwnTest(bug.name, partial(_play, bug, by_name[bug.name]), cluster, options))
     return tests

@@ -20,6 +20,7 @@ from raftmon.adapters.etcd.model.outcome import Standing, compare
 from raftmon.adapters.etcd.model.server import Model, Prediction
 from raftmon.adapters.etcd.scripts.connection import CallError, Connection
 from raftmon.adapters.etcd.services import Method
+from raftmon.driver.analysis.diagnosis.known_bugs import Precondition
 from raftmon.driver.testing.anomalies import Anomaly, AnomalyJudge
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import REQUEST_S, await_result, require_no_crash, scale_limit_s
@@ -78,11 +79,15 @@ class Session:
         self._connected_s = time.monotonic()
         self._leader_known_ns = time.monotonic_ns()
 
-    def begin(self) -> None:
-        """Give the model the cluster's members and settings."""
+    def begin(self, restored: Model | None = None) -> None:
+        """Give the model the cluster's members and settings, and the data that it has been ``restored`` to."""
+        self._tokens.clear()
         node = self.cluster.nodes[0]
         status = await_result(self.cluster, partial(self.probe, "Status", node), f"{node} did not report its status")
         self.model = Model(status.version, status.header.cluster_id)
+        if restored is not None:
+            self.model.store = restored.store
+            self.model.accounts = restored.accounts
         self.model.store.most_operations = int(self.adapter.flag("max-txn-ops") or self.model.store.most_operations)
         membership = self.model.membership
         membership.most_learners = int(self.adapter.flag("max-learners") or membership.most_learners)
@@ -322,6 +327,8 @@ class Session:
 
     def recover(self) -> None:
         """After an event, wait until all nodes that are not absent follow one leader, and have applied its log."""
+        if self.adapter.peers_use_tls and self.sent["Compact"] and self.cluster.inner.restarted():
+            self.judge.happened.add(Precondition.INTERRUPTED_COMPACTION)  # no message shows it
         self._tokens.clear()
         self._await_leader()
         self._connected_s = time.monotonic()

@@ -1,5 +1,6 @@
 """The files of operators give the same settings however they are saved, or an error with the line."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -8,8 +9,10 @@ from raftmon.adapters.registry import system, with_server
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.setup.errors import InputError
+from tests.command_line import command_line
 
 FILES = Path(__file__).with_name("settings")
+EXAMPLE = "../../../../examples/etcd/kubeadm.yaml"
 TUNING = {
     "election-timeout": "2500",
     "heartbeat-interval": "250",
@@ -27,7 +30,7 @@ KUBEADM = {
     "snapshot-count": "10000",
     "tls": "all",
 }
-EXPECTED = {"etcd.env": TUNING, "etcd.yaml": TUNING, "kubeadm-3.5.yaml": KUBEADM, "kubeadm-3.6.yaml": KUBEADM}
+EXPECTED = {"etcd.env": TUNING, "etcd.yaml": TUNING, "kubeadm-3.5.yaml": KUBEADM, EXAMPLE: KUBEADM}
 
 
 @pytest.fixture
@@ -98,3 +101,20 @@ def test_the_server_decides_which_names_and_values_exist(read):
     assert read("max-wals: 7\nmax-walls: 8", **server).describe().endswith("unknown to this release: max-walls")
     with pytest.raises(InputError, match='line 2: etcd says: invalid value "8GB"'):
         read("max-wals: 7\nquota-backend-bytes: 8GB", **server).describe()
+
+
+@pytest.mark.servers
+@pytest.mark.sandbox
+def test_the_scripts_pass_with_the_settings_of_kubeadm_and_say_which_they_replace(tmp_path):
+    selection = "hash-check or watch-progress or extreme-arguments or (leases and snapshot)"
+    options = ["--attempts=6", "--jobs=2", f"--system-option=config={FILES / EXAMPLE}"]
+    command = command_line("test", "all", "-k", selection, *options)
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "4 passed" in done.stdout
+    assert done.stderr.count("set aside: ") == 1
+    replaced = done.stdout.partition("your settings that tests replaced:")[2]
+    assert "initial-corrupt-check in 1 of 2" in replaced
+    assert "tls in 1 of 1" in replaced
+    assert "requests: client-cert-auth in 1 of 1\n" in replaced

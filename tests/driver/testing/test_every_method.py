@@ -29,10 +29,11 @@ FIXTURES = {
     "raft": testing.TestRaft,
 }
 WITHOUT_HOSTS = {
-    "cluster": "acts answering check_holders close followers heal leader make_random receipt seed_choices wait_healthy",
+    "cluster": """acts answering check_holders close followers heal leader make_random receipt restore seed_choices
+        wait_healthy""",
     "members": "roles",
     "monitor": """acts begin close flush give heal held lift lose node notes pause release remove restore resume rules
-        stats stop triggers variables watch""",
+        stats stop take_acts triggers variables watch""",
     "clients": "",
     "history": "assert_stores_equal assert_valid check",
     "load": "await_recovery check_progress close restore_rules wait",
@@ -174,6 +175,9 @@ ROWS = {
     ),
     "cluster.move_leader": Row(
         lambda f, name: f.cluster.move_leader(name), returns(lambda f, node: node == f.follower == f.cluster.leader())
+    ),
+    "cluster.backup": Row(
+        lambda f, name: f.cluster.backup(name), returns(lambda f, path: f'"{f.follower}"'.encode() in path.read_bytes())
     ),
     "cluster.client": Row(lambda f, name: f.cluster.client(name), is_client_of_follower),
     "cluster.connect": Row(lambda f, name: f.cluster.connect(name, 2), is_client_of_follower),

@@ -23,6 +23,7 @@ _API_FAULTS = {
     "learners": capabilities.Learners,
     "move-leader": capabilities.MoveLeader,
     "snapshot": capabilities.Snapshot,
+    "backups": capabilities.Backups,
     "compact": capabilities.Compact,
     "defragment": capabilities.Defragment,
 }
