@@ -31,7 +31,7 @@ from raftmon.driver.histories.history import (
 )
 from raftmon.driver.histories.operation import NEVER, Outcome
 from raftmon.driver.storage.run_folder import DamagedCounters, RunFolder
-from raftmon.monitor.fidelity import Disturbance, Spoils, find_disturbances
+from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances
 
 EMPTY = "the store is empty at the start"
 UNIQUE = "written values are unique"
@@ -195,9 +195,13 @@ def _check_one_cluster(folder: Path, config: dict[str, Any]) -> Iterator[BrokenA
         return
 
     try:
-        packets = {str(link): int(count) for link, count in RunFolder(folder).counters()["links"].items()}
+        counters = RunFolder(folder).counters()
+        packets = {str(link): int(count) for link, count in counters["links"].items()}
     except (ValueError, TypeError, KeyError, AttributeError):
         return  # there was no monitor between the nodes, or its counters do not include links
+
+    if count_unrecorded(counters):
+        return  # their data may be among the missing packets, which are reported
 
     groups = apart(list(nodes), packets, folder / "packets.pcapng")
     if len(groups) > 1:

@@ -201,6 +201,10 @@ class FrameDecoder:
         self._rest = buffer[offset:]
 
 
+def _count_frames(chunk: bytes) -> int:
+    return sum(1 for _ in FrameDecoder().feed(chunk))
+
+
 def open_pipe() -> tuple[int, int]:
     """Return a pipe (reader, writer) as large as this user may have, up to 1 MiB. The writer never blocks."""
     reader, writer = os.pipe2(os.O_CLOEXEC)
@@ -227,7 +231,7 @@ class Backlog:
         self._on_late = on_late
         self._written = 0
         self._unread: deque[tuple[int, int]] = deque()  # when, and up to which byte, something was put
-        self._chunks: deque[memoryview] = deque()
+        self._chunks: deque[memoryview] = deque()  # the unwritten rest of each batch
         self.waiting_bytes = 0
         self.most_waiting_bytes = 0
         self.lost_packets = 0
@@ -251,6 +255,16 @@ class Backlog:
         if became_full or self._is_late(batch.last_ns):
             self._on_late()
         self.most_waiting_bytes = max(self.most_waiting_bytes, self.waiting_bytes)
+
+    def close(self) -> None:
+        """Count what is still waiting as lost, and everything that follows."""
+        for rest in self._chunks:
+            chunk = bytes(rest.obj)
+            self.lost_packets += _count_frames(chunk) - _count_frames(chunk[: len(chunk) - len(rest)])
+        self.lost_bytes += self.waiting_bytes
+        self.waiting_bytes = 0
+        self._chunks.clear()
+        self.closed = True
 
     def _is_late(self, now_ns: int) -> bool:
         """Whether the oldest unread bytes are late. Returns True only once for the same bytes."""
@@ -278,10 +292,7 @@ class Backlog:
             except BlockingIOError:
                 return
             except BrokenPipeError:
-                self.closed = True  # the recorder has ended: everything from now on is lost
-                self.lost_bytes += self.waiting_bytes
-                self.waiting_bytes = 0
-                self._chunks.clear()
+                self.close()  # the recorder has ended
                 return
             except OSError as error:
                 raise RaftmonError(f"writing to the recorder failed: {error}") from error

@@ -97,6 +97,7 @@ class RecorderProcess:
         while self.backlog.waiting_bytes and time.monotonic() < began + _DRAIN_S and not self._is_stalled():
             self.backlog.push()
             time.sleep(0.002)
+        self.backlog.close()
         os.close(self._writer)
 
         while self._process.poll() is None:

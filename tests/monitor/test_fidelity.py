@@ -38,6 +38,8 @@ def test_an_undisturbed_run_has_no_reasons():
         ({"queue_user_dropped": 4}, "4 packets were lost"),
         ({"queue_id_gaps": 4}, "4 packets never reached"),
         ({"truncated": 1}, "were truncated"),
+        ({"packets": 9, "recorder": {"finished": True, "packets": 7}}, "2 packets are missing in the record"),
+        ({"messages": {"lateness_ms": {"p99": 21.0}}}, "delayed messages left 21.0 ms late"),
         ({"recorder_lost_packets": 1}, "missing in the record"),
         ({"hold_overflow": 1}, "too many were held"),
         ({"own_errors": 1}, "itself failed"),

@@ -53,7 +53,9 @@ def _find_problems(counters: Counters) -> Iterator[tuple[str, str]]:
         yield shortfall.subject, shortfall.sentence
 
     # Unfinished files are a disturbance only after the end.
-    as_if_ended = {**counters, "finished": True, "recorder": {**(counters.get("recorder") or {}), "finished": True}}
+    recorder = {**(counters.get("recorder") or {}), "finished": True}
+    recorder.pop("packets", None)  # those on their way to the recorder are not missing
+    as_if_ended = {**counters, "finished": True, "recorder": recorder}
     for disturbance in find_disturbances(as_if_ended, math.inf):
         yield disturbance.subject, disturbance.sentence
 

@@ -113,7 +113,7 @@ def test_a_reader_that_is_gone_makes_everything_lost_but_raises_nothing():
     backlog.put(Batch.of([(1, 1, b"a")]))
     backlog.put(Batch.of([(1, 1, b"b")]))
     assert backlog.closed
-    assert backlog.lost_packets >= 1
+    assert backlog.lost_packets == 2
     assert backlog.waiting_bytes == 0
 
 
@@ -168,3 +168,12 @@ def test_syns_are_found_in_a_batch(find):
     frames = [(number, 1, bytes(packet)) for number, packet in enumerate([*others, *syns])]
     changed = PipeFrame(0, 1, bytes(others[0]), "rewrite 41 B to 40 B", sent=bytes(syns[0]))
     assert find(encode([changed, *frames])) == frames[len(others) :]
+
+
+def test_each_packet_is_in_the_pipe_or_counted_when_the_backlog_is_closed():
+    reader, writer = open_pipe()
+    backlog = Backlog(writer, 8 << 20)
+    for _ in range(4):
+        backlog.put(Batch.of([(1, 1, bytes(4000))] * 200))
+    backlog.close()
+    assert 0 < backlog.lost_packets == 800 - len(list(FrameDecoder().feed(read_all(reader))))
