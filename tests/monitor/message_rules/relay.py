@@ -3,6 +3,7 @@
 import contextlib
 import select
 import socket
+import sqlite3
 import struct
 import threading
 import time
@@ -12,6 +13,7 @@ from dataclasses import dataclass, field
 from raftmon.monitor.message_rules.recognition import RecognizingStage
 from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
+from raftmon.monitor.recorder.message_sink import MessageRecord
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.splice.segments import OutgoingSegment, build, parse
@@ -42,6 +44,8 @@ class Relay:
     def __init__(self, codec, target, codecs=()):
         self._target = target
         self._packets = deque()
+        self._codec = codec
+        self._recorded = []
         self._stage = self._use_codec(codec)
         if codecs:
             self._stage = RecognizingStage(self._stage, codecs, self._use_codec)
@@ -67,9 +71,24 @@ class Relay:
         with self._lock:
             self._engine.load(ruleset_from_items(list(rules), ("n1", "n2")), time.monotonic_ns())
 
+    def flush(self):
+        with self._lock:
+            self._stage.flush()
+
     def held(self):
         with self._lock:
             return self.messages.held()
+
+    def list_marked(self, folder):
+        """Return (kind, term, action, arrival) of the messages so far that the recorder logs as dropped or held."""
+        record = MessageRecord(folder / "messages.sqlite", live=False, codecs=(self._codec,))
+        with self._lock:
+            for number, packet in enumerate(self._recorded, 1):
+                record.packet(number, *packet)
+        record.finish()
+        with contextlib.closing(sqlite3.connect(folder / "messages.sqlite")) as database:
+            query = "SELECT kind, term, action, arrival FROM messages WHERE action IN ('drop', 'hold') ORDER BY id"
+            return database.execute(query).fetchall()
 
     def close(self):
         self._stopped = True
@@ -117,6 +136,9 @@ class Relay:
         packet = build(end.head, OutgoingSegment(end.sent, end.received, flags, WINDOW, data, b""))
         end.sent += len(data) + bool(flags & (SYN | FIN))
         verdict = self._engine.chain(end.link)(packet, time.monotonic_ns())
+        now_ns = time.monotonic_ns()
+        comment = ", ".join(filter(None, (self.messages.deliveries.take_comment(now_ns), verdict.comment)))
+        self._recorded.append((now_ns, packet, comment, bool(verdict.copies)))
         self._packets.extend([*(copy.data or packet for copy in verdict.copies), *verdict.inject])
 
     def _receive(self, packet):

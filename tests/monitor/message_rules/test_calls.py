@@ -183,17 +183,18 @@ def peers(request):
 
 
 @pytest.mark.parametrize("kind", ["MsgVote", "MsgVoteResp"])
-def test_a_dropped_message_fails_its_call_and_no_other(peers, kind):
+def test_a_dropped_message_fails_its_call_and_no_other(peers, kind, tmp_path):
     peers.relay.load(f"{kind} term = 1 drop")
     peers.begin(1, LARGE)
     peers.expect("failed 1")
 
     peers.complete(2, LARGE)
+    assert peers.relay.list_marked(tmp_path) == [(kind, 1, "drop", "lost")]
     assert ("served 1" in peers.events) == (kind == "MsgVoteResp")
 
 
 @pytest.mark.parametrize("kind", ["MsgVote", "MsgVoteResp"])
-def test_a_held_message_is_overtaken_and_arrives_later(peers, kind):
+def test_a_held_message_is_overtaken_and_arrives_later(peers, kind, tmp_path):
     peers.relay.load(f"{kind} term = 1 hold")
     peers.begin(1)
     assert until(peers.relay.held, PATIENCE_S)
@@ -205,6 +206,7 @@ def test_a_held_message_is_overtaken_and_arrives_later(peers, kind):
     peers.relay.load()
     peers.expect("answered 1")
     peers.complete(3)
+    assert peers.relay.list_marked(tmp_path) == [(kind, 1, "hold", "late")]
 
 
 def test_rules_act_on_a_connection_that_is_older_than_they_are(peers):
@@ -233,3 +235,11 @@ def test_a_held_request_arrives_after_its_caller_gave_up(peers):
 
     peers.relay.load()
     peers.expect("served 2")
+
+
+def test_a_flush_delivers_a_delayed_message(peers):
+    peers.relay.load("MsgVote delay 300s")
+    peers.begin(1)
+    assert until(lambda: peers.relay.counters()["rules"]["r1"]["hits"], PATIENCE_S)
+    peers.relay.flush()
+    peers.expect("answered 1")

@@ -30,7 +30,7 @@ def count_hits(relay):
 
 
 @pytest.mark.slow
-def test_a_stream_goes_on_without_its_dropped_messages():
+def test_a_stream_goes_on_without_its_dropped_messages(tmp_path):
     served = []
 
     def vote(requests, _context):
@@ -61,6 +61,7 @@ def test_a_stream_goes_on_without_its_dropped_messages():
 
         assert until(lambda: 3 in served or call.done(), PATIENCE_S)
         assert served == [1, 3]
+        assert relay.list_marked(tmp_path) == [("MsgVote", 2, "drop", "lost")] * 40
 
 
 def frame(kind, flags, payload):

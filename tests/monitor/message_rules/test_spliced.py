@@ -322,3 +322,14 @@ def test_what_a_codec_raises_is_told_and_the_stream_stays_whole(part):
     assert got == VOTE + APPEND
     assert bench.engine.codec_failures["codec_failures"] >= 2
     assert bench.engine.codec_failures["codec_failure"].startswith("KeyError: 'planted' (test_spliced.py:")
+
+
+@pytest.mark.parametrize("in_order", [False, True])
+def test_a_flush_delivers_a_delayed_message_which_is_reported_when_acknowledged(in_order):
+    bench = Bench("MsgVoteResp delay 300s", codec=dataclasses.replace(CODEC, in_order=in_order))
+    assert bench.play(VOTE) + bench.later(MS) == b""
+    bench.stage.flush()
+    assert bench.later() == VOTE
+    assert not bench.stage.deliveries
+    bench.packet(1, 501, 101 + len(VOTE))
+    assert bench.stage.deliveries.take_comment(bench.now_ns) == "monitor delivered 9>4000:101 1000 us ago"

@@ -6,6 +6,7 @@ import contextlib
 import socket
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
@@ -14,6 +15,7 @@ import orjson
 import pytest
 
 from raftmon.adapters.etcd.editing.agent import PostAgent, encode_message
+from raftmon.adapters.etcd.editing.pipeline import Pipeline
 from raftmon.monitor.raft.message import KINDS
 from raftmon.monitor.rules.node_signals import NodeSignals, start_ticks
 from raftmon.testing import eventually
@@ -104,12 +106,13 @@ def test_a_node_that_does_not_answer_delays_no_other(peer: Peer) -> None:
 @pytest.mark.slow
 def test_a_proposal_that_waits_for_a_leader_delays_no_message(peer: Peer) -> None:
     agent = PostAgent({"n1": ("127.0.0.1", peer.port)})
-    for _ in range(50):  # each would be waited for
-        agent.post("n1", PROPOSAL)
+    proposals = [PROPOSAL + bytes([number]) for number in range(50)]
+    for proposal in proposals:
+        agent.post("n1", proposal)
     agent.post("n1", b"a leader's")
     eventually(lambda: peer.got == [b"a leader's"], "the message behind the proposals")
     peer.led.set()
-    eventually(lambda: peer.got[1:] == [PROPOSAL] * 50, "the proposals")
+    eventually(lambda: peer.got[1:] == proposals, "the proposals in order")
     eventually(lambda: ended(agent) == 51, "the responses")
     assert (agent.stats()["sent"], agent.stats()["failed"]) == (51, 0)
     agent.close()
@@ -190,3 +193,32 @@ def test_a_node_that_is_gone_is_told(peer: Peer, agent: PostAgent) -> None:
     agent.post("n1", b"after")
     eventually(lambda: agent.stats()["failed"] == 1, "the failure")
     assert agent.stats()["errors"][-1].startswith("n1: ")
+
+
+def test_a_flush_delivers_in_the_order_of_the_due_times(peer: Peer, agent: PostAgent) -> None:
+    for hours in (2, 3, 1):
+        agent.post("n1", b"%d" % hours, time.monotonic_ns() + hours * 3600 * 10**9)
+    agent.flush()
+    eventually(lambda: peer.got == [b"1", b"2", b"3"], "the delayed messages")
+
+
+def test_a_refusal_costs_only_its_own_message(peer: Peer, agent: PostAgent) -> None:
+    peer.refuses = 8
+    outcomes: dict[bytes, bool] = {}
+    for body in (b"7", b"8", b"9"):
+        agent.post("n1", body, receipt=lambda _time_ns, has_arrived, body=body: outcomes.update({body: has_arrived}))
+    eventually(lambda: outcomes == {b"7": False, b"8": True, b"9": False}, "the receipts")
+    assert peer.got == [b"8"]
+
+
+def test_a_request_behind_an_unanswered_one_is_sent_at_once_and_exceeds_the_buffer_of_etcd() -> None:
+    request = b"POST /raft HTTP/1.1\r\nContent-Length: 0\r\n\r\n"
+    client, server = socket.socketpair()
+    with client, server:
+        pipeline = Pipeline[int](client)
+        sizes = []
+        for number in (1, 2):
+            pipeline.add(number, request, [])
+            pipeline.write()
+            sizes.append(len(server.recv(65536)))
+    assert sizes[0] == len(request) < 4096 < sizes[1]
