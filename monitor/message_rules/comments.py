@@ -1,9 +1,6 @@
-"""Describes edits of single messages in packets' comments, and assigns them to the recorded messages.
+"""Describes edits of single messages in packets' comments. ``monitor/raft/treatment.py`` parses them.
 
-A comment is all that the recorder learns about a rule. ``monitor/raft/treatment.py`` parses it. An edit is decided at a
-message's header, often packets before its last byte arrives, or else when the message has been gathered. A packet may
-contain several messages. Kind, term and index distinguish them. If these are equal, the order decides (an append and
-the empty one before it often have all three in common).
+The comments of older captures lack the messages' positions, so ``EditLog`` guesses which message an edit refers to.
 """
 
 from __future__ import annotations
@@ -45,11 +42,10 @@ class FieldChange(NamedTuple):
         return f'"{text}"' if len(value) <= _MAX_BYTES_SHOWN else f'"{text}..." of {len(value)} B'
 
 
-def describe(action: str, head: MessageHead, ordinal: int = 1, changes: Sequence[FieldChange] = ()) -> str:
+def describe(action: str, head: MessageHead, changes: Sequence[FieldChange] = ()) -> str:
     """Return the comment for one edit, such as ``drop MsgApp term 3 index 17``. ``?`` is a field missing in the header.
 
-    A final ``#2`` means the second message of this kind, term and index that was decided with this packet.
-    ``changes`` of a rewrite follow the index, as in ``(commit 17 -> 0)``.
+    ``changes`` of a rewrite follow the index, as in ``(commit 17 -> 0)``. The message's position is last.
     """
     term = "?" if head.term is None else head.term
     index = "?" if head.index is None else head.index
@@ -59,9 +55,7 @@ def describe(action: str, head: MessageHead, ordinal: int = 1, changes: Sequence
         if len(changes) > len(shown):
             shown.append(f"{len(changes) - len(shown)} more")
         text += f" ({'; '.join(shown)})"
-    if head.position is not None:
-        return f"{text} at {head.position}"
-    return f"{text} #{ordinal}" if ordinal > 1 else text
+    return text if head.position is None else f"{text} at {head.position}"
 
 
 class _Place(NamedTuple):
@@ -98,7 +92,10 @@ class _Edit:
 
 
 class EditLog:
-    """Edits whose messages are not complete yet. ``open`` is empty if there are none."""
+    """Edits without a position whose messages are not complete yet.
+
+    Kind, term and index distinguish the messages of a packet. If these are equal, the edit's ordinal decides.
+    """
 
     def __init__(self) -> None:
         self.open: dict[str, deque[_Edit]] = {}

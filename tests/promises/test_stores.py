@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import csv
+import gzip
 import io
 import json
 import shutil
@@ -131,6 +132,15 @@ def test_a_sweep_and_an_exploration_go_on(kept: tuple[str, Path], tmp_path: Path
 )
 def test_a_field_that_is_gone_is_seen(old: Any, new: Any, lost: list[str]) -> None:
     assert list(fields.gone(fields.fields(old), fields.fields(new), "x")) == lost
+
+
+def test_the_kept_messages_of_format_3_open_whole(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    path = tmp_path / "messages.sqlite"
+    path.write_bytes(gzip.decompress((Path(__file__).with_name("formats") / "messages-3.sqlite.gz").read_bytes()))
+    assert main(["messages", str(path), "--stats", "--json"]) == 0
+    statistics = json.loads(capsys.readouterr().out)
+    assert statistics["messages"] == 634
+    assert statistics["losses"].items() >= {"lost": 7, "late": 6, "unknown": 0, "copies": 10, "forged": 1}.items()
 
 
 def test_the_kept_ledger_of_format_2_opens_whole(tmp_path: Path) -> None:

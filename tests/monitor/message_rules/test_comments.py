@@ -106,7 +106,7 @@ def test_of_two_messages_that_look_the_same_the_one_that_was_lost_says_so(tmp_pa
 def test_two_rules_that_act_on_one_message_both_stand_at_it(tmp_path: Path) -> None:
     made = Recorded(tmp_path, "n1->n2 MsgHeartbeat drop")
     vote, message = MessageHead("MsgVote", "message", term=2, index=0), frame(raftpb(5))
-    comment = f"{describe('forge', vote, 2)}, {describe('drop', vote, 2)}"
+    comment = f"{describe('forge', vote)} #2, {describe('drop', vote)} #2"
     made.take("server", chunk(message) * 3, comment, True)
     assert [row[2:] for row in made.rows()] == [
         (None, 1),

@@ -163,7 +163,7 @@ def test_a_connection_is_left_when_rules_have_left_it(tmp_path):
     ],
 )
 def test_a_delivery_by_the_monitor_is_listed(tmp_path, capsys, rule, has_arrived, text, fields):
-    recording = Recording(tmp_path, rule)
+    recording = Recording(tmp_path, rule, "MsgHeartbeat drop")
     recording.send(RESPONSE)
     recording.bench.load()
     for receipt in recording.bench.agent.receipts:

@@ -2,7 +2,7 @@
 
 from raftmon.driver.analysis.results.live_warnings import PATIENCE_S, LiveWarnings
 
-HEALTHY = {"packets": 100, "record": True, "recorder": {"finished": False}}
+HEALTHY = {"packets": 100, "record": True, "recorder": {"finished": False, "packets": 90}}
 
 
 def test_a_healthy_monitor_has_no_warning():
