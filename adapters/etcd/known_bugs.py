@@ -1,5 +1,7 @@
 """The known bugs of etcd's releases, and what sets each apart from the others."""
 
+from functools import partial
+
 from raftmon.driver.analysis.diagnosis.known_bugs import (
     CLIENT_CHECKERS,
     RAFT_CHECKERS,
@@ -11,9 +13,11 @@ from raftmon.driver.analysis.diagnosis.step_patterns import has_copied_read, has
 
 _CHANGELOG = "https://github.com/etcd-io/etcd/blob/main/CHANGELOG/CHANGELOG-3.5.md"
 _WATCH_CHECKERS = ("watch", "kubernetes")  # each has its own names for the anomalies
+_STORES = ("stores-agree",)
+_make_bug = partial(KnownBug, since="3.0.0")  # a fork that calls itself 0.1.0 is no old release
 
 KNOWN_BUGS = (
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/12535",
         name="etcd-12535",
         title="members differ after a lease with a negative id",
@@ -22,8 +26,9 @@ KNOWN_BUGS = (
         symptoms=["negative lease lost"],
         features=["leases"],
         after=[Precondition.RESTART, Precondition.SNAPSHOT],
+        damages=_STORES,
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/13205",
         name="etcd-13205",
         title="a member accepts no login if a snapshot has enabled authentication",
@@ -34,7 +39,7 @@ KNOWN_BUGS = (
         after=[Precondition.SNAPSHOT],
         test="authentication-and-snapshot",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/14296",
         name="etcd-14296",
         title="a refused watch ends the first watcher of its stream",
@@ -45,7 +50,7 @@ KNOWN_BUGS = (
         features=["authentication"],
         test="authentication-without-any-event",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/13429",
         name="etcd-13429",
         title="a transaction that only deletes is refused when the database is full",
@@ -53,7 +58,7 @@ KNOWN_BUGS = (
         fixed_source=_CHANGELOG,
         symptoms=["no space without a put"],
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/14685",
         name="etcd-14685",
         title="members differ after a crash during defragmentation",
@@ -62,9 +67,9 @@ KNOWN_BUGS = (
         fixed_source="https://github.com/etcd-io/etcd/pull/14730",
         symptoms=["revision ahead", "auth revision ahead"],
         after=[Precondition.RESTART_AFTER_DEFRAGMENTATION],
-        signature=Signature(("stores-agree",)),
+        signature=Signature(_STORES),
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/13766",
         name="etcd-13766",
         title="members differ after a crash",
@@ -72,9 +77,9 @@ KNOWN_BUGS = (
         fixed_in=("3.5.3", "3.6.0"),
         fixed_source="https://github.com/etcd-io/etcd/pull/13854",
         after=[Precondition.RESTART],
-        signature=Signature(("stores-agree",)),
+        signature=Signature(_STORES),
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/14370",
         name="etcd-14370",
         title="one node loses an acknowledged write",
@@ -83,7 +88,7 @@ KNOWN_BUGS = (
         after=[Precondition.POWER_CUT_OF_ONLY_NODE],
         signature=Signature(CLIENT_CHECKERS),
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/14571",
         name="etcd-14571",
         title="members differ after a permission change",
@@ -92,8 +97,9 @@ KNOWN_BUGS = (
         symptoms=["outdated permission"],
         features=["authentication"],
         after=[Precondition.SNAPSHOT],
+        damages=_STORES,
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/15220",
         name="etcd-15220",
         title="a watch's progress is ahead of its events",
@@ -102,14 +108,14 @@ KNOWN_BUGS = (
         symptoms=["early progress"],
         signature=Signature(_WATCH_CHECKERS, ("bookmark", "bookmarkable")),
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/15248",
         name="etcd-15248",
         title="a watch delivers an event twice",
         fixed_in=("3.4.24", "3.5.8", "3.6.0"),
         fixed_source=_CHANGELOG,
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/15271",
         name="etcd-15271",
         title="a watch goes back in time",
@@ -119,7 +125,7 @@ KNOWN_BUGS = (
         after=[Precondition.SNAPSHOT],
         signature=Signature(_WATCH_CHECKERS, ("unordered", "ordered")),
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/15528",
         name="etcd-15528",
         title="a leader drops a membership change that directly follows another",
@@ -130,21 +136,21 @@ KNOWN_BUGS = (
         after=[Precondition.SLOW_DISK],
         test="members-and-slow-disk",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/17506",
         name="etcd-17506",
         title="a lease of 60 s has 292 years left",
         fixed_in=("3.4.32", "3.5.14", "3.6.0"),
         fixed_source="https://github.com/etcd-io/etcd/pull/17642",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/17529",
         name="etcd-17529",
         title="watches silently lose events",
         fixed_in=("3.4.31", "3.5.13", "3.6.0"),
         fixed_source="https://github.com/etcd-io/etcd/pull/17555",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/17780",
         name="etcd-17780",
         title="a member's revision goes backwards",
@@ -152,9 +158,9 @@ KNOWN_BUGS = (
         fixed_source="https://github.com/etcd-io/etcd/pull/17815",
         symptoms=["revision behind"],
         after=[Precondition.INTERRUPTED_COMPACTION],
-        signature=Signature(("stores-agree",), ("revision-differs", "revision-back")),
+        signature=Signature(_STORES, ("revision-differs", "revision-back")),
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/18055",
         name="etcd-18055",
         title="a member panics if it gets a second snapshot before it has installed the first",
@@ -162,8 +168,9 @@ KNOWN_BUGS = (
         symptoms=["snapshot deleted"],
         after=[Precondition.SNAPSHOT],
         test="two-snapshots",
+        crash="failed to open snapshot backend",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/18089",
         name="etcd-18089",
         title="a watch from the compacted revision misses a delete",
@@ -171,7 +178,7 @@ KNOWN_BUGS = (
         fixed_source="https://github.com/etcd-io/etcd/pull/18274",
         symptoms=["missed delete at compaction"],
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/18667",
         name="etcd-18667",
         title="members differ after one failed transaction",
@@ -180,7 +187,7 @@ KNOWN_BUGS = (
         after=[Precondition.ABORTED_TRANSACTION],
         signature=Signature(("txn-branches", "stores-agree")),
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/19179",
         name="etcd-19179",
         title="a watch misses a delete after an interrupted compaction",
@@ -188,8 +195,9 @@ KNOWN_BUGS = (
         fixed_source="https://github.com/etcd-io/etcd/pull/19188",
         symptoms=["missed delete at compaction"],
         after=[Precondition.INTERRUPTED_COMPACTION],
+        damages=_STORES,
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/19557",
         name="etcd-19557",
         title="an upgrade to 3.6 fails after two learners were promoted",
@@ -197,7 +205,7 @@ KNOWN_BUGS = (
         fixed_in=("3.5.20",),
         fixed_source=_CHANGELOG,
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/20221",
         name="etcd-20221",
         title="a watch from a future revision delivers earlier events",
@@ -206,36 +214,39 @@ KNOWN_BUGS = (
         symptoms=["future watch"],
         after=[Precondition.SNAPSHOT],
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/20271",
         name="etcd-20271",
         title="a member loses data that it received in a snapshot",
         fixed_in=("3.4.38", "3.5.23", "3.6.5", "3.7.0"),
         fixed_source="https://github.com/etcd-io/etcd/pull/20553",
+        damages=_STORES,
+        crash="failed to recover v3 backend from snapshot",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/20590",
         name="etcd-20616",
         title="a revoked lease is renewed",
         fixed_in=("3.4.38", "3.5.23", "3.6.5", "3.7.0"),
         fixed_source="https://github.com/etcd-io/etcd/pull/20590",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/20418",
         name="etcd-21399",
         title="a stale linearizable read after a repeated request",
+        since="3.4.20",
         fixed_in=("3.4.42", "3.5.28", "3.6.9", "3.7.0"),
         fixed_source="https://github.com/etcd-io/etcd/pull/21399",
         signature=Signature(RAFT_CHECKERS, ("read_index",), schedule=has_wait_without_copy),
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/21694",
         name="etcd-21694",
         title="a learner becomes a voter in name only",
         fixed_in=("3.5.31", "3.6.12", "3.7.0"),
         fixed_source="https://github.com/etcd-io/etcd/blob/main/CHANGELOG/CHANGELOG-3.6.md",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/22209",
         name="etcd-22209",
         title="a keys-only read omits the leases",
@@ -243,20 +254,21 @@ KNOWN_BUGS = (
         newest_affected="3.7.5",
         symptoms=["keys-only read with wrong lease"],
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/22376",
         name="etcd-22376",
         title="a compaction removes a key's current value",
         since="3.5.16",
+        backported_to=("3.4.34",),
         newest_affected="3.7.4",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/22445",
         name="etcd-22445",
         title="a watch misses half of a transaction",
         newest_affected="3.7.4",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/22652",
         name="etcd-22652",
         title="a stale linearizable read from a leader that removed itself",
@@ -264,7 +276,7 @@ KNOWN_BUGS = (
         fixed_source="https://github.com/etcd-io/etcd/blob/v3.5.36/raft/raft.go",
         newest_affected="3.6.17",
     ),
-    KnownBug(
+    _make_bug(
         "",
         name="etcd-copied-read",
         title="a stale linearizable read after duplicated messages",
@@ -273,20 +285,20 @@ KNOWN_BUGS = (
         after=[Precondition.COPIED_MESSAGE],
         signature=Signature(RAFT_CHECKERS, ("read_index",), schedule=has_copied_read),
     ),
-    KnownBug(
+    _make_bug(
         "",
         name="etcd-false-alarm",
         title="a false CORRUPT alarm stops the cluster",
         newest_affected="3.7.4",
     ),
-    KnownBug(
+    _make_bug(
         "https://www.repository.cam.ac.uk/items/ffdd9742-4ca6-43ce-ab90-c4489e940e8e",
         name="etcd-heal",
         title="no client is served after a partial partition has healed",
         fixed_in=("3.5.0",),
         fixed_source="https://github.com/etcd-io/etcd/pull/12770",
     ),
-    KnownBug(
+    _make_bug(
         "https://jepsen.io/analyses/etcd-3.4.3",
         name="etcd-lock",
         title="a lock is held by two clients at once",
@@ -294,7 +306,7 @@ KNOWN_BUGS = (
         remedy="use the lock's token in each write",
         signature=Signature(("lock",), ("overlap", "overlap-by-revision")),
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/security/advisories/GHSA-rfx7-8w68-q57q",
         name="etcd-nested-txn",
         title="a nested transaction bypasses permissions (CVE-2026-33343)",
@@ -303,7 +315,7 @@ KNOWN_BUGS = (
         symptoms=["nested write permitted"],
         test="authentication-without-any-event",
     ),
-    KnownBug(
+    _make_bug(
         "",
         name="etcd-paused-leader",
         title="leases kept alive are revoked by an old leader",
@@ -311,7 +323,7 @@ KNOWN_BUGS = (
         after=[Precondition.REVOCATION_BY_PAUSED_LEADER],
         signature=Signature(),
     ),
-    KnownBug(
+    _make_bug(
         "",
         name="etcd-reversed",
         title="a leader floods a follower whose link was cut",
@@ -319,7 +331,7 @@ KNOWN_BUGS = (
         fixed_in=("3.7.3",),
         fixed_source="https://github.com/etcd-io/etcd/blob/v3.7.3/server/etcdserver/raft.go",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/15815",
         name="etcd-15815",
         title="a lease shows its keys to users who may not read them",
@@ -328,7 +340,7 @@ KNOWN_BUGS = (
         symptoms=["keys of a lease shown"],
         test="healthy-cluster",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/20874",
         name="etcd-20874",
         title="a follower cannot forward a promotion if authentication is enabled",
@@ -337,7 +349,7 @@ KNOWN_BUGS = (
         symptoms=["promotion not forwarded"],
         test="healthy-cluster",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/22167",
         name="etcd-22167",
         title="the quota does not apply to nested transactions",
@@ -346,7 +358,7 @@ KNOWN_BUGS = (
         symptoms=["nested put despite alarm"],
         test="quota",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/22386",
         name="etcd-22386",
         title="permissions are not checked during an alarm",
@@ -355,7 +367,7 @@ KNOWN_BUGS = (
         symptoms=["permitted during an alarm"],
         test="alarm-NOSPACE",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/security/advisories/GHSA-q8m4-xhhv-38mg",
         name="etcd-unguarded",
         title="several requests need no permission (CVE-2026-33413)",
@@ -364,7 +376,7 @@ KNOWN_BUGS = (
         symptoms=["unguarded request"],
         test="healthy-cluster",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/security/advisories/GHSA-x35m-3gp4-4fh5",
         name="etcd-txn-put",
         title="options of a put in a transaction bypass permissions (CVE-2026-44283)",
@@ -373,7 +385,7 @@ KNOWN_BUGS = (
         symptoms=["option of a put permitted"],
         test="healthy-cluster",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/security/advisories/GHSA-xg4h-6gfc-h4m8",
         name="etcd-open-watch",
         title="a watch without an end bypasses permissions",
@@ -382,7 +394,7 @@ KNOWN_BUGS = (
         symptoms=["endless watch permitted"],
         test="healthy-cluster",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/13932",
         name="etcd-13932",
         title="a leader that is behind does not know a lease that was just granted",
@@ -395,7 +407,7 @@ KNOWN_BUGS = (
         ],
         test="stalled-member",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/14110",
         name="etcd-14110",
         title="a member panics if a client cancels a transaction that only reads",
@@ -404,8 +416,9 @@ KNOWN_BUGS = (
         fixed_source=_CHANGELOG,
         symptoms=["crash at abandoned Txn"],
         test="abandoned-reads",
+        crash="unexpected error during txn",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/15069",
         name="etcd-15069",
         title="a member does not start if its log ends inside an entry",
@@ -414,8 +427,9 @@ KNOWN_BUGS = (
         fixed_source=_CHANGELOG,
         symptoms=["cut entry fatal"],
         test="torn-entry",
+        crash="max entry size limit exceeded",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/16241",
         name="etcd-16241",
         title="a token is refused after authentication has been disabled",
@@ -424,7 +438,7 @@ KNOWN_BUGS = (
         symptoms=["needless token refused"],
         test="token-expiry",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/12165",
         name="etcd-12165",
         title="a client whose token is invalid cannot log in again",
@@ -433,7 +447,7 @@ KNOWN_BUGS = (
         symptoms=["login with an invalid token refused"],
         test="healthy-cluster",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/20896",
         name="etcd-20896",
         title="--force-new-cluster keeps the learners",
@@ -442,7 +456,7 @@ KNOWN_BUGS = (
         symptoms=["learner outlasts forced cluster"],
         test="forced-new-cluster",
     ),
-    KnownBug(
+    _make_bug(
         "https://github.com/etcd-io/etcd/pull/21669",
         name="etcd-21669",
         title="no member can be added while a voter is down",

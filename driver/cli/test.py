@@ -43,6 +43,7 @@ from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError, Raftmon
 
 _OPTIONS_OF_SCRIPTS = (
     "server-flag", "codec", "rule", "rule-option", "test-timeout", "jobs", "exitfirst", "list", "verbose", "exhaustive",
+    "fail-known-bugs",
 )  # fmt: skip
 
 
@@ -65,6 +66,7 @@ def parser(options: CommandParser) -> None:
     options.add("--seed N", "random seed", default="0")
     options.add("-k EXPRESSION", "only tests whose name matches, as in pytest")
     options.add("--exhaustive", "with requests: every combination of contexts, not only every pair (hours)")
+    options.add("--fail-known-bugs", "a known bug of the server's version fails its test")
     options.add("--list", "print the tests' names for -k, and run nothing")
     options.add("-v --verbose", "also print the messages of tests that passed, and findings that repeat")
     options.add("--repeat N", "run it N times, stop at a failure", int, default=1)
@@ -116,6 +118,7 @@ def _make_script_config(arguments: argparse.Namespace) -> ScriptConfig:
         store=arguments.store,
         verbose=arguments.verbose,
         exhaustive=arguments.exhaustive,
+        fail_known_bugs=arguments.fail_known_bugs,
     )
 
 

@@ -7,9 +7,9 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import NoReturn
 
+from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
 from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, Precondition
 from raftmon.driver.analysis.diagnosis.requests import HAS_COMPACTION
-from raftmon.driver.checkers.base import TEST_NAME, Result, Valid
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
 from raftmon.driver.testing.sightings import Sighting, record_sighting
@@ -20,12 +20,14 @@ from raftmon.monitor.recorder.leader_board import caught_up
 class Anomaly(Exception):
     """A node's response is wrong.
 
-    The message names the node. ``symptom`` is the kind of anomaly, as listed in ``KnownBug.symptoms``.
+    The message names the node. ``symptom`` is the kind of anomaly, as listed in ``KnownBug.symptoms``. ``also`` are
+    further kinds that it belongs to.
     """
 
-    def __init__(self, symptom: str, message: str) -> None:
+    def __init__(self, symptom: str, message: str, also: Sequence[str] = ()) -> None:
         super().__init__(message)
         self.symptom = symptom
+        self.also = also
 
 
 class AnomalyJudge:
@@ -54,10 +56,9 @@ class AnomalyJudge:
             yield
         except Anomaly as anomaly:
             self._cluster.spent = True
-            if not self.recognize(anomaly):
+            if (bug := self.recognize(anomaly)) is None:
                 self.fail(anomaly)
-            # The nodes' data may be damaged, so the verdict on the run does not count.
-            self._cluster.activity.checked.append(Result(Valid.NO, TEST_NAME, self._describe(anomaly)))
+            self._cluster.activity.ending_bug = bug
         self.end_if_known()
 
     def end_if_known(self) -> None:
@@ -75,9 +76,13 @@ class AnomalyJudge:
                 raise
 
     def fail(self, anomaly: Anomaly) -> NoReturn:
-        """End the test as failed."""
-        record_sighting(Sighting(self._feature, anomaly.symptom, self._describe(anomaly)))
-        raise RuleBroken(self._describe(anomaly)) from None
+        """End the test as failed. Name the bugs that fit, and were last seen in an older release."""
+        sentence = self._describe(anomaly)
+        for bug in self._list_fitting_bugs(anomaly):
+            if bug.newest_affected and (versions := list(filter(bug.is_open_in, self.read_versions()))):
+                sentence += f"; this looks like {bug.name or bug.link} ({bug.describe_fix(versions)})"
+        record_sighting(Sighting(self._feature, anomaly.symptom, sentence))
+        raise RuleBroken(sentence) from None
 
     def has_bug(self, name: str) -> bool:
         """Whether a node's version has this known bug."""
@@ -86,26 +91,30 @@ class AnomalyJudge:
     def _describe(self, anomaly: Anomaly, occasion: str = "") -> str:
         return f"{', '.join(filter(None, (self._feature, occasion or self.occasion)))}: {anomaly}"
 
-    def recognize(self, anomaly: Anomaly) -> bool:
-        """Record the first known bug of the nodes' versions that explains an anomaly. Return whether there is one."""
-        if not any(anomaly.symptom in (bug.name, *bug.symptoms) for bug in self._bugs):
-            return False
+    def _list_fitting_bugs(self, anomaly: Anomaly) -> list[KnownBug]:
+        """Return the bugs that explain an anomaly in this test, whichever versions have them."""
+        readings = [anomaly, *(Anomaly(symptom, str(anomaly)) for symptom in anomaly.also)]
+        if not any(reading.symptom in (bug.name, *bug.symptoms) for bug in self._bugs for reading in readings):
+            return []
         happened = self.happened | set(self._observe_preconditions())
-        versions = self.read_versions()
+        return [bug for bug in self._bugs if any(bug.explains(each, self._feature, happened) for each in readings)]
 
-        for bug in self._bugs:
-            version = next(filter(bug.affects, versions), "")
-            if not version or not bug.explains(anomaly, self._feature, happened):
+    def recognize(self, anomaly: Anomaly) -> KnownBug | None:
+        """Record and return the first known bug of the nodes' versions that explains an anomaly, if there is one."""
+        for bug in self._list_fitting_bugs(anomaly):
+            version = next(filter(bug.affects, self.read_versions()), "")
+            if not version:
                 continue
             if (name := bug.name or bug.link) not in self._known:
                 # A bug without a name, or with only a scenario, may not state what it needs.
-                is_eventless = bool(bug.name) and not bug.after and anomaly.symptom in bug.symptoms
+                is_eventless = bool(bug.name) and not bug.after and anomaly.symptom != bug.name
                 sentence = self._describe(anomaly, "with or without an event" if is_eventless else "")
                 self._known[name] = f"{bug.link} (version {version})\n{sentence}"
                 record_sighting(Sighting(self._feature, anomaly.symptom, sentence, name, version))
                 self._cluster.activity.known_bugs[name] = bug.to_row()
-            return True
-        return False
+                self._cluster.activity.required_checks.add(RECOVERY)
+            return bug
+        return None
 
     def _observe_preconditions(self) -> Iterator[Precondition]:
         has_restart = any(started_ns > self._began_ns for started_ns in self._cluster.inner.restarted().values())

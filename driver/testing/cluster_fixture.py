@@ -20,6 +20,7 @@ from raftmon.adapters.capabilities import Backups
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.analysis.applications.events import read_application_events
 from raftmon.driver.analysis.applications.verdict import check_holders
+from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.event_writer import EventWriter
@@ -72,6 +73,7 @@ class Activity:
     ``workload`` names the checkers of the history. ``ran_workload`` is whether clients worked until their final reads.
     ``checked`` are the results that ``history.check`` returned. ``failed`` is whether a test failed by itself.
     ``given_rules`` are the names of the rules that come from the command line, and not from a test.
+    ``ending_bug`` has cut the last test short. The checkers ``required_checks`` count even with ``judge=False``.
     """
 
     began_ns: int
@@ -88,6 +90,8 @@ class Activity:
     warnings: RunWarnings = field(default_factory=RunWarnings)
     undone_periods_ns: list[tuple[int, int]] = field(default_factory=list)  # from a backup to its restore
     forced_ns: int = 0  # when a node first started with one of the ``forcing_flags``
+    ending_bug: KnownBug | None = None
+    required_checks: set[str] = field(default_factory=set)
 
     @property
     def saw_anomaly(self) -> bool:

@@ -234,7 +234,7 @@ def await_result(cluster: TestCluster, ask: Callable[[], T | None], missing: str
     failure = f"{missing} within {patience_s:.0f} s" + (f": {last_error}" if last_error else "")
     if watch is not None and (hindrance := inner.describe_hindrance(watch)):
         raise NotSetUp(f"{failure}, but {hindrance}")
-    raise error(failure)
+    raise error(failure) from last_error
 
 
 def await_response(cluster: TestCluster, send: Callable[[], T], missing: str, timeout_s: float = REQUEST_S) -> T:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import re
 import sqlite3
 import time
 from collections.abc import Collection, Iterator
@@ -13,7 +14,8 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.cluster.health import has_lasting_rules
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.outcomes import RuleBroken
+from raftmon.driver.testing.outcomes import RuleBroken, mark_failed_request
+from raftmon.driver.testing.starvation import was_starved
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError
@@ -24,6 +26,7 @@ PATIENCE_S = 5.0
 _RECORDING_S = 30.0
 _RECONNECT_NS = 6 * 10**9
 """How long connections may stay broken after a node has been silent."""
+_VARYING_WORD = re.compile(r"\w*\d\w*")  # nodes, IDs and times differ between attempts
 _DISTURBANCES = {
     "kind IN ('MsgPreVote', 'MsgVote', 'MsgTimeoutNow')": "there was an election",
     "kind = 'MsgSnap'": "a node needed a snapshot",
@@ -58,6 +61,21 @@ def choose_timeout_s(cluster: TestCluster, usual_s: float) -> float:
     return max(usual_s, PATIENCE_S) if traits_of(cluster.inner.adapter).serves_at_first_try else usual_s
 
 
+def _find_standing_excuse(cluster: TestCluster, nodes: Collection[str] | None) -> str:
+    """Return an excuse that holds however often a request fails, or ""."""
+    if not traits_of(cluster.inner.adapter).serves_at_first_try:
+        return "the system does not promise to serve at the first try"
+    if (nodes is None and cluster.fault_count) or has_lasting_rules(cluster.inner):
+        return "a fault or a rule was in force"
+    return ""
+
+
+def _was_halted(cluster: TestCluster, nodes: Collection[str], since_ns: int) -> bool:
+    log = cluster.inner.folder.read_log()
+    halts = [halt for halt in (*log.downtimes, *log.pauses) if halt.node in nodes]
+    return any(halt.stop_ns is None or halt.stop_ns > since_ns for halt in halts)
+
+
 def find_excuse(cluster: TestCluster, sent_ns: int, nodes: Collection[str] | None = None) -> str:
     """Return why a request that has just failed was allowed to, or "".
 
@@ -66,15 +84,11 @@ def find_excuse(cluster: TestCluster, sent_ns: int, nodes: Collection[str] | Non
     failed_ns = time.monotonic_ns()
     inner = cluster.inner
     traits = traits_of(inner.adapter)
-    if not traits.serves_at_first_try:
-        return "the system does not promise to serve at the first try"
-    if (nodes is None and cluster.fault_count) or has_lasting_rules(inner):
-        return "a fault or a rule was in force"
+    if excuse := _find_standing_excuse(cluster, nodes):
+        return excuse
 
     nodes = nodes or list(inner.node_processes)
-    log = inner.folder.read_log()
-    halts = [halt for halt in (*log.downtimes, *log.pauses) if halt.node in nodes]
-    if any((halt.stop_ns or failed_ns) > sent_ns - _RECONNECT_NS for halt in halts):
+    if _was_halted(cluster, nodes, sent_ns - _RECONNECT_NS):
         return "a node was down"
 
     path = inner.folder.path / "messages.sqlite"
@@ -83,6 +97,21 @@ def find_excuse(cluster: TestCluster, sent_ns: int, nodes: Collection[str] | Non
     with contextlib.closing(open_store(path)) as recording:
         election_ns = int(traits.election_timeout_s[0] * 1e9)
         return find_disturbance(recording, nodes, sent_ns, failed_ns, election_ns)
+
+
+def mark_if_suspicious(
+    cluster: TestCluster, error: Exception, request: str, sent_ns: int, nodes: Collection[str] | None = None
+) -> None:
+    """Mark the error of an excused request, unless the test, the user or the machine has disturbed the cluster.
+
+    The request itself may then have caused its excuse, such as an election. The test fails if every attempt ends so.
+    """
+    inner = cluster.inner
+    if inner.options.has_user_rules or _find_standing_excuse(cluster, nodes):
+        return
+    if _was_halted(cluster, nodes or list(inner.node_processes), sent_ns) or was_starved(inner):
+        return
+    mark_failed_request(error, _VARYING_WORD.sub("N", f"{request}: {error}"))
 
 
 @contextlib.contextmanager
@@ -98,6 +127,9 @@ def first_try(cluster: TestCluster, failure: str, timeout_s: float = PATIENCE_S)
         raise
     except REQUEST_ERRORS as error:
         was_impatient = timeout_s < PATIENCE_S and time.monotonic_ns() - sent_ns > 0.9e9 * timeout_s
-        if not (was_impatient or find_excuse(cluster, sent_ns)):
+        if was_impatient:
+            raise
+        if not find_excuse(cluster, sent_ns):
             raise RuleBroken(f"{failure}, although the cluster was healthy: {error}") from error
+        mark_if_suspicious(cluster, error, failure, sent_ns)
         raise

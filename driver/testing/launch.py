@@ -77,6 +77,7 @@ class ScriptConfig:
     verbose: bool = False
     json_lines: Path | None = None  # gets a line for each round, with a JSON list of its tests
     exhaustive: bool = False
+    fail_known_bugs: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -143,6 +144,8 @@ def _build_command(config: ScriptConfig, invocation: str) -> list[str]:
         command.append("--exitfirst")
     if config.exhaustive:
         command.append("--raftmon-exhaustive")
+    if config.fail_known_bugs:
+        command.append("--raftmon-fail-known-bugs")
     if config.verbose:
         command.append("--verbose")
     if config.json_lines is not None:

@@ -53,6 +53,7 @@ def add_options(parser: pytest.Parser) -> None:
     add("store DIR", "where runs are kept (default: store)", default="store")
     add("keep WHICH", "keep the runs of failed tests (default), or all", choices=("failed", "all"), default="failed")
     group.addoption("--raftmon-exhaustive", action="store_true", help="the script requests takes every combination")
+    group.addoption("--raftmon-fail-known-bugs", action="store_true", help="a known bug of the server fails its test")
 
 
 def _registered(parser: Any) -> list[Any]:

@@ -64,6 +64,21 @@ class HasKnownBug(pytest.xfail.Exception):  # type: ignore[name-defined,misc]
     """The server has shown a bug that its version is known to have. pytest reports an expected failure."""
 
 
+_FAILED_REQUEST = "raftmon_failed_request"
+
+
+def mark_failed_request(error: BaseException, how: str) -> None:
+    """Mark the error of a legal request whose excuse holds only if it is chance. Equal failures have one ``how``."""
+    setattr(error, _FAILED_REQUEST, how)
+
+
+def find_failed_request(error: BaseException | None) -> str:
+    """Return the mark of an error or of one of its causes, or an empty text."""
+    while error is not None and not hasattr(error, _FAILED_REQUEST):
+        error = error.__cause__
+    return getattr(error, _FAILED_REQUEST, "")
+
+
 def not_applicable(reason: str) -> NoReturn:
     """End a test of something that the system does not offer or promise. pytest reports it as skipped."""
     pytest.skip(reason)

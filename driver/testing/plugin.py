@@ -24,7 +24,7 @@ import pytest
 import raftmon.setup.old_names  # noqa: F401 (test files may import by them)
 from raftmon.driver.testing import options
 from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
-from raftmon.driver.testing.outcomes import NeverEntered, take_unentered
+from raftmon.driver.testing.outcomes import HasKnownBug, NeverEntered, RuleBroken, take_unentered
 from raftmon.driver.testing.relay import RELAY, Kind
 from raftmon.driver.testing.reports import annotate
 from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
@@ -104,6 +104,10 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
     """Fail a test that forgot a ``with``. End a thorough directed test with a heal under the oracle of progress."""
     try:
         result = yield
+    except HasKnownBug as bug:
+        if item.config.getoption("raftmon_fail_known_bugs"):
+            raise RuleBroken(f"known bug {bug}") from None
+        raise
     except BaseException as error:
         if unentered := take_unentered():  # the likely cause
             error.add_note(unentered)

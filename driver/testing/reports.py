@@ -21,6 +21,7 @@ from raftmon.driver.testing.outcomes import (
     NotSetUp,
     RuleBroken,
     Undecided,
+    find_failed_request,
     take_notes,
 )
 from raftmon.driver.testing.selection import uses_fixture
@@ -64,6 +65,7 @@ class Summary:
     is_unformed: bool = False  # the nodes never became one cluster
     has_file_mistake: bool = False  # the TOML file does not fit the server
     sightings: list[Sighting] = field(default_factory=list)
+    failed_request: str = ""  # see ``mark_failed_request``
 
 
 def _classify(error: BaseException) -> tuple[Ending, str]:
@@ -119,6 +121,7 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         "breaks_rule": breaks_rule,
         "is_unformed": isinstance(error, NotFormed),
         "has_file_mistake": isinstance(error, FileMistake),
+        "failed_request": find_failed_request(error),
     }
     item.user_properties.extend(("raftmon", text) for text in notes)
     report.user_properties = list(item.user_properties)
@@ -210,6 +213,7 @@ def _fold_verdict(test: Any, teardown: Any) -> None:
         test.outcome = teardown.outcome
         test.longrepr = teardown.longrepr
         test.sections = teardown.sections
+        vars(test).pop("wasxfail", None)  # pytest would not count the failure of a test with a known bug
         if hasattr(teardown, "wasxfail"):
             test.wasxfail = teardown.wasxfail
     elif test.failed and test.raftmon["ending"] == Ending.NOT_SET_UP and teardown.raftmon["ending"] == Ending.FAILED:
@@ -221,6 +225,17 @@ def _fold_verdict(test: Any, teardown: Any) -> None:
     teardown.longrepr = None
     teardown.sections = []
     vars(teardown).pop("wasxfail", None)
+
+
+def fail_by_repetition(reports: Sequence[Any], attempts: int) -> None:
+    """Make a failure of an undecided test whose request has failed in the same way in every attempt."""
+    report = next(report for report in reports if report.raftmon.get("failed_request"))
+    message = (
+        f"a legal request failed in the same way in all {attempts} attempts, and the machine was not starved. "
+        f"In the last one, {report.raftmon['message']}"
+    )
+    report.raftmon |= {"ending": Ending.FAILED.value, "message": message}
+    report.longrepr = message
 
 
 _GRAVEST_FIRST = (
@@ -260,11 +275,14 @@ def summarize(reports: Sequence[Any]) -> Summary:
 
         if phase.get("is_verdict") and phase["ending"] == Ending.FAILED and summary.ending is not Ending.FAILED:
             summary.fails_by_verdict = True
+            if summary.ending is Ending.KNOWN_BUG:
+                summary.messages.clear()  # the bug is not why it fails, and the last lines list it
         summary.ending = gravest([summary.ending, Ending(phase["ending"])])
         summary.notes += phase["notes"]
         summary.sightings += [Sighting(*values) for values in phase.get("sightings", ())]
         summary.is_unformed |= phase.get("is_unformed", False)
         summary.has_file_mistake |= phase.get("has_file_mistake", False)
+        summary.failed_request = phase.get("failed_request") or summary.failed_request
         summary.run = phase["run"] or summary.run
         if phase["message"]:
             summary.messages.append(phase["message"])

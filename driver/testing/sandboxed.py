@@ -26,7 +26,7 @@ from raftmon.driver.testing.deadlines import find_timeout_s
 from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED
 from raftmon.driver.testing.relay import DUMP_STACKS, END, Kind, find_junit_writer, run_test, serve
-from raftmon.driver.testing.reports import SEED, complete_reports, fold_reports, summarize
+from raftmon.driver.testing.reports import SEED, complete_reports, fail_by_repetition, fold_reports, summarize
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.errors import InputError
 from raftmon.setup.process import sandbox_init
@@ -119,6 +119,7 @@ class SandboxRunner:
         self.earlier_attempts: list[str] = []
         self.notices: list[str] = []  # why the test is waiting; whoever shows them removes them
         self._attempts = 1
+        self._failed_requests: list[str] = []  # of each attempt; empty texts for other endings
         self._process: _SandboxProcess | None = None
         self._following: pytest.Item | None = None
         self._timeout_s: float | None = None
@@ -134,6 +135,7 @@ class SandboxRunner:
         with contextlib.suppress(InputError):  # the test's setup reports it
             self._timeout_s = find_timeout_s(item)
         self.earlier_attempts = []
+        self._failed_requests = []
         self._begin_attempt()
 
     def _begin_attempt(self) -> None:
@@ -201,6 +203,10 @@ class SandboxRunner:
         summary = summarize(attempt.reports)
         is_repeated = summary.ending in UNDECIDED and len(self.earlier_attempts) + 1 < self._attempts
         is_repeated &= not summary.is_unformed
+        self._failed_requests.append(summary.failed_request)
+        if summary.ending in UNDECIDED and not is_repeated and self._has_always_failed_alike():
+            fail_by_repetition(attempt.reports, len(self._failed_requests))
+            summary = summarize(attempt.reports)
         if not attempt.is_done or is_repeated or self._following is None:
             process.end()
             self._process = None
@@ -216,6 +222,10 @@ class SandboxRunner:
         self.earlier_attempts.append("\n".join(summary.messages).partition("\n")[0])
         self._begin_attempt()
         return None
+
+    def _has_always_failed_alike(self) -> bool:
+        first, *later = self._failed_requests
+        return bool(first) and set(later) == {first}
 
     def _handle(self, kind: Kind, value: Any) -> None:
         attempt = self._attempt

@@ -60,6 +60,7 @@ def format_answer(summaries: Summaries, server: TestedServer) -> Iterator[Row]:
     )
     yield from map(Row, _format_untested(summaries, server.left_out if has_features else ""))
     if has_features or server.given:
+        yield from map(Row, _format_open_bugs(server))
         yield from _format_unshown_bugs(summaries, server)
     yield from map(Row, _format_known_bugs(summaries, server))
     yield from map(Row, _format_failures(summaries))
@@ -90,9 +91,18 @@ def _format_untested(summaries: Summaries, left_out: str) -> Iterator[str]:
     yield from (f"  {_name_tests(tests)}: {reason}" for reason, tests in by_reason.items())
 
 
+def _format_open_bugs(server: TestedServer) -> Iterator[str]:
+    bugs = [bug for bug in server.known_bugs if bug.is_open_in(server.version)]
+    if bugs:
+        yield f"version {server.version} may still have {counted(len(bugs), 'bug')} without a known fix:"
+    for bug in bugs:
+        yield f"  {': '.join(filter(None, (bug.name or bug.link, bug.title)))}; last seen in {bug.newest_affected}"
+
+
 def _format_unshown_bugs(summaries: Summaries, server: TestedServer) -> Iterator[Row]:
     shown = {sighting.bug for summary in summaries.values() for sighting in summary.sightings}
-    bugs = [bug for bug in server.known_bugs if bug.name and bug.name not in shown and bug.affects(server.version)]
+    bugs = [bug for bug in server.known_bugs if bug.name and bug.name not in shown]
+    bugs = [bug for bug in bugs if bug.affects(server.version) or bug.is_open_in(server.version)]
     if not bugs:
         return
 

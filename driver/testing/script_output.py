@@ -215,4 +215,7 @@ def format_totals(endings: Sequence[Ending], not_run: int, seconds: float) -> st
     parts = [f"{counts[ending]} {'passed' if ending is Ending.OK else ending}" for ending in Ending if counts[ending]]
     if not_run:
         parts.append(f"{not_run} not run")
-    return f"{', '.join(parts)} in {seconds:.0f} s"
+    totals = f"{', '.join(parts)} in {seconds:.0f} s"
+    if set(endings) == {Ending.NOT_APPLICABLE}:
+        return f"{totals}: nothing was tested"
+    return totals

@@ -29,6 +29,8 @@ _RECIPES = {
 }
 """The requests of locks and elections, with the access that they need to their keys."""
 _GUARDED_LATE = (*_LEASES, "Compact", "Alarm", "MemberList")
+_CHECK_TOKEN = ("Put", "DeleteRange", "Txn", "Compact", "Alarm", "LeaseGrant", "LeaseRevoke")
+"""Every release refuses these with an invalid token, so no known bug excuses one that is accepted."""
 _GUARDED_BY_SOME = ("Status", "AuthStatus", "MoveLeader", "Downgrade")
 """Releases differ in the users that may send these."""
 _UNGUARDED = "unguarded request"
@@ -78,13 +80,13 @@ def list_user_refusals(call: Call, accounts: Accounts, store: Store, membership:
         return
     if call.method == "MemberPromote" and call.node != membership.leader:
         yield Refusal("timed out", "promotion not forwarded", Standing.WRONG)
-    is_during_alarm = membership.alarms and call.route is Route.LOG
     for refusal in _list_denials(call, accounts, store):
-        yield (
-            replace(refusal, symptom="permitted during an alarm")
-            if is_during_alarm and refusal.symptom != _UNGUARDED
-            else refusal
-        )
+        if call.user == FORGER and call.method in _CHECK_TOKEN:
+            yield replace(refusal, symptom=_PERMITTED)
+        elif membership.alarms and call.route is Route.LOG and refusal.symptom != _UNGUARDED:
+            yield replace(refusal, symptom="permitted during an alarm", also=(refusal.symptom,))
+        else:
+            yield refusal
 
 
 def _list_denials(call: Call, accounts: Accounts, store: Store) -> Iterator[Refusal]:
@@ -95,10 +97,10 @@ def _list_denials(call: Call, accounts: Accounts, store: Store) -> Iterator[Refu
     if call.user in (ANONYMOUS, FORGER):
         text = "user name is empty" if call.user == ANONYMOUS else "invalid auth token"
         yield from (allow(text), allow(DENIED))
-        if call.method == "Txn":
-            yield from (Refusal(text, need.symptom) for need in needs)
-        else:
-            yield Refusal(text, symptom, standing)
+        symptoms = [need.symptom for need in needs]
+        if call.method != "Txn":
+            symptoms.append(symptom)
+        yield from (Refusal(text, each, standing) for each in dict.fromkeys(symptoms))
     elif ROOT not in accounts.users[call.user].roles:
         if call.method == "MemberList" or (call.method == "Alarm" and call.request.action == GET):
             yield allow(DENIED)

@@ -24,11 +24,15 @@ class Standing(enum.Enum):
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """An error whose message contains ``text``. ``symptom`` names the anomaly of a server that gets it wrong."""
+    """An error whose message contains ``text``. ``symptom`` names the anomaly of a server that gets it wrong.
+
+    ``also`` are further symptoms, if several bugs can each cause that anomaly.
+    """
 
     text: str
     symptom: str = "refusal missing"
     standing: Standing = Standing.REQUIRED
+    also: tuple[str, ...] = ()
 
 
 def allow(text: str) -> Refusal:

@@ -9,7 +9,8 @@ from typing import Any
 
 from raftmon.adapters.etcd.configuration import ELECTION_MS, FLAG_OF_OPTION, HEARTBEAT_MS
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
+from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
+from raftmon.driver.analysis.diagnosis.known_bugs import RAFT_CHECKERS, KnownBug, versions_of
 from raftmon.driver.scenarios.execution import call_play
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, scenarios
 from raftmon.driver.scenarios.stage import Stage
@@ -20,7 +21,7 @@ from raftmon.driver.testing.features import (
     make_judge,
     require_no_crash,
 )
-from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken
 
 LEFT_OUT = {
     "etcd-19557": "it needs a second release",
@@ -39,6 +40,7 @@ def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
     judge = make_judge(cluster, "")
     judge.occasion = f"in the scenario {bug.name}"
     versions = judge.read_versions()
+    cluster.activity.required_checks |= {RECOVERY, *RAFT_CHECKERS}
 
     def play(stage: Stage) -> str | None:
         if loaded.scenario.leader:
@@ -47,6 +49,7 @@ def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
 
     with contextlib.closing(Stage(loaded.scenario, inner, inner.options.seed)) as stage:
         result = call_play(play, stage)
+    _require_no_other_crash(bug, cluster)
     with judge.judging():
         if result["outcome"] == AttemptOutcome.SHOWN:
             raise Anomaly(bug.name, str(result["sentence"]))
@@ -54,9 +57,18 @@ def _play(bug: KnownBug, loaded: LoadedScenario, cluster: TestCluster) -> str:
     require_no_crash(cluster, f"the scenario {bug.name} did not end well")
     if result["outcome"] == AttemptOutcome.NOT_SET_UP:
         raise NotSetUp(result["sentence"])
-    if any(map(bug.affects, versions)):
+    if not (version := next(filter(bug.affects, versions), "")):
+        return f"not shown: {bug.title}"
+    if versions_of(inner.options.system_options):  # it is a release that raftmon has installed
         raise NotSetUp("the scenario did not show the bug, although this version has it")
-    return f"not shown: {bug.title}"
+    return f"not shown, although the release {version} has this bug: {bug.title}"
+
+
+def _require_no_other_crash(bug: KnownBug, cluster: TestCluster) -> None:
+    """Raise RuleBroken for a crash that is not the bug's, even if the scenario has taken it for its symptom."""
+    for death in cluster.inner.lives.list_deaths():
+        if death.exit_code != 0 and not bug.excuses_crash(death.last_word):
+            raise RuleBroken(f"in the scenario {bug.name}, {death.describe()}")
 
 
 def _choose_options(of_scenario: Mapping[str, Any]) -> dict[str, Any]:
@@ -76,7 +88,7 @@ def list_tests(_is_exhaustive: bool) -> list[OwnTest]:
             continue
         scenario = by_name[bug.name].scenario
         if not (scenario.alone or scenario.beyond_tcp):
-            # The scenario decides, because some of them forge messages, which the checks of a run would doubt.
+            # Some scenarios forge messages, which most checks of a run would doubt.
             cluster = {"nodes": scenario.nodes, "spares": scenario.spares, "disks": scenario.disks, "judge": False}
             options = _choose_options(scenario.options)
             tests.append(OwnTest(bug.name, partial(_play, bug, by_name[bug.name]), cluster, options))

@@ -24,7 +24,7 @@ from raftmon.driver.analysis.diagnosis.known_bugs import Precondition
 from raftmon.driver.testing.anomalies import Anomaly, AnomalyJudge
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import REQUEST_S, await_result, require_no_crash, scale_limit_s
-from raftmon.driver.testing.first_try import find_excuse
+from raftmon.driver.testing.first_try import find_excuse, mark_if_suspicious
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken
 from raftmon.setup.util.waiting import attempt, until
 
@@ -219,7 +219,8 @@ class Session:
             time.sleep(_EXIT_S)
             require_no_crash(self.cluster, failure)
             if excuse := find_excuse(self.cluster, sent_ns, self.model.membership.nodes):
-                raise NotSetUp(f"{failure}, but {excuse}: {error}")
+                mark_if_suspicious(self.cluster, error, symptom, sent_ns, self.model.membership.nodes)
+                raise NotSetUp(f"{failure}, but {excuse}: {error}") from error
         raise Anomaly(symptom, f"{failure}: {error}")
 
     def check(self, call: Call, response: Any, subject: str = "") -> None:
@@ -231,7 +232,7 @@ class Session:
         for refusal in prediction.required_refusals:
             duty = f'with "{refusal.text}"' if refusal.text else "without a quorum"
             with self.judge.tolerating():
-                raise Anomaly(refusal.symptom, f"{node} accepted {call}, which it must refuse {duty}")
+                raise Anomaly(refusal.symptom, f"{node} accepted {call}, which it must refuse {duty}", refusal.also)
 
         self.model = prediction.after
         for difference in compare(response, prediction.response or {}):

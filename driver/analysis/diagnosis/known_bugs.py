@@ -27,6 +27,7 @@ STALE_READ = "stale read"
 """The anomaly of a schedule of messages in which a client read an old value."""
 IGNORED_CONDITION = "an ignored condition"
 """An anomaly that the messages show, whatever the checker's message is (``Evidence.ignored``)."""
+_NO_FIX = "no fixed version is known"
 
 
 class Precondition(enum.Enum):
@@ -102,6 +103,10 @@ class KnownBug:
     have the bug from ``since`` on, and newer minor versions do not. ``newest_affected`` is for a bug that a minor
     version has no fix for: the newest release that is known to have it. ``remedy`` is another way to avoid the bug.
     ``test`` selects the test that shows a bug without a scenario, as ``-k`` of ``raftmon test all``.
+    ``backported_to`` has the first affected release of minor versions before ``since``.
+
+    In the run of a test that it ends, a bug excuses only what its ``signature`` names, the checkers that it
+    ``damages``, and a crash whose message contains ``crash``.
     """
 
     link: str
@@ -117,6 +122,9 @@ class KnownBug:
     fixed_source: str = ""
     remedy: str = ""
     test: str = ""
+    backported_to: Sequence[str] = ()
+    damages: Collection[str] = ()
+    crash: str = ""
 
     def explains(self, anomaly: Any, feature: str, happened: Collection[Precondition] = ()) -> bool:
         """Whether the bug explains an ``Anomaly`` in a test of this feature, after what has ``happened`` in it."""
@@ -134,22 +142,45 @@ class KnownBug:
             return False
         return not symptoms.versions or any(map(self.may_affect, symptoms.versions))
 
+    def excuses(self, checker: str, rules: Collection[str] = ()) -> bool:
+        """Whether the bug explains that a checker fails. ``rules`` are the rules of Raft that it found broken."""
+        if checker in self.damages:
+            return True
+        signature = self.signature or Signature()
+        return checker in signature.checkers and all(rule in signature.anomalies for rule in rules)
+
+    def excuses_crash(self, message: str) -> bool:
+        """Whether a crash with this message is the bug's symptom."""
+        return bool(self.crash) and self.crash in message
+
     def _is_possible_after(self, happened: Collection[Precondition]) -> bool:
         return not self.after or any(precondition in happened for precondition in self.after)
 
     def affects(self, version: str) -> bool:
         """Whether the release with this version is known to have the bug."""
         release = _parse_version(version)
-        if not release or release < _parse_version(self.since):
+        has_backport = any(
+            first[:2] == release[:2] and first <= release for first in map(_parse_version, self.backported_to)
+        )
+        if not release or (release < _parse_version(self.since) and not has_backport):
             return False
         fixes = sorted(map(_parse_version, self.fixed_in))
         if fix_of_line := next((fix for fix in fixes if fix[:2] == release[:2]), None):
             return release < fix_of_line
         return release <= _parse_version(self.newest_affected) or any(release < fix for fix in fixes)
 
+    def is_open_in(self, version: str) -> bool:
+        """Whether a release is newer than ``newest_affected``, and no release since then is known to have a fix."""
+        newest = _parse_version(self.newest_affected)
+        if not newest or _parse_version(version) <= newest:
+            return False
+        return not self.find_fix(self.newest_affected)
+
     def may_affect(self, version: str) -> bool:
-        """Whether a release has the bug, or is newer than all that were tried while no release has a fix."""
-        return self.affects(version) or (not self.fixed_in and _parse_version(version) >= _parse_version(self.since))
+        """Whether a release has the bug, or is newer than all that were tried while no fix is known for it."""
+        if self.affects(version) or self.is_open_in(version):
+            return True
+        return not self.fixed_in and _parse_version(version) >= _parse_version(self.since)
 
     def to_row(self) -> KnownBugRow:
         """Return the record for results.json."""
@@ -162,9 +193,12 @@ class KnownBug:
 
     def describe_fix(self, versions: Iterable[str] = ()) -> str:
         """Return what the user of these versions can do about the bug. Without versions, all fixes are listed."""
+        versions = list(versions)
         affected = [version for version in versions if self.affects(version)]
+        if not affected and any(map(self.is_open_in, versions)):
+            return f"last seen in {self.newest_affected}; {self.remedy or _NO_FIX}"
         fixes = dict.fromkeys(filter(None, map(self.find_fix, affected))) if affected else self.fixed_in
-        return f"fixed in {enumerated(list(fixes))}" if fixes else self.remedy or "no fixed version is known"
+        return f"fixed in {enumerated(list(fixes))}" if fixes else self.remedy or _NO_FIX
 
 
 def _parse_version(version: str) -> tuple[int, ...]:

@@ -332,6 +332,7 @@ class Invariants:
             "messages": messages,
             "violations": examples,
             "broken": len(rows),
+            "broken_rules": sorted({row["invariant"] for row in rows}),
             "deviations": _deviations(self._connection),
             "not_asked": not_asked,
             "never_at_stake": unexercised,

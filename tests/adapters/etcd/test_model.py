@@ -8,7 +8,7 @@ from etcd3.etcdrpc import rpc_pb2
 
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
 from raftmon.adapters.etcd.model.accounts import READ, READWRITE, WRITE, Accounts, User
-from raftmon.adapters.etcd.model.call import ANONYMOUS, Call
+from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, Call
 from raftmon.adapters.etcd.model.membership import NOSPACE, Member, Membership
 from raftmon.adapters.etcd.model.server import Model
 from raftmon.adapters.etcd.scripts import matrix, operations
@@ -22,7 +22,7 @@ from raftmon.setup.binaries.servers import resolve
 
 METHODS = {
     name: Method(name, "", getattr(rpc_pb2, f"{name}Request"), getattr(rpc_pb2, f"{name}Response"))
-    for name in ("Range", "Put", "DeleteRange", "Txn")
+    for name in ("Range", "Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke")
 }
 A = {"key": b"a", "value": b"2", "create_revision": 2, "mod_revision": 2, "version": 1}
 B = {"key": b"b", "value": b"1", "create_revision": 3, "mod_revision": 3, "version": 1}
@@ -93,6 +93,7 @@ def test_the_right_outcome_passes_and_a_wrong_one_is_named(session, method, fiel
 def test_a_refusal_by_a_known_bug_is_not_excused_as_a_disturbance(session, monkeypatch, is_known):
     monkeypatch.setattr(session_module, "require_no_crash", lambda *_: None)
     monkeypatch.setattr(session_module, "find_excuse", lambda *_: "a rule acted on messages")
+    monkeypatch.setattr(session_module, "mark_if_suspicious", lambda *_: None)
     session.judge.recognize = lambda anomaly: is_known and anomaly.symptom == "no space without a put"
     session.model.membership.alarms = {(1, NOSPACE)}
 
@@ -164,3 +165,20 @@ def test_the_requests_are_those_of_the_release(tmp_path):
     (tmp_path / "etcd").write_text("#!/bin/sh\n")
     with pytest.raises(LookupError, match="does not contain the definitions"):
         read_methods(tmp_path / "etcd")
+
+
+@pytest.mark.parametrize(
+    ("user", "has_key", "symptoms"),
+    [
+        (ANONYMOUS, False, {"unguarded request"}),
+        (ANONYMOUS, True, {"unguarded request", "access permitted"}),
+        (FORGER, False, {"access permitted"}),
+    ],
+)
+def test_a_revocation_that_old_releases_refuse_has_a_symptom_of_no_known_bug(session, user, has_key, symptoms):
+    exchange(session, "LeaseGrant", {"ID": 7, "TTL": 60}, {"ID": 7, "TTL": 60}, 3)
+    if has_key:
+        exchange(session, "Put", {"key": b"a", "lease": 7}, {}, 4)
+    session.model.accounts = Accounts(True, {}, {})
+    prediction = session.predict(Call("LeaseRevoke", METHODS["LeaseRevoke"].request_class(ID=7), "n1", user))
+    assert {refusal.symptom for refusal in prediction.required_refusals} == symptoms

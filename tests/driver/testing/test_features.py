@@ -10,9 +10,12 @@ import pytest
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
 from raftmon.adapters.registry import system
 from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
+from raftmon.driver.analysis.results.results import Results, RunFacts
+from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.features import FeatureSet, features_of, lacks_features, make_judge, scale_limit_s
+from raftmon.driver.testing.judging import select_counting
 from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
 from raftmon.driver.testing.sightings import take_sightings
 from raftmon.setup.errors import InputError
@@ -34,6 +37,27 @@ def test_other_versions_are_not(version):
 def test_a_bug_without_a_fix_is_known_only_up_to_the_newest_release_that_was_tried():
     bug = KnownBug("https://example.org/2", ["gap"], since="3.7.0", newest_affected="3.7.4")
     assert [bug.affects(version) for version in ("3.6.9", "3.7.0", "3.7.4", "3.7.5")] == [False, True, True, False]
+
+
+@pytest.mark.parametrize(
+    ("name", "version", "is_known", "is_open"),
+    [
+        ("etcd-22376", "3.7.4", True, False),
+        ("etcd-22376", "3.7.5", False, True),
+        ("etcd-22376", "3.4.34", True, False),
+        ("etcd-22376", "3.4.33", False, False),
+        ("etcd-22376", "3.5.15", False, False),
+        ("etcd-22652", "3.5.36", False, False),
+        ("etcd-22652", "3.6.18", False, True),
+        ("etcd-22652", "3.7.0", False, True),
+        ("etcd-21399", "3.4.19", False, False),
+        ("etcd-21694", "3.8.0", False, False),
+        ("etcd-21694", "0.1.0", False, False),
+    ],
+)
+def test_a_bug_stays_open_in_newer_releases_until_a_fix_is_known(name, version, is_known, is_open):
+    (bug,) = (bug for bug in KNOWN_BUGS if bug.name == name)
+    assert (bug.affects(version), bug.is_open_in(version)) == (is_known, is_open)
 
 
 @pytest.fixture
@@ -77,7 +101,7 @@ def test_version_symptom_feature_and_event_must_fit(judge_of, version, symptom, 
     with pytest.raises(HasKnownBug if bug else RuleBroken, match="n1 is wrong"), judge.judging():
         raise Anomaly(symptom, "n1 is wrong")
     assert [sighting.bug for sighting in take_sightings()] == [bug]
-    assert cluster.activity.saw_anomaly == bool(bug)
+    assert (cluster.activity.ending_bug is not None) == bool(bug)
 
 
 @pytest.mark.parametrize("later", [None, Anomaly("order", "n2 is wrong")])
@@ -98,8 +122,40 @@ def test_a_test_goes_on_after_a_known_bug_and_blames_no_event_for_it(judge_of, l
         run_test()
     sentences = ["watches, with or without an event: n1 is wrong", "watches, after a pause: n2 is wrong"]
     assert [sighting.sentence for sighting in take_sightings()] == sentences[: 2 if later else 1]
-    assert not cluster.activity.saw_anomaly
+    assert cluster.activity.ending_bug is None
     assert cluster.spent == bool(later)
+
+
+def test_a_failure_of_a_newer_release_names_the_open_bug_that_fits(judge_of):
+    judge, _ = judge_of("3.7.6", "")
+    with pytest.raises(RuleBroken, match=r"looks like etcd-22209 \(last seen in 3.7.5; no fixed"), judge.judging():
+        raise Anomaly("keys-only read with wrong lease", "n1 is wrong")
+
+
+@pytest.mark.parametrize(("version", "name"), [("3.6.5", "etcd-nested-txn"), ("3.5.30", "etcd-22386"), ("3.6.9", None)])
+def test_an_anomaly_with_two_symptoms_is_known_by_either(judge_of, version, name):
+    judge, _ = judge_of(version, "")
+    bug = judge.recognize(Anomaly("permitted during an alarm", "n1 is wrong", ["nested write permitted"]))
+    assert (bug and bug.name) == name
+
+
+@pytest.mark.parametrize(
+    ("name", "checker", "rules", "is_excused"),
+    [
+        ("etcd-21399", "invariants", ["read_index"], True),
+        ("etcd-21399", "invariants", ["one_vote", "read_index"], False),
+        ("etcd-21694", "invariants", ["read_index"], False),
+        ("etcd-12535", "stores-agree", [], True),
+        ("etcd-12535", "register", [], False),
+        ("etcd-paused-leader", "stores-agree", [], False),
+    ],
+)
+def test_a_bug_excuses_only_the_checks_that_it_names(name, checker, rules, is_excused):
+    (bug,) = (bug for bug in KNOWN_BUGS if bug.name == name)
+    row = Result(Valid.NO, checker, "invalid: wrong", {"broken_rules": rules}).as_json()
+    results = Results(Valid.NO, RunFacts(), checkers={checker: row})
+    counting = select_counting(results, Activity(0, ending_bug=bug), is_judged=True)
+    assert counting.valid is (Valid.YES if is_excused else Valid.NO)
 
 
 def test_time_limits_grow_with_the_election_timeout():

@@ -1,5 +1,6 @@
 """The rows of ``raftmon test`` tell each finding once, and its last lines are the answer."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -9,7 +10,7 @@ from raftmon.driver.testing import script_screen
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import Summary
 from raftmon.driver.testing.script_answer import TestedServer, format_answer
-from raftmon.driver.testing.script_output import EarlierFindings, format_test
+from raftmon.driver.testing.script_output import EarlierFindings, format_test, format_totals
 from raftmon.driver.testing.script_screen import ScriptScreen
 from raftmon.driver.testing.sightings import Sighting
 
@@ -118,3 +119,14 @@ def test_a_mistake_in_the_file_is_shown_once():
     rows = format_rows({Item("cas", "sanity"): mistake, Item("missing key", "sanity"): mistake})
     assert rows.count("add this line") == 1
     assert rows[-1] == "missing key unknown the file does not fit the server: see cas"
+
+
+def test_a_newer_release_is_told_of_the_bugs_without_a_fix():
+    lines = [row.text for row in format_answer({}, replace(OLD, given="etcd@3.7.5", version="3.7.5"))]
+    assert "  etcd-22376: a compaction removes a key's current value; last seen in 3.7.4" in lines
+    assert any("raftmon reproduce" in line and "etcd-22376" in line for line in lines)
+
+
+def test_the_last_line_says_if_nothing_applied():
+    assert format_totals([Ending.NOT_APPLICABLE] * 7, 0, 2) == "7 not applicable in 2 s: nothing was tested"
+    assert format_totals([Ending.NOT_APPLICABLE, Ending.OK], 0, 2) == "1 passed, 1 not applicable in 2 s"

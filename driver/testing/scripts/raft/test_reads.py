@@ -70,6 +70,11 @@ class Reader:
             raft.broken(f"{self._node} returned a stale value {situation}", *evidence)
 
 
+def _is_for_read(message: Message) -> bool:
+    """Whether a heartbeat, or the response to one, belongs to the confirmation of a read."""
+    return bool(message.head.context)
+
+
 def _serves_reads(raft: TestRaft, follower: str, key: str) -> bool:
     return raft.follower_serves(follower, lambda client: client.read(key))
 
@@ -121,6 +126,9 @@ def test_minority_reads_nothing(raft: TestRaft) -> None:
         reads = {node: reader.begin() for node, reader in readers.items()}
     for node, situation in situations.items():
         readers[node].check(reads[node], situation, append)
+    if raft.variant.reads_asked:
+        confirmation = raft.sent(f"{follower}->{old} MsgHeartbeatResp", _is_for_read)
+        raft.need(confirmation, f"{old} lost its leadership before {follower} could confirm a read")
 
 
 def test_old_heartbeat_confirms_no_read(raft: TestRaft) -> None:
@@ -142,11 +150,18 @@ def _read_with_late_responses(raft: TestRaft, *, earlier_read_waits: bool) -> No
     reader = Reader(raft, old, key)
     _equalize_logs(raft)
 
-    late = raft.hold(f"{new}->{old} {FOLLOWS} term <= {raft.term}")
+    old_term = raft.term
+    responses = f"{new}->{old} {FOLLOWS} term <= {old_term}"
+    late = raft.hold(responses)
+    held_from_ns = raft.now()
+    if raft.variant.reads_asked:  # the response to a routine heartbeat, which belongs to no read
+        raft.expect(f"{responses} MsgHeartbeatResp", lambda sent: not _is_for_read(sent), after=held_from_ns)
     if earlier_read_waits:
         raft.only(f"source {old} {LEADS}")
     earlier.begin().succeeded(raft.traits.election_timeout_s[0] / 5)
     raft.wait_held(late)
+    if raft.variant.reads_asked:
+        raft.expect(f"{responses} MsgHeartbeatResp", _is_for_read, after=held_from_ns)
 
     with raft.paused(old):
         # If reads are entries, a leader that waits for the held response has sent this one to the third node alone.
@@ -154,9 +169,22 @@ def _read_with_late_responses(raft: TestRaft, *, earlier_read_waits: bool) -> No
         successor, voter = (third, new) if is_third_ahead else (new, third)
         append = _overwrite(raft, key, successor, voter)
         read = reader.begin()
-    read.succeeded(raft.traits.election_timeout_s[0] / 5)  # the read must arrive before the responses
+
+    # The read must arrive before the responses. One that waits behind an earlier read causes no message.
+    if raft.variant.reads_asked and not earlier_read_waits:
+        confirmation = f"source {old} MsgHeartbeat"
+        raft.until(lambda: read.duration_s or raft.messages(confirmation, _is_for_read), f"{old} to confirm a read")
+    else:
+        read.succeeded(raft.traits.election_timeout_s[0] / 5)
+    if read.error and not raft.variant.reads_asked:
+        not_applicable(f"{old} refused a read after its pause, without waiting for responses")
+    raft.need(not read.error, f"{old} refused a read before the responses arrived")
+
     raft.release(late)
+    released_ns = raft.now()
     reader.check(read, f"when responses arrived that {new} had sent before {successor} became the leader", append)
+    if raft.variant.reads_asked:
+        need_in_office(raft, old, old_term, released_ns)
 
 
 def test_new_leader_reads_after_commit(raft: TestRaft) -> None:
