@@ -20,6 +20,19 @@ from raftmon.setup.errors import InputError
 
 SHELLS = ("bash", "zsh", "fish")
 _LIST_RUNS = "find store -mindepth 2 -maxdepth 2 -type d 2>/dev/null | cut -d/ -f2-; echo latest"
+# Not ``compgen -W``, which would execute what is in a name. Bash inserts these lines as they are, so they are quoted.
+_BASH_FUNCTION = r"""{function}() {{
+  local name quoted found=
+  while IFS= read -r name; do
+    printf -v quoted %q "$name"
+    [[ $quoted == \$* ]] || quoted=${{quoted//=/\\=}}
+    [[ $quoted == "$1"* || $name == "$1"* ]] && found=1 && printf '%s\n' "$quoted"
+  done < <({command})
+  [[ $found ]] || compgen -f -- "$1" | while IFS= read -r name; do
+    [[ $name == '~/'* ]] && printf '~/%q\n' "${{name:2}}" || printf '%q\n' "$name"
+  done
+}}
+"""
 _PATH_WORDS = ("FILE", "DIR", "PATH", "CAPTURE", "SPEC", "IN", "OUT")
 
 
@@ -81,8 +94,8 @@ def _offer_output(name: str, command: str) -> dict[str, Any]:
         "zsh": function,
         "fish": f"({function})",
         "preamble": {
-            "bash": f'{function}() {{ compgen -W "$({command})" -- "$1" || compgen -f -- "$1"; }}\n',
-            "zsh": f"{function}() {{ compadd -- $({command}) || _files }}\n",
+            "bash": _BASH_FUNCTION.format(function=function, command=command),
+            "zsh": f'{function}() {{ compadd -- ${{(f)"$({command})"}} || _files }}\n',
             "fish": f"function {function}; {command}; __fish_complete_path (commandline -ct); end\n",
         },
     }

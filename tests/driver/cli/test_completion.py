@@ -47,6 +47,23 @@ def test_the_tab_key_completes_a_command_line(tmp_path, shell, loading):
             terminal.send("\x15")  # Ctrl-U
 
 
+@pytest.mark.parametrize(("shell", "loading"), SHELLS)
+def test_a_name_is_completed_whole_and_never_executed(tmp_path, shell, loading):
+    prepare(tmp_path, shell[0])
+    runs = {"my": "my run/1", r"my\ r": "my run/1", "kil": "kill-n(n=1),halves/1", "x": "x$(touch MARK)/1"}
+    for run in runs.values():
+        (tmp_path / "store" / run).mkdir(parents=True, exist_ok=True)
+    (tmp_path / "y `touch MARK`.pcap").touch()
+
+    with Terminal(shell, cwd=tmp_path) as terminal:
+        terminal.send(f'{loading}; raftmon() {{ echo "$3 got <$2>"; }}; echo load$((1+1))ed\n')
+        terminal.wait_for("load2ed")
+        for number, (typed, name) in enumerate({**runs, "y": "y `touch MARK`.pcap"}.items()):
+            terminal.send(f"raftmon explain {typed}\t {number}\n")
+            terminal.wait_for(f"{number} got <{name}>", 30)
+    assert not (tmp_path / "MARK").exists()
+
+
 @pytest.mark.programs("fish")
 def test_fish_completes_a_command_line(tmp_path):
     prepare(tmp_path, "fish")
