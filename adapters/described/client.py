@@ -149,9 +149,9 @@ class DescribedClient:
                 raise Indefinite(f"{self.served_by} accepted the write, but did not apply it in {self._timeout_s:g} s")
             time.sleep(min(waited_s, _LONGEST_POLL_S))  # the pauses double, because a test may block many writes
 
-    def send_directly(self, operation: str, key: str) -> Response:
+    def send_directly(self, operation: str, key: str, number: int = PROBE_VALUE) -> Response:
         """Send a request to the client's own node, and return the response without judging it."""
-        value = mark_value(key, PROBE_VALUE)
+        value = mark_value(key, number)
         words = self._make_words(key=key, value=value, expected=value)
         return self._send(operation, self._node, words, self._timeout_s)
 
@@ -169,9 +169,14 @@ class DescribedClient:
         return f"{self.served_by} answered {operation} with {quote_response(response)}"
 
     def _require_success(self, operation: str, response: Response) -> None:
-        if not self._protocol.is_acknowledgement(response):
-            self._leader = None
-            raise Indefinite(f"{self._quote(operation, response)}, which does not match not_leader")
+        if self._protocol.is_acknowledgement(response):
+            return
+        self._leader = None
+        quoted = self._quote(operation, response)
+        if self._protocol.is_success(response):
+            inferred = f"failed = '{self._protocol.other_status}'"
+            raise Indefinite(f"{quoted}, which matches the inferred `{inferred}`: set failed if this is a success")
+        raise Indefinite(f"{quoted}, which does not match not_leader")
 
     def _make_words(self, **data: str) -> Words:
         """Return the placeholders of the next operation: ``key`` gives ``{key}`` and ``{key_base64}``."""

@@ -82,15 +82,17 @@ def propose_not_leader(refusals: Sequence[str], served: Sequence[str], values: M
     return format_line("not_leader", pattern, values)
 
 
-def find_other_status(refusals: Sequence[str], successes: Sequence[str]) -> str:
-    """Return a pattern for all values of a status field except that of the ``successes``.
+def find_other_status(refusals: Sequence[str], successes: Sequence[str], overwrites: Sequence[str] = ()) -> str:
+    """Return a pattern for all values of a status field except those of ``successes`` and ``overwrites``.
 
     It is empty unless the refusals have another value in that field, which shows that it states the outcome.
     """
     status = find_status(successes) if successes and refusals else None
     if status is None:
         return ""
-    pattern = f"{_escape(status['name'])}(?! |{_escape(status['value'])})"
+    further = [pair for text in overwrites for pair in _PAIR.finditer(text) if pair["name"] == status["name"]]
+    values = dict.fromkeys(_escape(pair["value"]) for pair in (status, *further))
+    pattern = f"{_escape(status['name'])}(?! |{'|'.join(values)})"
     return pattern if _separates(pattern, refusals, successes) else ""
 
 

@@ -106,6 +106,7 @@ class Survey:
         self._numbers = itertools.count(1)
         self._probes: list[Probe] = []
         self._stored_keys: set[str] = set()  # of the writes that are in an entry, or that a read has returned
+        self._overwrites: list[str] = []  # the responses that acknowledged a write to a key that had a value
         self._idle_rounds = 0
 
     def run_round(self, nodes: Sequence[Host], *, are_ready: bool) -> FileReport:
@@ -162,7 +163,16 @@ class Survey:
                 send(_GET_MISSING, f"{KEY_PREFIX}none")
             if _CAS in self._values and key in self._stored_keys:
                 send(_CAS, key)  # it may have its own status for a success
+            if key in self._stored_keys and "failed" not in self._values:
+                self._overwrite(client, key)
         return probes
+
+    def _overwrite(self, client: DescribedClient, key: str) -> None:
+        """Write another value twice, because a server may say "updated" and "unchanged" where it said "created"."""
+        for _ in range(2):
+            response = client.send_directly(_PUT, key, PROBE_VALUE + 1)
+            if _classify(self._protocol, _PUT, response) is Meaning.ACKNOWLEDGED:
+                self._overwrites.append(response.text)
 
     def _select(self, *meanings: Meaning) -> list[Probe]:
         return [probe for probe in self._probes if probe.meaning in meanings]
@@ -272,4 +282,4 @@ class Survey:
             return ""
         unmarked = [probe for probe in refusals if self._protocol.is_success(probe.response)]
         successes = [*self._list_successes(), *self._select(Meaning.NO_ERROR)]
-        return patterns.find_other_status(_list_texts(unmarked), _list_texts(successes))
+        return patterns.find_other_status(_list_texts(unmarked), _list_texts(successes), self._overwrites)

@@ -29,8 +29,10 @@ class Servers:
         self.store = {PROBE_KEY}
         self.index = itertools.count(7)
 
-    def respond(self, node, operation, key):
-        if operation == "put":
+    def respond(self, node, operation, key, _number=0):
+        if operation == "put" and key in self.store and "updated" in self.texts:
+            name = "updated"
+        elif operation == "put":
             name = "stored" if node == "n1" else "refused"
             if node == "n1" or self.texts.get("forwards"):
                 self.store.add(key)
@@ -183,3 +185,10 @@ def test_a_missing_key_that_matches_no_pattern_gets_a_warning_with_a_line_that_w
 
     rows = check(tmp_path, servers, list_lines(report.warning)).rows
     assert [row.meaning for row in rows if row.node == "n1"] == ["acknowledged", "a value", "missing"]
+
+
+def test_the_status_of_an_overwritten_key_acknowledges_too(tmp_path):
+    servers = make_numeric_server()
+    servers.texts["updated"] = with_status(4)
+    other_status = check(tmp_path, servers, ["not_leader = ': 2'"]).other_status
+    assert [code for code in (1, 2, 3, 4) if not re.search(other_status, with_status(code))] == [1, 4]
