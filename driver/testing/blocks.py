@@ -9,30 +9,28 @@ from types import TracebackType
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from raftmon.driver.run.faults.base import Effect
-from raftmon.driver.testing.callers import find_caller
 from raftmon.driver.testing.client_host import on_router
-from raftmon.driver.testing.outcomes import UNENTERED
+from raftmon.driver.testing.unentered import UNENTERED
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
 class Block(contextlib.ContextDecorator, Generic[T]):
-    """A context manager that fails its test unless it is entered. ``call`` is the expression that has made it."""
+    """A context manager whose test is told if it never enters it. ``call`` is the expression that has made it."""
 
     def __init__(self, make: Callable[[], contextlib.AbstractContextManager[T]], call: str, *, routed: bool) -> None:
         self._make = make
         self._call = call
         self._place = on_router if routed else contextlib.nullcontext
         self._entered: list[contextlib.AbstractContextManager[T]] = []
-        where = f"{caller}: " if (caller := find_caller()) else ""
-        UNENTERED[self] = f"{where}{call} did nothing, because it acts only during a block. Write:\n    with {call}:"
+        UNENTERED.note_creation(self, call)
 
     def __repr__(self) -> str:
         return f"<acts only during a block: with {self._call}: ...>"
 
     def __enter__(self) -> T:
-        UNENTERED.pop(self, None)
+        UNENTERED.note_entry(self)
         manager = self._make()
         with self._place():
             value = manager.__enter__()

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import dis
 import functools
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from types import FrameType
 from typing import NamedTuple
@@ -30,12 +32,27 @@ def is_own_file(file: str) -> bool:
     return any(map(Path(file).resolve().is_relative_to, _OWN_FOLDERS))
 
 
-def find_caller() -> Place | None:
-    """Return the innermost line of the user's code on the stack, or None in a shipped test."""
+def _walk_user_frames() -> Iterator[FrameType]:
+    """Yield the frames of the user's code on the stack, the innermost first."""
     frame: FrameType | None = sys._getframe(1)
     while frame is not None and not frame.f_globals.get("__name__", "").startswith(("_pytest.", "threading")):
         file = frame.f_code.co_filename
         if file != contextlib.contextmanager.__code__.co_filename and not is_own_file(file):
-            return Place(file, frame.f_lineno)
+            yield frame
         frame = frame.f_back
-    return None
+
+
+def find_caller() -> Place | None:
+    """Return the innermost line of the user's code on the stack, or None in a shipped test."""
+    return next((Place(frame.f_code.co_filename, frame.f_lineno) for frame in _walk_user_frames()), None)
+
+
+def is_result_used() -> bool:
+    """Whether the user's code does anything with the result of its current call, unlike a bare ``call()``."""
+    for frame in _walk_user_frames():
+        following = next(
+            (step.opname for step in dis.get_instructions(frame.f_code) if step.offset > frame.f_lasti), ""
+        )
+        if following != "RETURN_VALUE":  # a helper leaves the decision to its caller
+            return following != "POP_TOP"
+    return False

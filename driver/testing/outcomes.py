@@ -93,17 +93,6 @@ def note(text: str) -> None:
     _notes.append(text)
 
 
-UNENTERED: dict[object, str] = {}
-"""The running test's context managers that were not entered yet, each with the message that says so."""
-
-
-def take_unentered() -> str:
-    """Return the messages about the context managers that were not entered, and forget them."""
-    messages = "\n".join(dict.fromkeys(UNENTERED.values()))
-    UNENTERED.clear()
-    return messages
-
-
 def take_notes() -> list[str]:
     """Return the notes since the last call."""
     notes = list(_notes)

@@ -24,11 +24,12 @@ import pytest
 import raftmon.setup.old_names  # noqa: F401 (test files may import by them)
 from raftmon.driver.testing import options
 from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
-from raftmon.driver.testing.outcomes import HasKnownBug, NeverEntered, RuleBroken, take_unentered
+from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
 from raftmon.driver.testing.relay import RELAY, Kind
 from raftmon.driver.testing.reports import annotate
 from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
 from raftmon.driver.testing.selection import NET_MARKER, is_raftmon_test, share_sandbox, shares_cluster
+from raftmon.driver.testing.unentered import UNENTERED
 from raftmon.setup.errors import InputError
 from raftmon.setup.process import sandbox
 
@@ -94,7 +95,7 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Report a deadline that is not a duration as an error of its test."""
-    take_unentered()  # those of an earlier test whose setup failed
+    UNENTERED.clear()
     if is_raftmon_test(item):
         find_timeout_s(item)
 
@@ -109,11 +110,10 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
             raise RuleBroken(f"known bug {bug}") from None
         raise
     except BaseException as error:
-        if unentered := take_unentered():  # the likely cause
+        if unentered := UNENTERED.describe_forgotten():  # the likely cause
             error.add_note(unentered)
         raise
-    if unentered := take_unentered():
-        raise NeverEntered(unentered)
+    UNENTERED.check()
 
     raft = getattr(item, "funcargs", {}).get("_steering")
     if raft is not None and raft.cluster.thorough and not raft.has_recovered:
