@@ -6,8 +6,10 @@ tables. The runs themselves are in the store like any others.
 
 from __future__ import annotations
 
+import contextlib
 import csv
 import io
+import os
 import re
 import shutil
 import sqlite3
@@ -27,7 +29,7 @@ from raftmon.driver.histories.outages import qualify
 from raftmon.driver.storage.run_folder import RunFolder, check_name
 from raftmon.driver.trials.campaign import Workers
 from raftmon.driver.trials.matrix import Cell, Matrix
-from raftmon.driver.trials.single_run import COLUMNS, RunRow, find_median_outage
+from raftmon.driver.trials.single_run import COLUMNS, RunRow, find_median_outage, row_of
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError
 from raftmon.setup.util.format_versions import check_format, keep_copy
 
@@ -47,10 +49,14 @@ class Ledger:
 
     def __init__(self, path: Path) -> None:
         """Open or create the file. Missing columns are added, after a backup. Raises InputError if it is no ledger."""
+        self._path = path
+        self._is_protected = path.exists() and not (os.access(path, os.W_OK) and os.access(path.parent, os.W_OK))
         try:
-            self._connection = sqlite3.connect(path)
+            self._connection = _copy_into_memory(path) if self._is_protected else sqlite3.connect(path)
             self._connection.row_factory = sqlite3.Row
             self._create_or_migrate(path)
+        except sqlite3.OperationalError as error:
+            raise InputError(f"cannot use {path} ({error}): check its permissions and its disk") from error
         except sqlite3.Error as error:
             raise InputError(f"{path} is not a sweep's ledger ({error}): give --name another name") from error
 
@@ -62,19 +68,31 @@ class Ledger:
         stored_columns = {row["name"] for row in self._connection.execute("PRAGMA table_info(runs)")}
         if not stored_columns:
             columns = ", ".join(f"{name} {kind}" for name, kind in _COLUMNS.items())
-            self._connection.execute(f"CREATE TABLE runs ({columns})")
-            self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
+            self._change_format([f"CREATE TABLE runs ({columns})"])
             return
         if "key" not in stored_columns:
             raise InputError(f"{path} is not a sweep's ledger (its runs have no key): give --name another name")
 
         missing = [name for name in _COLUMNS if name not in stored_columns]
-        if missing:
+        if missing and not self._is_protected:
             keep_copy(self._connection, path, stored_format)
-            with self._connection:
-                for name in missing:
-                    self._connection.execute(f"ALTER TABLE runs ADD COLUMN {name} {_COLUMNS[name]}")
-                self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
+        # An interrupted migration of an earlier release may have added the columns, and kept the number.
+        if missing or 0 < stored_format < LEDGER_FORMAT:
+            self._change_format([f"ALTER TABLE runs ADD COLUMN {name} {_COLUMNS[name]}" for name in missing])
+
+    def _change_format(self, statements: Sequence[str]) -> None:
+        """Execute statements and set the format's number, in one transaction."""
+        with self._connection:
+            self._connection.execute("BEGIN")  # sqlite3 begins none for changes of the schema
+            for statement in statements:
+                self._connection.execute(statement)
+            self._connection.execute(f"PRAGMA user_version = {LEDGER_FORMAT}")
+
+    def _require_writable(self) -> None:
+        if self._is_protected:
+            raise InputError(
+                f"{self._path} is write-protected, so no run can be added: make it and its folder writable"
+            )
 
     def close(self) -> None:
         """Close the file."""
@@ -86,6 +104,7 @@ class Ledger:
 
     def add(self, cell: Cell, row: RunRow) -> bool:
         """Store a cell's row durably. Return False if it was there already."""
+        self._require_writable()
         values = [cell.key, *(getattr(cell, name) for name in CELL_COLUMNS), *row.columns().values()]
         placeholders = ", ".join("?" * len(values))
         with self._connection:
@@ -94,7 +113,27 @@ class Ledger:
 
     def rows(self) -> list[dict[str, Any]]:
         """Return all rows, in the order of the cells."""
-        return [dict(row) for row in self._connection.execute("SELECT * FROM runs ORDER BY number")]
+        rows = [dict(row) for row in self._connection.execute("SELECT * FROM runs ORDER BY number")]
+        for row in rows:
+            if row["outage_at_least"] is None and row["outage_ms"] and row["path"]:
+                row["outage_at_least"] = self._read_outage_at_least(Path(row["path"]))
+        return rows
+
+    def _read_outage_at_least(self, run: Path) -> int | None:
+        """Return what a row of format 1 lacks from its run's results, or None if they are gone."""
+        store = self._path.parent.parent  # it may have moved since
+        try:
+            at_least = row_of(RunFolder(store / run.parent.name / run.name).results()).outage_at_least
+        except (InputError, OSError):
+            return None
+        return None if at_least is None else int(at_least)
+
+
+def _copy_into_memory(path: Path) -> sqlite3.Connection:
+    copy = sqlite3.connect(":memory:")
+    with contextlib.closing(sqlite3.connect(path)) as stored:
+        stored.backup(copy)
+    return copy
 
 
 MATRIX = "matrix.json"
@@ -120,6 +159,8 @@ class Sweep(Ledger):
     ) -> None:
         """Run the missing cells. ``say`` gets each run that ended, and the estimated remaining time."""
         missing = self.missing()
+        if missing:
+            self._require_writable()
         done = 0
         began_s = time.monotonic()
 

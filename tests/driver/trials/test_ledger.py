@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import sqlite3
 from pathlib import Path
 
 import pytest
 
+from raftmon.driver.trials import sweep
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.driver.trials.single_run import RunRow
 from raftmon.driver.trials.sweep import LEDGER_FORMAT, Ledger
@@ -62,3 +64,44 @@ def test_what_is_no_ledger_is_refused(tmp_path: Path):
     changed(tmp_path / "other.sqlite", "CREATE TABLE runs (name TEXT)")
     with pytest.raises(InputError, match="is not a sweep's ledger"):
         Ledger(tmp_path / "other.sqlite")
+
+
+FORMAT_1 = ("ALTER TABLE runs DROP COLUMN outage_at_least", "PRAGMA user_version = 1")
+
+
+def test_a_write_protected_one_is_read_and_takes_no_run(ledger: Path, monkeypatch):
+    changed(ledger, *FORMAT_1)
+    before = ledger.read_bytes()
+    monkeypatch.setattr(sweep.os, "access", lambda path, _mode: path != ledger)  # root ignores the file's mode
+    with contextlib.closing(Ledger(ledger)) as opened:
+        assert [(row["verdict"], row["outage_at_least"]) for row in opened.rows()] == [("valid", None)]
+        with pytest.raises(InputError, match="is write-protected"):
+            opened.add(CELLS[1], RunRow(verdict="valid"))
+    assert [file.read_bytes() for file in ledger.parent.iterdir()] == [before]
+
+
+def test_a_migration_that_fails_half_way_changes_nothing(ledger: Path, monkeypatch):
+    changed(ledger, *FORMAT_1)
+    before = ledger.read_bytes()
+    monkeypatch.setitem(sweep._COLUMNS, "impossible", "TEXT PRIMARY KEY")
+    with pytest.raises(InputError, match="cannot use"):
+        Ledger(ledger)
+    assert ledger.read_bytes() == before
+
+
+def test_one_that_has_the_columns_and_the_old_number_gets_the_new_one(ledger: Path):
+    changed(ledger, "PRAGMA user_version = 1")
+    Ledger(ledger).close()
+    with contextlib.closing(sqlite3.connect(ledger)) as file:
+        assert file.execute("PRAGMA user_version").fetchone() == (LEDGER_FORMAT,)
+
+
+@pytest.mark.parametrize(("run", "start_s", "at_least"), [("1", 3, 1), ("1", 1, 0), ("gone", 3, None)])
+def test_an_older_row_learns_from_its_run_that_its_outage_never_ended(ledger: Path, run, start_s, at_least):
+    changed(ledger, *FORMAT_1, f"UPDATE runs SET outage_ms = 2000, path = '/moved/store/sweep/{run}'")
+    folder = ledger.parent / "sweep"
+    (folder / "1").mkdir(parents=True)
+    results = {"began_ns": 0, "ended_ns": 5 * 10**9, "outages": [{"start_s": start_s, "ms": 2000}]}
+    (folder / "1" / "results.json").write_text(json.dumps(results))
+    with contextlib.closing(Ledger(ledger.rename(folder / ledger.name))) as opened:
+        assert opened.rows()[0]["outage_at_least"] == at_least
