@@ -10,8 +10,8 @@ import os
 import re
 import sys
 import threading
-from collections.abc import Sequence
-from typing import TextIO
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple, TextIO
 
 from rich.cells import cell_len
 
@@ -30,8 +30,7 @@ _COLUMN_GAP = re.compile(r"(?<=\S) {2,}(?=\S)")
 _WORD = re.compile(r"( *)([^ ]+)")
 _PHRASE = re.compile(
     r"""([ ]*) (
-        (?<=:[ ]) raftmon [ ] [^;,]+ $                       # a command to copy
-        | [(\[]? `[^`]+` [^ ]*                               # code
+        [(\[]? `[^`]+` [^ ]*                                 # code
         | \[ [^\]]+ \] [^ ]*                                 # a reference, such as [packet 135]
         | [^ ]* \d [ ] (?: [mµun]?s | [kMG]?B | min ) \b [^ ]*  # a number and its unit
         | [^ ]+ [ ] = [ ] [^ ]+                              # a key and its value
@@ -41,6 +40,33 @@ _PHRASE = re.compile(
 )
 """Spaces, and then the words that stay in one row if they fit."""
 _CARET = re.compile(r" *\^+")
+
+_CONTINUATION = " \\"
+_SUBCOMMANDS = (
+    "run|test|monitor|exec|ctl|top|list|servers|doctor|explain|timeline|messages|export|serve|runs|clean|search|explore|"
+    "sweep|step|reproduce|scenario|shrink|replay|bisect|upgrade-check|change-check|atlas|compare|reckon|check|convert|"
+    "decode"
+)
+_PROGRAMS = "raftmon|pytest|make|sudo|etcdctl|etcdutl|tshark|tcpdump|ping|ip|iptables|nft|openssl"
+_ARGUMENT = r"""(?: '[^']*' | "[^"]*" | [^ '"`;()] )+"""
+_COMMAND = re.compile(
+    rf"""
+    [(\[]? ` (?: (?:{_PROGRAMS}) | [\w./-]+ (?=[^`]* [ ]--?[a-zA-Z]) ) (?: [ ] {_ARGUMENT} )+ ` [^ ]*  # in a sentence
+    | (?: ^ | (?<=[: ][ ]) ) raftmon [ ] (?:{_SUBCOMMANDS}) (?: [ ] {_ARGUMENT} (?<![,:]) )* (?<!\w\.) $  # at its end
+    """,
+    re.VERBOSE,
+)
+"""A command to paste, as ``format_command`` builds it."""
+_SHELL_WORD = re.compile(r"""( *)((?:'[^']*'|"[^"]*"|[^ ])+)""")
+_QUOTED_WORDS = re.compile(r"'[\w-]+( [\w-]+)+'")
+
+
+class _Piece(NamedTuple):
+    """Text that stays in one row, after ``spaces``. If the row ends after it, it ends with ``continuation``."""
+
+    spaces: str
+    text: str
+    continuation: str = ""
 
 
 def terminal_columns(stream: TextIO | None = None) -> int | None:
@@ -120,7 +146,7 @@ def wrap_line(line: str, columns: int | None, indent: int | None = None) -> list
 
     Rows after the first begin with ``indent`` spaces. By default they align with the line's last column, where columns
     are separated by two or more spaces. A word is never split: one that is wider than the terminal, such as a long
-    path, gets its own row, so that it can be copied.
+    path, gets its own row, so that it can be copied. A command is broken with backslashes, so that it still runs.
     """
     if columns is None or cell_len(line.expandtabs()) <= columns:
         return [line]
@@ -129,16 +155,19 @@ def wrap_line(line: str, columns: int | None, indent: int | None = None) -> list
         indent = _infer_indent(line, columns)
 
     rows = [""]
-    for spaces, phrase in _split_phrases(line, columns):
-        if cell_len(rows[-1] + spaces + phrase) <= columns:
-            rows[-1] += spaces + phrase
-            continue
-        room = columns - cell_len(phrase)
-        row = " " * (indent if indent <= room else min(_HANGING_INDENT, room)) + phrase
-        if rows[-1]:
-            rows.append(row)
+    previous = _Piece("", "")
+    for piece in _split_pieces(line, columns):
+        room = columns - cell_len(piece.text + piece.continuation)
+        margin = " " * (indent if indent <= room else min(_HANGING_INDENT, room))
+        if cell_len(rows[-1] + piece.spaces) <= room:
+            rows[-1] += piece.spaces + piece.text
+        elif rows[-1]:
+            rows[-1] += previous.continuation
+            is_inside_argument = previous.continuation and not piece.spaces
+            rows.append(f"'{piece.text}" if is_inside_argument else margin + piece.text)
         else:
-            rows[-1] = row
+            rows[-1] = margin + piece.text
+        previous = piece
     return rows
 
 
@@ -149,16 +178,44 @@ def _infer_indent(line: str, columns: int) -> int:
     return max((start for start in starts if start <= columns // 2), default=margin + _HANGING_INDENT)
 
 
-def _split_phrases(line: str, columns: int) -> list[tuple[str, str]]:
-    """Return the pieces between which a line may break, each with the spaces before it."""
-    pieces = []
-    for spaces, phrase in _PHRASE.findall(line):
-        is_command = phrase.startswith("raftmon ")
-        if cell_len(phrase) <= (columns if is_command else columns // 2):
-            pieces.append((spaces, phrase))
+def _split_pieces(line: str, columns: int) -> Iterator[_Piece]:
+    """Yield the pieces between which a line may break."""
+    start = 0
+    for command in _COMMAND.finditer(line):
+        prose = line[start : command.start()].rstrip(" ")
+        yield from _split_prose(prose, columns)
+        yield from _split_command(line[start + len(prose) : command.end()], columns)
+        start = command.end()
+    yield from _split_prose(line[start:], columns)
+
+
+def _split_prose(text: str, columns: int) -> Iterator[_Piece]:
+    for spaces, phrase in _PHRASE.findall(text):
+        if cell_len(phrase) <= columns // 2:
+            yield _Piece(spaces, phrase)
         else:
-            pieces += _WORD.findall(spaces + phrase)
-    return pieces
+            yield from (_Piece(*word) for word in _WORD.findall(spaces + phrase))
+
+
+def _split_command(text: str, columns: int) -> Iterator[_Piece]:
+    """Yield a command whole if it fits in a row, and else its arguments. One that is a long phrase is split, too."""
+    command = text.lstrip(" ")
+    if cell_len(command) <= columns:
+        yield _Piece(text.removesuffix(command), command)
+        return
+
+    pieces = []
+    for spaces, argument in _SHELL_WORD.findall(text):
+        if cell_len(argument + _CONTINUATION) > columns and _QUOTED_WORDS.fullmatch(argument):
+            # A row that ends here closes the quotes, and the next opens them again without an indent.
+            first, *middle, last = argument.split(" ")
+            pieces.append(_Piece(spaces, f"{first} ", "'\\"))
+            pieces += [_Piece("", f"{word} ", "'\\") for word in middle]
+            pieces.append(_Piece("", last, _CONTINUATION))
+        else:
+            pieces.append(_Piece(spaces, argument, _CONTINUATION))
+    yield from pieces[:-1]
+    yield pieces[-1]._replace(continuation="")
 
 
 def _crop_around_caret(line: str, carets: str, columns: int) -> list[str]:

@@ -28,7 +28,7 @@ _TEXTS = {
     Advice.RAISE_LIMITS: "give the checkers more time or memory: raftmon check {} --timeout 600 --memory 16000",
     Advice.FIX_FUNCTION_NAME: "correct the operation's name in the file, and check it again",
     Advice.CHOOSE_CHECKER: (
-        "name a checker that understands these operations: raftmon check {} --checker NAME (--list has them)"
+        "name a checker that understands these operations (--list has them): raftmon check {} --checker NAME"
     ),
     Advice.STATE_PROMISE: "name the checker that fits what the system promises: raftmon check {} --checker NAME",
     Advice.FIX_CHECKER: "fix the checker at that line, and check again: raftmon check {}",

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -12,6 +11,7 @@ from raftmon.driver.histories.functions import SWAPPING
 from raftmon.driver.histories.history import is_pair
 from raftmon.driver.histories.operation import Operation, was_there
 from raftmon.driver.histories.text_timeline import bars
+from raftmon.setup.util.shell_commands import format_command
 
 _HANDWRITTEN_TIME_LIMIT = 1000  # no operation returns so soon after the first call
 
@@ -27,7 +27,7 @@ def initial_option(value: Any) -> str:
     # A text needs JSON's quotes only if it is empty, or would be parsed as another value, as "5" would.
     is_bare_text = isinstance(value, str) and value != "" and not _is_json(value)
     text = value if is_bare_text else json.dumps(value)
-    return f"--initial {shlex.quote(text)}"
+    return format_command("--initial", text)
 
 
 def _is_json(text: str) -> bool:

@@ -10,7 +10,6 @@ verdict is unknown, and the message names the cause.
 from __future__ import annotations
 
 import re
-import shlex
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
@@ -24,6 +23,7 @@ from raftmon.driver.histories.history import History, freeze
 from raftmon.driver.histories.operation import FOUND, MAY_HAVE_FOUND, Operation, Outcome
 from raftmon.driver.histories.readers.field_names import parse_field_name, role_of
 from raftmon.driver.histories.readers.timestamps import plain_digits
+from raftmon.setup.util.shell_commands import format_command
 
 _PLAIN = re.compile(r"[A-Za-z][\w.:/-]*", re.ASCII)
 _PLAIN_AMONG_TEXTS = re.compile(rf"{_PLAIN.pattern}|0|[1-9]\d*", re.ASCII)  # "5" may be the number 5 elsewhere
@@ -277,7 +277,7 @@ def _with_missing_values(history: History) -> Iterator[Interpretation]:
 
 
 def _read_option(role: str, name: str) -> str:
-    return f"--read {shlex.quote(f'{role}={name}')}"
+    return format_command("--read", f"{role}={name}")
 
 
 def _as_indefinite(operation: Operation) -> Operation:

@@ -14,7 +14,6 @@ from __future__ import annotations
 import argparse
 import contextlib
 import os
-import shlex
 import sys
 import tempfile
 import time
@@ -49,6 +48,7 @@ from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
+from raftmon.setup.util.shell_commands import format_command
 
 _SHOWN_PROBLEMS = 20
 
@@ -388,5 +388,5 @@ def _print(name: str, history: History, results: Sequence[Result], seconds: floa
     verdict = combine(results)
     print(f"verdict: {verdict.value} ({seconds:.2f} s)")
     kinds = [kind for result in results if result.valid is Valid.UNKNOWN for kind in result.advice]
-    if verdict is Valid.UNKNOWN and (advice := what_to_do(kinds, shlex.quote(name))):
+    if verdict is Valid.UNKNOWN and (advice := what_to_do(kinds, format_command(name))):
         print(f"what to do: {advice}")

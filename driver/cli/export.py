@@ -21,6 +21,7 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.message_source import add_message_source, message_source
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.shell_commands import format_command
 
 _RUN_FORMATS = {
     "perfetto": ("trace.json", "FILE.json", "a trace: clients, nodes, faults, messages as flows"),
@@ -56,7 +57,8 @@ def main(arguments: argparse.Namespace) -> int:
 
     if arguments.lua is not None:
         arguments.lua.write_bytes(files("raftmon.driver.analysis.exports").joinpath("raft_comments.lua").read_bytes())
-        advice = f"put it into Wireshark's plugin folder, or give tshark -X lua_script:{arguments.lua}"
+        tshark = format_command("tshark", "-X", f"lua_script:{arguments.lua}")
+        advice = f"put it into Wireshark's plugin folder, or run `{tshark}`"
         print(f"{arguments.lua}: {advice}")
     if arguments.pcapng is not None:
         _export_pcapng(arguments)

@@ -8,6 +8,7 @@ from typing import Any
 
 from raftmon.driver.quantities import counted
 from raftmon.driver.search.incidents import Incident
+from raftmon.setup.util.shell_commands import format_command
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,5 +44,5 @@ def print_incidents(incidents: Iterable[Incident]) -> None:
         run = incident["run"]
         lines = [("next", "the run was on a Dask worker: search without --dask to keep it")]
         if run is not None:
-            lines = [("run", run), ("next", f"raftmon messages {run} --stats")]
+            lines = [("run", run), ("next", format_command("raftmon", "messages", run, "--stats"))]
         print_finding(incident["kind"], incident["sentence"], lines)

@@ -8,6 +8,7 @@ import os
 from collections.abc import Collection, Sequence
 
 from raftmon.setup.errors import suggestion
+from raftmon.setup.util.shell_commands import format_command
 
 SCRIPT_NAMES = (
     "sanity",
@@ -74,7 +75,7 @@ def hint_for_unrecognized(command: str, words: Sequence[str], known: Collection[
 def hint_for_choice(command: str, value: object) -> str:
     """Return a hint for a value that is not among an argument's choices, or an empty text."""
     is_test_file = command == "test" and (str(value).partition("::")[0].endswith(".py") or os.path.isdir(str(value)))
-    return f"run your own tests with `pytest {value}`" if is_test_file else ""
+    return f"run your own tests with `{format_command('pytest', value)}`" if is_test_file else ""
 
 
 def correct_values(arguments: argparse.Namespace) -> None:

@@ -104,7 +104,7 @@ def _print_summary(outcome: AttachOutcome) -> None:
     with contextlib.suppress(OSError):  # after SIGHUP, the terminal is gone
         if outcome.diagnosis is not None:
             print_wrapped("\n".join(outcome.diagnosis.format_lines()), indent=4, flush=True)
-        NeutralConsole(highlight=False).print(box(outcome.results, str(outcome.stored_run or "")))
+        NeutralConsole(highlight=False).print(box(outcome.results, str(outcome.stored_run or "")), crop=False)
 
 
 def _watch_clients(arguments: argparse.Namespace) -> int:

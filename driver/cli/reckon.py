@@ -83,7 +83,7 @@ def main(arguments: argparse.Namespace) -> int:
         raise InputError(f"--result-location {target}: there is no folder {target.absolute().parent}")
 
     folder, results, console = carry_out(config, arguments.store, make_shell(config) if arguments.debug else None)
-    console.print(box(results, str(folder.path), verbose=arguments.verbose))
+    console.print(box(results, str(folder.path), verbose=arguments.verbose), crop=False)
     if not arguments.debug:
         count = write_results(folder, target)
         console.print(f"{count} results in reckon's format: {target}")

@@ -12,7 +12,6 @@ raftmon reproduce --all --repeat 5 --resume
 from __future__ import annotations
 
 import argparse
-import shlex
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -38,6 +37,7 @@ from raftmon.driver.search.api.report import check_scenario_report, report_scena
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.setup.errors import EXIT_INVALID, InputError
 from raftmon.setup.plugins.registry import unknown
+from raftmon.setup.util.shell_commands import format_command
 
 _PIPED_WIDTH = 1000  # one line per scenario, for grep
 _AT_ONCE = 4
@@ -164,7 +164,7 @@ def _print_outcomes(outcomes: Reproductions, *, as_json: bool) -> None:
         _, result = outcomes[0]
         run_with_bug = result.affected.folders.get(AttemptOutcome.SHOWN)
         if run_with_bug:
-            print(f"the cause, with the evidence: raftmon explain {shlex.quote(run_with_bug)}")
+            print(f"the cause, with the evidence: {format_command('raftmon', 'explain', run_with_bug)}")
 
 
 def _select_scenarios(arguments: argparse.Namespace) -> list[LoadedScenario]:

@@ -69,5 +69,5 @@ def main(arguments: argparse.Namespace) -> int:
     else:
         from raftmon.driver.analysis.results.summary import box
 
-        console.print(box(results, str(folder.path), verbose=arguments.verbose))
+        console.print(box(results, str(folder.path), verbose=arguments.verbose), crop=False)
     return results.valid.exit_status

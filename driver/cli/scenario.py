@@ -14,6 +14,7 @@ from raftmon.driver.scenarios.templates import (
     KINDS,
     new_scenario,
 )
+from raftmon.setup.util.shell_commands import format_command
 
 
 class _Default(str):
@@ -43,5 +44,6 @@ def main(arguments: argparse.Namespace) -> int:
     system = fitting_system if arguments.system is _DEFAULT_SYSTEM else arguments.system
     path = new_scenario(arguments.name, system, arguments.kind)
     shown_path = path if path.is_absolute() else f"./{path}"
-    print(f"{shown_path} was created: edit it (docs/scenarios.md), and run it with\n  raftmon reproduce {shown_path}")
+    print(f"{shown_path} was created: edit it (docs/scenarios.md), and run it with")
+    print(f"  {format_command('raftmon', 'reproduce', shown_path)}")
     return 0

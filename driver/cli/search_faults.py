@@ -5,6 +5,7 @@ from __future__ import annotations
 from raftmon.driver.cli.findings import headline, print_finding, print_incidents
 from raftmon.driver.search.faults.config import FaultSearchResult, FoundViolation
 from raftmon.driver.trials.matrix import split_list
+from raftmon.setup.util.shell_commands import format_command
 
 
 def parse_fault_kinds(text: str | None) -> tuple[str, ...] | None:
@@ -34,5 +35,5 @@ def _print_violation(violation: FoundViolation) -> None:
     lines.append(("run", violation.path))
     if violation.cluster is not None:
         lines.append(("cluster", violation.cluster))
-    lines.append(("next", f"raftmon shrink {violation.path}"))
+    lines.append(("next", format_command("raftmon", "shrink", violation.path)))
     print_finding(violation.verdict, violation.sentence, lines)

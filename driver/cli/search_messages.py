@@ -12,6 +12,7 @@ from raftmon.driver.run.interruption import end_as_by_ctrl_c
 from raftmon.driver.scenarios.scenario import BEYOND_TCP
 from raftmon.driver.search.messages.records import FoundSchedule
 from raftmon.driver.search.messages.runner import MessageSearchConfig, MessageSearchResult, search_messages
+from raftmon.setup.util.shell_commands import format_command
 
 _SHRINK_MINUTES = 1.0
 
@@ -68,4 +69,4 @@ def _print_schedule(finding: FoundSchedule) -> None:
     for step, effect in zip(finding.steps, finding.trace, strict=True):
         print(f"  {step:<44}{effect}".rstrip())
     if finding.file is not None:
-        print(f"  next      raftmon reproduce {finding.file}")
+        print(f"  next      {format_command('raftmon', 'reproduce', finding.file)}")

@@ -22,6 +22,7 @@ from raftmon.driver.search.faults.shrinker import ShrinkConfig, ShrinkResult, sh
 from raftmon.driver.search.messages.replay import steps_again
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN
+from raftmon.setup.util.shell_commands import format_command
 
 _BAR_COLUMNS = 20
 
@@ -73,7 +74,7 @@ def _print_shrunk_run(result: ShrinkResult) -> None:
     for prefix, fails, trials in result.curve:
         bar = "█" * round(_BAR_COLUMNS * fails / trials)
         print(f"  {bar:<{_BAR_COLUMNS}} {fails} of {trials}  {prefix}")
-    print(f"{result.path} fails {result.fails} of {result.of}: raftmon reproduce {result.path}")
+    print(f"{result.path} fails {result.fails} of {result.of}: {format_command('raftmon', 'reproduce', result.path)}")
 
 
 def _shrink_scenario_file(arguments: argparse.Namespace) -> int:
@@ -97,5 +98,6 @@ def _shrink_scenario_file(arguments: argparse.Namespace) -> int:
         print_json({"path": str(target), **finding.to_json()})
     else:
         left = f"{len(finding.steps)} of {finding.length} steps are left"
-        print(f"{left} and show it {finding.again} of {finding.of} times: raftmon reproduce {target}")
+        reproduce = format_command("raftmon", "reproduce", target)
+        print(f"{left} and show it {finding.again} of {finding.of} times: {reproduce}")
     return 0 if finding.repeatable else EXIT_INVALID

@@ -84,7 +84,7 @@ def main(arguments: argparse.Namespace) -> int:
         serve=arguments.serve,
         in_memory=True,
     )
-    output.print(box(results, str(folder.path)))
+    output.print(box(results, str(folder.path)), crop=False)
     return results.valid.exit_status
 
 

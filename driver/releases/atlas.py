@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -27,6 +26,7 @@ from raftmon.driver.trials.single_run import find_median_outage
 from raftmon.driver.trials.sweep import open_sweep
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.shell_commands import format_command
 
 _CAP_TEXTS = {
     Label.CP: "consistent, unavailable in part",
@@ -97,7 +97,7 @@ def _make_bug_cell(config: AtlasConfig, answers: ScenarioAnswers, release: str) 
     """Return the cell that says how often a release showed the bug, with the command that repeats it."""
     loaded = answers.loaded
     name = loaded.scenario.name if loaded.folder is None else f"./{Path(loaded.where).name}"
-    command = f"raftmon reproduce {shlex.quote(name)} --affected {shlex.quote(release)} --control none"
+    command = format_command("raftmon", "reproduce", name, "--affected", release, "--control", "none")
     if config.runs > 1:
         command += f" --repeat {config.runs}"
 
@@ -145,7 +145,7 @@ def _make_fault_cell(
 ) -> AtlasCell:
     """Return a cell with the worst verdict, the details of a run that had it, and the median of the longest outages."""
     cell = next(cell for cell in matrix.cells() if (cell.system, cell.fault) == (system, fault))
-    command = shlex.join(["raftmon", "run", *cell.options])
+    command = format_command("raftmon", "run", *cell.options)
     runs = [run for run in all_runs if (run["system"], run["fault"]) == (system, fault)]
     if not runs:
         return AtlasCell("not measured", OPEN, command)

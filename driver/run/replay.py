@@ -27,6 +27,7 @@ from raftmon.driver.workloads.registry import workload_kind
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file
+from raftmon.setup.util.shell_commands import format_command
 
 _FAULT_FILE = re.compile(r"[^()@,]+\.py(?=[(@,:]|$)")
 
@@ -55,7 +56,7 @@ def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
     if not isinstance(values, dict):
         raise InputError(f"--replay: {folder.path} has no {CONFIG} that can be read: name the folder of a whole run")
     if isinstance(scenario := saved.get("scenario"), str):
-        command = f"raftmon reproduce {saved.get('where', scenario)}"
+        command = format_command("raftmon", "reproduce", saved.get("where", scenario))
         raise InputError(f"--replay: {folder.path} played a scenario: {command} plays it")
     if values.get("attached"):
         raise InputError(f"--replay: raftmon did not start the cluster of {folder.path}: use raftmon monitor again")

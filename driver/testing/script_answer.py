@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import re
-import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -20,6 +19,7 @@ from raftmon.driver.testing.reports import Summary
 from raftmon.driver.testing.script_output import FEATURES_SCRIPT, EarlierFindings, Row, script_of, title_of
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.shell_commands import format_command
 
 _MOST_TITLES = 3
 _MOST_FAILURES = 10
@@ -108,11 +108,11 @@ def _format_unshown_bugs(summaries: Summaries, server: TestedServer) -> Iterator
 
     yield Row(f"these tests did not show {counted(len(bugs), 'known bug')} of version {server.version}; to try them:")
     if names := [bug.name for bug in bugs if not bug.test]:
-        spec = shlex.quote(server.given or f"{server.system.partition('-')[0]}@{server.version}")
-        yield Row(f"  raftmon reproduce {' '.join(names)} --affected {spec} --control none", is_command=True)
+        spec = server.given or f"{server.system.partition('-')[0]}@{server.version}"
+        yield Row("  " + format_command("raftmon", "reproduce", *names, "--affected", spec, "--control", "none"))
     if keywords := dict.fromkeys(bug.test for bug in bugs if bug.test):
-        option = f" --server {shlex.quote(server.given)}" if server.given else ""
-        yield Row(f'  raftmon test all -k "{" or ".join(keywords)}"{option}', is_command=True)
+        options = ["--server", server.given] if server.given else []
+        yield Row("  " + format_command("raftmon", "test", "all", "-k", " or ".join(keywords), *options))
 
 
 def _format_known_bugs(summaries: Summaries, server: TestedServer) -> Iterator[str]:

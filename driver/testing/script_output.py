@@ -5,7 +5,6 @@ from __future__ import annotations
 import inspect
 import itertools
 import re
-import shlex
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -18,6 +17,7 @@ from raftmon.driver.quantities import counted
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, Ending
 from raftmon.driver.testing.reports import Summary
+from raftmon.setup.util.shell_commands import format_command
 
 _RAFT = "raft"
 FEATURES_SCRIPT = "features"
@@ -35,7 +35,6 @@ class Row:
     result: str = ""
     after: str = ""
     ending: Ending | None = None
-    is_command: bool = False  # it must still run if it is wrapped
 
     @property
     def text(self) -> str:
@@ -177,7 +176,7 @@ def _suggest_command(summary: Summary) -> str:
         return f"the run is kept in {summary.run}"
     has_explanation = RunFolder(Path(summary.run)).results().get("explanations")
     command = "explain" if has_explanation else "timeline"
-    return f"next: raftmon {command} {shlex.quote(summary.run)}"
+    return f"next: {format_command('raftmon', command, summary.run)}"
 
 
 def format_plan(tests: Sequence[pytest.Item], system: str, jobs: int, most_jobs: int = 0) -> str:

@@ -25,7 +25,6 @@ _COLOURS = {
     **dict.fromkeys((*UNDECIDED, Ending.KNOWN_BUG), "\x1b[1;33m"),
 }
 _SHORT_INDENT = 6
-_CONTINUATION = " \\"
 
 
 class ScriptScreen:
@@ -48,10 +47,6 @@ class ScriptScreen:
 
     def _format(self, row: Row) -> list[str]:
         columns = terminal_columns()
-        if row.is_command and columns is not None:
-            *continued, last = wrap_line(_printable(row.text), columns - len(_CONTINUATION), None)
-            return [*(line + _CONTINUATION for line in continued), last]
-
         before = _printable(row.before)
         indent = None
         if row.ending is not None and columns is not None:

@@ -1,11 +1,16 @@
 """Lines break between words, with a hanging indent, and only for a terminal."""
 
+import re
+import subprocess
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rich.cells import cell_len
 
+from raftmon.driver.cli.commands import COMMANDS
 from raftmon.driver.wrapping import print_wrapped, wrap_line, wrap_text
+from raftmon.setup.util.shell_commands import format_command
 
 
 @pytest.mark.parametrize(
@@ -56,3 +61,23 @@ def test_a_pipe_gets_whole_lines_with_escaped_control_characters(capsys, monkeyp
     monkeypatch.setenv("COLUMNS", "20")
     print_wrapped("word " * 30 + "\x1b[2J")
     assert capsys.readouterr().out == "word " * 30 + "\\u001b[2J\n"
+
+
+ARGUMENTS = ["my  run/1", "kill-n(n=1),halves", "x$(id); `id`", "it's", "a\nb", "/long" * 20, " or ".join(["a-b"] * 20)]
+
+
+@pytest.mark.parametrize("columns", [30, 47, 80])
+@pytest.mark.parametrize("sentence", ["{}", "  next      {}", "it's kept; to see why: {}", "Run `{}`, and wait."])
+def test_a_wrapped_command_can_be_pasted(sentence, columns):
+    rows = wrap_line(sentence.format(format_command("raftmon", "explain", *ARGUMENTS, "END")), columns)
+    assert all(len(row) <= columns for row in rows if "/long" not in row)
+
+    pasted = re.search("raftmon.*END", "\n".join(rows), re.DOTALL)[0]
+    output = subprocess.check_output(["bash", "-c", rf"printf '%s\0' {pasted}"], text=True)
+    assert output.split("\0") == ["raftmon", "explain", *ARGUMENTS, "END", ""]
+
+
+def test_every_command_gets_backslashes_and_no_sentence_or_rule_does():
+    assert all(wrap_line(f"raftmon {name} --store some/long/folder", 20)[0].endswith("\\") for name in COMMANDS)
+    for line in ("raftmon run: this is no command", "why: raftmon itself was slow", "add `n1 -> n2 MsgApp delay 5ms`"):
+        assert "\\" not in wrap_text(line, 20)

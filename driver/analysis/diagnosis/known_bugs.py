@@ -19,6 +19,7 @@ from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.stored_results import KnownBugRow
 from raftmon.setup.binaries.servers import spec_of
 from raftmon.setup.plugins.names import FOLDERS
+from raftmon.setup.util.shell_commands import format_command
 
 CLIENT_CHECKERS = ("register", "set-full", "queue", "list-append", "rw-register")
 """Checkers of what clients saw. Each of them can detect a lost write."""
@@ -263,7 +264,8 @@ def looks_like(evidence: Evidence, config: Mapping[str, Any]) -> str:
 
     bugs = " or ".join(f"{bug.name} ({bug.describe_fix(symptoms.versions)})" for bug in matches)
     doubt = "" if symptoms.versions else "; this server's version is not known"
-    return f"looks like {bugs}{doubt}: raftmon reproduce {matches[0].name} shows it in isolation"
+    command = format_command("raftmon", "reproduce", matches[0].name)
+    return f"looks like {bugs}{doubt}: `{command}` shows it in isolation"
 
 
 def versions_of(config: Mapping[str, Any]) -> list[str]:

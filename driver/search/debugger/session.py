@@ -26,6 +26,7 @@ from raftmon.driver.search.messages.steps import AGAIN, GIVE, LOSE
 from raftmon.monitor.control.client import Stop, TakenMessage
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.freezer.freezer import Freezer
+from raftmon.setup.util.shell_commands import format_command
 
 FAULT = "fault"
 """The breakpoint at the start of a fault."""
@@ -380,7 +381,8 @@ class StepSession:
         steps = swap_leader((step for step, _ in steps_with_effects), self._first_leader, _FIRST)
         trace = swap_leader((effect for _, effect in steps_with_effects), self._first_leader, _FIRST)
         self.world.keep(list(zip(steps, trace, strict=True)), file)
-        self.console.say(f"saved {counted(len(steps_with_effects), 'step')} in {file}; to replay: raftmon step {file}")
+        replay = format_command("raftmon", "step", file)
+        self.console.say(f"saved {counted(len(steps_with_effects), 'step')} in {file}; to replay: {replay}")
 
     def back(self, number: int) -> None:
         """Reset the cluster, and repeat the first ``number`` steps. Raises InputError if there were fewer."""

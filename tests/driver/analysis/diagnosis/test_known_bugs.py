@@ -58,7 +58,7 @@ def test_the_advice_is_the_next_release_with_the_fix(name, version, advice):
 
 def test_a_finding_that_is_a_known_bug_is_named():
     found = looks_like(READ_INDEX, config("etcd@3.4.23"))
-    assert found.startswith("looks like etcd-21399 (fixed in 3.4.42): raftmon reproduce etcd-21399")
+    assert found.startswith("looks like etcd-21399 (fixed in 3.4.42): `raftmon reproduce etcd-21399`")
     assert looks_like(COPIED_READ, config("etcd@3.5.30")).startswith("looks like etcd-copied-read")
     assert looks_like(READ_INDEX, config("etcd@3.5.30")) == ""
 
