@@ -464,7 +464,7 @@ class EtcdClient:
             request.MergeFrom(create)
 
         stopped = threading.Event()
-        buffer: queue.Queue[Any] = queue.Queue(_MAX_WAITING)
+        buffer: queue.Queue[Any] = queue.Queue(_MAX_WAITING + 1)  # with a place for the end
         requests = watch_requests([request], stopped, progress_s)
         call = rpc_pb2_grpc.WatchStub(self._channel).Watch(requests, timeout=total_s, metadata=self._metadata)
         # gRPC waits without a limit, so another thread reads.
@@ -507,14 +507,15 @@ def _buffer_responses(call: Any, buffer: queue.Queue[Any], stopped: threading.Ev
     final_error: Any = None
     try:
         for response in call:
+            if buffer.qsize() >= _MAX_WAITING:
+                break
             buffer.put_nowait(response)
             if pause_s:
                 stopped.wait(pause_s)
-    except (grpc.RpcError, queue.Full) as error:
+    except grpc.RpcError as error:
         final_error = error
     call.cancel()
-    with contextlib.suppress(queue.Full):
-        buffer.put_nowait(final_error)
+    buffer.put_nowait(final_error)
 
 
 def _take_response(buffer: queue.Queue[Any], idle_s: float | None) -> Any:

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import subprocess
 from types import SimpleNamespace
+from unittest.mock import Mock
 from xml.etree import ElementTree
 
 import pytest
 
+from raftmon.adapters.base import Definite, NoConnection
 from raftmon.adapters.registry import system
 from raftmon.driver.testing import starvation
+from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.driver.testing.scripts.test_sanity import expect_refusal
 from tests.driver.testing.test_plugin import run_pytest
 
 HEADER = """
@@ -121,3 +125,9 @@ def test_what_counts_as_a_starved_machine(tmp_path, monkeypatch, stall_ms, waite
             processes=lambda _node: [node.pid],
         )
         assert starvation.was_starved(cluster) is is_starved
+
+
+def test_a_missing_connection_is_no_refusal_of_a_cas():
+    expect_refusal(Mock(cas=Mock(side_effect=Definite("another value"))), "key", 1, 2)
+    with pytest.raises(NotSetUp, match="did not reach its node"):
+        expect_refusal(Mock(cas=Mock(side_effect=NoConnection("refused"))), "key", 1, 2)
