@@ -23,6 +23,7 @@ ON_ETCD = {
     "run the test scripts": (
         "tests/driver/testing/test_shipped_scripts.py",
         "tests/driver/testing/test_judging.py",
+        "tests/adapters/etcd/test_flags.py::test_an_unknown_flag_reaches_the_server_unless_it_is_to_be_left_out",
         "tests/driver/run/test_real.py::test_faults_are_done_and_healed_and_the_verdict_stands",
     ),
     "read the Raft messages": (

@@ -137,13 +137,15 @@ def echo(accepted):
 
 
 def exchange(dialled, data):
-    """Send ``data`` and read as much back."""
-    dialled.sendall(data)
+    """Send ``data`` and read as much back. An echo stalls if nobody reads meanwhile, and the buffers are small."""
+    sender = threading.Thread(target=dialled.sendall, args=(data,), daemon=True)
+    sender.start()
     got = b""
     while len(got) < len(data):
         piece = dialled.recv(1 << 16)
         assert piece, "the other end hung up"
         got += piece
+    sender.join()
     return got
 
 

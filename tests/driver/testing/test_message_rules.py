@@ -28,10 +28,10 @@ def _opened(cluster):
 
 def _stand(cluster, monitor, target):
     """Make ``target`` start an election now."""
+    before = monitor.stats()["messages"]["sent"]
     with monitor.rule(f"{cluster.leader()}->{target} forge MsgTimeoutNow") as name:
         eventually(lambda: _hits(monitor, name) == 1, "the forged message on its way")
-        before = monitor.stats()["messages"]["sent"]
-        eventually(lambda: monitor.stats()["messages"]["sent"] >= max(1, before), "the forged message delivered")
+        eventually(lambda: monitor.stats()["messages"]["sent"] > before, "the forged message delivered")
 
 
 def test_a_node_whose_votes_are_lost_wins_no_election_and_loses_no_stream(cluster, monitor):
@@ -85,8 +85,9 @@ def test_a_rule_waits_for_a_message_and_its_reaction_is_measured(cluster, monito
     def state():
         return next(one for one in monitor.triggers() if one["name"] == name)
 
-    with monitor.rule(f"when MsgHeartbeat -> {target} nth 3: *->{target} MsgHeartbeat drop for 50ms") as name:
+    with monitor.rule(f"when MsgHeartbeat -> {target} nth 3: *->{target} MsgHeartbeat drop count 1") as name:
         eventually(lambda: state()["reaction_ms"] is not None, "the trigger's rule in force")
+        eventually(lambda: _hits(monitor, name) == 1, "a heartbeat lost")
         found = state()
         assert [rule["name"] for rule in monitor.rules()] == [name]
     assert monitor.rules() == []

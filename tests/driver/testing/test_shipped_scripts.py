@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
     [
         ("sanity", "", 5),
         ("multi-client", "one-key", 1),
-        ("restart", "kill-leader or restart-all-twice", 2),
+        ("restart", "kill-leader or pause-minority or restart-all-twice", 3),
         ("partition", "isolate-leader or halves", 2),
         ("features", "leases-and-snapshot", 1),
         ("requests", "extreme-arguments", 1),

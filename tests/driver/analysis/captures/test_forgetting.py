@@ -79,11 +79,12 @@ def test_a_correct_history_stays_valid(closed, forgets):
 @pytest.mark.slow
 @pytest.mark.parametrize("loses", [False, True])
 def test_a_log_of_which_the_beginning_is_forgotten(loses):
-    found = set()
+    provable = 0
     for seed in range(300):
         chance, observed, log, position = random.Random(seed), Observed(), [], [0, 0]
         clients = [observed.client(f"c{number}", "s") for number in range(4)]
-        lost = chance.randrange(60) if loses else None
+        lost = chance.randrange(100) if loses else None
+        is_remembered = is_skipped = False
         for time_ns in range(0, 2000, 10):
             client = chance.randrange(4)
             if client < 2:
@@ -92,14 +93,21 @@ def test_a_log_of_which_the_beginning_is_forgotten(loses):
                 log.append(Record(offset, None, value))
                 end_ns = None if chance.random() < 0.1 else time_ns + 5
                 observed.logs.sent(clients[client], "t-0", log[offset:], time_ns, end_ns)
+                is_remembered |= offset == lost and end_ns is not None and time_ns >= 1500
             else:
                 begin, end = position[client - 2], len(log)
                 records = [one for one in log[begin:end] if one.offset != lost]
+                is_skipped |= loses and begin <= lost < end - 1
                 position[client - 2] = end if chance.random() < 0.9 else chance.randrange(end + 1)
                 if end > begin:
                     observed.logs.polled(clients[client], "t-0", records, begin, end, time_ns, time_ns + 5)
             if chance.random() < 0.1:
                 observed.forget(time_ns - 500)
         logs = observed.log_history(Path("made"))
-        found.add(checkers_for("log", logs)[-1].check(logs).valid)
-    assert found == ({Valid.YES, Valid.NO} if loses else {Valid.YES})  # the lost record may be among the forgotten
+        valid = checkers_for("log", logs)[-1].check(logs).valid
+        if not loses:
+            assert valid is Valid.YES, seed
+        elif is_remembered and is_skipped:
+            assert valid is Valid.NO, seed
+            provable += 1
+    assert provable > 20 or not loses  # the other lost records may be among the forgotten
