@@ -3,6 +3,7 @@
 import itertools
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
+from functools import partial
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Leader
@@ -30,9 +31,18 @@ def find_obstacle(adapter):
 pytestmark = mark_event("slow disk", find_obstacle, features=["members"], disks=not disk.why_not())
 
 
+def add_learner(adapter, leader, spare, timeout_s):
+    """Add a learner. etcd makes its ID of its address and the current second, and refuses an ID that was removed."""
+    try:
+        adapter.add_learner(leader, spare, timeout_s)
+    except Definite:
+        time.sleep(1.0)
+        adapter.add_learner(leader, spare, timeout_s)
+
+
 def change_in_succession(adapter, leader, spare):
     """Add and remove a learner, each time directly after the last response. Return how many changes got a response."""
-    requests = itertools.cycle((adapter.add_learner, adapter.remove_member))
+    requests = itertools.cycle((partial(add_learner, adapter), adapter.remove_member))
     for number, request in enumerate(itertools.islice(requests, CHANGES)):
         try:
             request(leader, spare, CHANGE_S)
