@@ -375,12 +375,16 @@ class NodeProcess:
         return [] if has_leader and not leader_is_ours else members
 
     def _signal(self, tree: list[psutil.Process], number: signal.Signals) -> None:
+        """Send a signal to each process once. Many programs take a second SIGTERM as the order to exit at once."""
+        signalled_group = None
         if self._process is not None:
+            signalled_group = self._group
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(self._group, number)
-        for process in tree:  # those that left the group; psutil refuses a pid that was reused
-            with contextlib.suppress(psutil.NoSuchProcess):
-                process.send_signal(number)
+        for process in tree:
+            with contextlib.suppress(psutil.NoSuchProcess, ProcessLookupError):
+                if os.getpgid(process.pid) != signalled_group:
+                    process.send_signal(number)  # psutil refuses a pid that was reused
 
     def _end(self, number: signal.Signals, grace_s: float) -> None:
         """Send a signal to all processes of the node, then SIGKILL after ``grace_s``, and wait until they are dead."""

@@ -217,3 +217,23 @@ def test_a_server_that_goes_into_the_background_is_told_to_stay(tmp_path):
     node.start()
     with pytest.raises(NodeStartError, match="exit code 0 before it was ready: if it went into the background"):
         node.wait_ready(lambda: False, 10)
+
+
+@pytest.mark.slow
+def test_each_process_gets_a_signal_once(make, monkeypatch):
+    """The calls are counted, because the kernel merges two signals that are pending together."""
+    node = make(WITH_A_CHILD_THAT_LEFT_THE_GROUP)
+    node.start()
+    node.wait_ready(lambda: node.tail().splitlines()[-1].isdigit(), 60)
+    pids = node.pids
+    sent = []
+    kill = os.kill
+
+    def record(pid, number):
+        sent.append((abs(pid), number))
+        kill(pid, number)
+
+    monkeypatch.setattr(os, "kill", record)
+    monkeypatch.setattr(os, "killpg", lambda group, number: record(-group, number))
+    node.stop()
+    assert [pid for pid, number in sent if number == signal.SIGTERM] == pids
