@@ -8,7 +8,6 @@ are those of ``ip netns`` (under the sandbox's private /run/netns).
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import socket
 import subprocess
@@ -18,88 +17,39 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from pyroute2 import IPRoute, netns
+from pyroute2 import IPRoute
 from pyroute2.netlink.exceptions import NetlinkError
 
 from raftmon.setup.errors import RaftmonError
+from raftmon.setup.network.host_names import name_hosts
 from raftmon.setup.process import sandbox
+from raftmon.setup.process.named_namespaces import NETWORK, UTS
 from raftmon.setup.topology import MTU, Host, Link, Topology
 
-_NETNS_FOLDER = Path("/run/netns")
 _SYSCTL = Path("/proc/sys/net")
-_CLONE_NEWNET = 0x40000000
-_MS_BIND = 4096
 _IFA_F_NODAD = 2  # no duplicate address detection, which would make the address unusable for a second
 _LONGEST_CARRIER_S = 10.0
 _CUT_PRIORITY = 77  # of the router's rules for cut links, which precede those that look up a route
 _GROUP = 77  # of the interfaces in the router, which are removed together
 _FIRST_INDEX = 1000
 """Of the interfaces in the router. If both ends of a veth had one index, the kernel would mark them a second later."""
-_libc = ctypes.CDLL(None, use_errno=True)
-
-
-def _setns(descriptor: int, name: str) -> None:
-    if _libc.setns(descriptor, _CLONE_NEWNET) != 0:
-        raise RaftmonError(f"cannot enter network namespace {name!r}: {os.strerror(ctypes.get_errno())}")
 
 
 @contextlib.contextmanager
 def in_namespace(name: str) -> Iterator[None]:
     """Move the calling *thread* into network namespace ``name`` for the duration of the block (setns(2)).
 
-    Sockets and processes that are created inside the block belong to that namespace permanently. Other threads are not
-    affected. Raises RaftmonError if there is no such namespace.
+    The thread also takes that host's name. Sockets and processes that are created inside the block belong to the host
+    permanently. Other threads are not affected. Raises RaftmonError if there is no such namespace.
     """
-    original_fd = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        try:
-            target_fd = os.open(_NETNS_FOLDER / name, os.O_RDONLY | os.O_CLOEXEC)
-        except OSError as error:
-            raise RaftmonError(f"there is no network namespace {name!r} in this sandbox: {error.strerror}") from error
-        try:
-            _setns(target_fd, name)
-        finally:
-            os.close(target_fd)
-        try:
-            yield
-        finally:
-            _setns(original_fd, "of the router")
-    finally:
-        os.close(original_fd)
+    host_name = UTS.enter(name) if UTS.exists(name) else contextlib.nullcontext()
+    with NETWORK.enter(name), host_name:
+        yield
 
 
 def name_own_namespace(name: str) -> None:
     """Give the calling thread's network namespace a name for ``in_namespace``. Raises OSError."""
-    mount_point = _NETNS_FOLDER / name
-    if not mount_point.exists():
-        mount_point.touch(mode=0)
-    if _libc.mount(b"/proc/thread-self/ns/net", bytes(mount_point), b"none", _MS_BIND, None) != 0:
-        raise OSError(ctypes.get_errno(), "a network namespace cannot be named", name)
-
-
-def _create_namespace(name: str) -> None:
-    """Create a network namespace and its name, as ``ip netns add`` does, but without forking.
-
-    pyroute2 forks this process each time, which takes longer the more memory it uses. The calling thread is back in its
-    own namespace afterwards.
-    """
-    _NETNS_FOLDER.mkdir(exist_ok=True)
-    mount_point = _NETNS_FOLDER / name
-    mount_point.touch(mode=0, exist_ok=False)
-
-    original_fd = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        if _libc.unshare(_CLONE_NEWNET) != 0:
-            raise OSError(ctypes.get_errno(), "a network namespace is refused", name)
-        try:
-            name_own_namespace(name)
-        finally:
-            _setns(original_fd, "of the router")
-    except OSError:
-        mount_point.unlink()
-        raise
-    finally:
-        os.close(original_fd)
+    NETWORK.name_current(name)
 
 
 def _sysctl(**values: int) -> None:
@@ -132,6 +82,7 @@ class Network:
         self.topology = topology
         self.has_ipv6 = (_SYSCTL / "ipv6").is_dir()
         self._hosts: list[Host] = []
+        self._host_names = contextlib.ExitStack()
 
     def __enter__(self) -> Network:
         if not sandbox.inside():
@@ -144,6 +95,7 @@ class Network:
                 for host in self.topology.hosts():
                     self._add(router, host)
             self._wait_for_carriers()
+            self._host_names.enter_context(name_hosts(self._hosts))
         except (NetlinkError, OSError) as error:
             self.remove()
             raise RaftmonError(f"the kernel refused a part of the network: {error}") from error
@@ -163,7 +115,7 @@ class Network:
 
     def _add(self, router: Any, host: Host) -> None:
         """Create a host's namespace, connect it to the router by a veth pair, and set its addresses and routes."""
-        _create_namespace(host.namespace)
+        NETWORK.create(host.namespace)
         self._hosts.append(host)
         peer = {"ifname": "eth0", "net_ns_fd": host.namespace, "mtu": MTU}
         index = _FIRST_INDEX + len(self._hosts)
@@ -208,13 +160,13 @@ class Network:
 
     def remove(self) -> None:
         """Remove the veths and the names of the namespaces. A namespace exists as long as it has processes."""
+        self._host_names.close()
         with IPRoute() as router:
             # All at once, by their group, because the kernel waits tens of milliseconds after each removal.
             with contextlib.suppress(NetlinkError):  # there are none
                 router.link("del", index=0, IFLA_GROUP=_GROUP)
             while self._hosts:
-                with contextlib.suppress(OSError):
-                    netns.remove(self._hosts.pop().namespace, _libc)  # without _libc it would run ldconfig to find it
+                NETWORK.remove(self._hosts.pop().namespace)
 
     def cut(self, links: Iterable[Link]) -> None:
         """Let the router discard these links' packets, unnoticed by their ends, which must use real addresses."""
@@ -249,6 +201,9 @@ class Network:
         """
         host = self.topology.host(host_name)
         options.setdefault("start_new_session", True)
+        env = options.get("env") or {}
+        if "HOSTNAME" in env and env["HOSTNAME"] == os.environ.get("HOSTNAME"):  # containers export their name
+            options["env"] = {**env, "HOSTNAME": host.name}
         with in_namespace(host.namespace):
             try:
                 return subprocess.Popen(argv, **options)

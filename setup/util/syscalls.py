@@ -12,6 +12,8 @@ import os
 _PIDFD_SEND_SIGNAL = 424
 _PIDFD_OPEN = 434
 _MFD_CLOEXEC = 1
+_MS_BIND = 4096
+_MNT_DETACH = 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -36,3 +38,23 @@ def pidfd_open(pid: int) -> int:
 def pidfd_send_signal(pidfd: int, signal_number: int, flags: int = 0) -> None:
     """Send a signal to the process that ``pidfd`` refers to."""
     _check(_libc.syscall(_PIDFD_SEND_SIGNAL, pidfd, int(signal_number), None, flags))
+
+
+def unshare(flags: int) -> None:
+    """Move the calling thread into new namespaces."""
+    _check(_libc.unshare(flags))
+
+
+def setns(descriptor: int, kind: int) -> None:
+    """Move the calling thread into the namespace that ``descriptor`` refers to."""
+    _check(_libc.setns(descriptor, kind))
+
+
+def bind_mount(source: os.PathLike[str], target: os.PathLike[str]) -> None:
+    """Make the file ``source`` appear at ``target``."""
+    _check(_libc.mount(os.fsencode(source), os.fsencode(target), b"none", _MS_BIND, None))
+
+
+def unmount(target: os.PathLike[str]) -> None:
+    """Remove a mount, even if it is in use."""
+    _check(_libc.umount2(os.fsencode(target), _MNT_DETACH))
