@@ -1,4 +1,4 @@
-"""Run a command in the network namespace of a node (n1) or client host (c1) of a live run.
+"""Run a command on a node (n1) or client host (c1) of a live run or a running test.
 
 raftmon exec n1 etcdctl --endpoints 10.77.1.2:2379 endpoint status
 raftmon exec n2 ip addr
@@ -7,6 +7,7 @@ raftmon exec n2 ip addr
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,8 +15,10 @@ from pathlib import Path
 import psutil
 
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.storage.run_folder import CONFIG, LIVE, RunFolder, find_run
+from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, RunFolder, find_run
 from raftmon.setup.errors import InputError
+from raftmon.setup.process.named_namespaces import NETWORK, ROUTER, UTS
+from raftmon.setup.process.sandbox_init import MARKER_FILE
 
 
 @command(__doc__)
@@ -47,22 +50,40 @@ def command_on_host(folder: RunFolder, host: str, argv: Sequence[str]) -> list[s
 
     Raises InputError if the run is over or has no such host.
     """
-    live = folder.load(LIVE)
-    try:
-        # The only child of the run's outer process is the first process inside its sandbox.
-        (init,) = psutil.Process(live["outer_pid"]).children()
-    except (TypeError, KeyError, ValueError, psutil.Error):
-        raise InputError(f"the run {folder.path} has ended: raftmon exec needs a live run") from None
+    driver = _find_driver(folder)
+    if driver is None:
+        raise InputError(f"the run {folder.path} has ended: raftmon exec needs a live run")
 
-    namespaces = Path(f"/proc/{init.pid}/root/run/netns")
-    try:
-        hosts = sorted(path.name for path in namespaces.iterdir())
-    except OSError as error:
-        raise InputError(f"the run {folder.path} belongs to another user ({error.strerror})") from error
+    networks = Path(f"{driver}/root{NETWORK.folder}")
+    hosts = sorted(path.name for path in networks.iterdir() if path.name != ROUTER)
     if host not in hosts:
-        raise InputError(f"unknown host {host!r} in that run (available: {', '.join(hosts)})")
+        raise InputError(f"unknown host {host!r} in that run (available: {', '.join(hosts) or 'none'})")
 
-    enter = ["nsenter", f"--target={init.pid}", "--mount", "--pid", f"--net={namespaces / host}", "--wd"]
-    if os.geteuid() != 0:
+    enter = ["nsenter", f"--target={driver.name}", "--mount", "--pid", f"--net={networks / host}", "--wd"]
+    if (uts := Path(f"{driver}/root{UTS.folder}/{host}")).exists():
+        enter.append(f"--uts={uts}")
+    is_own_run = driver.stat().st_uid == os.geteuid()
+    if is_own_run and not (driver / "ns/user").samefile("/proc/self/ns/user"):
         enter += ["--user", "--preserve-credentials"]
     return [*enter, "--", *argv]
+
+
+def _find_driver(folder: RunFolder) -> Path | None:
+    """Return the /proc folder of a process that holds the run's marker file inside a sandbox, or None."""
+    if not folder.is_held or (folder.path / RESULTS).exists():  # the sandbox of a test may outlive its cluster
+        return None
+    for pid in psutil.pids():
+        process = Path(f"/proc/{pid}")
+        with contextlib.suppress(OSError):  # it has ended, or is another user's
+            if Path(f"{process}/root{MARKER_FILE}").exists() and _has_open(process, folder.path / MARK):
+                return process
+    return None
+
+
+def _has_open(process: Path, file: Path) -> bool:
+    for descriptor in (process / "fd").iterdir():
+        # The name is compared first, because a file on a node's stalled disk would block.
+        with contextlib.suppress(FileNotFoundError):
+            if descriptor.readlink().name == file.name and descriptor.samefile(file):
+                return True
+    return False

@@ -42,7 +42,7 @@ MARK = ".raftmon-run"
 REPLACEABLE = ".until-next-test"
 """Marks a run that ``raftmon test`` may remove (driver/testing/kept_runs.py)."""
 LIVE = "live.json"
-"""Names the outer process of a running run's sandbox. Its one child is pid 1 inside (setup/process/sandbox.py)."""
+"""Names the outer process of a running run's sandbox."""
 _OUTER_PID = "RAFTMON_OUTER_PID"
 SCENE = "scene.json"
 TYPED = "typed.txt"
@@ -171,7 +171,7 @@ class RunFolder:
         return (self.path / MARK).is_file()
 
     def announce(self) -> None:
-        """Write ``live.json`` if this is a sandbox, so that ``raftmon exec`` can get into it."""
+        """Write ``live.json`` if this is a sandbox, so that other commands see that the run is live."""
         if _OUTER_PID in os.environ:
             pid, started = os.environ[_OUTER_PID].split()
             self.save(LIVE, {"outer_pid": int(pid), "started": float(started)})

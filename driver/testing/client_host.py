@@ -1,4 +1,4 @@
-"""Moves a test's thread to a client host, so that rules and faults reach the connections that it opens.
+"""Moves a test's thread to a client host or a node, so that rules and faults reach the connections that it opens.
 
 A test runs on the router, whose own packets no rule sees. raftmon's questions to the nodes, such as who leads, must
 still come from there.
@@ -13,17 +13,17 @@ import os
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
+from raftmon.setup.process.named_namespaces import ROUTER as ROUTER
+
 T = TypeVar("T")
 
-ROUTER = "router"
-"""The name of the router's network namespace, once a thread has left it."""
 _OWN_NAMESPACE = "/proc/thread-self/ns/net"
 _names: dict[int, str] = {}
 """The router and the client hosts that threads were moved to, by the inode of their network namespace."""
 
 
 def find_client_host() -> str | None:
-    """Return the client host that the calling thread is on, or None. A new thread starts on the host of its parent."""
+    """Return the host that the calling thread is on, or None. A new thread starts on the host of its parent."""
     name = _names.get(os.stat(_OWN_NAMESPACE).st_ino) if _names else None
     return None if name == ROUTER else name
 

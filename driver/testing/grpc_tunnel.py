@@ -9,19 +9,21 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import os
 import select
 import socket
 import struct
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from raftmon.driver.testing.client_host import find_client_host, on_host, on_router
-from raftmon.setup.topology import CLIENT_NET
+from raftmon.setup.topology import NODE_NET
 
 _CHUNK_BYTES = 1 << 16
 _RESET_AT_CLOSE = struct.pack("ii", 1, 0)  # SO_LINGER
 _PROXY_OPTIONS = ("grpc.http_proxy", "grpc.enable_http_proxy")
+_NO_PROXY_VARIABLE = "no_grpc_proxy"  # overrides no_proxy, which gRPC applies even to a channel's own proxy
 _lock = threading.Lock()
 
 
@@ -40,22 +42,36 @@ def tunnel_grpc() -> object:
 def _with_proxy(initialize: Callable[..., None]) -> Callable[..., None]:
     @functools.wraps(initialize)
     def initialize_with_proxy(channel: object, target: str, options: Any, *arguments: Any, **keywords: Any) -> None:
-        if (host := find_client_host()) is not None:
-            with _lock:
-                proxy = _start_proxy(host)
-            others = (option for option in options or () if option[0] not in _PROXY_OPTIONS)
-            options = (*others, ("grpc.http_proxy", proxy))
-        with on_router():
-            initialize(channel, target, options, *arguments, **keywords)
+        with _lock, contextlib.ExitStack() as stack:
+            if (host := find_client_host()) is not None:
+                others = (option for option in options or () if option[0] not in _PROXY_OPTIONS)
+                options = (*others, ("grpc.http_proxy", _start_proxy(host)))
+                stack.enter_context(_ignore_no_proxy())
+            with on_router():
+                initialize(channel, target, options, *arguments, **keywords)
 
     return initialize_with_proxy
+
+
+@contextlib.contextmanager
+def _ignore_no_proxy() -> Iterator[None]:
+    """Exempt no address from the proxy of a channel that is created in the block."""
+    original = os.environ.get(_NO_PROXY_VARIABLE)
+    os.environ[_NO_PROXY_VARIABLE] = ""
+    try:
+        yield
+    finally:
+        if original is None:
+            del os.environ[_NO_PROXY_VARIABLE]
+        else:
+            os.environ[_NO_PROXY_VARIABLE] = original
 
 
 @functools.cache
 def _start_proxy(host: str) -> str:
     """Start the proxy of a client host, and return its URL. It ends with the sandbox."""
     # gRPC may also connect on the caller's thread. Every host reaches this address of the router, past the monitor.
-    address = f"{CLIENT_NET}.1.1"
+    address = f"{NODE_NET}.1.1"
     with on_router():
         listener = socket.create_server((address, 0))
 
