@@ -123,6 +123,7 @@ class StoredCounters(TypedDict, total=False):
     # Rules, by name. ``rule_owners`` lists those that are not the user's.
     rules: dict[str, RuleCounts]
     rule_owners: dict[str, str]
+    fault_links: dict[str, list[str]]
     message_rules: list[str]
     messages: dict[str, Any]
     node_acts: list[NodeActRow]

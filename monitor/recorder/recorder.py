@@ -72,6 +72,7 @@ def default_sink(config: MonitorConfig) -> MessageSink | None:
         wall_offset_ns=config.wall_offset_ns,
         # Clients' packets are recorded only while a rule names them. Their gaps would count as gaps between nodes.
         skipped_hosts=find_client_hosts(config) if config.wanted_clients else (),
+        client_hosts=find_client_hosts(config),
         codecs=asked_first(config.decode, all_codecs(config.codecs)),
     )
 

@@ -290,7 +290,7 @@ FAULTS: dict[str, FaultKind] = {
         Cut,
         "cuts the links that are named; `leader` and `follower` are chosen when it starts",
         {"links": FaultOption("n1<->n2", "n1->n2 one way, leader<->n2 both ways, with + between several"), **HOW},
-        least_nodes=2,
+        least_nodes=1,
     ),
     "jam": FaultKind(
         Jam, "queues every packet and delivers all of them when the fault ends", {"where": WHERE}, least_nodes=2
@@ -352,7 +352,11 @@ FAULTS: dict[str, FaultKind] = {
     ),
     "kill-client": FaultKind(KillClients, "SIGKILL of your application, restarted when the fault ends", HOST),
     "restart-client": FaultKind(RestartClients, "SIGKILL and immediate restart of your application", HOST),
-    "isolate-client": FaultKind(IsolateClients, "cuts a client host off from all nodes", {**HOST, **HOW}),
+    "isolate-client": FaultKind(
+        IsolateClients,
+        "cuts a client host off from all nodes",
+        {**HOST, **HOW, "scope": FaultOption("nodes", "nodes, or all to cut it from the other client hosts too")},
+    ),
     "upgrade": FaultKind(
         Upgrade,
         "stops a node and starts another server version on the same data; not undone",

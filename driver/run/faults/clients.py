@@ -125,10 +125,13 @@ class RestartClients(KillClients):
 
 
 class IsolateClients(Partition):
-    """Cuts client hosts off from all nodes. They still reach each other."""
+    """Cuts client hosts off from all nodes. If ``scope`` is ``all``, also from the other client hosts."""
 
-    def __init__(self, name: str, host: str, how: str = "drop") -> None:
+    def __init__(self, name: str, host: str, how: str = "drop", scope: str = "nodes") -> None:
+        if scope not in ("nodes", "all"):
+            raise InputError(f"--fault {name}: scope={scope} is not known: use nodes or all")
         super().__init__(name, how, grudge=self._choose_links)
+        self._scope = scope
         self._selector = host
 
     def available(self, target: Target) -> str | None:
@@ -136,4 +139,8 @@ class IsolateClients(Partition):
         return _why_no_host(self.name, self._selector, target)
 
     def _choose_links(self, target: Target, random: Random) -> frozenset[Link]:
-        return grudges.between(_select_hosts(self._selector, target, random), target.topology.node_names())
+        others = list(target.topology.node_names())
+        if self._scope == "all":
+            others += [host.name for host in target.topology.clients]
+        links = grudges.between(_select_hosts(self._selector, target, random), others)
+        return frozenset(link for link in links if link.source != link.target)

@@ -107,6 +107,7 @@ class _RulesOnLinks:
     def __init__(self, name: str) -> None:
         self.name = name
         self._rules_name: str | None = None
+        self._unaffected_links: set[Link] = set()
 
     def available(self, _target: Target) -> str | None:
         return None
@@ -116,6 +117,7 @@ class _RulesOnLinks:
 
     def _add_rules(self, target: Target, random: Random, links: frozenset[Link], action: str) -> None:
         self._rules_name = self._name_rules(random)
+        self._unaffected_links = set(links)
         target.add_rules(self._rules_name, [self._rule_text(text, action) for text in grudges.conditions(links)])
 
     def _rule_text(self, links: str, action: str) -> str:
@@ -123,7 +125,28 @@ class _RulesOnLinks:
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of packets that the rules stopped."""
-        return of_rules(target, self._rules_name or "")
+        return self._count_packets(target, "stopped")
+
+    def _count_packets(self, target: Target, outcome: str) -> Receipt:
+        return self._name_unaffected_links(target, of_rules(target, self._rules_name or "", outcome))
+
+    def _name_unaffected_links(self, target: Target, receipt: Receipt) -> Receipt:
+        """Add the links of the fault for which a confirmed receipt has no evidence."""
+        self._note_affected_links(target)
+        if receipt.verdict != "confirmed" or not self._unaffected_links:
+            return receipt
+        links = grudges.in_words(frozenset(self._unaffected_links))
+        return Receipt(receipt.verdict, f"{receipt.sentence}, none of them on {links}")
+
+    def _note_affected_links(self, target: Target) -> None:
+        """One direction counts for both, because a packet that is stopped gets no reply."""
+        has_monitor = getattr(target, "monitor", None) is not None  # a user's stand-in for ``Target`` has none
+        hit_links = target.find_hit_links(self._rules_name or "") if has_monitor else None
+        if hit_links is None:  # no link is known to be unaffected
+            self._unaffected_links.clear()
+            return
+        for link in hit_links:
+            self._unaffected_links -= {link, link.reverse}
 
     def find_early_end_ns(self, target: Target) -> int | None:
         """Return when the user removed the rules, or None."""
@@ -212,6 +235,7 @@ class Intermittent(Partition):
             if self._rules_name is not None:
                 _matched, stopped = target.rule_counts(name)
                 self._stopped_packets += stopped
+                self._note_affected_links(target)
                 self._rules_name = None
                 target.remove_rules(name)
             else:
@@ -228,9 +252,9 @@ class Intermittent(Partition):
                 _matched, stopped_by_current_cut = target.rule_counts(self._rules_name)
                 stopped += stopped_by_current_cut
 
-        if not stopped:
-            return Receipt("inconclusive", f"nothing was sent on those links during {cuts}")
-        return Receipt("confirmed", f"{stopped:,} packets stopped in {cuts}")
+            if not stopped:
+                return Receipt("inconclusive", f"nothing was sent on those links during {cuts}")
+            return self._name_unaffected_links(target, Receipt("confirmed", f"{stopped:,} packets stopped in {cuts}"))
 
     def stop(self, target: Target) -> None:
         """Restore the links permanently. Raises the thread's exception, if there was one."""
@@ -254,6 +278,10 @@ class Cut(Partition):
 
     def available(self, target: Target) -> str | None:
         """See ``Fault``. Raises InputError if a link refers to an unknown host."""
+        names_client = any(host.name in self._ends for host in target.topology.clients)
+        if len(target.topology.nodes) == 1 and not (names_client and self._ends.isdisjoint(_ROLES)):
+            return f"{self.name} needs at least 2 nodes; this cluster has 1"
+
         known = {host.name for host in target.topology.hosts()} | set(_ROLES)
         if unknown_hosts := self._ends - known:
             available = ", ".join(sorted(known))
@@ -327,7 +355,7 @@ class BadLinks(_RulesOnLinks):
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of packets on which the rule acted."""
         verb, *_ = self._action.split()
-        receipt = of_rules(target, self._rules_name or "", _PACKET_OUTCOMES[verb])
+        receipt = self._count_packets(target, _PACKET_OUTCOMES[verb])
         if receipt.verdict == "mismatch":  # packets matched, and the rule acted on none
             matched, _ = target.rule_counts(self._rules_name or "")
             chance_to_spare_all = (1 - self._chance) ** matched
@@ -348,7 +376,7 @@ class Jam(BadLinks):
 
     def receipt(self, target: Target) -> Receipt:
         """Return a receipt with the number of queued packets."""
-        return of_rules(target, self._rules_name or "", "queued")
+        return self._count_packets(target, "queued")
 
     def stop(self, target: Target) -> None:
         """Remove the rules, and deliver all queued packets."""

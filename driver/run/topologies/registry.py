@@ -13,13 +13,14 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import permutations
 from pathlib import Path
 from typing import Any
 
 from raftmon.driver.quantities import latency_ms, loss_percent, plain_number, rate_kbit_s, toml_table
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, kinds_of
-from raftmon.setup.topology import MAX_NODES, Link, Topology
+from raftmon.setup.topology import MAX_NODES, Host, Link, Topology
 
 MAX_LATENCY_MS = 60_000.0
 
@@ -78,13 +79,15 @@ class Placement:
     """A topology with the quality of its links and, if it has sites, the site of each host.
 
     ``rules`` are one-line rules for the monitor. If ``client_traffic`` is true, clients' links have a quality too, so
-    their packets have to go through the queue.
+    their packets have to go through the queue. ``between_clients`` has the qualities of the links between two client
+    hosts, which get rules only in a run with the user's programs.
     """
 
     topology: Topology
     rules: tuple[str, ...] = ()
     client_traffic: bool = False
     sites: Mapping[str, str] = field(default_factory=dict)
+    between_clients: Mapping[Link, Quality] = field(default_factory=dict)
 
 
 def link_rules(topology: Topology, qualities: Mapping[Link, Quality]) -> tuple[tuple[str, ...], bool]:
@@ -93,19 +96,23 @@ def link_rules(topology: Topology, qualities: Mapping[Link, Quality]) -> tuple[t
     Links of the same quality share a rule, in which each link has its own state (buckets, order).
     """
     clients = {host.name for host in topology.clients}
-    links_by_action: dict[tuple[str, str], list[Link]] = {}
-    for link, quality in qualities.items():
-        for action in quality.actions():
-            links_by_action.setdefault(action, []).append(link)
-
     rules = []
     affects_clients = False
-    for number, (action, links) in enumerate(sorted(links_by_action.items()), 1):
+    for number, (action, links) in enumerate(group_by_action(qualities), 1):
         name, action_text = action
         rules.append(f"{name}-{number}: {_format_links(links)} {action_text}")
         if any(link.source in clients or link.target in clients for link in links):
             affects_clients = True
     return tuple(rules), affects_clients
+
+
+def group_by_action(qualities: Mapping[Link, Quality]) -> list[tuple[tuple[str, str], list[Link]]]:
+    """Return each pair of ``Quality.actions`` with the links that need it, sorted."""
+    links_by_action: dict[tuple[str, str], list[Link]] = {}
+    for link, quality in qualities.items():
+        for action in quality.actions():
+            links_by_action.setdefault(action, []).append(link)
+    return sorted(links_by_action.items())
 
 
 def _format_links(links: Iterable[Link]) -> str:
@@ -160,19 +167,23 @@ def regions(count: int, names: Sequence[str] = ()) -> tuple[str, ...]:
 def all_links(topology: Topology) -> list[Link]:
     """Return every directed link between two nodes, or between a node and a client host."""
     clients = {host.name for host in topology.clients}
-    hosts = list(topology.hosts())
-    return [
-        Link(source.name, target.name)
-        for source in hosts
-        for target in hosts
-        if source is not target and not (source.name in clients and target.name in clients)
-    ]
+    return [link for link in _pair_hosts(topology.hosts()) if not clients >= {link.source, link.target}]
+
+
+def _pair_hosts(hosts: Iterable[Host]) -> list[Link]:
+    return [Link(source.name, target.name) for source, target in permutations(hosts, 2)]
+
+
+def _make_placement(topology: Topology, qualities: Mapping[Link, Quality], sites: Mapping[str, str]) -> Placement:
+    """Return the placement with these qualities, which cover every pair of hosts."""
+    rules, client_traffic = link_rules(topology, {link: qualities[link] for link in all_links(topology)})
+    between_clients = {link: qualities[link] for link in _pair_hosts(topology.clients)}
+    return Placement(topology, rules, client_traffic, sites, between_clients)
 
 
 def place_simple(topology: Topology, quality: Quality, _argument: str = "") -> Placement:
     """Return a placement in which every link, including those of clients, has this quality in each direction."""
-    rules, client_traffic = link_rules(topology, dict.fromkeys(all_links(topology), quality))
-    return Placement(topology, rules, client_traffic)
+    return _make_placement(topology, dict.fromkeys(_pair_hosts(topology.hosts()), quality), {})
 
 
 def place_wan(topology: Topology, quality: Quality, argument: str = "") -> Placement:
@@ -192,7 +203,7 @@ def place_wan(topology: Topology, quality: Quality, argument: str = "") -> Place
             sites[host.name] = site_names[index % count]
 
     qualities = {}
-    for link in all_links(topology):
+    for link in _pair_hosts(topology.hosts()):
         source_site = sites[link.source]
         target_site = sites[link.target]
         if source_site == target_site:
@@ -204,8 +215,7 @@ def place_wan(topology: Topology, quality: Quality, argument: str = "") -> Place
                 one_way_ms(source_site, target_site), quality.jitter_ms, quality.loss_percent, quality.rate_kbit_s
             )
 
-    rules, client_traffic = link_rules(topology, qualities)
-    return Placement(topology, rules, client_traffic, sites)
+    return _make_placement(topology, qualities, sites)
 
 
 __all__ = ["TOPOLOGIES", "TopologyKind", "place", "topology_kind", "topology_kinds"]
@@ -309,7 +319,7 @@ def place_file(path: Path, *, transparent: bool, spares: int = 0) -> Placement:
     default = _read_quality(table.get("links", {}), PERFECT, f"{path}, [links]")
     site_of_host = {name: site for site, hosts in sites.items() for name in hosts}
     qualities = {}
-    for link in all_links(topology):
+    for link in _pair_hosts(topology.hosts()):
         source_site = site_of_host[link.source]
         target_site = site_of_host[link.target]
         qualities[link] = inner_quality[source_site] if source_site == target_site else default
@@ -323,8 +333,7 @@ def place_file(path: Path, *, transparent: bool, spares: int = 0) -> Placement:
             if link in qualities:
                 qualities[link] = _read_quality(entry, qualities[link], location, _LINK_KEYS)
 
-    rules, client_traffic = link_rules(topology, qualities)
-    return Placement(topology, rules, client_traffic, site_of_host)
+    return _make_placement(topology, qualities, site_of_host)
 
 
 def _read_entries(table: Mapping[str, Any], name: str, path: Path) -> list[dict[str, Any]]:
