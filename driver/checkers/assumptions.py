@@ -46,6 +46,8 @@ _LITTLE_SEEN = frozenset((NOT_EMPTY, SUCCEEDED, FIDELITY))
 
 CAPTURE_GAP = "capture_gap"
 """The field of config.json that states why a history made from traffic is incomplete."""
+CLIENTS_CONNECTED = "clients_connected"
+"""The field of config.json that states whether programs without any operation spoke the system's protocol at all."""
 
 _RUN_AGAIN = "run it again"
 _ADVICE = {
@@ -102,7 +104,7 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
     checked only if the history is in a run's folder.
     """
     if not len(history):
-        yield BrokenAssumption(NOT_EMPTY, "it has no operation")
+        yield _explain_empty_history(history)
     elif not np.any(history.columns.outcome == OUTCOMES.index(Outcome.OK)):
         error = _first_error(history.columns)
         reason = f"; the first error: {str(error)[:200]}" if error else ""
@@ -125,6 +127,17 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
     if history.meta.folder is not None:
         yield from _check_one_cluster(history.meta.folder, history.meta.config)
         yield from _check_fidelity(history, history.meta.folder)
+
+
+def _explain_empty_history(history: History) -> BrokenAssumption:
+    were_connected = history.meta.config.get(CLIENTS_CONNECTED)
+    if were_connected is None:
+        return BrokenAssumption(NOT_EMPTY, "it has no operation")
+    if were_connected:
+        sentence = "your program connected, but read and wrote no key, and watches and leases are not checked"
+        return BrokenAssumption(NOT_EMPTY, sentence, "add a second --client that writes and reads keys")
+    advice = "let it connect to RAFTMON_ENDPOINTS (docs/applications.md)"
+    return BrokenAssumption(NOT_EMPTY, "your program sent the nodes no request that raftmon understands", advice)
 
 
 def _first_error(columns: Columns) -> str | None:

@@ -50,7 +50,7 @@ def _read_config(arguments: argparse.Namespace) -> FaultSearchConfig:
     """Return the search that the options describe. Raises InputError for options that only a single run takes."""
     if arguments.fault != "none" or arguments.rules:
         raise InputError("raftmon explore generates its own schedules from --faults: no --fault or --rules")
-    if arguments.client or arguments.instances or arguments.client_timeout:
+    if arguments.client or arguments.instances or arguments.client_timeout or arguments.client_user:
         raise InputError("raftmon explore has its own clients: give --client to raftmon run or raftmon sweep")
 
     arguments.seed = arguments.seed or secrets.token_hex(4)

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from raftmon.driver.run.plan import RunPlan
 from raftmon.driver.workloads.registry import workload_kind
 
-_OF_PROGRAMS = ("--client", "--instances", "--client-timeout")
+_OF_PROGRAMS = ("--client", "--instances", "--client-timeout", "--client-user")
 _WITH_REPLAY = ("--replay", "--trust", "--store", "--json", "--verbose", "--serve", "--shell", *_OF_PROGRAMS)
 _OF_CLIENTS = ("--clients", "--workload-option", "--keys", "--rate", "--arrival", "--op-timeout", "--pin")
 _OF_NODES = ("--nodes", "--codec", "--transparent", "--allow-crash", "--keep-data")

@@ -44,7 +44,7 @@ def main(arguments: argparse.Namespace) -> int:
         from raftmon.driver.run.replay import replayed
 
         config = replayed(find_run(arguments.replay, arguments.store), trusted=arguments.trust)
-        if arguments.client or arguments.instances or arguments.client_timeout:
+        if arguments.client or arguments.instances or arguments.client_timeout or arguments.client_user:
             config = replace(config, **read_program_options(arguments))
 
     interact: Callable[[Any, Any], Any] | None = None

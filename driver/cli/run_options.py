@@ -78,6 +78,7 @@ def add_run_options(options: CommandParser) -> None:
         "the programs have to end by themselves within this time (default for a single --client: --duration plus "
         "60s, or 1h without --duration)",
     )
+    options.add("--client-user USER", "run each --client as this user, such as nobody, if it refuses to run as root")
     options.add("--keys N", "number of keys", int, default=5)
     options.add("--rate R", "total operations per second (default: as fast as the cluster responds)", float)
     options.add("--arrival HOW", "with --rate: uniform or poisson", default="uniform")
@@ -186,7 +187,12 @@ def read_program_options(arguments: argparse.Namespace) -> dict[str, Any]:
         timeout_s = duration_s(arguments.duration, "--duration") + _CLIENT_OVERTIME_S
     else:
         timeout_s = _CLIENT_TIMEOUT_S
-    return {"programs": programs, "instances": arguments.instances, "client_timeout_s": timeout_s}
+    return {
+        "programs": programs,
+        "instances": arguments.instances,
+        "client_timeout_s": timeout_s,
+        "client_user": getattr(arguments, "client_user", None),
+    }
 
 
 def draw_seed(arguments: argparse.Namespace) -> None:

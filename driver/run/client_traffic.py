@@ -5,20 +5,24 @@ from __future__ import annotations
 import contextlib
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 
+from raftmon.driver.analysis.applications.connections import WaitFinder
 from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.driver.analysis.captures.reader import Clock, Traffic
 from raftmon.driver.analysis.captures.unnamed_keys import check_unnamed_keys
 from raftmon.driver.analysis.captures.verdict import describe_gap, describe_uncertain
 from raftmon.driver.analysis.results.wire import CLIENTS_CAPTURE
-from raftmon.driver.checkers.assumptions import CAPTURE_GAP
+from raftmon.driver.checkers.assumptions import CAPTURE_GAP, CLIENTS_CONNECTED
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.writers import write_history
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.stored_results import ConnectionWaitRow
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.packets.tcp_table import read_segment
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.python_child import module_command
 from raftmon.setup.topology import Topology
@@ -43,6 +47,15 @@ def capture_clients(folder: RunFolder, topology: Topology) -> Iterator[None]:
         sniffer.send_signal(signal.SIGTERM)
         if sniffer.wait(_SNIFFER_S) != 0:
             folder.save(CONFIG, {**folder.read(CONFIG), CAPTURE_GAP: "packets of the clients were not captured"})
+
+
+def read_connection_waits(folder: RunFolder, topology: Topology, endpoints: Sequence[str]) -> list[ConnectionWaitRow]:
+    """Return the times in which a client host waited for a connection to any of the ``endpoints``."""
+    finder = WaitFinder({host.name: host.address for host in topology.clients}, endpoints)
+    for packet in read_capture(folder.path / CLIENTS_CAPTURE):
+        if (segment := read_segment(packet.data)) is not None:
+            finder.feed(segment, packet.time_ns)
+    return finder.finish()
 
 
 def _describe_unnamed_key(observed: Observed, history: History) -> str:
@@ -72,4 +85,6 @@ def write_traffic_history(folder: RunFolder, topology: Topology, say: Callable[[
         config = folder.load(CONFIG)
         config["config"]["workload"] = "log"
         folder.save(CONFIG, config)
+    if not len(history):
+        folder.save(CONFIG, {**folder.read(CONFIG), CLIENTS_CONNECTED: bool(traffic.servers)})
     write_history(history, folder.history, "jsonl")

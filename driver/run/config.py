@@ -64,6 +64,7 @@ class RunConfig:
     programs: tuple[str, ...] = ()
     instances: int | None = None
     client_timeout_s: float | None = None
+    client_user: str | None = None
 
     def __post_init__(self) -> None:
         for option, count, most in (
@@ -103,6 +104,8 @@ class RunConfig:
     def _check_programs(self) -> None:
         if not self.programs and (self.instances is not None or self.client_timeout_s is not None):
             raise InputError("--instances and --client-timeout apply to your own program: give --client COMMAND")
+        if not self.programs and self.client_user is not None:
+            raise InputError("--client-user applies to your own program: give --client COMMAND")
         if self.instances is not None and not 1 <= self.instances * len(self.programs) <= MOST_NODES:
             raise InputError(f"--instances is {self.instances}: a run has 1 to {MOST_NODES} instances in all")
         if self.client_timeout_s is not None and self.client_timeout_s <= 0:

@@ -18,7 +18,8 @@ from raftmon.driver.analysis.applications.events import EventKind
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.run.applications.commands import parse_command, path_with_tools
 from raftmon.driver.run.applications.instance import InstanceSpec
-from raftmon.driver.run.client_traffic import capture_clients, write_traffic_history
+from raftmon.driver.run.applications.users import find_user
+from raftmon.driver.run.client_traffic import capture_clients, read_connection_waits, write_traffic_history
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.worker import FaultWorkers
@@ -39,6 +40,7 @@ class OwnProgram:
     def __init__(self, config: RunConfig) -> None:
         self._path = path_with_tools(config.server)
         self._commands = [parse_command(command, "--client", self._path) for command in config.instance_commands]
+        self._user = find_user(config.client_user, "--client-user")
         self._facts = RunFacts()
 
         declared = hooks(system(config.system, config.adapter_options()))
@@ -77,7 +79,7 @@ class OwnProgram:
         facts.deaths += cluster.deaths()
         facts.stayed_down = cluster.stayed_down()
         facts.running = list(cluster.alive())
-        return partial(self._finish, plan)
+        return partial(self._finish, plan, cluster.endpoints)
 
     def _spawn(self, cluster: Cluster) -> None:
         """Start each program on its own client host. A single one gets stdin, and its output has no prefix."""
@@ -86,7 +88,8 @@ class OwnProgram:
         for host, argv in zip(cluster.topology.clients, self._commands, strict=False):
             self._say(f"starting {argv[0]} on {host.name}")
             echo = _print_line if is_alone else partial(self._say, prefix=f"{host.name}| ")
-            cluster.spawn(InstanceSpec(host.name, argv, {"PATH": self._path}, echo=echo, inherits_stdin=is_alone))
+            env = {"PATH": self._path}
+            cluster.spawn(InstanceSpec(host.name, argv, env, echo=echo, inherits_stdin=is_alone, user=self._user))
 
     def _watch(self, cluster: Cluster, limit_s: float) -> None:
         """Return when all instances have ended by themselves, or after ``limit_s``."""
@@ -106,12 +109,13 @@ class OwnProgram:
                     self._say(f"{instance.name} {end.text}")
                     running.remove(instance)
 
-    def _finish(self, plan: RunPlan, folder: RunFolder, facts: RunFacts) -> None:
+    def _finish(self, plan: RunPlan, endpoints: list[str], folder: RunFolder, facts: RunFacts) -> None:
         """Complete the run's facts, and create its history."""
         for name in ("began_ns", "ended_ns", "faults", "deaths", "stayed_down", "running"):
             setattr(facts, name, getattr(self._facts, name))
         facts.interrupted |= self._facts.interrupted
         write_traffic_history(folder, plan.topology, self._say)
+        facts.connection_waits = read_connection_waits(folder, plan.topology, endpoints)
 
     def _say(self, text: str, prefix: str = "") -> None:
         seconds = (time.monotonic_ns() - (self._facts.began_ns or 0)) / 1e9

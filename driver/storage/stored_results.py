@@ -85,6 +85,19 @@ class StoredFault(TypedDict, total=False):
     mechanisms: list[str]
 
 
+class ConnectionWaitRow(TypedDict):
+    """A time in which the programs on a client host tried to reach a node, and none replied.
+
+    ``at_least``: no reply came until the end. ``is_outage``: meanwhile no host had a reply or a working connection.
+    """
+
+    host: str
+    start_ns: int
+    stop_ns: int
+    at_least: bool
+    is_outage: bool
+
+
 class OutageRow(TypedDict):
     """A time in which no operation succeeded. ``during`` has how many of its ms lie in each fault.
 

@@ -26,6 +26,7 @@ from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.applications.commands import parse_command, path_with_tools
 from raftmon.driver.run.applications.instance import Application, InstanceSpec
+from raftmon.driver.run.applications.users import find_user
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.health import nodes_answering
 from raftmon.driver.run.faults.base import (
@@ -166,9 +167,10 @@ class TestCluster:
         """Open this thread's connections on a client host during a ``with`` block, where rules and faults reach them.
 
         That holds for any library, and for threads and processes that are started in the block. A connection, a gRPC
-        channel and a client from ``client``, ``connect`` or ``recorded`` stay where they were created.
+        channel and a client from ``client``, ``connect`` or ``recorded`` stay where they were created. On a node,
+        the thread reaches what that node serves on 127.0.0.1.
         """
-        host = resolve_host(self, "cluster.on", host, nodes=False, clients=True)
+        host = resolve_host(self, "cluster.on", host, clients=True)
         self.activity.used_plain_client = True
         with on_router():
             tunnel_grpc()
@@ -176,17 +178,24 @@ class TestCluster:
             yield
 
     def spawn(
-        self, host: str, argv: str | Sequence[str | Path], *, env: Mapping[str, str] | None = None, check: bool = True
+        self,
+        host: str,
+        argv: str | Sequence[str | Path],
+        *,
+        env: Mapping[str, str] | None = None,
+        check: bool = True,
+        user: str | int | None = None,
     ) -> Application:
         """Start your program on a client host, with additional variables ``env``. It is stopped when the test ends.
 
         The server's own tools, such as ``etcdctl``, are on its PATH. A program that fails makes the test fail, unless
-        ``check`` is false. Raises InputError if the host or the program does not exist.
+        ``check`` is false. If it refuses to run as root, give a ``user``, such as ``nobody``. Raises InputError if
+        the host, the program or the user does not exist.
         """
         host = resolve_host(self, "cluster.spawn", host, nodes=False, clients=True)
         env = {"PATH": path_with_tools(self.inner.options.system_options.get("server")), **(env or {})}
         words = parse_command(argv, "cluster.spawn", env["PATH"])
-        application = self.inner.spawn(InstanceSpec(host, words, env, check))
+        application = self.inner.spawn(InstanceSpec(host, words, env, check, user=find_user(user, "cluster.spawn")))
         self.activity.used_plain_client = True
         self.spent = True  # the verdict on the program belongs to this test
         return application
@@ -473,10 +482,15 @@ class TestCluster:
         return self._cut("cluster.cut", between(*sides), how, [*sides[0], *sides[1]])
 
     def isolate(self, node: Names, how: str = "drop") -> ActiveFault:
-        """Cut a node, a client host, or a group of them, from all other nodes until ``heal``."""
+        """Cut a node, a client host, or a group of them, from all other nodes until ``heal``.
+
+        A group with both nodes and client hosts is a site, and is also cut from all other client hosts.
+        """
         hosts = resolve_hosts(self, "cluster.isolate", node, clients=True)
         nodes = {*self.nodes, *self.inner.node_processes}  # with the spares that have joined
-        return self._cut("cluster.isolate", between(hosts, nodes - set(hosts)), how, hosts)
+        is_site = not nodes.isdisjoint(hosts) and any(host in self.client_hosts for host in hosts)
+        others = {*nodes, *self.client_hosts} if is_site else nodes
+        return self._cut("cluster.isolate", between(hosts, others - set(hosts)), how, hosts)
 
     def _cut(self, call: str, links: Iterable[Link], how: str, hosts: Sequence[str]) -> ActiveFault:
         links = frozenset(link for link in links if link.source != link.target)

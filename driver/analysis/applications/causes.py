@@ -37,9 +37,12 @@ def _explain_failure(folder: Path, result: Result, zero_ns: int) -> Explanation:
     """Explain when the first instance of the user's program failed, and after which fault."""
     failures = [event for event in read_application_events(folder) if event.kind is EventKind.FAILED]
     first = failures[0]
-    fault = _describe_last_fault(folder, first.time_ns, zero_ns)
+    if first.ending == EventKind.STOPPED:
+        occasion = ", when raftmon stopped it with SIGTERM"
+    else:
+        occasion = _describe_last_fault(folder, first.time_ns, zero_ns)
     blame = (
-        f"your program on {first.instance} ended at {_format_time(first.time_ns, zero_ns)}{fault}; "
+        f"your program on {first.instance} ended at {_format_time(first.time_ns, zero_ns)}{occasion}; "
         f"its output is in clients/{first.instance}/stdout.log of the run's folder"
     )
     clients = tuple(f"{failure.instance} {failure.text}" for failure in failures)
@@ -59,7 +62,8 @@ def _explain_conflict(folder: Path, result: Result, zero_ns: int) -> Explanation
     advice = _advise(conflict) if lost is None else _describe_lost_lease(conflict, lost, zero_ns)
     blame = f"{successor.instance} took over at {_format_time(successor.start_ns, zero_ns)}{fault}. {advice}"
     clients = tuple(
-        f"{tenure.label} acted from {_format_time(tenure.start_ns, zero_ns)} to {_format_time(tenure.stop_ns, zero_ns)}"
+        f"{conflict.name_holder(tenure)} acted from {_format_time(tenure.start_ns, zero_ns)} "
+        f"to {_format_time(tenure.stop_ns, zero_ns)}"
         for tenure in (stale, successor)
     )
     # The leases that were alive when the stale holder began, and were revoked before the takeover.
@@ -115,6 +119,9 @@ def _advise(conflict: HolderConflict) -> str:
     stale = conflict.stale
     if conflict.anomaly == "duplicate-token":
         return "A fencing token must rise with every new holder"
+
+    if conflict.is_within_instance:
+        return f"Both holders ran on {stale.instance}: it has to end its earlier work before it acquires the lock again"
 
     advice = f"Nothing stopped {stale.instance}: the protected resource has to check a fencing token"
     if stale.token is None and not stale.hold_id:

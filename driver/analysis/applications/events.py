@@ -48,7 +48,8 @@ class ApplicationEvent:
     """One event of an instance. Times are CLOCK_MONOTONIC.
 
     An action as the holder of ``lock`` happened between ``earliest_ns`` and ``time_ns``. ``text`` describes other
-    events, and continues a sentence that begins with the instance's name.
+    events, and continues a sentence that begins with the instance's name. ``ending`` is why raftmon signalled a
+    process that then failed.
     """
 
     kind: EventKind
@@ -60,6 +61,7 @@ class ApplicationEvent:
     token: int | None = None
     hold_id: str = ""
     earliest_ns: int | None = None
+    ending: str | None = None
 
     def to_line(self) -> bytes:
         """Return the event as a line of the file."""

@@ -47,6 +47,17 @@ class HolderConflict:
     successor: Tenure
     time_ns: int
 
+    @property
+    def is_within_instance(self) -> bool:
+        """Whether both holders are in one instance, and differ by their ids."""
+        return self.stale.instance == self.successor.instance and self.stale.hold_id != self.successor.hold_id
+
+    def name_holder(self, tenure: Tenure) -> str:
+        """Return the label of one of the two holders, with its id if nothing else tells them apart."""
+        if self.stale.label == self.successor.label and tenure.hold_id:
+            return f"{tenure.instance} (id {tenure.hold_id})"
+        return tenure.label
+
     def describe(self) -> str:
         """Return the conflict as a sentence without a full stop."""
         stale = self.stale
@@ -54,7 +65,8 @@ class HolderConflict:
             return f"{stale.instance} and {self.successor.instance} both held {stale.lock} with token {stale.token}"
         late_s = (self.time_ns - self.successor.start_ns) / 1e9
         return (
-            f"{stale.label} acted as the holder of {stale.lock} {late_s:.3f} s after {self.successor.label} took over"
+            f"{self.name_holder(stale)} acted as the holder of {stale.lock} {late_s:.3f} s "
+            f"after {self.name_holder(self.successor)} took over"
         )
 
 

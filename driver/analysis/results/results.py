@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.storage.older_runs import upgrade_results
-from raftmon.driver.storage.stored_results import CheckerRow, ExplanationRow, NoteRow
+from raftmon.driver.storage.stored_results import CheckerRow, ConnectionWaitRow, ExplanationRow, NoteRow
 from raftmon.monitor.stored_counters import StoredCounters
 
 
@@ -44,7 +44,8 @@ class RunFacts:
     the last counts of the fleet, ``deaths`` messages on nodes that exited by themselves, and ``faults`` are
     ``FaultRecord.to_json``. ``stayed_down`` is ``Cluster.stayed_down``, and ``running`` are the nodes that ran after
     the last reads. ``lifted_rules`` are the user's rules that were taken out of force at ``ended_ns``, before the
-    recovery was judged. It is None if all rules were left in force.
+    recovery was judged. It is None if all rules were left in force. ``connection_waits`` are those of the user's
+    programs.
     """
 
     began_ns: int | None = None
@@ -61,6 +62,7 @@ class RunFacts:
     interrupted: bool = False
     faults: list[dict[str, Any]] = field(default_factory=list)
     lifted_rules: list[str] | None = None
+    connection_waits: list[ConnectionWaitRow] = field(default_factory=list)
 
     def to_json(self) -> dict[str, Any]:
         """Return the facts as fields of ``results.json``. Those of a named tuple are left out if they are unknown."""

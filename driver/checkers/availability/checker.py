@@ -12,7 +12,7 @@ from __future__ import annotations
 import enum
 import math
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
@@ -21,6 +21,7 @@ from raftmon.driver.histories.functions import READS, WRITES
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.histories.outages import SESSIONS, longest_silence_ms, qualify
+from raftmon.driver.quantities import enumerated
 
 
 @dataclass(frozen=True, slots=True)
@@ -421,6 +422,18 @@ def _describe_share(period: NodeAvailability) -> str:
     return f"answered {period.answered:,} of {period.operations:,} requests{shown}"
 
 
+def describe_unseen_gaps(quorum_lost_ms: float, waits_ms: Mapping[str, float]) -> list[str]:
+    """Return a clause for each gap in the service that needs no request to show; see ``Availability``."""
+    clauses = []
+    if quorum_lost_ms:
+        clauses.append(f"no quorum was running for {format_duration(quorum_lost_ms)}")
+    if waits_ms:
+        bound = "up to " if len(waits_ms) > 1 else ""
+        length = format_duration(max(waits_ms.values()))
+        clauses.append(f"{enumerated(sorted(waits_ms))} got no reply from any node for {bound}{length}")
+    return clauses
+
+
 def format_duration(ms: float) -> str:
     """Return ``640 ms`` or ``3.4 s``."""
     return f"{ms:.0f} ms" if ms < 1000 else f"{ms / 1000:.1f} s"
@@ -466,7 +479,8 @@ class Availability:
     ``outage_ms`` is the longest time during which no client was served, or None if no client sent requests.
     With ``outage_at_least`` it is a lower bound, because an outage had not ended when the clients stopped.
     ``disturbed`` has the reasons why the monitor contributed to the times. The message names them. ``rules`` names the
-    user's rules that acted, because a run with them is not one without faults.
+    user's rules that acted, because a run with them is not one without faults. ``quorum_lost_ms`` is the time without
+    a running quorum, and ``waits_ms`` each client host's longest wait for a connection. ``details`` has both.
     """
 
     windows: Sequence[FaultWindow] = ()
@@ -476,6 +490,8 @@ class Availability:
     disturbed: Sequence[str] = ()
     rules: Sequence[str] = ()
     outage_at_least: bool = False
+    quorum_lost_ms: float = 0.0
+    waits_ms: Mapping[str, float] = field(default_factory=dict)
     name: str = field(default="availability", init=False)
 
     def check(self, history: History) -> Result:
@@ -491,6 +507,9 @@ class Availability:
         verdict = cap_verdict(
             served, windows, self.consistency, self.outage_ms, self.rules, outage_at_least=self.outage_at_least
         )
+        unseen = describe_unseen_gaps(self.quorum_lost_ms, self.waits_ms)
+        if unseen and verdict.label in (Label.UNHURT, Label.BOTH):
+            verdict = CapVerdict(Label.OUTAGE if self.quorum_lost_ms else Label.CP, f"Consistent; {'; '.join(unseen)}.")
         details = {
             "label": verdict.label.value,
             "sentence": verdict.sentence,
@@ -501,6 +520,8 @@ class Availability:
                 for window in windows
             ],
             "disturbed": list(self.disturbed),
+            "quorum_lost_ms": self.quorum_lost_ms,
+            "waits_ms": dict(self.waits_ms),
         }
 
         sentence = verdict.sentence

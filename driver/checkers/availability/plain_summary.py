@@ -10,6 +10,7 @@ from raftmon.driver.checkers.availability.checker import (
     SERVED_SHARE,
     FaultWindow,
     NodeAvailability,
+    describe_unseen_gaps,
     find_unserved,
     find_unserved_without_faults,
     format_duration,
@@ -20,10 +21,11 @@ from raftmon.driver.storage.stored_results import OutageRow
 
 _MAX_FAULTS = 2
 """The number of faults that the sentence names. The report has all."""
+_NOTABLY_LONGER = 1.25
 
 
 def describe_service(details: Mapping[str, Any], outages: Sequence[OutageRow] | None) -> str:
-    """Return which nodes served no clients, and the longest outage. Empty if no request was measured.
+    """Return which nodes served no clients, and the longest outage. Empty if nothing was measured.
 
     ``details`` are those of the checker's result. ``outages`` is None if they were not measured.
     """
@@ -35,22 +37,35 @@ def describe_service(details: Mapping[str, Any], outages: Sequence[OutageRow] | 
         FaultWindow(row["name"], row["start_ns"], row["stop_ns"], tuple(row["nodes"]), tuple(row["links"]))
         for row in details.get("windows", ())
     ]
+    gaps = _describe_gaps(details, outages or ())
     if not any(period.requests for period in served):
-        return ""
+        return "; ".join(gaps)
     if not any(period.answered for period in served):
         return "no request was answered"
 
     unserved = find_unserved(served, windows, by_best_kind=False) if windows else find_unserved_without_faults(served)
-    clauses = _describe_unserved(unserved, windows)
-    if outages:
-        clauses.append(_describe_outages(outages))
-    if clauses:
+    if clauses := _describe_unserved(unserved, windows) + gaps:
         return "; ".join(clauses)
 
     cuts = {window.name for window in windows if window.links}
     if cuts and not any(period.requests for period in served if period.window in cuts):
         return "no client sent a request while links were cut"
     return "no node was found unavailable" if outages is None else "clients were served throughout"
+
+
+def _describe_gaps(details: Mapping[str, Any], outages: Sequence[OutageRow]) -> list[str]:
+    """Return the clauses on outages, and on a lost quorum and waiting hosts unless the outages say as much."""
+    lengths_ms = [outage["ms"] for outage in outages]
+    lost_ms = details.get("quorum_lost_ms", 0.0)
+    if lost_ms <= _NOTABLY_LONGER * sum(lengths_ms):
+        lost_ms = 0.0
+    least_ms = _NOTABLY_LONGER * max(lengths_ms, default=0.0)
+    waits_ms = {host: wait_ms for host, wait_ms in details.get("waits_ms", {}).items() if wait_ms > least_ms}
+
+    clauses = describe_unseen_gaps(lost_ms, waits_ms)
+    if outages:
+        clauses.append(_describe_outages(outages))
+    return clauses
 
 
 def _describe_outages(outages: Sequence[OutageRow]) -> str:

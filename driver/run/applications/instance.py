@@ -15,6 +15,7 @@ from typing import Any
 from raftmon.driver.analysis.applications.events import SHOWN_CHARACTERS, ApplicationEvent, EventKind, parse_report
 from raftmon.driver.run.applications.journal import ApplicationJournal
 from raftmon.driver.run.applications.output import TimedLineReader
+from raftmon.driver.run.applications.users import User, prepare_launcher
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess, Popen
 from raftmon.setup.util.waiting import eventually
@@ -35,6 +36,7 @@ class InstanceSpec:
     """How an instance is run.
 
     If ``check`` is false, any exit status is accepted. ``echo`` gets each line of output that is not a report.
+    Without a ``user``, the program runs as the sandbox's root.
     """
 
     host: str
@@ -43,6 +45,7 @@ class InstanceSpec:
     check: bool = True
     echo: Callable[[str], None] | None = None
     inherits_stdin: bool = False
+    user: User | None = None
 
 
 @dataclass(slots=True)
@@ -132,12 +135,16 @@ class Application:
         """Start a process without inherited proxy settings, and a thread that records its output."""
         options["stdout"] = subprocess.PIPE
         inherited = {name: value for name, value in options["env"].items() if name.lower() not in _PROXY_VARIABLES}
+        launcher: Sequence[str] = ()
+        if (user := self._spec.user) is not None:
+            launcher = prepare_launcher(user)
+            inherited |= {"USER": user.name, "LOGNAME": user.name}
         options["env"] = {**inherited, **self._spec.env}
         if self._spec.inherits_stdin:
             options["stdin"] = None
 
         started_ns = time.monotonic_ns()
-        life = _Life(self._popen(argv, **options))
+        life = _Life(self._popen([*launcher, *argv], **options))
         self._life = life
         on_one_line = " ".join(shlex.join(argv).split())
         command = on_one_line.encode(errors="replace").decode()[:SHOWN_CHARACTERS]  # JSON needs valid UTF-8
@@ -163,7 +170,8 @@ class Application:
                 self._copy_lines(reader)  # the end of the pipe completes a line without a line end
 
                 kind, text = self._classify(life.ending, status)
-                end = ApplicationEvent(kind, self.name, ended_ns, text, status)
+                ending = life.ending if kind is EventKind.FAILED else None
+                end = ApplicationEvent(kind, self.name, ended_ns, text, status, ending=ending)
                 self._journal.record(end)
                 life.end = end
 

@@ -14,6 +14,8 @@ from raftmon.driver.cli.run import parser
 from raftmon.driver.cli.run_options import config_of
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of
 from raftmon.monitor.recorder.message_sink import MessageSink
 from raftmon.monitor.recorder.pipe import RecordedPacket
@@ -98,6 +100,8 @@ def test_a_program_that_hangs_is_stopped(tmp_path):
     [
         ("--client ./missing", "there is no program"),
         ("--instances 2", "give --client"),
+        ("--client-user nobody", "give --client"),
+        ("--client true --client-user no-body", "there is no user 'no-body'"),
         ("--client true --instances 0", "1 to 64"),
         ("--fault pause-holder", "give --client"),
         ("--client true --fault kill-c2", "no client host c2"),
@@ -115,7 +119,7 @@ def test_an_impossible_run_starts_nothing(tmp_path, capsys, line, message):
     [
         ("--client a --client-hosts 3", "a", 3600),
         ("--client a --duration 30", "a", 90),
-        ("--client a --instances 1", "a", None),
+        ("--client a --instances 1 --client-user nobody", "a", None),
         ("--client a --client b --instances 2 --client-timeout 2m", "aabb", 120),
     ],
 )
@@ -140,3 +144,36 @@ def test_a_cut_client_leaves_no_gap_between_nodes(tmp_path):
     for link in (Link("c1", "n1"), Link("n1", "c1"), Link("n1", "n2")):
         sink.packet(RecordedPacket(1, 1, link, bytes(40), "", True, None))
     assert sink.close()["packets"] == 1
+
+
+WAITS_THROUGH_AN_OUTAGE = """
+import os, socket, subprocess, time
+assert os.getuid() != 0
+def connects():
+    with socket.socket() as probe:
+        return probe.connect_ex(("n1", 2379)) == 0
+while connects():
+    time.sleep(0.05)
+while not connects():
+    time.sleep(0.05)
+subprocess.run(["etcdctl", "--endpoints=n1:2379", "--command-timeout=60s", "lease", "grant", "5"], check=True)
+"""
+
+
+@pytest.mark.servers
+def test_a_program_without_reads_and_writes_is_told_its_outage(tmp_path):
+    (tmp_path / "app.py").write_text(WAITS_THROUGH_AN_OUTAGE)
+    options = ["--client-user", "nobody", "--nodes", 1, "--fault", "kill-all@2s..8s", "--duration", 10, "--json"]
+    done = raftmon("run", "--client", f"{sys.executable} -S app.py", *options, cwd=tmp_path)
+
+    results = json.loads(done.stdout)
+    assert results["verdicts"] == {"application": "valid", "cluster": "unknown"}
+    assert any("kill-all" in outage["during"] for outage in results["outages"])
+    assert results["reasons"] == []
+    assert "read and wrote no key" in results["checkers"]["assumptions"]["sentence"]
+
+
+@pytest.mark.parametrize("programs", [(), ("a", "b")])
+def test_the_topology_delays_packets_between_programs(programs):
+    config = RunConfig(server=sys.executable, faults="none", client_hosts=2, link_latency_ms=5, programs=programs)
+    assert ("latency-2: c1->c2 or c2->c1 delay 5ms" in make_plan(config).placement.rules) == bool(programs)

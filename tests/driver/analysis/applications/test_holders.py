@@ -163,3 +163,8 @@ def test_two_holders_are_blamed_on_a_revocation_if_one_won_after_it(tmp_path, mo
 
     (explanation,) = causes.explain_applications(tmp_path, [check_holders(events)], 0)
     assert cause in explanation.blame
+
+
+def test_two_holders_in_one_process_are_named_by_their_ids():
+    result = check_holders(parse_script("c1 holder x id=p; c1 holder x id=q; c1 holder x id=p"))
+    assert "c1 (id p) acted as the holder of x 1.000 s after c1 (id q) took over" in result.sentence

@@ -7,6 +7,7 @@ import time
 import psutil
 import pytest
 
+from raftmon.driver.analysis.applications.causes import explain_applications
 from raftmon.driver.analysis.applications.verdict import check_applications
 from raftmon.driver.run.applications import journal
 from raftmon.driver.run.applications.commands import parse_command
@@ -99,3 +100,11 @@ def test_a_command_that_cannot_run_is_refused(tmp_path, monkeypatch, command, co
     (tmp_path / "my-app").chmod(mode)
     with pytest.raises(InputError, match=message):
         parse_command(command, "--client")
+
+
+def test_a_failure_at_the_stop_is_put_down_to_the_stop(group, tmp_path):
+    application = spawn(group, "trap 'exit 1' TERM; echo ready; while :; do sleep 0.1; done")
+    eventually(lambda: "ready" in application.output(), "the trap")
+    application.stop()
+    (explanation,) = explain_applications(tmp_path, check_applications(tmp_path), 0)
+    assert "when raftmon stopped it with SIGTERM" in explanation.blame
