@@ -1,11 +1,14 @@
-"""The example application fails under a pause and passes with fencing, and a bad application fails its test."""
+"""The examples of applications pass, and a bad application fails its test."""
 
+import os
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+
+from tests.tools import postgresql
 
 EXAMPLES = Path(__file__).parents[2] / "examples" / "applications"
 FAILING = """
@@ -28,3 +31,28 @@ def test_the_example_and_a_failing_application(tmp_path):
     assert "1 failed, 2 passed" in done.stdout, done.stdout + done.stderr
     assert "the application failed: c2 exited with status 3" in done.stdout
     assert "two holders at once: c2 (token 1)" in done.stdout
+
+
+@pytest.mark.servers
+@pytest.mark.extended
+def test_patroni_fails_over(tmp_path):
+    variables = postgresql.find_environment()
+    if variables is None:
+        pytest.skip("needs PostgreSQL")
+    env = {**os.environ, **variables, "PATH": f"{Path(sys.executable).parent}:{variables['PATH']}"}
+    for name in ("patroni.sh", "test_patroni.py"):
+        shutil.copy(EXAMPLES / name, tmp_path)
+
+    command = [sys.executable, "-m", "pytest", "-q"]
+    done = subprocess.run(command, cwd=tmp_path, env=env, capture_output=True, text=True, timeout=600, check=False)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "1 passed" in done.stdout
+
+
+def test_the_guide_shows_the_test_of_patroni():
+    guide = (EXAMPLES.parents[1] / "docs" / "applications.md").read_text()
+    shown = guide.partition("## Example: Patroni")[2].split("```")[1].splitlines()[1:]
+    source = (EXAMPLES / "test_patroni.py").read_text()
+    assert shown
+    assert [line for line in shown if line != "..." and line not in source] == []

@@ -19,7 +19,7 @@ from raftmon.setup.process.commands import step, try_command
 from raftmon.setup.util.cache import ensure_entry
 
 _NAMES = ("chromium", "chromium-browser", "google-chrome")
-_STATUS = Path("/var/lib/dpkg/status")
+DPKG_STATUS = Path("/var/lib/dpkg/status")
 _WANTED = ("chromium", "fonts-dejavu-core", "fontconfig-config")
 _INST = re.compile(r"^Inst (\S+) ", re.MULTILINE)
 
@@ -33,7 +33,7 @@ def browser() -> str | None:
     return str(cached) if cached.is_file() else None
 
 
-def fetch_browser(status: Path = _STATUS) -> str:
+def fetch_browser(status: Path = DPKG_STATUS) -> str:
     """Fetch Chromium and its dependencies into the cache, and return the path of its start script.
 
     ``status`` is dpkg's file of installed packages. Raises RaftmonError if apt fails or Chromium does not start.
@@ -41,9 +41,7 @@ def fetch_browser(status: Path = _STATUS) -> str:
     folder = _folder()
 
     def fill(new: Path) -> None:
-        suite = Suite(_release(), cache_folder().parent / "apt")
-        suite.update()
-        debian(new, *would_install(suite, status), suite=suite)
+        unpack_missing(new, _WANTED, status)
         launcher(new, folder)
 
     try:
@@ -58,15 +56,22 @@ def fetch_browser(status: Path = _STATUS) -> str:
     return str(program)
 
 
-def would_install(suite: Suite, status: Path) -> list[str]:
-    """Return the packages that apt would install for Chromium if dpkg's file ``status`` lists the installed ones."""
+def unpack_missing(folder: Path, wanted: tuple[str, ...], status: Path) -> None:
+    """Unpack packages into ``folder``, with the dependencies that dpkg's file ``status`` lacks."""
+    suite = Suite(_release(wanted[0]), cache_folder().parent / "apt")
+    suite.update()
+    debian(folder, *would_install(suite, status, wanted), suite=suite)
+
+
+def would_install(suite: Suite, status: Path, wanted: tuple[str, ...] = _WANTED) -> list[str]:
+    """Return the packages that apt would install if dpkg's file ``status`` lists the installed ones."""
     options = [*suite.options, f"-oDir::State::status={status}"]
-    command = ["apt-get", "-q", *options, "-s", "--no-install-recommends", "install", *_WANTED]
-    done = try_command(command, "ask apt what Chromium needs")
+    command = ["apt-get", "-q", *options, "-s", "--no-install-recommends", "install", *wanted]
+    done = try_command(command, f"ask apt what {wanted[0]} needs")
     found = _INST.findall(done.stdout)
     if done.returncode != 0 or not found:
         why = " ".join(done.stderr.split())[-300:] or "apt names no package"
-        raise RaftmonError(f"apt cannot say what Chromium needs: {why}")
+        raise RaftmonError(f"apt cannot say what {wanted[0]} needs: {why}")
     return found
 
 
@@ -92,9 +97,9 @@ def _folder() -> Path:
     return cache_folder().parent / "chromium"
 
 
-def _release() -> str:
+def _release(package: str) -> str:
     found = platform.freedesktop_os_release()
     name = found.get("VERSION_CODENAME", "")
     if found.get("ID") != "debian" or not name:
-        raise RaftmonError("Chromium is fetched on Debian alone: install chromium as your system does")
+        raise RaftmonError(f"{package} is fetched on Debian alone: install it as your system does")
     return name
