@@ -22,7 +22,7 @@ postgresql:
   pgpass: "$RAFTMON_DATA/pgpass"
   pg_hba: ["host all,replication all 10.0.0.0/8 trust"]
   basebackup: [no-sync, checkpoint: fast]
-  parameters: {unix_socket_directories: "", fsync: "off", shared_buffers: 16MB, dynamic_shared_memory_type: mmap}
+  parameters: {unix_socket_directories: "", fsync: "off", wal_sender_timeout: 10s, dynamic_shared_memory_type: mmap}
   authentication: {superuser: {username: postgres}, replication: {username: replicator, password: demo}}
 END
 exec patroni "$RAFTMON_DATA/patroni.yml"

@@ -1,6 +1,7 @@
 """Cuts off the site of Patroni's primary, and asks PostgreSQL who takes writes (docs/applications.md)."""
 
 import json
+import time
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -22,6 +23,7 @@ def sql(host, statement):
             cursor.execute(statement)
             return cursor.fetchone()[0]
     except psycopg2.Error:
+        time.sleep(0.5)  # each attempt starts a server process
         return None
 
 

@@ -169,6 +169,7 @@ def test_a_program_without_reads_and_writes_is_told_its_outage(tmp_path):
     results = json.loads(done.stdout)
     assert results["verdicts"] == {"application": "valid", "cluster": "unknown"}
     assert any("kill-all" in outage["during"] for outage in results["outages"])
+    assert "no operation succeeded for" in raftmon("timeline", cwd=tmp_path).stdout
     assert results["reasons"] == []
     assert "read and wrote no key" in results["checkers"]["assumptions"]["sentence"]
 
