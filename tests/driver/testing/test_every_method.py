@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import socket
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import NamedTuple
@@ -190,7 +191,10 @@ ROWS = {
         returns(lambda f, log: f'"name":"{f.leader}"' in log and "became leader" in log and "--- start" not in log),
         "leader",
     ),
-    "cluster.on": Row(lambda f, name: entered(f.cluster.on(name))),
+    "cluster.on": Row(
+        lambda f, name: entered(f.cluster.on(name), lambda _: socket.gethostname()),
+        returns(lambda f, host: host == f.follower),
+    ),
     "cluster.spawn": Row(lambda f, name: f.cluster.spawn(name, "true")),
     "cluster.holder": Row(lambda f, name: f.cluster.holder(other_than=name)),
     "members.remove": Row(lambda f, name: f.cluster.members.remove(name), has_left_and_joins_as_learner),
