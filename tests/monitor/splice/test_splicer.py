@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
-from raftmon.monitor.splice.direction import Departure, EditMap, Insert, Keep, Remove
+from raftmon.monitor.splice.direction import Departure, EditMap, Insert, Keep, Overwrite, Remove
 from raftmon.monitor.splice.segments import OutgoingSegment, build, options_with, parse, stamp_option
 from raftmon.monitor.splice.splicer import MAX_OWNED, Splicer
 from tests.monitor.splice.model import Pass, RandomEdits, is_probe, run, template
@@ -94,6 +94,56 @@ def test_bytes_beyond_a_window_that_insertions_have_used_up_need_no_retransmissi
     assert b"own" not in [segment.payload for _, segment in talk.say(True, 1000, 5000, b"own")]
 
     assert (True, 2000, 5000, b"own") in _shape(talk.say(False, 5000, 2000))
+
+
+def test_no_keepalive_overtakes_bytes_that_are_under_way():
+    talk = _Talk([Keep(3)], [Remove(4)])
+    talk.say(True, 1000, 5000, b"abc")
+
+    (_, acknowledgement), (_, probe) = talk.say(True, 1003, 5000, b"lost")
+
+    assert (acknowledgement.seq, acknowledgement.payload) == (1003, b"")
+    assert probe.seq > 1003 + (0xFFFF << 14)
+
+
+def test_resets_reach_a_receiver_wherever_it_is_in_an_insertion():
+    talk = _Talk(begins=True)
+    talk.splicer.insert(True, bytes(1500), 0)
+
+    resets = [parse(packet) for packet in talk.splicer.reset()]
+
+    assert [(reset.seq, reset.flags) for reset in resets] == [(seq, RST | ACK) for seq in (5000, 1000, 2000, 2500)]
+    assert (talk.splicer.reset(), talk.splicer.due_ns) == ([], None)
+
+
+def test_a_flush_sends_an_insertion_that_waits_for_its_delayed_packet():
+    talk = _Talk([Keep(1)], [Insert(b"new"), Remove(3)])
+    _send_stamped(talk, 1000, b"a", 10, 0, Departure())
+    _send_stamped(talk, 1001, b"old", 11, 1, Departure(10**9))
+
+    talk.splicer.flush()
+
+    (inserted,) = map(parse, talk.splicer.tick(2))
+    assert (inserted.payload, inserted.stamps[0]) == (b"new", 11)
+
+
+def test_any_part_of_a_retransmission_is_overwritten_again():
+    talk = _Talk([Keep(1), Overwrite(b"XY"), Keep(1), Overwrite(b"Z")])
+    assert _shape(talk.say(True, 1000, 5000, b"abcde")) == [(True, 1000, 5000, b"aXYdZ")]
+    talk.say(False, 5000, 1002)
+
+    assert _shape(talk.say(True, 1002, 5000, b"cde")) == [(True, 1002, 5000, b"YdZ")]
+    assert not talk.splicer.is_neutral
+    talk.say(False, 5000, 1005)
+    assert talk.splicer.is_neutral
+
+
+def test_a_removal_beyond_the_bound_passes_and_is_counted(monkeypatch):
+    monkeypatch.setattr("raftmon.monitor.splice.splicer.MAX_EDITS", 1)
+    talk = _Talk([Keep(1), Remove(1), Keep(1), Remove(1)])
+
+    assert b"".join(segment.payload for _, segment in talk.say(True, 1000, 5000, b"abcd")) == b"acd"
+    assert talk.splicer.refused == 1
 
 
 def test_an_insertion_does_not_wait_behind_an_unacknowledged_removal():
