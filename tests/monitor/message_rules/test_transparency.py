@@ -266,6 +266,17 @@ def test_after_a_flush_no_packet_waits_for_a_lifted_delay():
     assert transfer.run(1000).received == b"data"
 
 
+def test_a_gap_keeps_its_links_in_the_queue_until_its_sender_has_given_up():
+    system, rng = Etcd("msgapp", ""), random.Random(1)
+    transfer = connect(system, Network(), 1, "MsgApp term > 99 drop", "payload > 999 drop")
+    transfer.write(system.encode([(1, bytes(1200))], rng), [1000, 900]).run(50).load()
+
+    transfer.engine.settle(transfer.now_ns + 100_000 * MS)
+    assert transfer.engine.chain(BACK) is not None
+    transfer.engine.settle(transfer.now_ns + 200_000 * MS)
+    assert transfer.engine.chain(BACK) is None
+
+
 def test_segments_beyond_the_bound_are_dropped_and_reported(monkeypatch):
     monkeypatch.setattr(resequencer, "MAX_WAITING_BYTES", 1)
     system, rng = PySyncObj(), random.Random(1)

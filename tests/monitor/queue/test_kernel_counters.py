@@ -1,6 +1,7 @@
 import socket
 
 from raftmon.monitor.queue.loop import QueueCounters
+from tests.monitor.live import until
 
 TABLE = """    0  -4155      0 2 65531     5     6       98  1
     7   2119     12 2 65531     3     4      500  1
@@ -50,3 +51,16 @@ def test_where_the_table_is_closed_the_socket_tells_what_found_no_room_in_it(tmp
         "queue_kernel_dropped": None,
         "queue_user_dropped": 0,
     }
+
+
+def test_the_drops_of_the_socket_count_once_however_often_they_are_read(tmp_path):
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as full:
+        full.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1)
+        full.bind(("127.0.0.1", 0))
+        for _ in range(20):
+            full.sendto(bytes(1000), full.getsockname())
+        counters = QueueCounters(7, full.fileno(), tmp_path / "missing")
+        until(lambda: counters.read() or counters.user_dropped > 10)
+        counters.read()
+
+    assert counters.user_dropped < 20

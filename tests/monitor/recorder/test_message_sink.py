@@ -17,7 +17,9 @@ from raftmon.monitor.raft.database.query import Filter, cluster_now, select_mess
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.recorder.message_sink import MessageRecord, MessageSink, decode_capture
+from raftmon.monitor.recorder.pipe import NOBODY
 from raftmon.setup.errors import InputError
+from raftmon.setup.topology import Link
 from tests.machine import needs_compiler
 from tests.monitor.raft.wire import (
     DATA,
@@ -189,6 +191,7 @@ class Packet:
     data: bytes
     verdict_comment: str = ""
     delivered: bool = True
+    link: Link = NOBODY
 
 
 def test_the_recorders_sink_writes_while_the_run_goes_on(tmp_path: Path) -> None:

@@ -28,6 +28,10 @@ def annotated(view: MessageView):
     return drop()
 
 
+def annotated_for_packets(view: raftmon.rules.PacketView):
+    return drop() if view.size or view.kind else None
+
+
 def message(view):
     return drop()
 
@@ -51,6 +55,7 @@ class Counting:
         (lambda view: drop(), {}, PACKET),
         (lambda view: drop() if {}.keys() or view.payload_size else None, {}, PACKET),
         (lambda view: drop(), {"match": "n1->n2"}, PACKET),
+        (annotated_for_packets, {}, PACKET),
         (Counting, {}, PACKET),
         (Counting().packet, {}, PACKET),
         (lambda view: drop(), {"match": "n1->n2 MsgApp"}, APPEND),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given, settings
@@ -270,6 +271,26 @@ def test_a_database_is_left_to_the_kernel_and_the_next_request_is_read() -> None
     assert connection.agent.databases == [LARGE]
 
 
+def test_acknowledgements_come_back_from_the_kernel_when_bytes_are_withheld() -> None:
+    connection = OpenConnection("MsgApp key = absent drop")
+    table: list[bytes | None] = []
+    connection.stage.bypass = lambda _addresses, ports: table.append(ports)
+    connection.stage.end_bypasses = table.clear
+
+    connection.transmit(chunk(FIRST_APPEND) * PACKETS_BEFORE_BYPASS, len(chunk(FIRST_APPEND)))
+    assert table == [None]
+    connection.transmit(chunked(append_entries([entry(2, 10, put(b"k", LARGE))], 9)))
+    assert table == []
+
+
+@pytest.mark.parametrize(("is_there", "comment"), [(True, "kill n1"), (False, "kill n1: was not there")])
+def test_a_packet_says_whether_its_rule_could_kill(is_there: bool, comment: str) -> None:
+    bench = Bench("MsgVote kill source").stream()
+    bench.stage.nodes = SimpleNamespace(act=lambda *_: is_there)
+
+    assert bench.send(chunk(frame(raftpb(5)))).comment == comment
+
+
 def test_a_faults_rule_precedes_the_users() -> None:
     connection = OpenConnection("MsgApp accept")
     of_fault = replace(parse_rule("lose: MsgApp drop"), owner=RuleOwner.FAULT)
@@ -288,6 +309,7 @@ def test_a_rewrite_is_written_as_it_is_read() -> None:
     [
         ("MsgApp rewrite", "or a field of a message"),
         ("MsgApp rewrite term 1 term 2", "rewritten twice"),
+        ("MsgApp rewrite term 0 term 2", "rewritten twice"),
         ('MsgApp rewrite commit "x"', "a number for commit"),
         ('MsgVote rewrite key "k"', "only a MsgApp or a MsgProp has a key"),
     ],
