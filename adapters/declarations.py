@@ -18,13 +18,16 @@ class Documented:
     """What a system's documentation promises.
 
     ``promise`` is a summary, and ``source`` is the address of the page. ``settings`` are those of the adapter, as
-    NAME=VALUE. Releases older than ``since`` do not support them.
+    NAME=VALUE. Releases older than ``since`` do not support them. ``stale_reads``: a read, and the comparison of a
+    cas that fails, may miss writes. ``known_bugs`` names those of the system's catalog that the page allows.
     """
 
     promise: str
     source: str
     settings: tuple[str, ...] = ()
     since: str = ""
+    stale_reads: bool = False
+    known_bugs: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +91,8 @@ class SystemKind:
         whether the server is the user's own command, which may have arguments
     ``protocol``
         the name of its replication protocol, which labels the verdict's line about its messages
+    ``workload``
+        the default workload of a built-in system; any but ``register`` means that it has no registers
     """
 
     adapter: Callable[..., Any] | str
@@ -102,6 +107,7 @@ class SystemKind:
     recommended: Documented | None = None
     server_is_command: bool = False
     protocol: str = "Raft"
+    workload: str = "register"
 
     def load(self) -> Callable[..., Any]:
         """Return the adapter's class."""

@@ -72,6 +72,16 @@ def _system_of(spec: str) -> str | None:
     return next((name for name, kind in SYSTEMS.items() if kind.server == server), None)
 
 
+def default_workload(system: str) -> str:
+    """Return the workload of a system if the user names none."""
+    return SYSTEMS[system].workload if system in SYSTEMS else "register"
+
+
+def has_registers(system: str) -> bool:
+    """Whether a system has keys that clients can read and write."""
+    return default_workload(system) == "register"
+
+
 def with_server(system: str, spec: str | None, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return the adapter's options with ``server`` set to the path of a binary, if the system has one.
 

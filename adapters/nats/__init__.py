@@ -20,6 +20,7 @@ SYSTEMS = {
             "Writes are linearizable, reads may miss the last ones. Data is synced every two minutes: if several "
             "servers lose power, acknowledged writes may be lost.",
             _JETSTREAM,
+            stale_reads=True,
         ),
         recommended=Documented(
             "Writes are linearizable, and on disk before they are acknowledged. Reads may miss the last ones.",

@@ -46,7 +46,7 @@ KNOWN_BUGS = (
         title="acknowledged writes are lost in a power cut",
         since="2.2",
         newest_affected="2.15.3",
-        remedy="configure sync_interval: always",
+        remedy="documented behaviour, unless you configure sync_interval: always",
         after=[Precondition.POWER_CUT],
         signature=Signature(CLIENT_CHECKERS),
     ),

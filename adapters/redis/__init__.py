@@ -14,6 +14,7 @@ SYSTEMS = {
             "Nothing about acknowledged writes: replication is asynchronous, and a failover may lose them.",
             "https://redis.io/docs/latest/operate/oss_and_stack/management/sentinel/"
             "#fundamental-things-to-know-about-sentinel-before-deploying",
+            known_bugs=("redis-lost-writes",),
         ),
         recommended=Documented(
             "A failover loses fewer acknowledged writes. It may still lose some.",

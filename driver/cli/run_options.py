@@ -12,7 +12,13 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.options import system_option
-from raftmon.adapters.registry import node_servers, system_meant, system_names, with_server
+from raftmon.adapters.registry import (
+    default_workload,
+    node_servers,
+    system_meant,
+    system_names,
+    with_server,
+)
 from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.quantities import duration_s, latency_ms, loss_percent
 from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
@@ -149,7 +155,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         seed=arguments.seed,
         name=arguments.name,
         op_timeout_s=duration_s(arguments.op_timeout, "--op-timeout"),
-        workload=whole_path(arguments.workload),
+        workload=_choose_workload(arguments),
         pin=arguments.pin,
         rules=tuple(arguments.rule),
         scripts=tuple(os.path.abspath(path) for path in arguments.rules),
@@ -174,6 +180,13 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         allow_crash=arguments.allow_crash,
         **read_program_options(arguments),
     )
+
+
+def _choose_workload(arguments: argparse.Namespace) -> str:
+    """Return the workload that the user gave, or else the system's own default."""
+    if arguments.workload != "register" or "--workload" in getattr(arguments, "given_options", ()):
+        return whole_path(arguments.workload)
+    return default_workload(arguments.system)
 
 
 def read_program_options(arguments: argparse.Namespace) -> dict[str, Any]:

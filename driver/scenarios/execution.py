@@ -16,7 +16,7 @@ from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, Play
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, PlayResult
 from raftmon.driver.scenarios.scenario import CouldNotSetUp
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.storage.stored_results import ExplanationRow
 from raftmon.setup.binaries.servers import ServerMissing
 from raftmon.setup.errors import InputError, RaftmonError
@@ -129,7 +129,7 @@ class ScenarioExecution:
             "call": request.call,
         }
         folder = RunFolder.create(Path(request.store), f"reproduce-{self.scenario.name}")
-        folder.save(CONFIG, config)
+        folder.save_config(config)
         return folder
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:

@@ -12,8 +12,8 @@ from typing import Any
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.capabilities import Members
 from raftmon.adapters.hooks import hooks
+from raftmon.adapters.registry import has_registers, system_kind
 from raftmon.adapters.registry import system as make_system
-from raftmon.adapters.registry import system_kind
 from raftmon.driver.scenarios.scenario import as_name, scenario_source
 from raftmon.driver.workloads.registry import check_needs, workload
 from raftmon.setup.binaries.releases import ordered
@@ -22,7 +22,6 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file
 
 _EXAMPLE = "my_scenario"
-WITHOUT_REGISTERS = ("rabbitmq",)
 """Systems whose clients have no keys."""
 WITHOUT_JOIN = ("galera",)
 """Systems whose adapter starts every node on prepared data, which a node that joins may not have."""
@@ -182,7 +181,7 @@ def _require_support(system: str, needed: str) -> Adapter:
     adapter = make_system(system)
     if not hooks(adapter).nodes_needed:
         raise InputError(f"a new scenario about {system!r}: this system has no nodes that anything could be done to")
-    if needed == "register" and system in WITHOUT_REGISTERS:
+    if needed == "register" and not has_registers(system):
         raise InputError(f"a new scenario about {system!r}: it has no keys to write and read; give --kind queue")
     check_needs(workload(needed), adapter)
     return adapter

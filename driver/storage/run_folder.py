@@ -34,6 +34,7 @@ from raftmon.setup.util.format_versions import is_run_config, run_config
 from raftmon.setup.util.json_lines import json_lines as json_lines
 from raftmon.setup.util.json_lines import json_objects as json_objects
 from raftmon.setup.util.run_log import RunLog
+from raftmon.setup.version import read_version
 
 CONFIG = "config.json"
 RESULTS = "results.json"
@@ -250,6 +251,10 @@ class RunFolder:
         partial.replace(target)
         if name == RESULTS:
             (self.path / _RESERVE).unlink(missing_ok=True)
+
+    def save_config(self, plan: dict[str, Any]) -> None:
+        """Write the ``config.json`` of a new run, with the version of raftmon that records it."""
+        self.save(CONFIG, {**plan, "raftmon_version": read_version()})
 
     def reserve(self) -> None:
         """Reserve disk space for ``results.json``, in case that something else fills the disk."""

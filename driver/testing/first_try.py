@@ -7,7 +7,8 @@ import itertools
 import re
 import sqlite3
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
+from typing import TypeVar
 
 from raftmon.adapters.api_spec import NotDone
 from raftmon.adapters.base import Definite, Indefinite
@@ -20,9 +21,12 @@ from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError
 
+T = TypeVar("T")
+
 REQUEST_ERRORS = (Definite, Indefinite, NotDone, RaftmonError)
 PATIENCE_S = 5.0
 """The least time limit that proves anything. A busy machine can exceed a shorter one without a trace."""
+_REPEAT_S = 0.2
 _RECORDING_S = 30.0
 _RECONNECT_NS = 6 * 10**9
 """How long connections may stay broken after a node has been silent."""
@@ -133,3 +137,16 @@ def first_try(cluster: TestCluster, failure: str, timeout_s: float = PATIENCE_S)
             raise RuleBroken(f"{failure}, although the cluster was healthy: {error}") from error
         mark_if_suspicious(cluster, error, failure, sent_ns)
         raise
+
+
+def repeat_if_excused(cluster: TestCluster, failure: str, request: Callable[[], T]) -> T:
+    """Return the result of a request under ``first_try``. A refusal with an excuse is repeated for ``PATIENCE_S``."""
+    deadline_s = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            with first_try(cluster, failure):
+                return request()
+        except Definite:
+            if time.monotonic() >= deadline_s:
+                raise
+        time.sleep(_REPEAT_S)

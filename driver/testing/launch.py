@@ -6,6 +6,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
@@ -22,6 +23,7 @@ from raftmon.driver.quantities import plain_number
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing import scripts
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, InputError
+from raftmon.setup.process import sandbox
 from raftmon.setup.process.limits import START_S, free_memory, has_cpu_quota
 from raftmon.setup.process.python_child import end_with_parent, module_command
 from raftmon.setup.util.notices import notify_once
@@ -122,6 +124,11 @@ def run_scripts(config: ScriptConfig, say: Callable[[str], None]) -> int:
     if settings := hooks(adapter).server_settings:
         notify_once(settings.describe())
     election_timeout_s = traits_of(adapter).election_timeout_s[1]
+
+    # A refused sandbox prints its cause and the remedies. Every test would repeat them.
+    if not sandbox.inside() and (status := _run_child(sandbox.sandboxed([sys.executable, "-S", "-c", ""]))):
+        return status
+
     if config.test_timeout_s is None:
         config = replace(config, test_timeout_s=script_timeout_s(config.start_timeout_s, election_timeout_s))
     with open_invocation(config.store) as invocation:

@@ -14,12 +14,12 @@ from typing import Any
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks, record_options
 from raftmon.adapters.raft_traits import traits_of, with_defaults
-from raftmon.adapters.registry import system, with_server
+from raftmon.adapters.registry import has_registers, system, with_server
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.options import spoken_codec
 from raftmon.driver.run.cluster.plan import ClusterPlan
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.driver.testing.outcomes import not_applicable
 from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, why_not_steerable
@@ -55,6 +55,7 @@ _PLUGIN_OPTIONS = (
     "configure",
     "steered",
     "thorough",
+    "needs_registers",
 )
 
 
@@ -165,6 +166,8 @@ def prepare_cluster(options: Mapping[str, Any], test: str) -> ObservedCluster:
     Raises InputError. Ends the test as not applicable if the option ``unless`` or the machine rules it out.
     """
     plan = plan_cluster(options, test)
+    if options.get("needs_registers") and not has_registers(options["system"]):
+        not_applicable("the system has no keys to read and write")
     if (unless := options.get("unless")) and (reason := unless(plan.adapter)):
         not_applicable(reason)
     if plan.options.disks and (reason := disk.why_not()):
@@ -172,7 +175,7 @@ def prepare_cluster(options: Mapping[str, Any], test: str) -> ObservedCluster:
 
     name = "test-" + re.sub(r"[^\w.-]+", "-", test).strip("-")
     folder = RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
-    folder.save(CONFIG, _describe(plan))
+    folder.save_config(_describe(plan))
     return ObservedCluster.create(plan, folder)
 
 

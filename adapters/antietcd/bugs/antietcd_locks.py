@@ -7,7 +7,6 @@ the exception ends the node.
 from raftmon.scenario import Scenario, Stage
 
 SCENARIO = Scenario(
-    title="nodes crash after a leader change",
     seen="up to all three nodes exit with: BUG: revision N not locked",
     needs="transactions are under way while the leader changes",
     affected=("antietcd@1.3.1",),

@@ -10,7 +10,7 @@ from pathlib import Path
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.attached import MONITOR_CONFIG
 from raftmon.driver.analysis.results.results import Results
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.stored_counters import COUNTERS_FILE
 from raftmon.setup.util.format_versions import RUN_FORMAT
 
@@ -40,7 +40,7 @@ def store_recording(recording: RunFolder, results: Results, store: Path) -> RunF
         "monotonic_ns": monitor_config["monotonic_ns"],
         "wall_ns": monitor_config["wall_ns"],
     }
-    run.save(CONFIG, plan)
+    run.save_config(plan)
     run.save(RESULTS, results.to_json())
 
     report = write_report(run.path)

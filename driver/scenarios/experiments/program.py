@@ -25,7 +25,7 @@ from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentFindings, ExperimentSettings
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.raft.database.store import open_store
 
 LEAD_S = 2.0
@@ -88,7 +88,7 @@ class ExperimentExecution(ScenarioExecution):
     def create_folder(self) -> RunFolder:
         name = self.scenario.name
         folder = RunFolder.create(Path(self.request.store), f"compare-{name}-{self.scenario.system}")
-        folder.save(CONFIG, {"config": self.run_config(), "experiment": name, "server": self.request.server or ""})
+        folder.save_config({"config": self.run_config(), "experiment": name, "server": self.request.server or ""})
         return folder
 
     def conclude(self, folder: RunFolder, result: AttemptResult) -> None:

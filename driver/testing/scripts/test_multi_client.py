@@ -13,7 +13,7 @@ from raftmon.driver.testing.load import attribute_failure, register_options
 from raftmon.setup.util.waiting import until
 from raftmon.testing import NotSetUp, RuleBroken, not_applicable, note
 
-pytestmark = pytest.mark.cluster(client_hosts=3)
+pytestmark = pytest.mark.cluster(client_hosts=3, needs_registers=True)
 title = pytest.mark.raftmon_title
 
 CLIENTS = 12

@@ -12,7 +12,7 @@ from raftmon.driver.run.faults import grudges
 from raftmon.setup.util.waiting import until
 from raftmon.testing import NotSetUp, RuleBroken, not_applicable, note, under_load
 
-pytestmark = pytest.mark.cluster(thorough=True)
+pytestmark = pytest.mark.cluster(thorough=True, needs_registers=True)
 title = pytest.mark.raftmon_title
 
 PARTITIONS = {

@@ -8,6 +8,9 @@ from raftmon.adapters.base import Definite
 from raftmon.adapters.capabilities import Taken
 from raftmon.adapters.rabbitmq.adapter import RabbitMqAdapter, leads
 from raftmon.adapters.rabbitmq.client import RabbitMqClient
+from raftmon.driver.cli import run
+from raftmon.driver.cli.run_options import config_of
+from raftmon.driver.testing.start import prepare_cluster
 from raftmon.driver.workloads.base import Call
 from raftmon.driver.workloads.deliveries import QueueWorkload
 from raftmon.setup.errors import InputError
@@ -90,3 +93,15 @@ def test_the_leader_of_the_first_queue_is_told_apart_from_others() -> None:
     assert leads("rabbit@n3", queues[:1]) == (True, 0)
     assert leads("rabbit@n1", []) is None
     assert leads("rabbit@n1", {"error": "not_authorised"}) is None
+
+
+@pytest.mark.parametrize(("words", "workload"), [([], "queue"), (["--workload", "register"], "register")])
+def test_a_run_uses_queues_unless_the_user_names_a_workload(words, workload):
+    arguments = run.parser().parse_args(["--system", "rabbitmq", "--server", "/bin/true", "--seed", "1", *words])
+    assert config_of(arguments).workload == workload
+
+
+def test_a_test_of_registers_is_not_applicable_before_a_broker_starts():
+    options = {"system": "rabbitmq", "server": "/bin/true", "nodes": 3, "client_hosts": 1, "rules": [], "seed": "0"}
+    with pytest.raises(pytest.skip.Exception, match="no keys"):
+        prepare_cluster({**options, "needs_registers": True}, "restart")

@@ -1,10 +1,12 @@
 """A request may fail only for a reason that the recording shows."""
 
 import sqlite3
+from unittest.mock import Mock
 
 import pytest
 
-from raftmon.adapters.base import Indefinite
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.driver.testing import first_try
 from raftmon.driver.testing.features import await_response
 from raftmon.driver.testing.first_try import find_disturbance
 from raftmon.driver.testing.outcomes import RuleBroken
@@ -64,3 +66,17 @@ def test_a_request_is_repeated_only_while_the_cluster_is_disturbed(cluster):
     assert str(error) == "n1 did not answer, although the cluster was healthy: request timed out"
     with cluster.kill("follower"):
         assert ask_with_one_failure() == "response"
+
+
+@pytest.mark.parametrize(
+    ("excuse", "patience_s", "error"), [("no promise", 600, None), ("no promise", 0, Definite), ("", 600, RuleBroken)]
+)
+def test_a_refusal_is_repeated_only_with_an_excuse_and_not_for_ever(monkeypatch, excuse, patience_s, error):
+    monkeypatch.setattr(first_try, "find_excuse", lambda *_: excuse)
+    monkeypatch.setattr(first_try, "PATIENCE_S", patience_s)
+    request = Mock(side_effect=[Definite("no responders"), 7])
+    if error is None:
+        assert first_try.repeat_if_excused(None, "a read failed", request) == 7
+    else:
+        with pytest.raises(error, match="no responders"):
+            first_try.repeat_if_excused(None, "a read failed", request)

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from raftmon.adapters import capabilities
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.hooks import hooks
-from raftmon.adapters.registry import SYSTEMS, system
+from raftmon.adapters.registry import SYSTEMS, has_registers, system
 from raftmon.driver.search.api.spec_loader import find_api
 from raftmon.driver.workloads.registry import WORKLOADS, check_needs, workload
 from raftmon.monitor.raft.codecs.base import Codec
@@ -17,7 +17,6 @@ from raftmon.setup.errors import InputError
 from tests.tools.reference.markdown import format_code, format_docstring, format_table
 
 _NO = "–"
-_WITHOUT_REGISTERS = ("rabbitmq",)  # its clients have read and write, but refuse them
 _API_FAULTS = {
     "members": capabilities.Members,
     "learners": capabilities.Learners,
@@ -94,4 +93,4 @@ def _supports_workload(adapter: Adapter, name: str) -> bool:
         return False
 
     # A workload that needs no capability works on registers.
-    return bool(candidate.needs) or adapter.name not in _WITHOUT_REGISTERS
+    return bool(candidate.needs) or has_registers(adapter.name)

@@ -98,7 +98,7 @@ def test_what_needs_a_power_cut_is_named_after_one():
     lost = Evidence("set-full", "found lost (75)")
     assert looks_like(lost, config("nats@2.15.1", "nats")) == ""
     cut = Evidence("set-full", "found lost (75)", restarts=(CUT,))
-    assert looks_like(cut, config("nats@2.15.1", "nats")).startswith("looks like nats-lazy-fsync (configure")
+    assert looks_like(cut, config("nats@2.15.1", "nats")).startswith("looks like nats-lazy-fsync (documented")
 
 
 @pytest.mark.parametrize(("down_ns", "is_named"), [(25, True), (70, False)])

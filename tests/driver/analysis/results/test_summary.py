@@ -222,3 +222,7 @@ def test_the_longest_outages_are_named_in_order_of_time_and_the_others_are_count
     lines = [line for line in shown({**VALID, "outages": outages}).splitlines() if "succeeded for" in line]
     assert [float(line.split("for ")[1].split()[0]) for line in lines] == [900.0, 700.0, 1.2, 800.0, 13.9]
     assert "and 3 more, none longer than 700.0 ms" in shown({**VALID, "outages": outages})
+
+
+def test_a_run_without_packets_is_not_sent_to_the_timeline():
+    assert "raftmon check -v store/etcd-register/1" in shown({**VALID, "config": {"monitored": False}})

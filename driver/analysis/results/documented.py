@@ -1,0 +1,66 @@
+"""Recognizes anomalies that the documentation of a system allows, and crashes that its catalog of bugs has."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from raftmon.adapters.declarations import Documented
+from raftmon.adapters.registry import SYSTEMS
+from raftmon.driver.analysis.diagnosis.known_bugs import known_bugs_of, versions_of
+from raftmon.driver.checkers.base import Valid
+from raftmon.driver.checkers.local_reads import LocalReads
+from raftmon.driver.checkers.register import RegisterChecker
+from raftmon.driver.checkers.runner import check_safely
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.stored_results import ExplanationRow, NoteRow
+
+DOCUMENTED = "documented"
+"""The topic of the note about such an anomaly."""
+KNOWN_CRASH = "known bug"
+
+
+def _find_promise(system: str) -> Documented | None:
+    return SYSTEMS[system].promised if system in SYSTEMS else None
+
+
+def _read_instead_of_mismatch(operation: Operation) -> Operation:
+    """Return a cas that failed because it saw another value as a read of that value, and others unchanged."""
+    if operation.failed and operation.has_seen:
+        return replace(operation, f="read", value=operation.seen, outcome=Outcome.OK, seen=None, has_seen=False)
+    return operation
+
+
+def allows_reads(system: str, history: History) -> bool:
+    """Whether a system documents stale reads, and nothing else is wrong with this history of registers."""
+    promised = _find_promise(system)
+    if promised is None or not promised.stale_reads:
+        return False
+    operations = [_read_instead_of_mismatch(operation) for operation in history]
+    return check_safely(LocalReads(), history.with_operations(operations)).valid is Valid.YES
+
+
+def note_documented(system: str, history: History, explanations: Sequence[ExplanationRow]) -> Iterator[NoteRow]:
+    """Yield a note for each kind of the explained anomalies that the system documents."""
+    promised = _find_promise(system)
+    if promised is None:
+        return
+
+    if any(row["checker"] == RegisterChecker().name for row in explanations) and allows_reads(system, history):
+        yield NoteRow(topic=DOCUMENTED, text=f"stale reads are documented behaviour: {promised.source}")
+    titles = {bug["name"]: bug["title"] for row in explanations for bug in row.get("known_bugs", ())}
+    for name in promised.known_bugs:
+        if name in titles:
+            yield NoteRow(topic=DOCUMENTED, text=f"it is documented behaviour that {titles[name]}: {promised.source}")
+
+
+def note_known_crashes(config: Mapping[str, Any], deaths: Sequence[str]) -> Iterator[NoteRow]:
+    """Yield a note for each known bug of a run's servers whose message one of the ``deaths`` quotes."""
+    if not deaths:
+        return
+    versions = versions_of(config)
+    for bug in known_bugs_of(config.get("system", "")):
+        if any(map(bug.excuses_crash, deaths)) and any(map(bug.may_affect, versions)):
+            yield NoteRow(topic=KNOWN_CRASH, text=f"the crash looks like {bug.name} ({bug.describe_fix(versions)})")

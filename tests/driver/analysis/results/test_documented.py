@@ -1,0 +1,45 @@
+"""Only what a system's documentation allows is called documented behaviour."""
+
+import pytest
+
+from raftmon.driver.analysis.results.documented import note_documented, note_known_crashes
+from raftmon.driver.histories.history import History
+from raftmon.driver.histories.operation import LAST_READS, Operation, Outcome
+
+
+def make_operation(at_ns, f, value, process=0, outcome=Outcome.OK, **more):
+    return Operation(
+        process=process, f=f, key="k", value=value, call_ns=at_ns, return_ns=at_ns + 1, outcome=outcome, **more
+    )
+
+
+@pytest.mark.parametrize(
+    ("system", "last", "is_documented"),
+    [
+        ("nats", make_operation(30, "read", 1), True),
+        ("nats", make_operation(30, "cas", [2, 3], outcome=Outcome.FAIL, seen=1, has_seen=True), True),
+        ("nats", make_operation(30, "cas", [1, 3]), False),
+        ("nats", make_operation(30, "read", 9), False),
+        ("nats", make_operation(30, "read", 1, process=LAST_READS[0]), False),
+        ("etcd", make_operation(30, "read", 1), False),
+        ("mine.toml", make_operation(30, "read", 1), False),
+    ],
+)
+def test_stale_reads_are_documented_but_wrong_or_lost_writes_are_not(system, last, is_documented):
+    history = History([make_operation(10, "write", 1), make_operation(20, "write", 2), last])
+    assert bool(list(note_documented(system, history, [{"checker": "register"}]))) == is_documented
+
+
+@pytest.mark.parametrize(("bug", "is_documented"), [("redis-lost-writes", True), ("redis-12898", False)])
+def test_a_known_bug_is_documented_if_the_promise_names_it(bug, is_documented):
+    explanation = {"checker": "register", "known_bugs": [{"name": bug, "title": "writes are lost"}]}
+    assert bool(list(note_documented("redis", History([]), [explanation]))) == is_documented
+
+
+@pytest.mark.parametrize(
+    ("version", "message", "is_known"),
+    [("1.3.1", "BUG: revision 4 not locked", True), ("1.3.1", "out of memory", False), ("1.0", "4 not locked", False)],
+)
+def test_a_crash_is_named_by_its_message_and_version(version, message, is_known):
+    config = {"system": "antietcd", "server": f"antietcd@{version}"}
+    assert any("antietcd-locks" in note["text"] for note in note_known_crashes(config, [message])) == is_known
