@@ -1,5 +1,5 @@
 # Copy this to .github/workflows/raftmon.yml and set RAFTMON to what "pip install" takes: git+ and the address that you
-# cloned raftmon from, or the path of a wheel in your repository (./raftmon-0.1.0-py3-none-any.whl).
+# cloned raftmon from, or the path of a wheel in your repository (./raftmon-X.Y.Z-py3-none-any.whl).
 # It runs tests on a real cluster. Its artifact has the results, and the run of each failed test for raftmon explain.
 name: raftmon
 

@@ -25,6 +25,7 @@ import yaml
 
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.process import sandbox
+from raftmon.setup.version import read_version
 
 ROOT = Path(__file__).parents[2]
 ROOMS = ("monitor", "adapters", "driver", "setup", "examples")
@@ -184,7 +185,7 @@ def project(installed: Installed, request: pytest.FixtureRequest) -> Iterator[Pr
 @pytest.mark.slow
 def test_the_wheel_holds_every_module_once_and_nothing_at_the_top_but_raftmon(built: Path):
     (wheel,) = built.glob("*.whl")
-    assert wheel.name.endswith("-py3-none-any.whl")
+    assert wheel.name == f"raftmon-{read_version()}-py3-none-any.whl"
     names = Counter(name for name in zipfile.ZipFile(wheel).namelist() if ".dist-info/" not in name)
     assert {name.split("/")[0] for name in names} == {"raftmon", "raftmon-old-names.pth"}
     assert max(names.values()) == 1
@@ -238,6 +239,7 @@ def test_everything_works_from_a_wheel_in_a_folder_with_names_like_ours(project:
         assert "1 passed" in call("python", "-m", "pytest", "-q", "test_mine.py")
     if not thorough:
         return
+    assert "MsgVoteResp" in call("python", "-m", "raftmon.examples.recording")
     assert "VALID" in call("raftmon", "check", "--store", "runs").upper()
     assert "VALID" in call("raftmon", "run", "--system", "./my_system.py", "--duration", "1", "--fault", "none")
     call("raftmon", "test", "adapter", "./my_system.py")

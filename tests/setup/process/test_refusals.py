@@ -111,6 +111,16 @@ def test_a_run_that_is_refused_repeats_its_command_for_sudo(tmp_path):
     assert Facts.read().container or "bin/raftmon run --nodes 5\n" in done.stderr
 
 
+@pytest.mark.servers
+@pytest.mark.sandbox
+def test_the_scripts_are_refused_once_before_any_test(tmp_path):
+    command = [sys.executable, "-c", WITHOUT_USER_NAMESPACES, sys.executable, "-m", "raftmon", "test", "sanity"]
+    environment = os.environ | {"RAFTMON_INTERPRETED": "1"}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (70, "")
+    assert done.stderr.count("refuses the sandbox") == 1
+
+
 def make_on_refusing_host(checkout, *words):
     """Run make in a checkout that lacks setup.cfg, so that an installation ends at once."""
     shutil.copytree(ROOT / "setup", checkout / "setup")
@@ -131,5 +141,6 @@ def test_make_explains_a_refusal_before_it_installs_and_continues_if_that_is_use
 ):
     done = make_on_refusing_host(tmp_path, *words)
     assert done.stderr.startswith("raftmon: this machine refuses the sandbox") == is_explained
+    assert ("make demo" in done.stderr) == is_explained
     assert ("setup.cfg" in done.stderr) == installs
     assert ("sysctl user.max_user_namespaces=15000" in done.stderr) == is_explained

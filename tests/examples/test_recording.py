@@ -1,0 +1,37 @@
+"""The recording of ``make demo`` serves the commands that it suggests."""
+
+import runpy
+import shlex
+from pathlib import Path
+
+import pytest
+
+from raftmon.driver.cli import main
+
+
+def show_recording(monkeypatch):
+    monkeypatch.setattr("sys.argv", ["recording"])
+    with pytest.raises(SystemExit) as ended:
+        runpy.run_path(str(Path(__file__).parents[2] / "examples/recording/__main__.py"), run_name="__main__")
+    return ended.value.code
+
+
+def test_the_recording_shows_an_election_and_its_suggestions_work(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    assert show_recording(monkeypatch) == 0
+    shown = capsys.readouterr().out
+    assert shown.startswith("This is a RECORDING")
+    assert "MsgVoteResp" in shown
+
+    *commands, (report,) = [shlex.split(line) for line in shown.splitlines() if line.startswith("    ")]
+    for command, expected in zip(commands, ("n1 killed", "verdict: valid", "=> drop"), strict=True):
+        assert main(command[1:]) == 0
+        assert expected in capsys.readouterr().out
+    assert "<code>raftmon test raft</code>" in Path(report).read_text()
+
+
+def test_a_store_that_cannot_be_written_is_bad_input(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "store").touch()
+    assert show_recording(monkeypatch) == 64
+    assert "use a writable folder" in capsys.readouterr().err
