@@ -44,8 +44,10 @@ class SetReport:
         counts = Counter(finding.detection for finding in self.findings)
         caught, total = counts[Detection.CAUGHT], len(self.findings)
         share = (
-            f"At commit {self.commit}, `raftmon test all` caught **{caught} of {total}** bugs ({caught / total:.0%}). "
+            f"Of the set `{self.bug_set}`, `raftmon test all` caught **{caught} of {total}** bugs "
+            f"({caught / total:.0%}). "
             f"With all bugs off, {self.tests - len(self.not_passed)} of its {self.tests} tests passed."
+            f" <!-- commit {self.commit} -->"
         )
         bugs = {bug.name: bug for bug in read_bugs(self.bug_set)}
         rows = []

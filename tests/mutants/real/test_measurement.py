@@ -201,8 +201,10 @@ def test_a_later_measurement_does_not_replace_the_share_of_unseen_bugs(bench: Fa
     bench.fail("secret", "a::test_one")
     assert bench.measure("held-back", "--again") == 0
     assert command.FIRST_MEASUREMENT.read_text() == first
-    assert "At commit 1111, `raftmon test all` caught **0 of 1**" in bench.read_section("unseen")
-    assert "At commit 2222, `raftmon test all` caught **1 of 1**" in bench.read_section("held-back")
+    assert "`held-back`, `raftmon test all` caught **0 of 1**" in bench.read_section("unseen")
+    assert "`held-back`, `raftmon test all` caught **1 of 1**" in bench.read_section("held-back")
+    assert "commit 1111" in bench.read_section("unseen")
+    assert "commit 2222" in bench.read_section("held-back")
 
 
 def test_the_page_has_all_sections_and_the_kept_share_of_unseen_bugs() -> None:
