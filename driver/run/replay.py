@@ -122,7 +122,9 @@ def code_of(config: RunConfig) -> list[str]:
 
     settings: list[Any] = list(config.server_flags)
     for name, value in config.options.items():
-        if name != "server":
+        # The adapter sets aside every path among the recorded settings of a file.
+        is_sorted = name == "config" and isinstance(value, list) and config.system in SYSTEMS
+        if name != "server" and not is_sorted:
             settings += value if isinstance(value, list) else [value]
     return code + [setting for setting in settings if isinstance(setting, str) and _MAY_RUN_CODE.search(setting)]
 

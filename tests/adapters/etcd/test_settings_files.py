@@ -8,6 +8,7 @@ import pytest
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
+from raftmon.driver.run.replay import code_of
 from raftmon.setup.errors import InputError
 from tests.command_line import command_line
 
@@ -92,6 +93,7 @@ def test_a_run_records_the_settings_without_their_file_and_secrets():
     recorded = make_plan(RunConfig(options={"config": str(FILES / "etcd.env")})).config.options
     assert "hidden" not in str(recorded)
     assert "etcd.env" not in str(recorded)
+    assert code_of(RunConfig(options=recorded)) == []
     assert system("etcd", recorded).server_settings.list_values() == TUNING
 
 
