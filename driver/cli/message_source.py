@@ -20,6 +20,7 @@ from raftmon.driver.analysis.messages.source import (
 from raftmon.driver.cli.arguments import CommandParser
 from raftmon.driver.cli.standard_input import spooled_input
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
+from raftmon.monitor.config import MonitoredHost
 from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.packets.headers import address_pair, locate_transport
 from raftmon.monitor.raft.database.query import read_meta
@@ -50,7 +51,8 @@ def add_capture_options(parser: CommandParser) -> None:
     """``--node``, ``--port`` and ``--codec``: how a capture is read."""
     parser.add(
         "--node NAME=ADDRESS[:PORT]",
-        "names a node of a capture; repeatable (default: the name in its messages, or else its address)",
+        "names a node of a capture, with commas between several addresses; repeatable (default: the name in its "
+        "messages, or else its address)",
         many=True,
     )
     parser.add(
@@ -63,13 +65,27 @@ def add_capture_options(parser: CommandParser) -> None:
     )
 
 
+def _parse_nodes(nodes: Sequence[str]) -> dict[str, MonitoredHost]:
+    """Return the host for each ``NAME=ADDRESS`` in the values of ``--node``, which may list several addresses."""
+    from raftmon.monitor.attach.chains import parse_hosts  # pyroute2 is slow to import
+
+    firsts = [node.partition(",")[0] for node in nodes]
+    hosts = dict(zip(firsts, parse_hosts(firsts, needs_link=False), strict=True))
+    for node, first in zip(nodes, firsts, strict=True):
+        name = hosts[first].name
+        for address in node.split(",")[1:]:
+            text = f"{name}={address}"
+            for other in [each for each, host in hosts.items() if host.name != name]:
+                parse_hosts([other, text], needs_link=False)  # refuses an address of another node
+            (hosts[text],) = parse_hosts([text], needs_link=False)
+    return hosts
+
+
 def parse_node_names(nodes: Sequence[str]) -> dict[str, str]:
     """Return the name at each ``IP`` or ``IP:port``, from the values of ``--node``. Raises InputError."""
     if not nodes:
         return {}
-    from raftmon.monitor.attach.chains import parse_hosts  # pyroute2 is slow to import
-
-    hosts = parse_hosts(nodes, needs_link=False)
+    hosts = _parse_nodes(nodes).values()
     names = {}
     for host in hosts:
         address = str(ipaddress.ip_address(host.address))  # as packets spell it
@@ -87,11 +103,8 @@ def warn_of_absent_nodes(capture: Path, nodes: Sequence[str]) -> None:
     """Warn on stderr of each value of ``--node`` whose address, or address and port, no packet of a capture has."""
     if not nodes:
         return
-    from raftmon.monitor.attach.chains import parse_hosts
-
     absent = {
-        (ipaddress.ip_address(host.address).packed, host.port): text
-        for host, text in zip(parse_hosts(nodes, needs_link=False), nodes, strict=True)
+        (ipaddress.ip_address(host.address).packed, host.port): text for text, host in _parse_nodes(nodes).items()
     }
     for _, _, packet, *_ in read_capture(capture):
         addresses = address_pair(packet)

@@ -29,6 +29,7 @@ def _format_link(message: _Message, arrow: str) -> str:
 
 
 _SECONDS = _Column("seconds", lambda message: f"{message['at_s']:.6f}", 9)
+_PACKET = _Column("packet", lambda message: str(message["packets"][1]), 6)
 _KIND = _Column("kind", lambda message: message["kind"], 16, is_text=True)
 _POSITION = (
     _Column("term", lambda message: str(message["term"]), 4),
@@ -37,7 +38,7 @@ _POSITION = (
 )
 _ALL_COLUMNS = (
     _SECONDS,
-    _Column("packet", lambda message: str(message["packets"][1]), 6),
+    _PACKET,
     _KIND,
     _Column("link", lambda message: _format_link(message, " -> "), 8, is_text=True),
     *_POSITION,
@@ -78,10 +79,11 @@ class _Layout:
         return self._gap.join(aligned) + "  "
 
 
-def print_table(messages: Iterable[_Message], *, verbose: bool, is_live: bool) -> None:
+def print_table(messages: Iterable[_Message], *, verbose: bool, is_live: bool, is_capture: bool = False) -> None:
     """Print a heading and a row per message. If ``is_live``, no message is held back to measure the columns.
 
-    A narrow terminal has no columns for the packet and the number of entries, unless ``verbose``.
+    A narrow terminal has no columns for the packet and the number of entries, unless ``verbose``. A capture keeps
+    its packets, because only their numbers lead from a finding to its messages and to Wireshark.
     """
     remaining = iter(messages)
     sample = [] if is_live else list(islice(remaining, _MEASURED_ROWS))
@@ -91,7 +93,8 @@ def print_table(messages: Iterable[_Message], *, verbose: bool, is_live: bool) -
     is_narrow = False
     if columns is not None and len(layout.format_heading()) + _DETAIL_WIDTH > columns:
         is_narrow = not verbose
-        layout = _Layout(_NARROW_COLUMNS if is_narrow else _ALL_COLUMNS, " ", sample)
+        narrow = (_SECONDS, _PACKET, *_NARROW_COLUMNS[1:]) if is_capture else _NARROW_COLUMNS
+        layout = _Layout(narrow if is_narrow else _ALL_COLUMNS, " ", sample)
 
     def print_row(cells: str, detail: str) -> None:
         has_room = columns is None or len(cells) + _MIN_DETAIL_WIDTH <= columns

@@ -17,6 +17,7 @@ import csv
 import sys
 from collections.abc import Iterable
 from itertools import islice
+from pathlib import Path
 from typing import Any
 
 import orjson
@@ -34,6 +35,7 @@ from raftmon.driver.cli.message_table import print_table
 from raftmon.driver.cli.message_trace import print_outcome
 from raftmon.driver.cli.output import keep_lines_whole
 from raftmon.driver.cli.pager import paged
+from raftmon.driver.cli.standard_input import is_stream
 from raftmon.monitor.raft.database.where import FIELDS
 from raftmon.setup.errors import InputError
 
@@ -41,7 +43,8 @@ _DIAGRAM_MESSAGES = 200  # more are not readable, and come near the size of text
 
 
 def _print_table(messages: Iterable[dict[str, Any]], arguments: argparse.Namespace) -> None:
-    print_table(messages, verbose=arguments.verbose, is_live=arguments.follow)
+    is_capture = arguments.source is not None and (is_stream(arguments.source) or Path(arguments.source).is_file())
+    print_table(messages, verbose=arguments.verbose, is_live=arguments.follow, is_capture=is_capture)
 
 
 def _print_json(messages: Iterable[dict[str, Any]], arguments: argparse.Namespace) -> None:

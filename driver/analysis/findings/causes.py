@@ -35,6 +35,11 @@ class Traits:
     look_alikes: tuple[str, ...] = ()  # causes that can produce the same packets at one capture point
     mechanisms: tuple[Mechanism, ...] = ()  # by which a fault or a rule produces it; empty if it can follow from any
 
+    @property
+    def is_root(self) -> bool:
+        """Whether it needs no other cause."""
+        return self.role in (Role.STATED, Role.ROOT)
+
 
 class Cause(StrEnum):
     """Why a member is in trouble."""

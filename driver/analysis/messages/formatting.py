@@ -11,11 +11,24 @@ from raftmon.monitor.raft.treatment import Fate
 
 _SHOWN_OPERATIONS = 3
 _SHOWN_VALUE = 32
+_ESCAPES = str.maketrans({"\n": r"\n", "\r": r"\r", "\t": r"\t"})
 
 
 def shorten(text: str, limit: int) -> str:
     """Return the first ``limit`` characters of the text, with an ellipsis if there are more."""
     return text if len(text) <= limit else text[:limit] + "…"
+
+
+def _spell_lines(value: str) -> str:
+    """Return a value in hexadecimal as text with escapes, if only its line breaks and tabs are not printable."""
+    if not value.startswith("0x"):
+        return value
+    try:
+        text = bytes.fromhex(value[2:]).decode()
+    except ValueError:
+        return value
+    escaped = text.translate(_ESCAPES)
+    return escaped if escaped != text and escaped.isprintable() and text.strip() else value
 
 
 def format_operation(operation: dict[str, Any]) -> str:
@@ -29,7 +42,7 @@ def format_operation(operation: dict[str, Any]) -> str:
     if operation["key"]:
         words.append(operation["key"])
     if operation["value"]:
-        words.append(f"= {shorten(operation['value'], _SHOWN_VALUE)}")
+        words.append(f"= {shorten(_spell_lines(operation['value']), _SHOWN_VALUE)}")
     if parts.rest:
         words.append(f"({parts.rest})" if operation["key"] else parts.rest)
     return " ".join(words)

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import itertools
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from raftmon.driver.analysis.findings.diagnose import read_traffic
+from raftmon.driver.analysis.findings.columns.tcp import Segments
 from raftmon.driver.analysis.findings.record import Condition, Diagnosis
-from raftmon.driver.analysis.findings.tcp import Segments
-from raftmon.driver.analysis.findings.traffic import Traffic
+from raftmon.driver.analysis.findings.visibility.reading import read_clusters
+from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.report.inspection import add_findings, add_messages
 from raftmon.driver.analysis.report.templates import render
@@ -38,10 +40,11 @@ def render_capture_report(source: MessageSource, diagnosis: Diagnosis, title: st
     story.pop("indexes", None)  # they link clients' operations to entries
     story |= {"command_run": arguments, "end": story.get("rates", {}).get("stop", 0.0)}
 
-    traffic = read_traffic(source)
-    if traffic is not None and traffic.links:
-        story["packets"] = _bin_packets(traffic, notes)
-        story["end"] = max(story["end"], traffic.period.end_s)
+    clusters = read_clusters(source)
+    if any(each.links for each in clusters):
+        story["packets"] = _bin_packets(clusters, notes)
+        story["end"] = max(story["end"], clusters[0].period.end_s)
+    story["out_of_sight"] = [period for each in clusters for period in _list_hidden_periods(each)]
     add_findings(story, diagnosis, source.zero_ns)
     add_messages(story, database, source.capture, source.zero_ns)
 
@@ -52,19 +55,31 @@ def render_capture_report(source: MessageSource, diagnosis: Diagnosis, title: st
         style=_STYLES[diagnosis.condition],
         diagnosis=diagnosis,
         story=story,
-        is_encrypted=traffic is not None and traffic.is_encrypted,
-        is_etcd=traffic is not None and traffic.is_etcd,
+        is_encrypted=any(each.is_encrypted for each in clusters),
+        is_etcd=any(each.is_etcd for each in clusters),
         messages=source.connection.execute(_KINDS).fetchall(),
     )
 
 
-def _bin_packets(traffic: Traffic, notes: list[str]) -> dict[str, Any]:
+def _list_hidden_periods(traffic: Traffic) -> Iterator[dict[str, Any]]:
+    """Yield the periods in which a member's link to its leader is not in the capture."""
+    terms = sorted((each.requests.period.start_s, each.leader) for each in traffic.rhythms)
+    changes = [next(group) for _, group in itertools.groupby(terms, key=lambda term: term[1])]
+    for (start_s, leader), (end_s, _) in itertools.pairwise([*changes, (traffic.period.end_s, "")]):
+        for member in traffic.members:
+            if member != leader and not traffic.shows_link(leader, member):
+                yield {"node": member, "from": start_s, "to": end_s}
+
+
+def _bin_packets(clusters: list[Traffic], notes: list[str]) -> dict[str, Any]:
     """Return what TCP shows of each directed link, per bin. TLS hides none of it."""
+    traffic = clusters[0]  # all have the same period and names
+    sent = {link: segments for each in clusters for link, segments in each.links.items()}
     start_s = traffic.period.start_s
     edges = np.linspace(start_s, max(traffic.period.end_s, start_s + 0.1), _BINS + 1)
-    busiest = sorted(traffic.links, key=lambda link: len(traffic.links[link]), reverse=True)[:_MAX_LINKS]
-    if len(busiest) < len(traffic.links):
-        notes.append(f"The packets of the {len(busiest)} busiest of {len(traffic.links):,} links are drawn")
+    busiest = sorted(sent, key=lambda link: len(sent[link]), reverse=True)[:_MAX_LINKS]
+    if len(busiest) < len(sent):
+        notes.append(f"The packets of the {len(busiest)} busiest of {len(sent):,} links are drawn")
 
     def count(segments: Segments) -> dict[str, list[int]]:
         weights = {
@@ -78,10 +93,10 @@ def _bin_packets(traffic: Traffic, notes: list[str]) -> dict[str, Any]:
             for name, weight in weights.items()
         }
 
-    shorten = traffic.names.shorten
+    shorten = traffic.network.roster.names.shorten
     links = [
         {"source": shorten(source), "target": shorten(target), "packets": len(segments), **count(segments)}
-        for (source, target), segments in sorted(traffic.links.items())
+        for (source, target), segments in sorted(sent.items())
         if (source, target) in busiest
     ]
     return {"start": start_s, "bin": float(edges[1] - edges[0]), "links": links}

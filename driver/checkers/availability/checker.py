@@ -311,7 +311,7 @@ def _unhurt_verdict(
         return CapVerdict(Label.UNHURT, "Consistent; no client sent a request while links were cut.")
 
     if cuts:
-        sentence = "Consistent and available: every node that was cut off kept answering."
+        sentence = "Consistent and available: the clients of every node that was cut off kept getting answers."
     else:
         always = "" if outage_ms is None else ", and clients were served all the time"
         sentence = f"Consistent{always}; no node was cut off from the others."

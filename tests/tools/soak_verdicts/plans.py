@@ -47,7 +47,7 @@ _CHOICES = {
     "delay": ("30ms", "100ms", "300ms", "1500ms"),
     "share": ("5%", "20%", "50%"),
 }
-_CUTS = (
+CUTS = (
     "full-partition",
     "full-partition-one",
     "partial-partition",
@@ -62,7 +62,7 @@ FAULTS = (
     *[Template("kill-{who}", Effect.KILL)] * 4,
     *[Template("pause-{who}", Effect.PAUSE)] * 3,
     Template("restart-{who}", Effect.KILL),
-    *(Template(name, Effect.DROP) for name in _CUTS),
+    *(Template(name, Effect.DROP) for name in CUTS),
     Template("full-partition(how=reject)", Effect.REJECT),
     Template("cut(links={a}<->{b},how=reject)", Effect.REJECT),
     Template("intermittent-partial(mtbf=1s)", Effect.DROP),
@@ -122,8 +122,15 @@ PYTHON_RULES = (
 """The ``match`` of a rules file, and what its function returns."""
 NULL_KEYS = "null-keys.py"
 ETCD_RELEASES = ("etcd@3.4.23", "etcd@3.5.30", "etcd@3.5.30", "etcd@3.6.17", "etcd@3.6.17", "etcd@3.7.4")
-OTHER_SYSTEMS = {"nats": 4.0, "hashicorp-raft": 1.0, "pysyncobj": 0.5, "ovsdb": 1.0, "dqlite": 3.0, "zookeeper": 2.0}
+OTHER_SYSTEMS = {
+    "nats": 4.0, "consul": 1.0, "hashicorp-raft": 1.0, "kafka": 2.0, "pysyncobj": 0.5, "rabbitmq": 5.0, "ovsdb": 1.0,
+    "redis": 1.0, "dqlite": 3.0, "galera": 1.0, "zookeeper": 2.0, "antietcd": 1.0,
+}  # fmt: skip
 """The shortest election timeout of each, in seconds."""
+SERIES = 1000
+"""From each multiple of this on, the first seeds are the default runs of etcd and the other systems."""
+_DEFAULT_FAULTS = (("partial-partition", Effect.DROP, 6.6, 10), ("kill-leader", Effect.KILL, 16, 18))
+_ONLY_WORKLOADS = {"rabbitmq": "queue"}
 _ETCD_WORKLOADS = (
     "register", "register", "uniform", "set", "append", "bank", "lock", "watch", "lease", "lease", "kubernetes", "txn",
     "reads", "mixed",
@@ -215,6 +222,9 @@ class Plan:
 
 def draw_plan(seed: int) -> Plan:
     """Return the run of a seed. Each dimension has its own generator, so that a change of one keeps the others."""
+    if seed % SERIES <= len(OTHER_SYSTEMS):
+        return _plan_default_run(seed)
+
     cluster, clients, faults, rules = (Random(f"{seed}/{part}") for part in ("cluster", "clients", "faults", "rules"))
     is_etcd = cluster.random() >= 0.1
     server = cluster.choice(ETCD_RELEASES if is_etcd else list(OTHER_SYSTEMS))
@@ -235,6 +245,7 @@ def draw_plan(seed: int) -> Plan:
         options += [word for setting in settings for word in ("--system-option", setting)]
 
     workload = clients.choice(_ETCD_WORKLOADS if is_etcd else ("register", "uniform"))
+    workload = _ONLY_WORKLOADS.get(server, workload)
     if is_etcd and Random(f"{seed}/null").random() < 0.04:
         workload = NULL_KEYS
     options += _draw_client_options(clients, workload, is_etcd=is_etcd)
@@ -256,6 +267,14 @@ def draw_plan(seed: int) -> Plan:
     if python.random() < 0.1:
         drawn_rules.append(_draw_python_rule(python, python.choice(usable(PYTHON_RULES)), nodes, duration_s))
     return Plan(seed, server, workload, duration_s, election_s, tuple(options), tuple(drawn_faults), tuple(drawn_rules))
+
+
+def _plan_default_run(seed: int) -> Plan:
+    """Return ``raftmon run --system NAME``, at a rate that leaves room for other runs."""
+    system, election_s = [("etcd@3.5.30", 1.0), *OTHER_SYSTEMS.items()][seed % SERIES]
+    faults = tuple(Injection(name, name, effect, start_s, stop_s) for name, effect, start_s, stop_s in _DEFAULT_FAULTS)
+    workload = _ONLY_WORKLOADS.get(system, "register")
+    return Plan(seed, system, workload, duration_s=20, election_s=election_s, options=("--rate", "60"), faults=faults)
 
 
 def _draw_client_options(random: Random, workload: str, *, is_etcd: bool) -> list[str]:

@@ -25,11 +25,17 @@ def test_a_seed_draws_one_plan_which_comes_back_from_its_json():
 
 def test_five_hundred_seeds_draw_every_server_and_effect_and_other_systems_in_a_tenth():
     assert {plan.server for plan in PLANS} == {*ETCD_RELEASES, *OTHER_SYSTEMS}
-    assert 35 <= sum(plan.server in OTHER_SYSTEMS for plan in PLANS) <= 65
+    assert 35 <= sum(plan.server in OTHER_SYSTEMS for plan in PLANS[13:]) <= 65
     drawn = {each.effect for plan in PLANS for each in (*plan.faults, *plan.rules)}
     assert drawn == {template.effect for template in (*FAULTS, *MEMBER_FAULTS, *RULES)}
     assert {rule.function for plan in PLANS for rule in plan.rules} == {"", "packet", "message"}
     assert NULL_KEYS in {plan.workload for plan in PLANS}
+
+
+def test_a_series_begins_with_the_default_run_of_each_system():
+    plans = [draw_plan(seed) for seed in range(7000, 7013)]
+    assert [plan.server.partition("@")[0] for plan in plans] == ["etcd", *OTHER_SYSTEMS]
+    assert {plan.list_arguments()[-1] for plan in plans} == {"partial-partition@6.6s..10s,kill-leader@16s..18s"}
 
 
 def test_a_second_call_runs_only_the_missing_seeds_and_groups_all_failures(tmp_path, monkeypatch, capsys):

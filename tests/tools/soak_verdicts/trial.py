@@ -1,4 +1,4 @@
-"""One seed: its run, the five checks, and the record of the result."""
+"""One seed: its run, the six checks, and the record of the result."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from tests.tools.soak_verdicts.checks.agreement import check_agreement
 from tests.tools.soak_verdicts.checks.causes import check_causes
 from tests.tools.soak_verdicts.checks.headline import check_headline
 from tests.tools.soak_verdicts.checks.periods import check_periods
+from tests.tools.soak_verdicts.checks.silence import check_silence
 from tests.tools.soak_verdicts.checks.verdict import check_ending, check_verdict
 from tests.tools.soak_verdicts.evidence import gather_evidence
 from tests.tools.soak_verdicts.execution import execute, find_folder, read_observations
@@ -25,6 +26,7 @@ CHECKS = {
     "headline": check_headline,
     "periods": check_periods,
     "agreement": check_agreement,
+    "silence": check_silence,
 }
 
 

@@ -169,7 +169,7 @@ function makeStepRow(page, title, series, { end, unit = "", fromZero = true }) {
   function fitScale() {
     const { from, span } = page.view();
     const values = series.flatMap(({ points }) =>
-      points.slice(Math.max(findPoint(points, from), 0), findPoint(points, from + span) + 1).map(([, value]) => value ?? 0));
+      points.slice(Math.max(findPoint(points, from), 0), findPoint(points, from + span) + 1).flatMap(([, value]) => value ?? []));
     const least = fromZero || !values.length ? 0 : Math.min(...values);
     const range = { from: least, span: Math.max(Math.max(...values) - least, 5) };
     return { ticks: Axis.ticks(range, 5).times, toY: (value) => 82 - Axis.x(range, 76, value) };
@@ -202,10 +202,14 @@ function makeStepRow(page, title, series, { end, unit = "", fromZero = true }) {
   };
 }
 
-/** A chart of one column of the nodes' states. An index is 0 until a message shows it. */
+/** A chart of one column of the nodes' states. An index is 0 until a message shows it. A node out of sight has a gap. */
 function makeStateRow(page, title, column) {
-  const series = page.lanes.map(({ node, states }) => (
-    { name: node, points: states.filter((state) => state[column]).map((state) => [state[0], state[column]]) }));
+  const series = page.lanes.map(({ node, states, hidden }) => {
+    const seen = states.filter((state) => state[column] && !hidden.some(({ from, to }) => from <= state[0] && state[0] <= to));
+    const points = seen.map((state) => [state[0], state[column]]);
+    if (points.length) points.push(...hidden.map(({ from }) => [from, null]));
+    return { name: node, points: points.sort(([one], [other]) => one - other) };
+  });
   const end = page.story.recorded ?? page.story.end;
   return makeStepRow(page, title, series.filter(({ points }) => points.length), { end, fromZero: false });
 }

@@ -47,7 +47,8 @@ class SequenceDiagram {
     this.body.style.height = `${rows.length * ROW_HEIGHT}px`;
     this.element.style.setProperty("--lanes", Math.max(lanes.length, 2));
     this.element.setAttribute("aria-rowcount", rows.length + 1);
-    const names = lanes.map(({ node }) => Object.assign(makeElement("span", "", node), { title: node }));
+    const labels = shortenAddresses(lanes.map(({ node }) => node));
+    const names = lanes.map(({ node }, n) => Object.assign(makeElement("span", "", labels[n]), { title: node }));
     this.element.querySelector(".heading .link").replaceChildren(...(names.length ? names : ["link"]));
   }
 
@@ -183,3 +184,12 @@ class SequenceDiagram {
 }
 
 if (typeof module !== "undefined") module.exports = { SequenceDiagram };
+
+/** The names without the parts that all addresses among them begin with: 10.9.0.11 and 10.9.0.12 become .11 and .12. */
+function shortenAddresses(names) {
+  const isAddress = (name) => /^[\da-f]*[.:][\da-f.:]+$/.test(name);
+  const split = (name) => name.split(/(?=[.:])/);
+  const addresses = names.filter(isAddress).map(split);
+  const shared = addresses[0]?.findIndex((part, n) => addresses.some((other) => other[n] !== part));
+  return names.map((name) => (isAddress(name) && shared > 0 && split(name).slice(shared).join("")) || name);
+}

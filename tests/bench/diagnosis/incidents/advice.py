@@ -44,12 +44,8 @@ def _follow(lab: Lab, advice: str) -> None:
     commands = _COMMAND.findall(advice)
     commands += [f"curl -s 127.0.0.1:2379/metrics | grep -E '^{name}_(sum|count)'" for name in _METRIC.findall(advice)]
     for command in commands:
-        if " ID " in command:
-            command = command.replace(" ID ", f" {int(lab.find_id(lab.member)):x} ")
         if command.endswith(" NAME"):
             command = command.replace("NAME", lab.witness.name)
-        if "REVISION" in command:
-            command = command.replace("REVISION", lab.witness.call("maintenance/status")["header"]["revision"])
         for member in (lab.witness, lab.member):
             if member not in lab.powered_off:
                 _run_on(member, command)

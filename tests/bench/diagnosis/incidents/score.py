@@ -46,6 +46,7 @@ def _score_captures(incident: Incident, arguments: argparse.Namespace) -> Iterat
         outcome = judge(incident, recording, answer)
         if outcome is not Outcome.RIGHT or arguments.verbose:
             print(f"{name}: {outcome} (truth: {incident.cause}, {' '.join(recording['culprits'])})")
+            print(f"    {answer['headline'] if answer else 'the capture was refused'}")
             for finding in answer["findings"][:2] if answer else ():
                 causes = " or ".join([finding["cause"], *finding["alternatives"]])
                 print(f"    {finding['member']}, {causes}: {finding['reason']}")
@@ -57,8 +58,8 @@ def _print_scores(troubles: Sequence[Case], controls: Sequence[Case]) -> None:
         "troubles": troubles,
         "  with TLS": [case for case in troubles if case.incident.tls],
         "  without TLS": [case for case in troubles if not case.incident.tls],
-        "  on a struck member": [case for case in troubles if case.is_on_culprit],
-        "  on another member": [case for case in troubles if not case.is_on_culprit],
+        "  on a culprit": [case for case in troubles if case.is_on_culprit],
+        "  on another": [case for case in troubles if not case.is_on_culprit],
         "controls": controls,
     }
     # Headings of two words take two rows, so that the table fits 80 columns.
@@ -98,6 +99,7 @@ def main() -> int:
     _print_scores(troubles, [case for case in cases if case.incident.cause == HEALTHY])
 
     is_misleading = any(case.outcome in (Outcome.CALLED_HEALTHY, Outcome.FALSE_FINDING) for case in cases)
+    is_misleading |= any(case.outcome is Outcome.WRONG_CONDITION and case.incident.quorum == "kept" for case in cases)
     return int(is_misleading or sum(case.outcome is Outcome.RIGHT for case in troubles) < GOAL * len(troubles))
 
 

@@ -46,6 +46,7 @@ class Outcome(StrEnum):
     CALLED_HEALTHY = "called healthy"
     WRONG_CAUSE = "wrong cause"
     WRONG_MEMBER = "wrong member"
+    WRONG_CONDITION = "wrong line"
     NOT_KNOWN = "not known"
     FALSE_FINDING = "false finding"
 
@@ -55,8 +56,14 @@ def _name_member(recording: Recording, label: str) -> str:
     return next((name for name, address in addresses if address == label.partition(":")[0]), label)
 
 
+def _has_right_condition(incident: Incident, answer: dict[str, Any]) -> bool:
+    """Whether the first line says "no quorum" if, and only if, the quorum was lost."""
+    right = {"kept": {"degraded"}, "lost": {"no-quorum"}, "unsteady": {"degraded", "no-quorum"}}
+    return answer["condition"] in right[incident.quorum]
+
+
 def judge(incident: Incident, recording: Recording, answer: dict[str, Any] | None) -> Outcome:
-    """Judge a trouble by its first finding, and a control by all. ``answer`` is None if the capture was refused."""
+    """Judge a trouble by its first line and finding, and a control by all. ``answer`` is None for a refusal."""
     if answer is None:
         return Outcome.NOT_KNOWN
     if not answer["findings"]:
@@ -65,6 +72,9 @@ def judge(incident: Incident, recording: Recording, answer: dict[str, Any] | Non
         return Outcome.RIGHT if incident.cause == HEALTHY else Outcome.CALLED_HEALTHY
     if incident.cause == HEALTHY:
         return Outcome.FALSE_FINDING
+
+    if not _has_right_condition(incident, answer):
+        return Outcome.WRONG_CONDITION
 
     first = answer["findings"][0]
     causes = {first["cause"], *first["alternatives"]}

@@ -25,6 +25,7 @@ def accuse(members, cause, *alternatives):
         ("mtu", accuse(["n2"], "dead"), Outcome.WRONG_CAUSE),
         ("mtu", accuse(["n2", "n1"], "mtu"), Outcome.WRONG_MEMBER),
         ("mtu", {"condition": "healthy", "findings": []}, Outcome.CALLED_HEALTHY),
+        ("mtu", accuse(["n2"], "mtu") | {"condition": "no-quorum"}, Outcome.WRONG_CONDITION),
         ("mtu", None, Outcome.NOT_KNOWN),
         (HEALTHY, {"condition": "healthy", "findings": []}, Outcome.RIGHT),
         (HEALTHY, {"condition": "unknown", "findings": []}, Outcome.NOT_KNOWN),
@@ -33,6 +34,12 @@ def accuse(members, cause, *alternatives):
 )
 def test_an_answer_is_compared_with_the_truth(cause, answer, outcome):
     assert judge(Incident("case", "", cause, "stop"), RECORDING, answer) is outcome
+
+
+def test_a_lost_quorum_must_be_in_the_first_line():
+    incident = Incident("case", "", "mtu", "stop", quorum="lost")
+    assert judge(incident, RECORDING, accuse(["n2"], "mtu")) is Outcome.WRONG_CONDITION
+    assert judge(incident, RECORDING, accuse(["n2"], "mtu") | {"condition": "no-quorum"}) is Outcome.RIGHT
 
 
 @pytest.mark.parametrize("is_control", [False, True])

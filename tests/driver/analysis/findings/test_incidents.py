@@ -25,7 +25,7 @@ TRUTHS = {
     "http-among-https": ("degraded", "tls-mismatch", [13], "answers in plain HTTP"),
     "https-among-http": ("degraded", "tls-mismatch", [3], "expects HTTPS"),
     "proxy-dead": ("degraded", "dead", [13], "behind a proxy"),
-    "new-address": ("degraded", "moved", [23], "sends from 10.9.0.23"),
+    "new-address": ("degraded", "moved", [23], "10.9.0.23 has moved"),
     "new-address-tls": ("degraded", "moved", [77], "moved to 10.9.0.77"),
     "disk-leader-tls": ("degraded", "slow-leader-disk", [11], "stalls for"),
     "disk-follower-tls": ("degraded", "slow-disk", [13], "stalls for"),
@@ -42,6 +42,17 @@ TRUTHS = {
     "timers-differ": ("degraded", "elections", [13], "a heartbeat every 1.5 s"),
     "narrow-first-file": ("degraded", "narrow-link", [13], "kbit/s"),
     "jumbo-black-hole": ("degraded", "mtu", [3], "ping -M do -s 3094 10.9.0.3"),
+    "jumbo-frames": ("degraded", "mtu", [13], "ping -M do -s 3604 10.9.0.13"),
+    "sidecar-host-down": ("degraded", "unreachable", [13], "no packet of 10.9.0.13"),
+    "second-address": ("degraded", "certificate", [13], "the address from which the connections arrive"),
+    "service-nat-dead": ("degraded", "dead", [13], "refuses every connection"),
+    "follower-disk-hung": ("degraded", "slow-disk", [13], "its Raft is silent"),
+    "follower-disk-hung-on-member": ("degraded", "slow-disk", [13], "its Raft is silent"),
+    "leader-disk-hangs": ("degraded", "slow-leader-disk", [11], "heartbeats stop at the write"),
+    "leader-disk-hangs-plain": ("degraded", "slow-leader-disk", [11], "heartbeats stop at the write"),
+    "disruptive-follower": ("degraded", "refused", [13], "get no response"),
+    "out-of-files": ("degraded", "refused", [13], "too many open files"),
+    "snapshot-no-space": ("degraded", "snapshot", [14], "one large transfer"),
 }
 
 
@@ -165,13 +176,14 @@ def test_icmp_of_ipv6_shows_a_host_that_is_off(explain_json, copy_capture):
     ]
 
 
-def test_members_that_only_exchange_keepalives_have_no_leader(explain_json, copy_capture):
+def test_a_member_that_only_exchanges_keepalives_has_no_leader_and_the_others_may_have_one(explain_json, copy_capture):
     def keep_keepalives(packet):
         size = len(packet.data) - 20 - (packet.data[32] >> 4) * 4
         return [packet.data] * (size in (0, 28, 66))
 
     diagnosis = explain_json(copy_capture(incident("ok-tls"), keep_keepalives))
-    assert (diagnosis["condition"], diagnosis["findings"][0]["cause"]) == ("no-quorum", "no-leader")
+    assert (diagnosis["condition"], diagnosis["findings"][0]["cause"]) == ("degraded", "no-leader")
+    assert "10.9.0.11 follows no leader; the others may have one" in diagnosis["headline"]
 
 
 def test_the_inner_address_of_a_container_is_no_member(explain_json, copy_capture):

@@ -1,7 +1,7 @@
 """Which of raftmon's faults and rules are given as the cause of a finding."""
 
 from raftmon.driver.analysis.findings.causes import Cause
-from raftmon.driver.analysis.findings.injected import Injection, select_injections
+from raftmon.driver.analysis.findings.visibility.injections import Injection, select_injections
 
 MS = 1_000_000
 UNKNOWN = Injection("rule mine", 100, None, frozenset())

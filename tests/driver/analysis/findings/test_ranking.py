@@ -2,10 +2,16 @@
 
 import pytest
 
-from raftmon.driver.analysis.findings.ranking import rank_suspicions
+from raftmon.driver.analysis.findings.columns.series import Period
+from raftmon.driver.analysis.findings.explanation.ranking import rank_troubles
+from raftmon.driver.analysis.findings.explanation.trouble import Trouble
 from raftmon.driver.analysis.findings.record import Cause
-from raftmon.driver.analysis.findings.series import Period
-from raftmon.driver.analysis.findings.traffic import Suspicion
+from raftmon.driver.analysis.findings.symptoms.signs import Sign
+from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
+
+
+def make_trouble(sign, period, member):
+    return Trouble(causes=sign.causes, members=(member,), period=period, symptom=Symptom(sign, period, member=member))
 
 
 @pytest.mark.parametrize(
@@ -14,7 +20,7 @@ from raftmon.driver.analysis.findings.traffic import Suspicion
     ids=["during its partition", "long afterwards", "another member"],
 )
 def test_elections_rank_below_the_trouble_during_which_they_began(candidate, start_s, first):
-    partition = Suspicion(Cause.UNREACHABLE, Period(5, 8), "", "", (), "n2")
-    elections = Suspicion(Cause.ELECTIONS, Period(start_s, start_s + 6), "", "", (), candidate)
+    partition = make_trouble(Sign.NO_ROUTE, Period(5, 8), "n2")
+    elections = make_trouble(Sign.CAMPAIGNS, Period(start_s, start_s + 6), candidate)
 
-    assert rank_suspicions(None, [elections, partition])[0].cause is first
+    assert rank_troubles([elections, partition])[0].cause is first

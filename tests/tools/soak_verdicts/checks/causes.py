@@ -38,7 +38,7 @@ _OF_A_BUSY_MACHINE = ("paused", "slow-disk", "slow-leader-disk", "slow-process",
 _OF_A_SLOW_MONITOR = ("slow-link", "packet-loss", "one-way-loss")  # TCP retransmits what is late
 _STARVED = 0.15  # seconds of waiting for a CPU per second
 _MARGIN_S = 0.5
-_NO_RULE = "no rule acted on this link"
+_NO_RULE = "no rule on this link explains it"
 _ADVICE_FOR_OPERATORS = re.compile(r"firewall|iostat|iptables|\bping\b|\bdisk|fsync|swapping|CPU limit", re.IGNORECASE)
 
 

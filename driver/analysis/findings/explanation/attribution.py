@@ -1,0 +1,104 @@
+"""Chooses a symptom's cause with what a run knows. An injection explains only symptoms of its own kind and size."""
+
+from __future__ import annotations
+
+from collections.abc import Set
+from typing import NamedTuple
+
+from raftmon.driver.analysis.findings.causes import Cause, Role
+from raftmon.driver.analysis.findings.columns.series import Period
+from raftmon.driver.analysis.findings.explanation.sizes import find_held_packets, find_least_delay_s
+from raftmon.driver.analysis.findings.explanation.trouble import Origin
+from raftmon.driver.analysis.findings.symptoms.signs import Sign
+from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
+from raftmon.driver.analysis.findings.visibility.injections import Injection, select_injections
+from raftmon.driver.analysis.findings.visibility.sight import Sight
+from raftmon.driver.analysis.findings.visibility.timing import STALL_S
+from raftmon.driver.analysis.findings.visibility.traffic import Traffic
+from raftmon.monitor.raft.treatment import Effect
+from raftmon.setup.util.mechanisms import Mechanism
+
+_ON_PACKETS = frozenset({Mechanism.LOSS, Mechanism.DELAY, Mechanism.RATE})
+_OF_A_SLOW_MONITOR = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cause.ONE_WAY_LOSS)
+_NOT_IMITATED = (Cause.DEAD, Cause.NO_ENTRIES)  # held packets cannot look like these
+
+
+class Reading(NamedTuple):
+    """A symptom, and the causes that remain possible for it."""
+
+    symptom: Symptom
+    causes: tuple[Cause, ...]
+
+    @property
+    def period(self) -> Period:
+        """The symptom's."""
+        return self.symptom.period
+
+
+def choose_causes(traffic: Traffic, symptom: Symptom) -> Reading:
+    """Return the causes of a symptom's sign, unless the run's records show what produced it."""
+    causes = symptom.sign.causes
+    if causes[0] is Cause.DEAD and _has_kept_running(traffic, symptom):
+        causes = (Cause.UNREACHABLE, Cause.REFUSED)  # it closes all its connections when they time out
+
+    reading = Reading(symptom, causes)
+    is_guess = causes[0].traits.role is Role.ROOT and causes[0] not in _NOT_IMITATED and not symptom.is_logged
+    if not is_guess or not traffic.run.injections or find_injections(traffic, reading, symptom.ends, symptom.period):
+        return reading
+    if causes[0] in (Cause.SLOW_PROCESS, Cause.PAUSED) and _has_slowed_disk(traffic, symptom):
+        return Reading(symptom, (Cause.SLOW_DISK,))  # TLS hides whether it has anything to write
+    if held := find_held_packets(traffic, symptom):
+        return Reading(held, held.sign.causes)
+    return reading
+
+
+def _has_kept_running(traffic: Traffic, symptom: Symptom) -> bool:
+    if Sight.PROCESS_LOG not in traffic.sight:
+        return False
+    own = (halt for halt in traffic.run.log.downtimes if halt.node == symptom.member)
+    return all(traffic.to_period(halt.start_ns, halt.stop_ns).overlap_s(symptom.period) < -STALL_S for halt in own)
+
+
+def _has_slowed_disk(traffic: Traffic, symptom: Symptom) -> bool:
+    period = symptom.period
+    disks = select_injections(traffic.run.injections, symptom.ends, *traffic.to_ns(period), [Mechanism.DISK])
+    return any(traffic.to_period(each.start_ns, each.stop_ns).overlap_s(period) > period.length_s / 2 for each in disks)
+
+
+def find_injections(traffic: Traffic, reading: Reading, members: Set[str], period: Period) -> list[Injection]:
+    """Return what raftmon did to these members in a period, if it has the kind and the size of a symptom."""
+    symptom = reading.symptom
+    mechanisms = {each for cause in reading.causes for each in cause.traits.mechanisms}
+    if symptom.sign is Sign.HELD_PACKETS:
+        mechanisms.discard(Mechanism.DELAY if symptom.action == Effect.DROP else Mechanism.LOSS)
+
+    least_s = find_least_delay_s(symptom)
+    fitting = [each for each in traffic.run.injections if each.delay_s is None or each.delay_s >= least_s]
+    if mechanisms and symptom.link:
+        fitting = [each for each in fitting if each.kills or not each.spares(symptom.link)]
+        is_measured = traffic.is_from_monitor and mechanisms & _ON_PACKETS and least_s
+        if fitting and is_measured and not find_held_packets(traffic, symptom):
+            fitting = [each for each in fitting if not each.mechanisms or not each.mechanisms <= _ON_PACKETS]
+
+    found = select_injections(fitting, members, *traffic.to_ns(period), mechanisms)
+    if not found and reading.causes[0] is Cause.ELECTIONS:  # a member campaigns in vain if the others are silent
+        onset = Period(period.start_s, period.start_s)
+        return select_injections(
+            fitting, traffic.members, *traffic.to_ns(onset), (Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS)
+        )
+    return found
+
+
+def find_origin(traffic: Traffic, reading: Reading) -> Origin:
+    """Return who may be behind a symptom that nothing injected."""
+    run = traffic.run
+    cause = reading.causes[0]
+    if run.is_own_cluster and (cause.traits.is_slowness or cause is Cause.PAUSED):
+        return Origin.MACHINE
+    if cause not in _OF_A_SLOW_MONITOR:
+        return Origin.CLUSTER
+
+    symptom = reading.symptom
+    least_s = symptom.period.length_s / 2 if symptom.loss == 1 else find_least_delay_s(symptom)
+    was_prompt = 0 < run.monitor_delay_s < least_s
+    return Origin.MONITOR if run.disturbances or (run.is_own_cluster and not was_prompt) else Origin.CLUSTER

@@ -1,0 +1,124 @@
+"""Turns symptoms into troubles: chooses the cause, then the member, and joins what has both in common."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from raftmon.driver.analysis.findings.causes import Cause
+from raftmon.driver.analysis.findings.columns.series import Period
+from raftmon.driver.analysis.findings.explanation.attribution import (
+    Reading,
+    choose_causes,
+    find_injections,
+    find_origin,
+)
+from raftmon.driver.analysis.findings.explanation.by_time import ByTime
+from raftmon.driver.analysis.findings.explanation.patterns import join_patterns
+from raftmon.driver.analysis.findings.explanation.ranking import rank_troubles
+from raftmon.driver.analysis.findings.explanation.side_effects import drop_side_effects
+from raftmon.driver.analysis.findings.explanation.trouble import Origin, Trouble
+from raftmon.driver.analysis.findings.members.roster import UNKNOWN_PEER
+from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
+from raftmon.driver.analysis.findings.visibility.timing import STALL_S
+from raftmon.driver.analysis.findings.visibility.traffic import Traffic
+from raftmon.setup.util.events import NodeDied
+
+
+def explain_symptoms(traffic: Traffic, symptoms: list[Symptom]) -> list[Trouble]:
+    """Return one trouble for each cause, without its side effects, and the most important first."""
+    readings = [choose_causes(traffic, each) for each in symptoms if each.sign.causes]
+
+    everything = ByTime(readings)
+    alike: dict[tuple[str, Cause], list[Reading]] = defaultdict(list)
+    for reading in sorted(readings, key=lambda each: each.period):
+        member = reading.symptom.member or _choose_end(traffic, reading, everything)
+        alike[member, reading.causes[0]].append(reading)
+
+    troubles = []
+    for (member, _), own in alike.items():
+        for period, parts in _split_into_episodes(traffic, own):
+            troubles.append(_make_trouble(traffic, member, period, parts))
+    return rank_troubles(join_patterns(traffic, drop_side_effects(traffic, troubles)))
+
+
+def _choose_end(traffic: Traffic, reading: Reading, everything: ByTime[Reading]) -> str:
+    """Return the end of a link that was down, or has this trouble with more peers, or else is cut off by it."""
+    assert reading.symptom.link is not None
+    source, target = reading.symptom.link
+    cause, period = reading.causes[0], reading.period
+    meanwhile = everything.find(period)
+    similar = {frozenset(each.symptom.link) for each in meanwhile if each.symptom.link and each.causes[0] is cause}
+    deaths = [each for each in meanwhile if each.causes == (Cause.DEAD,)]
+    dead = {each.symptom.member for each in deaths}
+    later_half = Period(period.end_s - max(period.length_s / 2, STALL_S), period.end_s)
+
+    def weigh(member: str, other: str) -> tuple[int, ...]:
+        return (
+            member != UNKNOWN_PEER,
+            member in dead and cause is Cause.UNREACHABLE,
+            sum(member in pair for pair in similar),
+            not traffic.has_steady_peer(member, other, later_half),
+            member not in traffic.find_leaders(later_half),
+            member == traffic.capture_point,
+        )
+
+    return source if weigh(source, target) > weigh(target, source) else target
+
+
+def _split_into_episodes(traffic: Traffic, readings: list[Reading]) -> Iterator[tuple[Period, list[Reading]]]:
+    """Yield the readings that follow each other closely, with their period. A run's log has the exact periods."""
+    episodes: list[tuple[Period, list[Reading]]] = []
+    for reading in readings:
+        if episodes and reading.period.start_s <= episodes[-1][0].end_s + STALL_S:
+            period, parts = episodes.pop()
+            episodes.append((period.join(reading.period), [*parts, reading]))
+        else:
+            episodes.append((reading.period, [reading]))
+
+    crashed = {death.node for death in traffic.run.log.select(NodeDied)}
+    for period, parts in episodes:
+        logged = [each for each in parts if each.symptom.is_logged]
+        if not logged:
+            yield period, parts
+        elif len(logged) > 1:  # the peers did not notice that it ran in between
+            yield from ((each.period, [each]) for each in logged)
+        elif logged[0].symptom.member in crashed:  # the peers notice a crash before the run does
+            yield Period(period.start_s, logged[0].period.end_s), parts
+        else:
+            yield logged[0].period, parts
+
+
+def _measure_clarity(reading: Reading) -> tuple[bool, float]:
+    """Prefer a long symptom that cites packets. One that rules out the look-alikes counts double."""
+    weight = 2 if len(reading.causes) == 1 else 1
+    return reading.symptom.evidence is not None, weight * reading.period.length_s
+
+
+def _make_trouble(traffic: Traffic, member: str, period: Period, parts: list[Reading]) -> Trouble:
+    main = max(parts, key=_measure_clarity)
+    symptom = main.symptom
+    logged = next((each for each in parts if each.symptom.is_logged), None)
+    certain = logged or main
+    members = (member, *(each for each in symptom.others if each != member))
+    ends = {end for each in parts for end in each.symptom.link or ()}
+
+    injections = find_injections(traffic, certain, symptom.ends, period)
+    for part in parts:
+        if injections and part.symptom.link and not logged:  # another fault may have hit another link
+            injections += find_injections(traffic, part, {member}, part.period)
+
+    origin = Origin.INJECTION if injections else find_origin(traffic, certain)
+    causes = certain.causes
+    if origin is Origin.MACHINE and Cause.SLOW_PROCESS not in causes:
+        causes = (*causes, Cause.SLOW_PROCESS)
+    return Trouble(
+        causes=causes,
+        members=members,
+        period=period,
+        symptom=symptom,
+        peers=tuple(sorted(ends - {member, UNKNOWN_PEER})),
+        injections=tuple(dict.fromkeys(injections)),
+        origin=origin,
+        is_logged=logged is not None,
+    )

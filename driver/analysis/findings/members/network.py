@@ -1,0 +1,95 @@
+"""Sorts the segments between members by directed link, and the members by cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Set
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+import numpy as np
+
+from raftmon.driver.analysis.findings.columns.headers import Endpoint, HeaderReader
+from raftmon.driver.analysis.findings.columns.payloads import Content
+from raftmon.driver.analysis.findings.columns.series import Column, Period, Series, group_rows
+from raftmon.driver.analysis.findings.columns.tcp import (
+    Segments,
+    drop_translated_copies,
+    sort_into_flows,
+    trace_segments,
+)
+from raftmon.driver.analysis.findings.members.connections import list_connections
+from raftmon.driver.analysis.findings.members.names import KnownNames
+from raftmon.driver.analysis.findings.members.roster import Link, Roster, identify_members
+from raftmon.monitor.packets.link_layer import CapturedPacket
+
+_Rows = TypeVar("_Rows", bound=Series)
+
+
+@dataclass(frozen=True)
+class Network:
+    """The connections between members."""
+
+    roster: Roster
+    links: dict[Link, Segments] = field(default_factory=dict)  # each with its reverse
+    undelivered: dict[Link, Series] = field(default_factory=dict)  # ICMP errors that say there is no route
+    listeners: dict[str, Endpoint] = field(default_factory=dict)  # where each member is dialled
+
+    @property
+    def ports(self) -> list[int]:
+        """The peer ports."""
+        return sorted({endpoint.port for endpoint in self.listeners.values()})
+
+    def select(self, members: Set[str], period: Period) -> Network:
+        """Return the part of one cluster in a period, without copying segments."""
+        return Network(
+            self.roster,
+            {link: sent.during(period) for link, sent in self.links.items() if link[0] in members},
+            {link: errors for link, errors in self.undelivered.items() if link[0] in members},
+            {member: endpoint for member, endpoint in self.listeners.items() if member in members},
+        )
+
+
+def read_network(
+    packets: Iterable[CapturedPacket], reader: HeaderReader, names: KnownNames, ports: Collection[int]
+) -> Network:
+    """Return the connections between members. Without ``ports``, the members' ports are inferred."""
+    headers = reader.read(packets)
+    headers, flow = sort_into_flows(headers if names.decoded else drop_translated_copies(headers))
+    roster, connections = identify_members(list_connections(reader, headers, flow), names, ports)
+    if not connections:
+        return Network(roster)
+
+    numbers: dict[Link, int] = {}
+    listeners = {}
+    link_of_flow = np.full(flow.max() + 2, -1)
+    for client, server, client_flow, *_ in connections:
+        dialler = roster.find_name(str(client), listens=False)
+        listener = roster.find_name(str(server), listens=True)
+        if dialler != listener:
+            listeners[listener] = server
+            link_of_flow[client_flow] = numbers.setdefault((dialler, listener), len(numbers))
+            link_of_flow[client_flow ^ 1] = numbers.setdefault((listener, dialler), len(numbers))
+
+    undelivered: dict[Link, Series] = {}
+    is_error = headers.content == Content.NO_ROUTE
+    if is_error.any():
+        errors = Series(headers.time_s, headers.packet)[is_error]
+        undelivered = _sort_by_link(errors, link_of_flow[flow[is_error]], numbers)
+        headers, flow = headers[~is_error], flow[~is_error]
+    links = _sort_by_link(trace_segments(headers, flow), link_of_flow[flow], numbers)
+    return Network(roster, links, undelivered, listeners)
+
+
+def _sort_by_link(series: _Rows, link_of_row: Column, numbers: Mapping[Link, int]) -> dict[Link, _Rows]:
+    by_time = np.argsort(series.time_s, kind="stable")
+    rows = dict(group_rows(link_of_row[by_time]))
+    return {link: series[by_time[rows.get(number, slice(0))]] for link, number in sorted(numbers.items())}
+
+
+def split_into_clusters(groups: Iterable[Collection[str]]) -> list[set[str]]:
+    """Return the sets of members that never talk to each other. Each group, such as a link, lies in one cluster."""
+    clusters: list[set[str]] = []
+    for group in filter(None, groups):
+        joined = set(group).union(*(each for each in clusters if not each.isdisjoint(group)))
+        clusters = [joined, *(each for each in clusters if each.isdisjoint(group))]
+    return sorted(clusters, key=min)

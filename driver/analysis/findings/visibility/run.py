@@ -1,0 +1,57 @@
+"""What a run knows beyond its packets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from raftmon.driver.analysis.findings.columns.series import Period
+from raftmon.driver.analysis.findings.visibility.injections import Injection, read_injections
+from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.util.run_log import RunLog
+
+
+class Outage(NamedTuple):
+    """A time in which no client was served. ``is_cut_off``: it lasted until the clients stopped."""
+
+    period: Period
+    is_cut_off: bool
+
+
+@dataclass(frozen=True)
+class Run:
+    """The records of a run or an attached monitor. For a capture, all are empty."""
+
+    log: RunLog = field(default_factory=RunLog)
+    injections: Sequence[Injection] = ()
+    outages: Sequence[Outage] = ()
+    is_own_cluster: bool = False  # raftmon started the nodes, so they share this machine
+    disturbances: Sequence[str] = ()  # as the verdict states them
+    monitor_delay_s: float = 0.0  # the longest; 0 if it was not measured
+
+
+def read_run(source: MessageSource) -> Run:
+    """Return the records in a recording's folder."""
+    if source.folder is None:
+        return Run()
+    folder = RunFolder(source.folder)
+    results = folder.results()
+    log = folder.read_log(source.run_offset_ns)
+
+    outages = [
+        Outage(Period(row["start_s"], row["start_s"] + row["ms"] / 1000), bool(row.get("at_least")))
+        for row in results.get("outages") or ()
+    ]
+    counters: Mapping[str, Any] = results.get("monitor") or {}
+    stall_s = (counters.get("stalls_ms") or {}).get("monitor", 0) / 1e3
+    packet_s = (counters.get("own_time_us") or {}).get("max", 0) / 1e6
+    return Run(
+        log=log,
+        injections=read_injections(folder, log, source.run_offset_ns),
+        outages=outages,
+        is_own_cluster=bool(results.get("config")) and not results["config"].get("attached"),
+        disturbances=results.get("disturbed") or (),
+        monitor_delay_s=max(stall_s, packet_s),
+    )

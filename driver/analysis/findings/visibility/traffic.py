@@ -1,0 +1,336 @@
+"""What a recording shows of one cluster. The detectors examine nothing else."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Set
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+
+from raftmon.driver.analysis.findings.columns.payloads import Content, Sighting
+from raftmon.driver.analysis.findings.columns.replication import Progress, Replication, merge_progress
+from raftmon.driver.analysis.findings.columns.series import LOWER_QUARTILE, Delays, Period, Series, merge_series
+from raftmon.driver.analysis.findings.columns.tcp import Segments
+from raftmon.driver.analysis.findings.members.network import Network
+from raftmon.driver.analysis.findings.members.roster import UNKNOWN_PEER, Link
+from raftmon.driver.analysis.findings.visibility.holds import HeldMessages, read_held_messages
+from raftmon.driver.analysis.findings.visibility.rhythm import Rhythm, infer_rhythms, measure_interval_s, read_rhythm
+from raftmon.driver.analysis.findings.visibility.run import Run
+from raftmon.driver.analysis.findings.visibility.sight import Sight, find_capture_gaps
+from raftmon.driver.analysis.findings.visibility.timing import (
+    DEFAULT_HEARTBEAT_S,
+    DRAIN_S,
+    KEEPALIVE_S,
+    MOMENT_S,
+    PROMPT_S,
+    STALL_S,
+)
+from raftmon.monitor.packets.view import ACK, FIN
+from raftmon.monitor.raft.database.query import read_meta
+from raftmon.setup.util.events import RunStarted
+
+STREAMS = 4
+"""Between two members of etcd. A process that ends closes at least that many connections at once."""
+_STALL_BEATS = 2.5  # a silence of so many intervals lacks two heartbeats
+_STEADY_TICKS_PER_S = 4  # more than keepalives and probes cause
+_MIN_ACKS = 10  # so many acknowledgements show that data arrives which the capture lacks
+_BULK_BYTES = 20_000  # more than a handshake and a posted message
+_BULK_SEGMENT_BYTES = 500
+_JUST_BEFORE_S = 0.01  # a member that recovers catches up at once
+
+
+@dataclass(frozen=True)
+class Traffic:
+    """The segments and messages between members in ``period``. Seconds count from ``zero_ns``."""
+
+    database: sqlite3.Connection
+    groups: list[str]  # of Raft. Only the first is examined, which is the busiest
+    zero_ns: int  # on the clock of the database
+    zero_utc_ns: int
+    period: Period
+    network: Network
+    replications: list[Replication]
+    listed_learners: dict[str, float]  # see ``HeaderReader.learners``
+    peer_urls: dict[tuple[str, str], Sighting]  # by a host and the URLs that it states as its own
+    foreign: Set[str]  # the members of the recording's other clusters
+    named: Set[str]  # by the user or the run
+    absent: dict[str, str]  # the address of each member that the user named, and that has no packet
+    run: Run
+    is_etcd: bool  # some detectors rely on the order in which etcd syncs and sends
+    is_from_monitor: bool  # the monitor records a packet before a rule drops or delays it
+
+    @property
+    def links(self) -> dict[Link, Segments]:
+        """The segments of each link and its reverse."""
+        return self.network.links
+
+    @cached_property
+    def members(self) -> list[str]:
+        """The names of the members that appear in the recording."""
+        pairs = [*self.links, *((each.leader, each.follower) for each in self.replications)]
+        return sorted({member for pair in pairs for member in pair} - {UNKNOWN_PEER, *self.network.roster.strangers})
+
+    @cached_property
+    def sight(self) -> Sight:
+        """What the recording shows."""
+        facts = {
+            Sight.ETCD: self.is_etcd,
+            Sight.BOTH_DIRECTIONS: self._has_both_directions(),
+            Sight.PAIRED: not self.network.roster.unpaired,
+            Sight.MESSAGES: bool(self.replications),
+            Sight.RESPONSE_TERMS: not any(each.termless_responses for each in self.replications),
+            Sight.ONE_GROUP: len(self.groups) == 1,
+            Sight.TLS: self.is_encrypted,
+            Sight.TCPDUMP: not self.is_from_monitor,
+            Sight.PROCESS_LOG: bool(self.run.log.select(RunStarted)),
+        }
+        return Sight(sum(sight.value for sight, holds in facts.items() if holds))
+
+    @cached_property
+    def gaps(self) -> list[Period]:
+        """The periods that the capture missed."""
+        return find_capture_gaps(self.links.values(), self.period)
+
+    def is_in_gap(self, period: Period) -> bool:
+        """Whether the capture missed most of a period."""
+        return sum(max(gap.overlap_s(period), 0) for gap in self.gaps) > period.length_s / 2
+
+    def shows_link(self, one: str, other: str) -> bool:
+        """Whether the packets between two members pass the capture point."""
+        return self.capture_point in (None, one, other)
+
+    @cached_property
+    def held_messages(self) -> list[HeldMessages]:
+        """The messages that raftmon's rules held back."""
+        if self.links and not self.is_from_monitor:
+            return []
+        return list(read_held_messages(self.database, self.zero_ns, self.run.injections))
+
+    def _has_both_directions(self) -> bool:
+        """Whether the recording has replies too. If it has only one host's packets, its peers may all be silent."""
+        if any(self.round_trips.values()):
+            return True
+        acks = sum(int(np.sum((sent.flags == ACK) & (sent.size == 0))) for sent in self.links.values())
+        return acks < _MIN_ACKS
+
+    @cached_property
+    def capture_point(self) -> str | None:
+        """The member on which the capture was taken: the only member that is on all links."""
+        common = [member for member in self.members if all(member in link for link in self.links)]
+        return common[0] if len(common) == 1 and not self.is_from_monitor else None
+
+    @cached_property
+    def is_encrypted(self) -> bool:
+        """Whether TLS hides the messages between the members."""
+        records = [Content.TLS_HANDSHAKE, Content.TLS_DATA]
+        return not self.replications and any(np.isin(sent.content, records).any() for sent in self.links.values())
+
+    @cached_property
+    def rhythms(self) -> list[Rhythm]:
+        """The exchanges between leaders and followers. If no message is decoded, etcd's packets show them."""
+        if self.replications or not self.is_etcd:
+            return [read_rhythm(replication) for replication in self.replications]
+        return infer_rhythms(self.network)
+
+    @cached_property
+    def heartbeat_s(self) -> float | None:
+        """The longest heartbeat interval of a leader, or None if none keeps a regular interval."""
+        return max(
+            filter(None, (measure_interval_s(each.beats) for each in self.rhythms if each.replies)), default=None
+        )
+
+    @cached_property
+    def stall_s(self) -> float:
+        """The shortest silence that is a trouble at this cluster's heartbeat interval."""
+        return max(STALL_S, _STALL_BEATS * self.beat_s)
+
+    @property
+    def beat_s(self) -> float:
+        """The measured heartbeat interval, or else etcd's default."""
+        return self.heartbeat_s or DEFAULT_HEARTBEAT_S
+
+    @property
+    def silence_s(self) -> float:
+        """A silence of this length lacks both heartbeats and a keepalive."""
+        return max(KEEPALIVE_S, self.stall_s)
+
+    @property
+    def ending(self) -> Period:
+        """The last part of the recording in which each running member must appear."""
+        return Period(self.period.end_s - self.silence_s, self.period.end_s)
+
+    @cached_property
+    def last_leader(self) -> str | None:
+        """The member that was seen to lead when the recording ended."""
+        signs = [(each.leader, self.select_signs_of_leading(each).during(self.ending)) for each in self.rhythms]
+        latest = [(seen.period.end_s, leader) for leader, seen in signs if seen]
+        return max(latest)[1] if latest else None
+
+    def select_signs_of_leading(self, rhythm: Rhythm) -> Series:
+        """Return the follower's replies. In its own capture, requests count instead: the others may well answer."""
+        return rhythm.requests if rhythm.follower == self.capture_point else rhythm.replies
+
+    @cached_property
+    def writes(self) -> dict[Link, Series]:
+        """The packets that only a running process causes: new data and new connections."""
+        return {
+            link: Series(sent.time_s, sent.packet)[sent.is_new_data | (sent.is_new & sent.is_dial)]
+            for link, sent in self.links.items()
+        }
+
+    @cached_property
+    def signs_of_life(self) -> dict[str, Series]:
+        """The ``writes`` of each member to all its peers."""
+        return {
+            member: merge_series(writes for link, writes in self.writes.items() if link[0] == member)
+            for member in (*self.members, UNKNOWN_PEER, *self.network.roster.strangers)
+        }
+
+    @cached_property
+    def round_trips(self) -> dict[Link, Delays]:
+        """TCP's round trips between the capture point and the target of each link."""
+        return {
+            link: Delays(sent.time_s, sent.packet, sent.round_trip_s)[~np.isnan(sent.round_trip_s)]
+            for link, sent in self.links.items()
+        }
+
+    @cached_property
+    def commits(self) -> Progress:
+        """The highest commit index that a leader has announced."""
+        return merge_progress([(each.requests, each.requests.commit) for each in self.replications])
+
+    @cached_property
+    def matches(self) -> dict[str, Progress]:
+        """The highest entry that each member is known to have."""
+        matches = {}
+        for member in self.members:
+            parts: list[tuple[Series, Any]] = []
+            for each in self.replications:
+                if each.leader == member:
+                    parts.append((each.requests, np.maximum(each.requests.index, each.requests.commit)))
+                elif each.follower == member:
+                    parts.append((each.responses, each.responses.index))
+                    if self.is_etcd:  # its heartbeats announce no more than the follower has
+                        parts.append((each.requests, each.requests.commit * each.requests.is_heartbeat))
+            matches[member] = merge_progress(parts)
+        return matches
+
+    @cached_property
+    def member_changes(self) -> dict[tuple[str, str], float]:
+        """When each (change, member) was first sent. The changes are ``add_node``, ``add_learner``, ``remove_node``."""
+        names = read_meta(self.database).get("names", {})
+        query = """
+            SELECT e.detail, e.key, MIN(m.time_ns) FROM entries e CROSS JOIN messages m ON m.id = e.message
+            WHERE e.operation = 'conf_change' AND m.kind = 'MsgApp' GROUP BY 1, 2 ORDER BY 3
+        """
+        changes = {("add_learner", names.get(ident, ident)): at_s for ident, at_s in self.listed_learners.items()}
+        for change, ident, time_ns in self.database.execute(query):
+            changes[change, names.get(ident, ident)] = self.to_seconds(time_ns)
+        return changes
+
+    def to_seconds(self, time_ns: int) -> float:
+        """Return a time of the message database as seconds after ``zero_ns``."""
+        return (time_ns - self.zero_ns) / 1e9
+
+    def to_ns(self, period: Period) -> tuple[int, int]:
+        """Return a period's ends on the clock of the message database."""
+        return self.zero_ns + round(period.start_s * 1e9), self.zero_ns + round(period.end_s * 1e9)
+
+    def to_period(self, start_ns: int, stop_ns: int | None) -> Period:
+        """Return a period of the message database in seconds. Without ``stop_ns``, it ends with the recording."""
+        return Period(self.to_seconds(start_ns), self.period.end_s if stop_ns is None else self.to_seconds(stop_ns))
+
+    def select_messages(self, *kinds: str, during: Period | None = None) -> list[sqlite3.Row]:
+        """Return the messages of some rare kinds, in the order of time."""
+        query = f"""
+            SELECT * FROM messages WHERE kind IN ({",".join("?" * len(kinds))}) AND grp = ? AND source IS NOT NULL
+            AND time_ns BETWEEN ? AND ? ORDER BY time_ns
+        """
+        rows = self.database.execute(query, (*kinds, self.groups[0], *self.to_ns(during or self.period)))
+        return [row for row in rows if row["source"] not in self.foreign]
+
+    def find_next_message_s(self, member: str, after_s: float) -> float:
+        """Return when a member next sent a Raft message, or else when the recording ends."""
+        query = "SELECT time_ns FROM messages WHERE time_ns > ? AND +source = ? ORDER BY time_ns LIMIT 1"
+        row = self.database.execute(query, (self.zero_ns + round(after_s * 1e9), member)).fetchone()
+        return self.period.end_s if row is None else self.to_seconds(row[0])
+
+    def to_series(self, messages: list[sqlite3.Row]) -> Series:
+        """Return the times and packets of rows with ``time_ns`` and ``last_packet``."""
+        times_s = [self.to_seconds(message["time_ns"]) for message in messages]
+        return Series(np.array(times_s), np.array([message["last_packet"] for message in messages]))
+
+    def find_leaders(self, period: Period) -> set[str]:
+        """Return the members that sent appends or heartbeats in a period."""
+        return {each.leader for each in self.rhythms if each.requests.during(period)}
+
+    def find_ignored_leader(self, member: str, period: Period) -> str | None:
+        """Return the leader whose decoded heartbeats a member left unanswered for a whole period."""
+        inner = period.widen(-PROMPT_S)
+        if any(each.follower == member and each.replies.during(inner) for each in self.rhythms):
+            return None
+        followed = (each for each in self.replications if each.follower == member)
+        return next((each.leader for each in followed if each.requests.during(inner).is_heartbeat.any()), None)
+
+    def was_deposed(self, leader: str, at_s: float) -> bool:
+        """Whether a leader was sent a later term when it fell silent. A pre-vote only proposes a term."""
+        terms = [
+            each.term for each in self.replications if each.leader == leader and each.requests.period.start_s <= at_s
+        ]
+        around = Period(at_s - MOMENT_S, at_s + self.beat_s)
+        messages = self.select_messages("MsgAppResp", "MsgVote", during=around) if terms else ()
+        return any(row["target"] == leader and row["term"] > max(terms) for row in messages)
+
+    def find_exit(self, link: Link, period: Period) -> Segments:
+        """Return the FINs with which a link's source fell silent. A kernel sends them for a process that ends."""
+        life = self.signs_of_life[link[0]].during(period)
+        sent = self.links[link].during(Period(life.period.end_s - DRAIN_S, period.end_s) if life else period)
+        return sent[sent.has(FIN) & sent.is_new]
+
+    def measure_network_s(self, link: Link, period: Period, share: float = LOWER_QUARTILE) -> float:
+        """Return a quantile of a link's ``round_trips``. The upper quantiles include TCP's delayed acknowledgements."""
+        return self.round_trips[link].during(period).quantile(share) if link in self.links else 0.0
+
+    def is_stream_stuck(self, link: Link, at_s: float) -> bool:
+        """Whether data that either end sent around a time was not acknowledged. No later message can overtake it."""
+        around = Period(at_s - STALL_S / 2, at_s + STALL_S / 2)
+        both = (self.links[each].during(around) for each in (link, link[::-1]) if each in self.links)
+        return any(np.any(sent.is_new_data & (sent.wait_s >= STALL_S) & (sent.closed_s > at_s)) for sent in both)
+
+    def is_sending_bulk(self, link: Link, period: Period) -> bool:
+        """Whether a large transfer, such as a snapshot, still flows at the end of a period on a dialled connection."""
+        if link not in self.links:
+            return False
+        sent = self.links[link].during(period)
+        large = sent[sent.is_new & (sent.size >= _BULK_SEGMENT_BYTES) & np.isin(sent.port, self.network.ports)]
+        is_bulk = np.bincount(large.flow, large.size)[large.flow] >= _BULK_BYTES
+        return bool(large[is_bulk].during(Period(period.end_s - KEEPALIVE_S, period.end_s)))
+
+    def find_host(self, member: str) -> str:
+        """Return a member's IP address for a command, or its name if it is never dialled."""
+        return self.network.listeners[member].host if member in self.network.listeners else member
+
+    def has_steady_peer(self, member: str, other: str, period: Period) -> bool:
+        """Whether a member exchanges heartbeats with a peer besides ``other``. With TLS, their rate shows that."""
+        for each in self.replications:
+            pair = (each.leader, each.follower)
+            if member in pair and other not in pair and each.responses.during(period):
+                return True
+        return not self.replications and any(
+            writes.during(period).count_ticks() >= _STEADY_TICKS_PER_S * period.length_s
+            for (source, target), writes in self.writes.items()
+            if target == member and source != other
+        )
+
+    def measure_lag(self, member: str, time_s: float) -> int:
+        """Return how many committed entries a member lacked. 0 if that is not visible, or they were under way."""
+        leaders = self.find_leaders(Period(time_s - STALL_S, time_s))
+        if member not in self.matches or self.capture_point not in (None, member, *leaders):
+            return 0
+        match = self.matches[member].at(time_s - _JUST_BEFORE_S)
+        if Sight.RESPONSE_TERMS not in self.sight or not match or match >= self.commits.at(time_s - PROMPT_S):
+            return 0
+        return self.commits.at(time_s) - match

@@ -1,0 +1,153 @@
+"""Writes a finding: what happened and when, why, and what to check next."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from raftmon.driver.analysis.findings.causes import Cause, Role
+from raftmon.driver.analysis.findings.columns.series import Period
+from raftmon.driver.analysis.findings.explanation.condition import find_course
+from raftmon.driver.analysis.findings.explanation.trouble import Course, Origin, Trouble
+from raftmon.driver.analysis.findings.record import Finding
+from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
+from raftmon.driver.analysis.findings.visibility.timing import MOMENT_S
+from raftmon.driver.analysis.findings.visibility.traffic import Traffic
+from raftmon.driver.analysis.findings.words import advice
+from raftmon.driver.analysis.findings.words.fields import collect_fields
+from raftmon.driver.analysis.findings.words.quantities import format_delay, format_period, format_time_of_day
+from raftmon.driver.analysis.findings.words.wordings import WORDINGS
+from raftmon.driver.histories.outages import qualify
+from raftmon.driver.quantities import enumerated
+
+_SAY_MORE = (Cause.DEAD, Cause.MOVED, Cause.CLOCK)
+"""Their own effect says more than that heartbeats went unanswered."""
+_KEEP_ADVICE = (Cause.NO_ENTRIES, Cause.ALARM, Cause.INJECTED)
+"""Their advice holds even if raftmon provoked them."""
+
+
+def write_finding(traffic: Traffic, trouble: Trouble) -> Finding:
+    """Return a trouble in words."""
+    symptom = trouble.symptom
+    shorten = traffic.network.roster.names.shorten
+    fields = collect_fields(traffic, symptom, trouble.member)
+    ongoing = find_course(traffic, trouble) is Course.ONGOING
+    period = Period(trouble.period.start_s, traffic.period.end_s) if ongoing else trouble.period
+    link = symptom.link if symptom.is_directed else None
+    packets = (symptom.evidence.packet, symptom.proof) if symptom.evidence else ()
+    start_ns, end_ns = traffic.to_ns(period)
+
+    subject = enumerated(sorted(map(shorten, trouble.members)))
+    effect = _describe_effect(traffic, trouble, fields)
+    return Finding(
+        cause=trouble.cause,
+        member=shorten(trouble.member),
+        start_ns=start_ns,
+        end_ns=end_ns,
+        symptom=f"{subject} {effect} {_describe_extent(traffic, trouble, period, ongoing=ongoing)}.",
+        reason=_describe_origin(traffic, trouble, _describe_cause(traffic, trouble, fields)),
+        advice=_advise(traffic, trouble, fields),
+        link=link and (shorten(link[0]), shorten(link[1])),
+        alternatives=trouble.causes[1:],
+        packets=tuple(filter(None, packets)),
+        ongoing=ongoing,
+        injected=_name_injections(trouble) or None,
+        members=tuple(map(shorten, trouble.members)),
+        time_of_day=format_time_of_day(traffic, period),
+    )
+
+
+def describe_symptom(symptom: Symptom, fields: Mapping[str, object]) -> str:
+    """Return what was observed, and what the packets alone suggest."""
+    wording = WORDINGS[symptom.sign]
+    claim = f"{wording.claim}: " if wording.claim else ""
+    return f"{claim}{wording.fact}. {wording.remark}".strip().format_map(fields)
+
+
+def _is_general_slowness(trouble: Trouble) -> bool:
+    return trouble.cause.traits.is_slowness and len(trouble.members) > 1
+
+
+def _name_injections(trouble: Trouble) -> str:
+    return "; ".join(dict.fromkeys(each.text for each in trouble.injections))
+
+
+def _describe_effect(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
+    shorten = traffic.network.roster.names.shorten
+    if trouble.episodes > 1:
+        return "kept restarting"
+    if _is_general_slowness(trouble):
+        return "wrote entries late" if trouble.cause is Cause.SLOW_DISK else "kept stalling"
+    if effect := WORDINGS[trouble.symptom.sign].effect:
+        return effect.format_map(fields)
+    is_plain = trouble.cause not in _SAY_MORE and len(trouble.members) == 1
+    if is_plain and (leader := traffic.find_ignored_leader(trouble.member, trouble.period)):
+        return f"answered no heartbeat of {shorten(leader)}"
+    if trouble.cause is Cause.UNREACHABLE and trouble.peers:
+        return trouble.cause.traits.symptom.format(peer=enumerated(list(map(shorten, trouble.peers))))
+    return trouble.cause.traits.symptom.format_map(fields)
+
+
+def _describe_extent(traffic: Traffic, trouble: Trouble, period: Period, *, ongoing: bool) -> str:
+    if period.length_s < MOMENT_S or trouble.cause is Cause.TRANSFER:
+        when = f"at {period.start_s:z.1f} s"
+    else:
+        when = f"{format_period(traffic, period)} ({qualify(f'{period.length_s:.1f} s', at_least=ongoing)})"
+
+    lag = traffic.measure_lag(trouble.member, period.end_s)
+    if not lag or len(trouble.members) > 1:
+        return when
+    return f"{when}, and {'is' if ongoing else 'fell'} {lag:,} {'entry' if lag == 1 else 'entries'} behind"
+
+
+def _describe_cause(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
+    symptom = trouble.symptom
+    fact = WORDINGS[symptom.sign].fact.format_map(fields)
+    if _is_general_slowness(trouble):
+        parts = "disks" if trouble.cause is Cause.SLOW_DISK else "processes"
+        whose = "all" if len(trouble.members) == len(traffic.members) else "these"
+        doubt = ", or else their CPUs" if len(trouble.causes) > 1 else ""
+        return f"the {parts} of {whose} members are slow{doubt}. For example, {fact}."
+
+    is_guess = len(symptom.sign.causes) > 1 or trouble.cause.traits.role is Role.UNKNOWN
+    if trouble.cause not in symptom.sign.causes or (is_guess and (trouble.injections or trouble.is_logged)):
+        return f"{fact}."
+
+    text = describe_symptom(symptom, fields)
+    if trouble.episodes > 1:
+        return f"{fields['member']} starts and ends again and again ({trouble.episodes} times). {text}"
+    if further := [traffic.network.roster.names.shorten(each) for each in trouble.peers if each not in symptom.ends]:
+        return f"{text} The same holds between {fields['member']} and {enumerated(further)}."
+    return text
+
+
+def _describe_origin(traffic: Traffic, trouble: Trouble, cause: str) -> str:
+    run = traffic.run
+    if trouble.origin is Origin.INJECTION:
+        return f"injected by raftmon: {_name_injections(trouble)}. Effect: {cause}"
+    if trouble.origin is Origin.MACHINE:
+        return f"{cause} The nodes share this machine, so {trouble.member} may only have waited for a CPU."
+    if trouble.origin is Origin.MONITOR and run.is_own_cluster:
+        why = "no rule on this link explains it"
+        if run.disturbances:
+            why = "; ".join(run.disturbances)
+        elif run.monitor_delay_s:
+            why += f", and the monitor was delayed by up to {format_delay(run.monitor_delay_s)} in this run"
+        return f"probably raftmon itself: {why}. Effect: {cause}"
+    return cause
+
+
+def _advise(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
+    if trouble.origin is Origin.INJECTION and trouble.cause not in _KEEP_ADVICE:
+        return advice.ON_PURPOSE
+    if trouble.origin is Origin.MACHINE:
+        return f"No fault of this run explains it. {advice.LESS_LOAD}"
+    if trouble.origin is Origin.MONITOR and traffic.run.is_own_cluster:
+        return advice.LESS_LOAD
+    if trouble.origin is Origin.MONITOR:
+        return f"raftmon itself may be the cause: {'; '.join(traffic.run.disturbances)}. {advice.LESS_LOAD}"
+
+    wording = WORDINGS[trouble.symptom.sign]
+    check = wording.check.format_map(fields)
+    if _is_general_slowness(trouble):
+        return f"{check} Look for storage or a host that the members share."
+    return f"{check} {wording.repair}".strip()

@@ -1,0 +1,183 @@
+"""Writes the first line: the condition, who is in trouble, whether that is over, and who leads."""
+
+from __future__ import annotations
+
+import itertools
+from collections import defaultdict
+from collections.abc import Iterable
+
+from raftmon.driver.analysis.findings.causes import Cause
+from raftmon.driver.analysis.findings.explanation.condition import Assessment, Doubt, LostQuorum, find_course
+from raftmon.driver.analysis.findings.explanation.trouble import Course, Trouble
+from raftmon.driver.analysis.findings.record import NO_PROBLEM
+from raftmon.driver.analysis.findings.visibility.run import Outage
+from raftmon.driver.analysis.findings.visibility.sight import Sight
+from raftmon.driver.analysis.findings.visibility.traffic import Traffic
+from raftmon.driver.analysis.findings.words.quantities import format_delay, format_period
+from raftmon.driver.histories.outages import qualify
+from raftmon.driver.quantities import enumerated
+
+_MOST_NAMED = 3
+_TLS_HIDES = "TLS hides lag, wrong clocks and most alarms"
+_OF_A_PATH = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cause.ONE_WAY_LOSS, Cause.MTU)
+_DOUBTS = {
+    Doubt.ONE_DIRECTION: "the capture has only one direction",
+    Doubt.UNPAIRED: "members dial from other addresses than those on which they listen, so their traffic cannot be "
+    "paired. Give each member both addresses, as in --node NAME=ADDRESS,ADDRESS",
+    Doubt.NO_LEADER: "no heartbeat or append is recognized at the end, so there is no evidence of a leader",
+    Doubt.SHORT: "the capture lasts only {length_s:.1f} s",
+    Doubt.TWO_MEMBERS: "only {members} are seen. A host that has been off for a while gets no packets: name all "
+    "members with --node, and capture ICMP too",
+    Doubt.NO_PACKETS: "the packets are missing, so failing connections cannot be seen",
+}
+
+
+def write_headline(assessment: Assessment) -> str:
+    """Return the first line for one cluster."""
+    traffic = assessment.traffic
+    if assessment.lost_quorum:
+        word, text = "no quorum", _describe_lost_quorum(assessment, assessment.lost_quorum)
+    elif assessment.troubles:
+        word, text = "degraded", f"{_list_troubles(traffic, assessment.troubles)}."
+    elif assessment.outage:
+        return f"degraded: {_name_injections(assessment)}no {_describe_outage(assessment, assessment.outage)}"
+    elif assessment.doubt:
+        doubt = _DOUBTS[assessment.doubt].format(
+            length_s=traffic.period.length_s, members=enumerated(assessment.members)
+        )
+        return f"condition not known: {doubt}."
+    else:
+        return _describe_health(traffic)
+
+    sentences = [f"{word}: {_name_injections(assessment)}{text}", _describe_course(traffic, assessment.troubles)]
+    if traffic.last_leader:
+        sentences.append(f"At the end, {_describe_leader(traffic)}.")
+    elif not assessment.lost_quorum:
+        sentences.append(_describe_missing_leader(traffic))
+    if assessment.outage:
+        sentences.append(f"No {_describe_outage(assessment, assessment.outage)}")
+    if traffic.is_encrypted and not assessment.lost_quorum:
+        sentences.append(f"{_TLS_HIDES}.")
+    return " ".join(filter(None, sentences))
+
+
+def _name_members(traffic: Traffic, members: Iterable[str]) -> str:
+    return enumerated(sorted(set(map(traffic.network.roster.names.shorten, members))))
+
+
+def _join_first(parts: list[str], separator: str) -> str:
+    return separator.join(parts if len(parts) <= _MOST_NAMED else [*parts[:_MOST_NAMED], "and more"])
+
+
+def _name_injections(assessment: Assessment) -> str:
+    injections = [
+        *assessment.outage_injections,
+        *(each for trouble in assessment.troubles for each in trouble.injections),
+    ]
+    texts = list(dict.fromkeys(each.text for each in injections))
+    return f"raftmon injected {_join_first(texts, '; ')}. Effect: " if texts else ""
+
+
+def _list_troubles(traffic: Traffic, troubles: list[Trouble]) -> str:
+    by_label: dict[str, list[Trouble]] = defaultdict(list)
+    for trouble in troubles:
+        by_label[_choose_label(traffic, trouble)].append(trouble)
+
+    parts = []
+    for label, alike in by_label.items():
+        subjects = {subject for each in alike for subject in _list_subjects(traffic, each)}
+        periods = sorted(each.period for each in alike)
+        is_in_turn = (
+            len(subjects) > 1
+            and len(periods) > 1
+            and all(one.end_s < other.start_s for one, other in itertools.pairwise(periods))
+        )
+        parts.append(f"{_name_members(traffic, subjects)} ({label}{', one after the other' if is_in_turn else ''})")
+    return _join_first(parts, ", ")
+
+
+def _choose_label(traffic: Traffic, trouble: Trouble) -> str:
+    if trouble.episodes > 1:
+        return "keeps restarting"
+    if trouble.cause is Cause.DEAD and find_course(traffic, trouble) is Course.OVER:
+        return " or ".join(["restarted", *(cause.traits.label for cause in trouble.causes[1:])])
+    return " or ".join(cause.traits.label for cause in trouble.causes)
+
+
+def _list_subjects(traffic: Traffic, trouble: Trouble) -> tuple[str, ...]:
+    """Return the members, or the link if the capture lacks the other links of its far end, which may be as bad."""
+    if trouble.cause in _OF_A_PATH and trouble.member == traffic.capture_point and len(trouble.peers) == 1:
+        return (f"the link between {_name_members(traffic, (trouble.member, *trouble.peers))}",)
+    return trouble.members
+
+
+def _describe_course(traffic: Traffic, troubles: list[Trouble]) -> str:
+    courses = {trouble: find_course(traffic, trouble) for trouble in troubles}
+    ongoing = [trouble for trouble in troubles if courses[trouble] is Course.ONGOING]
+    if len(ongoing) == len(troubles):
+        return "It lasts to the end."
+    if ongoing:
+        return f"It lasts to the end for {_name_members(traffic, (name for each in ongoing for name in each.members))}."
+    last_s = max(trouble.period.end_s for trouble in troubles)
+    if Course.UNCERTAIN in courses.values():
+        return f"It was last seen at {last_s:z.1f} s, and may not be over."
+    return f"It was over at {last_s:z.1f} s."
+
+
+def _describe_leader(traffic: Traffic) -> str:
+    group = "" if Sight.ONE_GROUP in traffic.sight else f" the busiest Raft group {traffic.groups[0]}".rstrip()
+    return f"{_name_members(traffic, [str(traffic.last_leader)])} leads{group}"
+
+
+def _describe_missing_leader(traffic: Traffic) -> str:
+    """Say that no leader is seen, but only if the recording would show one."""
+    has_heartbeats = traffic.is_etcd or traffic.heartbeat_s
+    if not has_heartbeats or Sight.PAIRED | Sight.ONE_GROUP | Sight.BOTH_DIRECTIONS not in traffic.sight:
+        return ""
+    if here := traffic.capture_point:
+        return f"At the end, {_name_members(traffic, [here])} follows no leader; the others may have one."
+    return "No leader is seen at the end."
+
+
+def _describe_outage(assessment: Assessment, outage: Outage) -> str:
+    length = qualify(f"{outage.period.length_s:.1f} s", at_least=outage.is_cut_off)
+    why = "" if assessment.outage_injections else ", and the packets between the members do not show why"
+    return f"operation succeeded for {length} from {outage.period.start_s:.1f} s on{why}."
+
+
+def _describe_lost_quorum(assessment: Assessment, lost: LostQuorum) -> str:
+    traffic = assessment.traffic
+    size = len(assessment.members)
+    when = "" if lost.period == traffic.period else f" {format_period(traffic, lost.period)}"
+    if lost.left > size // 2:
+        what = "no follower answered a leader"
+    elif lost.left:
+        what = f"only {lost.left} of {size} members could take part"
+    else:
+        what = f"none of {size} members could take part"
+    text = f"{what}{when}: {_list_troubles(traffic, lost.troubles or assessment.troubles)}."
+
+    halted = {each.member for each in lost.troubles if each.cause in (Cause.DEAD, Cause.PAUSED)}
+    if traffic.capture_point and size - len({*halted, traffic.capture_point}) > size // 2:
+        return f"{text} The capture does not show whether the others reach each other."
+    return text
+
+
+def _describe_health(traffic: Traffic) -> str:
+    leader = traffic.last_leader
+    answered = [each for each in traffic.rhythms if each.replies.during(traffic.ending)]
+    followers = {member for each in answered for member in (each.leader, each.follower) if member != leader}
+    verb = "answers" if len(followers) == 1 else "answer"
+    evidence = f"{_describe_leader(traffic)}, and {_name_members(traffic, followers)} {verb} in time"
+
+    limits = [_TLS_HIDES] if traffic.is_encrypted else []
+    if traffic.capture_point not in (None, leader):
+        limits.append(f"a capture on {traffic.capture_point} hides how the other followers answer")
+    elif len(traffic.members) % 2 == 0 and not traffic.is_from_monitor and not traffic.named:
+        limits.append(f"only {len(traffic.members)} members are seen: name all with --node")
+    if traffic.gaps:
+        limits.append(f"the capture misses {format_delay(sum(gap.length_s for gap in traffic.gaps))}")
+    if not limits:
+        return f"{NO_PROBLEM}: the cluster is healthy. {evidence}."
+    text = ", and ".join(limits)
+    return f"healthy as far as the capture shows: {evidence}. {text[0].upper()}{text[1:]}."
