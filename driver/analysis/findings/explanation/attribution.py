@@ -99,6 +99,7 @@ def find_origin(traffic: Traffic, reading: Reading) -> Origin:
         return Origin.CLUSTER
 
     symptom = reading.symptom
-    least_s = symptom.period.length_s / 2 if symptom.loss == 1 else find_least_delay_s(symptom)
-    was_prompt = 0 < run.monitor_delay_s < least_s
+    if symptom.loss == 1 and 0 < run.monitor_delay_s < symptom.period.length_s / 2:
+        return Origin.CLUSTER  # a disturbed monitor is late or loses some packets, but it does not lose all
+    was_prompt = 0 < run.monitor_delay_s < find_least_delay_s(symptom)
     return Origin.MONITOR if run.disturbances or (run.is_own_cluster and not was_prompt) else Origin.CLUSTER

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from raftmon.driver.analysis.findings.explanation.condition import Assessment
 from raftmon.driver.analysis.findings.record import Condition, Diagnosis, Leadership
 from raftmon.driver.analysis.findings.visibility.sight import Sight
-from raftmon.driver.analysis.findings.visibility.timing import MOMENT_S, RETRY_S
+from raftmon.driver.analysis.findings.visibility.timing import RETRY_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.driver.analysis.findings.words.fields import collect_fields
 from raftmon.driver.analysis.findings.words.findings import describe_symptom, write_finding
@@ -51,10 +51,11 @@ def _list_leaderships(traffic: Traffic) -> Iterator[Leadership]:
     if traffic.replications:
         return
     for each in traffic.rhythms:
-        answered = each.replies.during(each.requests.period.widen(MOMENT_S))
-        if signs := traffic.select_signs_of_leading(each):
-            period = signs.period.clip(each.requests.period)
-            yield Leadership(each.leader, each.follower if answered else None, *traffic.to_ns(period))
+        for requests in each.requests.split(traffic.stall_s):
+            period = requests.period
+            if period.length_s >= traffic.stall_s and traffic.select_signs_of_leading(each).during(period):
+                follower = each.follower if each.replies.during(period) else None
+                yield Leadership(each.leader, follower, *traffic.to_ns(period))
 
 
 def _list_notes(assessment: Assessment) -> Iterator[str]:

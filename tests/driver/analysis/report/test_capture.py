@@ -59,6 +59,22 @@ def test_a_capture_with_tls_has_findings_and_packets_but_no_list(browser, tmp_pa
     assert errors == serious(page) == []
 
 
+@pytest.mark.parametrize(
+    ("name", "last_roles"),
+    [
+        ("leader-disk-hangs", ["follower", "leader", "not in the capture"]),
+        ("leader-disk-hangs-plain", ["follower", "not in the capture", "leader"]),
+    ],
+)
+def test_the_lanes_have_the_roles_that_the_capture_shows_and_no_others(browser, tmp_path, name, last_roles):
+    page, errors = open_report(browser, tmp_path, f"../incidents/{name}.pcap.zst")
+
+    assert page.evaluate("() => raftmonStory.lanes.map((lane) => findStretch(lane, 15).role)") == last_roles
+    assert page.evaluate("() => shortenAddresses(['10.9.0.11', '10.9.0.12', 'n3'])") == [".11", ".12", "n3"]
+    assert " UTC" in page.inner_text(".finding")
+    assert errors == []
+
+
 def test_a_run_gets_its_own_report(tmp_path):
     run = record_failover(tmp_path)
     main(["explain", str(run), "--findings", "--html", str(tmp_path / "page.html")])
