@@ -1,0 +1,36 @@
+"""Runs the tests of ``make test`` nearest to a folder of the core: ``make check-core FOLDER=monitor/splice``."""
+
+import argparse
+import subprocess
+import sys
+
+_EDITING = ["tests/adapters/etcd/editing", "tests/monitor/message_rules"]
+_RUNS = ["tests/driver/run", "tests/driver/testing/test_judging.py"]
+TESTS_OF = {
+    "monitor/queue": ["tests/monitor/queue", "tests/monitor/test_kernel_path.py", "tests/monitor/test_process.py"],
+    "monitor/rules": ["tests/monitor/rules", "tests/monitor/dry_run", "tests/monitor/control", *_EDITING],
+    "monitor/message_rules": [*_EDITING, "tests/monitor/recorder/test_fates.py", "tests/monitor/control"],
+    "monitor/splice": ["tests/monitor/splice", *_EDITING],
+    "adapters/etcd/editing": _EDITING,
+    "setup/network": ["tests/setup/network", "tests/monitor/test_kernel_path.py", "tests/monitor/test_client_links.py"],
+    "driver/run/cluster": _RUNS,
+    "driver/run/runner.py": _RUNS,
+}
+
+
+def build_command(folder, jobs):
+    """Return the command that stops at the first failure of a folder's tests."""
+    options = ["-q", "-x", "-m", "not extended", "-n", str(jobs), "--dist", "loadgroup"]
+    return [sys.executable, "-m", "pytest", *options, *TESTS_OF[folder]]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("folder", choices=TESTS_OF, type=lambda text: text.rstrip("/"))
+    parser.add_argument("--jobs", type=int, default=4)
+    arguments = parser.parse_args()
+    return subprocess.run(build_command(arguments.folder, arguments.jobs), check=False).returncode
+
+
+if __name__ == "__main__":
+    sys.exit(main())
