@@ -9,8 +9,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-TURNS_DIRECTION = re.compile("[\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]")
-_UNSAFE = re.compile(f"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff]|{TURNS_DIRECTION.pattern}|\r(?!\n)")
+_DIRECTION_MARKS = "\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069"
+TURNS_DIRECTION = re.compile(f"[{_DIRECTION_MARKS}]")
+_UNSAFE = re.compile(f"[\x00-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff{_DIRECTION_MARKS}](?<!\r(?=\n))")
+"""CR is safe before LF. A pattern that begins with one character class is searched several times as fast."""
 _JOINER = "&#8288;"
 """A word joiner (U+2060): it has no width, and ends what a forge takes for the name of a person or of an issue."""
 _MARKS = re.compile(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterable, Sequence
 from itertools import chain, islice
 from typing import Any, NamedTuple
@@ -62,6 +63,7 @@ class _Layout:
         for column in columns:
             widest = max((len(column.format_cell(message)) for message in sample), default=column.expected_width)
             self._widths.append(max(widest, len(column.heading)))
+        self._make_template()
 
     def format_heading(self) -> str:
         return self._join([column.heading for column in self._columns])
@@ -71,12 +73,19 @@ class _Layout:
 
     def _join(self, cells: Sequence[str]) -> str:
         """Return the aligned cells, and the gap before the details."""
-        self._widths = list(map(max, self._widths, map(len, cells)))
-        aligned = (
-            cell.ljust(width) if column.is_text else cell.rjust(width)
-            for column, cell, width in zip(self._columns, cells, self._widths, strict=True)
-        )
-        return self._gap.join(aligned) + "  "
+        row = self._template % tuple(cells)
+        if len(row) > self._row_width:
+            self._widths = list(map(max, self._widths, map(len, cells)))
+            self._make_template()
+        return row
+
+    def _make_template(self) -> None:
+        fields = [
+            f"%-{width}s" if column.is_text else f"%{width}s"
+            for column, width in zip(self._columns, self._widths, strict=True)
+        ]
+        self._template = self._gap.join(fields) + "  "
+        self._row_width = len(self._template % (("",) * len(fields)))
 
 
 def print_table(messages: Iterable[_Message], *, verbose: bool, is_live: bool, is_capture: bool = False) -> None:
@@ -97,7 +106,10 @@ def print_table(messages: Iterable[_Message], *, verbose: bool, is_live: bool, i
         layout = _Layout(narrow if is_narrow else _ALL_COLUMNS, " ", sample)
 
     def print_row(cells: str, detail: str) -> None:
-        has_room = columns is None or len(cells) + _MIN_DETAIL_WIDTH <= columns
+        if columns is None:
+            sys.stdout.write((cells + detail).rstrip() + "\n")  # the stream escapes control characters
+            return
+        has_room = len(cells) + _MIN_DETAIL_WIDTH <= columns
         print_wrapped((cells + detail).rstrip(), indent=len(cells) if has_room else _SECONDS.expected_width + 1)
 
     print_row(layout.format_heading(), "details")

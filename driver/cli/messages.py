@@ -24,13 +24,11 @@ import orjson
 
 from raftmon.driver.analysis.messages.formatting import format_detail, format_operations
 from raftmon.driver.analysis.messages.mermaid import format_diagram
-from raftmon.driver.analysis.messages.rule_preview import PreviewConfig
-from raftmon.driver.analysis.messages.selection import MessageQuery, compute_statistics, list_messages, trace_write
+from raftmon.driver.analysis.messages.query import MessageQuery, PreviewConfig
+from raftmon.driver.analysis.messages.selection import compute_statistics, list_messages, trace_write
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.message_source import add_message_source, message_source, print_omissions, print_zero
-from raftmon.driver.cli.message_statistics import print_statistics
 from raftmon.driver.cli.message_table import print_table
 from raftmon.driver.cli.message_trace import print_outcome
 from raftmon.driver.cli.output import keep_lines_whole
@@ -198,6 +196,10 @@ def _check_options(arguments: argparse.Namespace) -> None:
 
 
 def _print_statistics(source: MessageSource, arguments: argparse.Namespace) -> None:
+    # A list of messages does not wait for the import of rich and of the rules of Raft.
+    from raftmon.driver.cli.console import print_json
+    from raftmon.driver.cli.message_statistics import print_statistics
+
     results = compute_statistics(source)
     if arguments.format == "json":
         print_json(results)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import NamedTuple
 
 _BRANCHES = re.compile(r"(?:(?:then|else)(?:, |$))*")
@@ -22,6 +23,7 @@ class EntryDetail(NamedTuple):
     ttl: str
 
 
+@lru_cache(maxsize=256)
 def parse_detail(detail: str | None) -> EntryDetail:
     """Return the parts of an operation's detail."""
     detail = detail or ""

@@ -85,6 +85,10 @@ class Arrivals:
         self._connection = connection
         self._capture = capture
 
+    def may_be_stopped(self, arrival: str | None, delivered: int | None, action: str | None) -> bool:
+        """Whether ``find`` may have a result for a row with these values. For most rows, this spares the call."""
+        return arrival is not None or delivered == 0 or action is not None or self._first_dropped is not None
+
     def find(self, message: sqlite3.Row) -> Arrival | None:
         """Return the fate of a row of ``messages``, or None if nothing is known to have stopped the message."""
         if message["arrival"] in _FATES:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any
 
 from raftmon.driver.analysis.messages.snapshots import format_snapshot
@@ -57,6 +58,7 @@ def format_operations(operations: Sequence[dict[str, Any]], *, complete: bool) -
     return "; ".join(texts)
 
 
+@lru_cache(maxsize=256)  # the heartbeats and responses of one round share their context
 def format_context(context: str) -> str:
     """Format a message's context, which is given in hex: as text, as a number, or else as ``0x…``.
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 import sys
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import redirect_stdout
-from dataclasses import dataclass
 from operator import itemgetter
 
+from raftmon.driver.analysis.messages.query import PreviewConfig
 from raftmon.driver.analysis.messages.source import MessageSource, codecs_of_run
 from raftmon.driver.quantities import counted
 from raftmon.monitor.dry_run.evaluator import DryRun, MessageResult, ReplayResult
@@ -23,16 +23,6 @@ from raftmon.monitor.rules.scripts import Scripts
 from raftmon.setup.errors import InputError
 
 _SEED = "dry run"
-
-
-@dataclass(frozen=True, kw_only=True)
-class PreviewConfig:
-    """The rules of a dry run, and the codecs that decode their messages."""
-
-    rules: Sequence[str] = ()
-    rule_files: Sequence[str] = ()
-    rule_options: Sequence[str] = ()  # K=V
-    codecs: Sequence[str] = ()
 
 
 class RulePreview:

@@ -6,17 +6,16 @@ import dataclasses
 import sqlite3
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.lag import measure_lag
-from raftmon.driver.analysis.messages.lookup import find_write, read_operation
+from raftmon.driver.analysis.messages.query import MessageQuery
 from raftmon.driver.analysis.messages.reader import MessageReader, read_member_ids
 from raftmon.driver.analysis.messages.recorded_names import RecordedNames
-from raftmon.driver.analysis.messages.rule_preview import PreviewConfig, RulePreview
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.driver.analysis.messages.unanswered import find_unanswered
@@ -33,26 +32,11 @@ from raftmon.monitor.raft.message import kinds_asked
 from raftmon.monitor.raft.treatment import Fate
 from raftmon.setup.errors import InputError
 
+if TYPE_CHECKING:
+    from raftmon.driver.analysis.messages.rule_preview import RulePreview
+
 _AROUND_NS = 5_000_000
 _POLL_S = 0.2
-
-
-@dataclass(frozen=True, kw_only=True)
-class MessageQuery:
-    """Which messages to select. Seconds count from the source's ``zero_ns``."""
-
-    where: str | None = None  # in the language of docs/reference/filters.md
-    kinds: Sequence[str] = ()
-    sender: str | None = None
-    receiver: str | None = None
-    term: int | None = None
-    since_s: float | None = None
-    until_s: float | None = None
-    around: int | None = None  # the index of an invocation in the history
-    lost: bool = False  # only messages that never arrived
-    limit: int | None = None
-    follow: bool = False  # wait for new messages until the recording is finished
-    preview: PreviewConfig | None = None  # only messages on which these rules would act
 
 
 @dataclass(frozen=True)
@@ -84,7 +68,11 @@ def list_messages(
     """
     wanted = _validate_query(query, source, note)
     reader = _make_reader(query, source)
-    preview = None if query.preview is None else RulePreview(query.preview, source, note)
+    preview = None
+    if query.preview is not None:
+        from raftmon.driver.analysis.messages.rule_preview import RulePreview  # imports the rule engine
+
+        preview = RulePreview(query.preview, source, note)
 
     rows = _select_rows(source, wanted, before_wait, follow=query.follow)
     if preview is not None:
@@ -103,6 +91,8 @@ def trace_write(source: MessageSource, name: str, query: MessageQuery, note: Cal
 
     ``name`` is KEY, KEY=VALUE, index:N of the log, or op:N of the history.
     """
+    from raftmon.driver.analysis.messages.lookup import find_write  # imports numpy
+
     wanted = _validate_query(query, source, note)
     reader = _make_reader(query, source)
     write = find_write(source, name, wanted, note)
@@ -162,6 +152,8 @@ def _make_filter(query: MessageQuery, source: MessageSource) -> Filter:
     since_ns = None if query.since_s is None else source.zero_ns + int(query.since_s * 1e9)
     until_ns = None if query.until_s is None else source.zero_ns + int(query.until_s * 1e9)
     if query.around is not None:
+        from raftmon.driver.analysis.messages.lookup import read_operation  # imports numpy
+
         operation, end_ns = read_operation(source, query.around, "--around")
         since_ns = max(operation.call_ns - _AROUND_NS, since_ns or 0)
         until_ns = min(end_ns + _AROUND_NS, until_ns if until_ns is not None else end_ns + _AROUND_NS)
@@ -202,7 +194,8 @@ def _select_rows(
         forged = select_forged(source.connection, wanted, source.zero_ns or None)[forged_shown:]
         forged_shown += len(forged)
         for row in merge_by_time(select_messages(source.connection, wanted, zero_ns=source.zero_ns or None), forged):
-            last_id = max(last_id, row["id"])
+            if follow:
+                last_id = max(last_id, row["id"])
             yield row
         if finished or not follow:
             return

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import sqlite3
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from raftmon.driver.analysis.messages.arrivals import Arrivals
-from raftmon.driver.analysis.messages.writes import LoggedWrite
 from raftmon.monitor.raft.database.query import Filter, select_messages
 from raftmon.monitor.raft.treatment import Fate
+
+if TYPE_CHECKING:
+    from raftmon.driver.analysis.messages.writes import LoggedWrite
 
 _REPLICATION = ("MsgApp", "MsgAppResp", "MsgHeartbeat", "MsgSnap")
 _SHOWN_ATTEMPTS = 3
