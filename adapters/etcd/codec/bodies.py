@@ -40,6 +40,7 @@ _HEARTBEAT_FRAME = 0
 _APP_ENTRIES_FRAME = 1
 _FULL_MESSAGE_FRAME = 2
 _PREFIX_BYTES = 9  # a frame's type, then a size or the count of its entries
+_MANY_ENTRIES = 16
 
 
 class Frames:
@@ -179,11 +180,13 @@ class Frames:
 
 def _learn_member_names(directory: Directory, entries: tuple[Entry, ...]) -> None:
     """Learn members' names from entries: members publish them, and configuration changes have a Member as JSON."""
-    if entries is directory.learnt_from:  # a repeated append has the same tuple
-        return
-    directory.learnt_from = entries
+    # A repeated append begins with the same objects (see raftpb). Short appends to other followers come in between.
+    earlier = directory.learnt_from
+    is_repeated = entries and earlier and entries[0] is earlier[0] and entries[: len(earlier)] == earlier
+    if len(entries) >= _MANY_ENTRIES:
+        directory.learnt_from = entries
 
-    for entry in entries:
+    for entry in entries[len(earlier) :] if is_repeated else entries:
         is_conf_change = entry.type != 0
         if is_conf_change or may_publish(entry.data):
             for operation in entry.operations:

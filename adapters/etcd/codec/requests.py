@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints, fields
 from raftmon.monitor.raft.message import LoggedOperation, text_of
@@ -64,11 +65,24 @@ _PUT = re.compile(rb"(?:\x08" + VARINT + rb")?\x22" + _SIZE + rb"\x0a" + _SIZE, 
 _HEADER = re.compile(rb"\xa2\x06([\x00-\x7f])\x08" + VARINT, re.DOTALL).match
 _ATTRIBUTES = re.compile(r"^/0/members/([0-9a-f]+)/attributes$")
 _NOOP = (LoggedOperation("noop"),)
+_MAX_CACHED_BYTES = 256
 _varint_values = Varints()
 
 
 def read_entry_data(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     """Return the operations of an entry of this type. Undecodable bytes become one ``opaque`` operation."""
+    if len(data) <= _MAX_CACHED_BYTES:
+        return _parse_small_entry(kind, data)
+    return _parse_entry(kind, data)
+
+
+@lru_cache(maxsize=8192)
+def _parse_small_entry(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
+    """An entry is proposed, sent to each follower, and perhaps sent again. It is parsed once."""
+    return _parse_entry(kind, data)
+
+
+def _parse_entry(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     try:
         if kind:  # 0 is a normal entry
             return _parse_conf_change(kind, data)

@@ -58,13 +58,14 @@ def _clamp_integer(item: Any) -> Any:
 class PlainConnection:
     """A connection to an SQLite file. Each method raises sqlite3.Error if that fails.
 
-    ``_connection.pyx`` is the compiled version, which is used if it was built. Python's module takes three times as
-    long per row, mostly for the columns that are NULL.
+    ``_connection.pyx`` is the compiled version, which is used if it was built. Python's module takes
+    longer per row, mostly for the columns that are NULL.
     """
 
     def __init__(self, path: Path, inserts: Sequence[str], aside: bool = False) -> None:
         """``inserts`` are the statements of ``insert``. ``aside``: a separate thread may write their rows."""
         self._connection = sqlite3.connect(path, isolation_level=None)
+        self._cursor = self._connection.cursor()
         self._inserts = inserts
         self.script = self._connection.executescript
         self.close = self._connection.close
@@ -75,7 +76,10 @@ class PlainConnection:
 
     def insert(self, number: int, row: Sequence[Any]) -> None:
         """Execute the statement with this number. A failure may be raised by a later call."""
-        self.execute(self._inserts[number], row)
+        try:
+            self._cursor.execute(self._inserts[number], row)
+        except OverflowError:
+            self.execute(self._inserts[number], row)
 
 
 _compiled = twin("raftmon.monitor.raft.database._connection")
@@ -148,7 +152,7 @@ class MessageStore:
         self._labels: set[str | None] = set()  # the sources and targets that were written
         self._effects: dict[str, str] = {}  # of operations, by name, as far as codecs report them
         self._times_written: dict[tuple[str, int, int], int] = {}  # by an entry's (group, index, term)
-        self._exhausted_entries: tuple[Entry, ...] = ()  # the last message's, if all of them were left out
+        self._exhausted_entries: tuple[Entry, ...] = ()  # the first ones of a recent message, all left out
         self._queued: list[tuple[str, tuple[Any, ...]]] = []  # (SQL, parameters) for the next COMMIT
         self.ranges: dict[tuple[str, str | None], tuple[int, int]] = {}  # see ``_update_ranges``
         self.skips = False  # whether the entries that were sent to some node have a gap
@@ -198,17 +202,20 @@ class MessageStore:
         """Write the rows of a message's entries, except those that were written too often."""
         entries = message.entries
         group = message.group
-        left_out = 0
-        if entries is self._exhausted_entries:  # the same objects again (see raftpb): nothing to write
-            self.entries_left_out += len(entries)
-            return
+        # A leader may repeat thousands of entries with each new one. They are the same objects then (see raftpb).
+        earlier = self._exhausted_entries
+        is_repeated = earlier and entries[0] is earlier[0] and entries[: len(earlier)] == earlier
+        left_out = exhausted = len(earlier) if is_repeated else 0
 
-        for position, entry in enumerate(entries):
+        for position in range(left_out, len(entries)):
+            entry = entries[position]
             if entry.index:  # a proposed entry has no index yet
                 entry_key = (group, entry.index, entry.term)
                 self._times_written[entry_key] = times = self._times_written.get(entry_key, 0) + 1
                 if times > MOST_TIMES:
                     left_out += 1
+                    if position == exhausted:
+                        exhausted += 1
                     continue
 
             # An entry has one row for each of its operations.
@@ -235,7 +242,8 @@ class MessageStore:
         if len(self._times_written) > MAX_SENT:
             for entry_key in list(self._times_written)[: MAX_SENT // 2]:
                 del self._times_written[entry_key]
-        self._exhausted_entries = entries if left_out == len(entries) else ()
+        if exhausted:
+            self._exhausted_entries = entries[:exhausted]
         self.entries_left_out += left_out
 
     def _queue(self, table: str, *row: Any, statement: str = "INSERT") -> None:
