@@ -1,0 +1,217 @@
+"""What a user waits for in the three jobs: ``python -m tests.bench.waits [--only PART,PART]``, on a quiet machine.
+
+rules    etcd's operations under Python rules that do nothing, relative to those without a rule
+run      the default run, and questions about it, relative to the same questions about a tiny run
+long     the same for a run that is ten times as long
+first    the default run without compiled modules, as in a new checkout
+appends  decoding a leader's repeated large appends, without compiled modules
+capture  explain --html of the default run's packets, 20 times over
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import statistics
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+from pathlib import Path
+from typing import NamedTuple
+
+from raftmon.driver.cli.console import machine
+from raftmon.driver.storage.run_folder import RunFolder, json_lines
+from raftmon.monitor.packets.capture_reader import read_capture
+from tests.monitor.raft import wire
+
+_QUESTIONS = (("messages", "--where", "kind ~ Vote"), ("timeline",), ("explain",))
+_PCAP_HEADER = struct.pack("<IHHiIII", 0xA1B23C4D, 2, 4, 0, 0, 1 << 18, 101)  # nanoseconds, raw IP
+_SEGMENT_BYTES = 1448
+_APPENDS = 848
+_MISSED_ENTRIES = 2000
+
+
+class Cost(NamedTuple):
+    """What a command took. ``memory_mb`` is the peak of its largest process."""
+
+    seconds: float
+    cpu_s: float
+    memory_mb: float
+
+    def __str__(self) -> str:
+        return f"{self.seconds:.2f} s, {self.cpu_s:.2f} CPU s, {self.memory_mb:.0f} MB"
+
+
+def write_capture(path: Path, packets: Iterable[tuple[int, bytes]]) -> None:
+    """Write IP packets with their times as a pcap file."""
+    with path.open("wb") as file:
+        file.write(_PCAP_HEADER)
+        for time_ns, data in packets:
+            file.write(struct.pack("<IIII", *divmod(time_ns, 10**9), len(data), len(data)) + data)
+
+
+def repeat_packets(capture: Path, copies: int) -> Iterator[tuple[int, bytes]]:
+    """Yield a capture's packets several times over. Its terms begin anew each time, so it takes the slowest checks."""
+    times_ns = [packet.time_ns for packet in read_capture(capture)]
+    period_ns = max(times_ns) - min(times_ns) + 10**8
+    for copy in range(copies):
+        for packet in read_capture(capture):
+            yield packet.time_ns + copy * period_ns, packet.data
+
+
+def make_repeated_appends(count: int) -> Iterator[bytes]:
+    """Yield the packets of a leader that sends a follower all that it has missed, again with each new entry."""
+    connection = wire.Wire(syn=False)
+    yield connection.packet("client", wire.stream_request(), seq=1)
+    yield connection.packet("server", wire.STREAM_ANSWER, seq=1)
+
+    sequence = 1 + len(wire.STREAM_ANSWER)
+    log = [wire.entry(2, index, wire.put(b"key", b"%060d" % index)) for index in range(2, 2 + _MISSED_ENTRIES + count)]
+    for last in range(_MISSED_ENTRIES, _MISSED_ENTRIES + count):
+        append = wire.raftpb(3, term=2, log_term=2, index=1, entries=tuple(log[:last]), commit=last)
+        data = wire.chunk(wire.frame(append))
+        for start in range(0, len(data), _SEGMENT_BYTES):
+            yield connection.packet("server", data[start : start + _SEGMENT_BYTES], seq=sequence + start)
+        sequence += len(data)
+
+
+class Benchmark:
+    """The parts of the benchmark, which share their runs in ``folder``."""
+
+    def __init__(self, options: argparse.Namespace, folder: Path) -> None:
+        self._options = options
+        self._folder = folder
+
+    def measure_rules(self) -> None:
+        shares: dict[str, list[float]] = {"packet": [], "message": []}
+        for _ in range(self._options.rounds):
+            without = self._count_operations()
+            for function, values in shares.items():
+                rules = self._folder / f"idle_{function}.py"
+                rules.write_text(f"def {function}(view):\n    return None\n")
+                values.append(self._count_operations("--rules", rules) / without)
+
+        for function, values in shares.items():
+            spread = f"{min(values):.2f} to {max(values):.2f}"
+            print(f"operations with an idle {function}(view): {statistics.median(values):.2f} ({spread})")
+
+    def measure_run(self) -> None:
+        self._ask_questions(self._default_run)
+
+    def measure_long(self) -> None:
+        self._ask_questions(self._record("long", 10 * self._options.seconds))
+
+    def measure_first(self) -> None:
+        self._record("interpreted", self._options.seconds, interpreted=True)
+
+    def measure_appends(self) -> None:
+        capture = self._folder / "appends.pcap"
+        packets = enumerate(make_repeated_appends(self._options.appends), start=1)
+        write_capture(capture, ((number * 10_000, data) for number, data in packets))
+        cost = self._call("decode", capture, interpreted=True)
+        print(f"decode of {self._options.appends} appends in {_format_size(capture)}: {cost}")
+
+    def measure_capture(self) -> None:
+        capture = self._folder / "repeated.pcap"
+        write_capture(capture, repeat_packets(self._default_run.packets, self._options.copies))
+        cost = self._call("explain", capture, "--html", "repeated.html")
+        print(f"explain --html of {_format_size(capture)}: {cost}")
+
+    @cached_property
+    def _default_run(self) -> RunFolder:
+        return self._record("default", self._options.seconds)
+
+    @cached_property
+    def _tiny_run(self) -> str:
+        self._call("run", "--duration", 3, "--rate", 10, "--fault", "none", "--store", "tiny")
+        return "tiny/latest"
+
+    def _record(self, name: str, load_s: int, *, interpreted: bool = False) -> RunFolder:
+        cost = self._call("run", "--seed", 1, "--duration", load_s, "--store", name, interpreted=interpreted)
+        run = RunFolder(self._folder / name / "latest")
+        at_s = {event["event"]: event["time_ns"] / 1e9 for event in json_lines(run.events)}
+        print(f"the {name} run, by its {load_s} s of load: {cost.seconds / load_s:.2f} ({cost.seconds:.1f} s)")
+        stopping_s = at_s["cluster down"] - at_s["workload ended"]
+        print(f"  final reads, stopping, and decoding {_format_size(run.packets)}: {stopping_s:.1f} s")
+        print(f"  checks and report: {at_s['run ended'] - at_s['cluster down']:.1f} s")
+        return run
+
+    def _ask_questions(self, run: RunFolder) -> None:
+        rounds = range(self._options.rounds)
+        for question in _QUESTIONS:
+            tiny_s = min(self._call(*question, self._tiny_run).seconds for _ in rounds)
+            times_s = [self._call(*question, run.path).seconds for _ in rounds]
+            details = f"{min(times_s):.2f} s and {tiny_s:.2f} s; the first time {times_s[0]:.2f} s"
+            print(f"  {question[0]}, by that of a tiny run: {min(times_s) / tiny_s:.2f} ({details})")
+
+        count = run.counters()["recorder"]["sinks"]["messages"]["messages"]
+        print(f"  listing all {count:,} messages: {self._call('messages', run.path)}")
+
+    def _count_operations(self, *options: object) -> int:
+        load_s = max(1, self._options.seconds // 5)
+        self._call("run", "--fault", "none", "--duration", load_s, "--store", "rules", *options)
+        return sum(event.get("type") == "ok" for event in json_lines(self._folder / "rules/latest/history.jsonl"))
+
+    def _call(self, *arguments: object, interpreted: bool = False) -> Cost:
+        """Run a command of raftmon. End the benchmark if it fails."""
+        command = [str(self._options.raftmon.absolute()), *map(str, arguments)]
+        environment = dict(os.environ)
+        for name in ("PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED"):  # users do not set them
+            environment.pop(name, None)
+        if interpreted:
+            environment["RAFTMON_INTERPRETED"] = "1"
+
+        log = self._folder / "output.log"
+        with log.open("wb") as output:
+            began_s = time.monotonic()
+            process = subprocess.Popen(command, cwd=self._folder, env=environment, stdout=output, stderr=output)
+            _, status, usage = os.wait4(process.pid, 0)
+            seconds = time.monotonic() - began_s
+        process.returncode = os.waitstatus_to_exitcode(status)
+        if process.returncode:
+            raise SystemExit(f"{' '.join(command)} ended with {process.returncode}:\n{log.read_text()[-3000:]}")
+        return Cost(seconds, usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024)
+
+
+def _format_size(path: Path) -> str:
+    return f"{path.stat().st_size / 1e6:.0f} MB"
+
+
+_PARTS = {
+    "rules": Benchmark.measure_rules,
+    "run": Benchmark.measure_run,
+    "long": Benchmark.measure_long,
+    "first": Benchmark.measure_first,
+    "appends": Benchmark.measure_appends,
+    "capture": Benchmark.measure_capture,
+}
+
+
+def main() -> None:
+    """Measure and print."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--only", default=",".join(_PARTS), metavar="PART,PART")
+    parser.add_argument("--rounds", type=int, default=3, help="of the rules and of each question")
+    parser.add_argument("--seconds", type=int, default=20, help="of the default run's load")
+    parser.add_argument("--copies", type=int, default=20, help="of its packets in the large capture")
+    parser.add_argument("--appends", type=int, default=_APPENDS)
+    parser.add_argument("--raftmon", type=Path, default=Path(sys.executable).with_name("raftmon"), help="the command")
+    options = parser.parse_args()
+    parts = options.only.split(",")
+    if unknown := set(parts) - set(_PARTS):
+        parser.error(f"there is no part {min(unknown)!r}: choose from {', '.join(_PARTS)}")
+
+    print(machine(), flush=True)
+    with tempfile.TemporaryDirectory(prefix="raftmon-waits-") as folder:
+        benchmark = Benchmark(options, Path(folder))
+        for part in parts:
+            _PARTS[part](benchmark)
+            sys.stdout.flush()
+
+
+if __name__ == "__main__":
+    main()
