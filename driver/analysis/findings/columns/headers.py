@@ -30,6 +30,7 @@ from raftmon.monitor.packets.headers import (
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import RST, TCP
 from raftmon.monitor.raft.treatment import Effect, Treatment, parse_treatment
+from raftmon.setup.process.limits import uncollected
 
 _BATCH = 8192
 _LAYOUT = np.dtype(
@@ -98,10 +99,16 @@ class HeaderReader:
     def read(self, packets: Iterable[CapturedPacket]) -> Headers:
         """Return the TCP packets in the order of time."""
         remaining = iter(packets)
-        parts = [self._read_batch([])]
-        while batch := list(itertools.islice(remaining, _BATCH)):
-            parts.append(self._read_batch(batch))
-        return Headers.merge(parts)
+        types = {name: column.dtype for name, column in vars(self._read_batch([])).items()}
+        buffers = {name: bytearray() for name in types}  # they grow in place; joining batches takes twice the memory
+        with uncollected():
+            while batch := list(itertools.islice(remaining, _BATCH)):
+                for name, column in vars(self._read_batch(batch)).items():
+                    buffers[name] += column.astype(types[name], copy=False).tobytes()
+
+        headers = Headers(**{name: np.frombuffer(buffer, types[name]) for name, buffer in buffers.items()})
+        headers.reorder(np.argsort(headers.time_s, kind="stable"))
+        return headers
 
     def to_endpoint(self, code: int) -> Endpoint:
         """Decode a value of ``Headers.source`` or ``Headers.target``."""

@@ -76,7 +76,13 @@ class Series:
     def merge(cls, parts: Sequence[Series]) -> Self:
         """Return the rows of at least one series, in the order of time."""
         merged = cls(*(np.concatenate([getattr(part, field.name) for part in parts]) for field in fields(cls)))
-        return merged[np.argsort(merged.time_s, kind="stable")]
+        merged.reorder(np.argsort(merged.time_s, kind="stable"))
+        return merged
+
+    def reorder(self, rows: Column) -> None:
+        """Permute the rows in place, with the extra memory of one column. No other series may share the columns."""
+        for column in vars(self).values():
+            column[:] = column[rows]
 
     @property
     def period(self) -> Period:

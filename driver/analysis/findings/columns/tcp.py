@@ -1,11 +1,12 @@
 """Works out what became of each TCP segment: when it was acknowledged, and whether it was lost or retransmitted.
 
-All connections are handled at once. Each flow (a direction of a connection) gets its own range on one axis of
+Many connections are handled at once. Each flow (a direction of a connection) gets its own range on one axis of
 positions, so that a running maximum or a binary search over all packets never mixes two flows.
 """
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import dataclass
 
 import numpy as np
@@ -15,6 +16,7 @@ from raftmon.driver.analysis.findings.columns.series import Column, Series, grou
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 
 _FLOW_BITS = 39
+_BATCH_ROWS = 16_384
 _COPY_WITHIN_S = 0.002
 _COPY_WITHIN_PACKETS = 4
 _NAT_SAMPLE = 2000  # packets
@@ -68,8 +70,8 @@ class Segments(Series):
         return np.asarray(self.flags & flag != 0)
 
 
-def sort_into_flows(headers: Headers) -> tuple[Headers, Column]:
-    """Return the packets ordered by flow and time, and the flow of each. Copies from ``-i any`` are removed."""
+def _order_by_flow(headers: Headers) -> tuple[Column, Column]:
+    """Return the rows in the order of flow and time, and the flow of each."""
     low = np.minimum(headers.source, headers.target)
     high = np.maximum(headers.source, headers.target)
     order = np.lexsort((high, low))
@@ -85,8 +87,13 @@ def sort_into_flows(headers: Headers) -> tuple[Headers, Column]:
 
     flow = 2 * (np.cumsum(begins) - 1) + (headers.source == high)[order]
     by_flow = np.argsort(flow, kind="stable")
-    headers = headers[order[by_flow]]
-    flow = flow[by_flow]
+    return order[by_flow], flow[by_flow]
+
+
+def sort_into_flows(headers: Headers) -> tuple[Headers, Column]:
+    """Order the packets by flow and time, in place. Return them without copies from ``-i any``, and each one's flow."""
+    order, flow = _order_by_flow(headers)
+    headers.reorder(order)
 
     is_copy = np.zeros(len(flow), bool)
     for distance in range(1, _COPY_WITHIN_PACKETS + 1):
@@ -120,6 +127,41 @@ def drop_translated_copies(headers: Headers) -> Headers:
 
 def trace_segments(headers: Headers, flow: Column) -> Segments:
     """Return the segments for the result of ``sort_into_flows``, in the same order."""
+    queued_s = _measure_queueing(headers)
+    fates: dict[str, Column] = {}
+    for rows in _split_between_connections(flow):
+        for name, part in _trace_fates(headers[rows], flow[rows]).items():
+            if name not in fates:
+                fates[name] = np.empty(len(flow), part.dtype)
+            fates[name][rows] = part
+
+    return Segments(
+        time_s=headers.time_s,
+        packet=headers.packet,
+        flow=flow,
+        flags=headers.flags,
+        port=headers.target.astype(np.uint16),
+        size=headers.size,
+        ip_size=headers.ip_size,
+        content=headers.content,
+        reset_s=find_first_times(headers, flow, headers.flags & RST != 0)[flow ^ 1],
+        closed_s=find_first_times(headers, flow // 2, headers.flags & (FIN | RST) != 0)[flow // 2],
+        queued_s=queued_s,
+        age_s=headers.age_s,
+        held_s=headers.held_s,
+        **fates,
+    )
+
+
+def _split_between_connections(flow: Column) -> list[slice]:
+    """Return at least one batch of whole connections. Batches limit the memory for intermediate columns."""
+    starts = flow.searchsorted(flow[::_BATCH_ROWS] // 2 * 2)
+    bounds = [*sorted({0, *starts.tolist()}), len(flow)]
+    return [slice(start, stop) for start, stop in itertools.pairwise(bounds)]
+
+
+def _trace_fates(headers: Headers, flow: Column) -> dict[str, Column]:
+    """Return the columns of ``Segments`` that follow from sequence numbers and acknowledgements."""
     is_reset = headers.flags & RST != 0
     has_ack = (headers.flags & ACK != 0) & ~is_reset
     start, acked = _unwrap_positions(headers, flow, ~is_reset, has_ack)
@@ -150,27 +192,14 @@ def trace_segments(headers: Headers, flow: Column) -> Segments:
     is_ambiguous[ack[is_repeat & is_awaited & ~echoes_older]] = True
     is_measured = is_new & is_awaited & (acked[ack] == end) & ~is_ambiguous[ack]
 
-    return Segments(
-        time_s=headers.time_s,
-        packet=headers.packet,
-        flow=flow,
-        flags=headers.flags,
-        port=headers.target.astype(np.uint16),
-        size=headers.size,
-        ip_size=headers.ip_size,
-        content=headers.content,
-        is_new=is_new,
-        is_repeat=is_repeat,
-        replaces_loss=was_needed & is_prompt & ~was_overtaken & (headers.size > 0),
-        missing_bytes=np.maximum(start - highest, 0),
-        acked_s=acked_s,
-        reset_s=find_first_times(headers, flow, is_reset)[flow ^ 1],
-        closed_s=find_first_times(headers, flow // 2, headers.flags & (FIN | RST) != 0)[flow // 2],
-        round_trip_s=np.where(is_measured, acked_s - headers.time_s, np.nan),
-        queued_s=_measure_queueing(headers),
-        age_s=headers.age_s,
-        held_s=headers.held_s,
-    )
+    return {
+        "is_new": is_new,
+        "is_repeat": is_repeat,
+        "replaces_loss": was_needed & is_prompt & ~was_overtaken & (headers.size > 0),
+        "missing_bytes": np.maximum(start - highest, 0),
+        "acked_s": acked_s,
+        "round_trip_s": np.where(is_measured, acked_s - headers.time_s, np.nan),
+    }
 
 
 def _differs(values: Column) -> Column:

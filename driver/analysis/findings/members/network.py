@@ -10,7 +10,7 @@ import numpy as np
 
 from raftmon.driver.analysis.findings.columns.headers import Endpoint, HeaderReader
 from raftmon.driver.analysis.findings.columns.payloads import Content
-from raftmon.driver.analysis.findings.columns.series import Column, Period, Series, group_rows
+from raftmon.driver.analysis.findings.columns.series import Column, Period, Series
 from raftmon.driver.analysis.findings.columns.tcp import (
     Segments,
     drop_translated_copies,
@@ -76,14 +76,18 @@ def read_network(
         errors = Series(headers.time_s, headers.packet)[is_error]
         undelivered = _sort_by_link(errors, link_of_flow[flow[is_error]], numbers)
         headers, flow = headers[~is_error], flow[~is_error]
-    links = _sort_by_link(trace_segments(headers, flow), link_of_flow[flow], numbers)
+    segments = trace_segments(headers, flow)
+    del headers  # frees the columns that the segments do not share
+    links = _sort_by_link(segments, link_of_flow[flow], numbers)
     return Network(roster, links, undelivered, listeners)
 
 
 def _sort_by_link(series: _Rows, link_of_row: Column, numbers: Mapping[Link, int]) -> dict[Link, _Rows]:
-    by_time = np.argsort(series.time_s, kind="stable")
-    rows = dict(group_rows(link_of_row[by_time]))
-    return {link: series[by_time[rows.get(number, slice(0))]] for link, number in sorted(numbers.items())}
+    """Order a series by link and time, in place, and return the part of each link."""
+    order = np.lexsort((series.time_s, link_of_row))
+    series.reorder(order)
+    starts = link_of_row[order].searchsorted(np.arange(len(numbers) + 1))
+    return {link: series[starts[number] : starts[number + 1]] for link, number in sorted(numbers.items())}
 
 
 def split_into_clusters(groups: Iterable[Collection[str]]) -> list[set[str]]:
