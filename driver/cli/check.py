@@ -24,7 +24,8 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.exports.archive import is_packed_run, unpack
-from raftmon.driver.analysis.results.attached import is_attached_recording, judge_recording
+from raftmon.driver.analysis.messages.source import is_attached_recording
+from raftmon.driver.analysis.results.attached import judge_recording
 from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.analysis.results.history_check import CheckConfig, check_history, check_run_problems, conclude_again
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions

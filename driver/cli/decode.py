@@ -62,7 +62,10 @@ def main(arguments: argparse.Namespace) -> int:
 
     begin = time.perf_counter()
     notes = CaptureNotes()
-    with spooled_input(arguments.file) as path, progress(f"decoding {name_of_input(arguments.file)}", notes.share):
+    with (
+        spooled_input(arguments.file) as path,
+        progress(f"decoding {name_of_input(arguments.file)}", notes.share, in_log=True),
+    ):
         names = names_of_run(path.parent) | parse_node_names(arguments.node)
         codecs = codecs_of_run(path.parent, arguments.codec)
         result = decode_capture(path, target, names, ports=arguments.port, codecs=codecs, notes=notes)

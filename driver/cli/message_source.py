@@ -18,16 +18,17 @@ from raftmon.driver.analysis.messages.source import (
     names_of_run,
 )
 from raftmon.driver.cli.arguments import CommandParser
-from raftmon.driver.cli.standard_input import spooled_input
+from raftmon.driver.cli.standard_input import progress, spooled_input
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.monitor.config import MonitoredHost
 from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.packets.headers import address_pair, locate_transport
+from raftmon.monitor.packets.link_layer import CaptureNotes
+from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.directory import is_loopback
 from raftmon.monitor.recorder.leader_board import caught_up
-from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.setup.errors import InputError
 
 _RECORD = "messages.sqlite"
@@ -151,6 +152,19 @@ def add_message_source(parser: CommandParser) -> None:
     parser.add_store()
 
 
+def _decode(
+    capture: Path, target: Path, names: dict[str, str], ports: frozenset[int] | None, codecs: Sequence[Codec]
+) -> None:
+    """Decode a capture into a database. Print the progress, and the notes about the capture."""
+    from raftmon.monitor.recorder.message_sink import decode_capture  # slow to import, and a run does not need it
+
+    notes = CaptureNotes()
+    with progress("decoding the capture", notes.share, in_log=True):
+        summary = decode_capture(capture, target, names, ports=ports, codecs=codecs, notes=notes)
+    for note in summary["notes"]:
+        print(f"raftmon: {capture}: {note}", file=sys.stderr)
+
+
 @contextmanager
 def message_source(arguments: argparse.Namespace) -> Iterator[MessageSource]:
     """Open the run, record or capture that the arguments name. Raises InputError if there is nothing to read.
@@ -190,8 +204,7 @@ def message_source(arguments: argparse.Namespace) -> Iterator[MessageSource]:
             # Decode the packets into a temporary database.
             target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / _RECORD
             names = names if run is None else names_of_run(run)
-            for note in decode_capture(capture, target, names, ports=ports, codecs=codecs)["notes"]:
-                print(f"raftmon: {capture}: {note}", file=sys.stderr)
+            _decode(capture, target, names, ports, codecs)
             warn_of_absent_nodes(capture, arguments.node)
             yield MessageSource(open_store(target), run, capture, names)
         elif run is not None and not record.exists() and RunFolder(run).is_held:

@@ -11,7 +11,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
 
@@ -101,19 +101,20 @@ def spooled_input(given: str | Path = STANDARD_INPUT) -> Iterator[Path]:
 
 _FIRST_S = 2.0
 _EVERY_S = 0.5
+_LOG_EVERY_S = 15.0
 
 
 @contextmanager
 def progress(
-    what: str, share: Callable[[], float | None] | None = None, limit_s: float | None = None
+    what: str, share: Callable[[], float | None] | None = None, limit_s: float | None = None, *, in_log: bool = False
 ) -> Iterator[None]:
     """Show a progress line on the terminal while a ``with`` block takes longer than 2 s.
 
     ``share`` returns the fraction that is done. A timer's signal updates the line instead of a thread, because checkers
-    fork.
+    fork. With ``in_log``, a standard error that is no terminal gets a line every 15 s.
     """
     is_terminal = sys.stderr.isatty() and os.isatty(2) and os.environ.get("TERM") != "dumb"
-    if not is_terminal or threading.current_thread() is not threading.main_thread():
+    if not (is_terminal or in_log) or threading.current_thread() is not threading.main_thread():
         yield
         return
 
@@ -122,20 +123,26 @@ def progress(
 
     def show(*_: object) -> None:
         nonlocal shown
-        shown = True
         line = progress_line(what, time.monotonic() - begin, share() if share is not None else None, limit_s)
+        if not is_terminal:
+            with suppress(OSError):  # the work goes on without its log
+                os.write(2, f"raftmon: {neutral(line)}\n".encode())
+            return
+        shown = True
         columns = (terminal_columns(sys.stderr) or 0) - 1
         row = wrap_line(" ".join(neutral(line).split()), columns)[0][:columns]
         has_progress_row.set()
         os.write(2, f"\r{row}\x1b[K".encode())  # overwrites the line, and erases its rest
 
     previous_handler = signal.signal(signal.SIGALRM, show)
-    signal.setitimer(signal.ITIMER_REAL, _FIRST_S, _EVERY_S)
+    first_s, every_s = (_FIRST_S, _EVERY_S) if is_terminal else (_LOG_EVERY_S, _LOG_EVERY_S)
+    previous_timer = signal.setitimer(signal.ITIMER_REAL, first_s, every_s)
     try:
         yield
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
         signal.signal(signal.SIGALRM, previous_handler)
+        signal.setitimer(signal.ITIMER_REAL, *previous_timer)  # of a program that calls the command as a function
         if shown:
             has_progress_row.clear()
             os.write(2, ERASE_ROW.encode())

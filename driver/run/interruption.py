@@ -56,6 +56,8 @@ def limit_time(deadline_s: float | None) -> Iterator[None]:
     def expire(_number: int, _frame: FrameType | None) -> None:
         raise OutOfTime("the interrupted run had no time left")
 
+    if time.monotonic() >= deadline_s:
+        expire(signal.SIGALRM, None)
     previous_handler = signal.signal(signal.SIGALRM, expire)
     try:
         signal.setitimer(signal.ITIMER_REAL, max(deadline_s - time.monotonic(), 0.001))  # 0 would disarm the timer

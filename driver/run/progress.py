@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+STOPPING = "taking the cluster down"
+STOPPING_AND_DECODING = f"{STOPPING}, and decoding the remaining messages"
 PHASES = {
     "starting the cluster": "at most 60 s until the monitor is ready, and --start-timeout more for the nodes",
     "connecting clients": "at most 20 s until there is a leader, and 25 s for the clients",
@@ -9,8 +11,10 @@ PHASES = {
     "stopping clients": "at most the operations' timeout",
     "final reads": "at most 20 s until there is a leader, --start-timeout more for nodes that were restarted, "
     "15 s more after rules were lifted, 15 s for the reads and 10 s for the stores",
-    "taking the cluster down": "at most 90 s, plus the time to save a long run's records",
+    STOPPING_AND_DECODING: "at most 90 s, plus the time to decode a long run",
+    STOPPING: "at most 90 s, plus the time to save a long run's records",
     "judging": "at most 60 s for each checker",
+    "writing the report": "the verdict is in results.json already",
 }
 """How long each phase of a run may take beside the work itself, in words; past that it is given up."""
 

@@ -51,7 +51,7 @@ TYPED = "typed.txt"
 _RESERVE = ".reserve"
 _RESERVE_BYTES = 128 << 10
 _OWN_FILE = re.compile(
-    r"(config|plan|monitor|results|live|heads|scene)\.json|(events|history|stores)\.jsonl|packets\.pcapng|report\.html|"
+    r"(config|plan|monitor|results|live|heads|scene|derived)\.json|(events|history|stores)\.jsonl|packets\.pcapng|report\.html|"
     r"applications\.jsonl|messages\.sqlite(-wal|-shm)?|(typed|trace)\.txt|monitor\.sock"
 )
 _WORKING_FILE = re.compile(r"monitor(-config\.json|\.log)|(monitor|heads)\.tmp|messages\.(wanted|sqlite-journal)")

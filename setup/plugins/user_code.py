@@ -89,12 +89,12 @@ def is_users_file(filename: str) -> bool:
         if part in _LIBRARIES:
             # An installed package counts as the user's only if it is a plugin of raftmon.
             package = path.parts[index + 1].removesuffix(".py")
-            return package in _extensions()
+            return package in list_extensions()
     return not any(path.is_relative_to(folder) for folder in _PYTHON)
 
 
-def _extensions() -> set[str]:
-    """The top-level names of installed packages that add something to raftmon."""
+def list_extensions() -> set[str]:
+    """Return the top-level names of installed packages that add something to raftmon."""
     points = (point for group in _GROUPS for point in added(group))
     return {point.module.partition(".")[0] for point in points}
 

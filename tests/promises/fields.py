@@ -61,7 +61,8 @@ def files(run: Path) -> dict[str, Any]:
         ".jsonl": lambda path: lines(path.read_text()),
         ".sqlite": tables,
     }
-    return {path.name: readers[path.suffix](path) for path in sorted(run.iterdir()) if path.suffix in readers}
+    promised = sorted(path for path in run.iterdir() if path.name != "derived.json")  # which only its own code reads
+    return {path.name: readers[path.suffix](path) for path in promised if path.suffix in readers}
 
 
 def gone(old: Any, new: Any, where: str) -> Iterator[str]:

@@ -15,6 +15,8 @@ from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.monitor.raft.database.query import first_time, read_meta
 from raftmon.setup.plugins.raft_wire import names_raft_codec
 
+MONITOR_CONFIG = "monitor-config.json"
+
 
 class MessageSource:
     """A message database that can be queried. ``folder`` is the run's, None for a capture or a single file.
@@ -60,6 +62,16 @@ class MessageSource:
             wall_offset_ns = read_meta(connection).get("wall_offset_ns", 0)
             self.zero_ns = next((packet.time_ns - wall_offset_ns for packet in read_capture(capture)), 0)
             self.zero = "the first packet"
+
+    @property
+    def database(self) -> Path:
+        """The file of ``connection``."""
+        return Path(self.connection.execute("PRAGMA database_list").fetchone()["file"])
+
+
+def is_attached_recording(path: Path) -> bool:
+    """Whether the folder was written by ``raftmon monitor --record``."""
+    return json_object(path / MONITOR_CONFIG).get("mode") == "attach"
 
 
 def _is_test_without_operations(run: RunFolder) -> bool:

@@ -7,8 +7,8 @@ import re
 import shutil
 from pathlib import Path
 
+from raftmon.driver.analysis.messages.source import MONITOR_CONFIG
 from raftmon.driver.analysis.report.report import write_report
-from raftmon.driver.analysis.results.attached import MONITOR_CONFIG
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.monitor.stored_counters import COUNTERS_FILE

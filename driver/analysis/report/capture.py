@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterator
-from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from raftmon.driver.analysis.findings.columns.tcp import Segments
 from raftmon.driver.analysis.findings.record import Condition, Diagnosis
-from raftmon.driver.analysis.findings.visibility.reading import read_clusters
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.report.inspection import add_findings, add_messages
@@ -31,20 +29,40 @@ _STYLES = {
 """The verdict whose colour and sign a condition has."""
 
 
-def render_capture_report(source: MessageSource, diagnosis: Diagnosis, title: str, arguments: str) -> str:
+class TrafficSummary(NamedTuple):
+    """What the page shows of the packets. ``story`` and ``notes`` are added to those of the messages."""
+
+    story: dict[str, Any]
+    notes: list[str]
+    is_encrypted: bool
+    is_etcd: bool
+
+
+def summarize_traffic(clusters: list[Traffic]) -> TrafficSummary:
+    """Reduce the result of ``read_clusters``, which has a row per packet, to what the page needs."""
+    story: dict[str, Any] = {}
+    notes: list[str] = []
+    if any(each.links for each in clusters):
+        story = {"packets": _bin_packets(clusters, notes), "end": clusters[0].period.end_s}
+    story["out_of_sight"] = [period for each in clusters for period in _list_hidden_periods(each)]
+    is_encrypted = any(each.is_encrypted for each in clusters)
+    return TrafficSummary(story, notes, is_encrypted, is_etcd=any(each.is_etcd for each in clusters))
+
+
+def render_capture_report(
+    source: MessageSource, diagnosis: Diagnosis, traffic: TrafficSummary, title: str, arguments: str
+) -> str:
     """Return the page as text. ``arguments`` name the capture and its options in the commands that the page shows."""
-    database = Path(source.connection.execute("PRAGMA database_list").fetchone()["file"])
+    database = source.database
     notes: list[str] = []
     story: dict[str, Any] = {"faults": [], "said": [], "events": [], "members": diagnosis.members, "notes": notes}
-    story |= message_story(database, source.zero_ns, notes)
+    story |= message_story(database, source.zero_ns, notes, with_indexes=False)
     story.pop("indexes", None)  # they link clients' operations to entries
     story |= {"command_run": arguments, "end": story.get("rates", {}).get("stop", 0.0)}
 
-    clusters = read_clusters(source)
-    if any(each.links for each in clusters):
-        story["packets"] = _bin_packets(clusters, notes)
-        story["end"] = max(story["end"], clusters[0].period.end_s)
-    story["out_of_sight"] = [period for each in clusters for period in _list_hidden_periods(each)]
+    end_s = max(story["end"], traffic.story.get("end", story["end"]))
+    story |= traffic.story | {"end": end_s}
+    notes += traffic.notes
     add_findings(story, diagnosis, source.zero_ns)
     add_messages(story, database, source.capture, source.zero_ns)
 
@@ -55,8 +73,8 @@ def render_capture_report(source: MessageSource, diagnosis: Diagnosis, title: st
         style=_STYLES[diagnosis.condition],
         diagnosis=diagnosis,
         story=story,
-        is_encrypted=any(each.is_encrypted for each in clusters),
-        is_etcd=any(each.is_etcd for each in clusters),
+        is_encrypted=traffic.is_encrypted,
+        is_etcd=traffic.is_etcd,
         messages=source.connection.execute(_KINDS).fetchall(),
     )
 

@@ -31,6 +31,7 @@ from raftmon.monitor.raft.database.store import open_store, text_of
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import InputError
+from raftmon.setup.process.limits import uncollected
 
 MAX_MESSAGES = 600_000  # browsers limit the height of a list
 MAX_LIVE_MESSAGES = 20_000
@@ -55,6 +56,16 @@ def pack_messages(folder: Path, zero_ns: int, *, where: str = "", live: bool = F
     return pack_database(folder / "messages.sqlite", folder / "packets.pcapng", zero_ns, where=where, live=live)
 
 
+def pack_all_messages(folder: Path, zero_ns: int) -> MessageList | None:
+    """Return ``pack_messages``, or None if the messages cannot be read, or are so many that excerpts must be chosen."""
+    try:
+        with closing(open_store(folder / "messages.sqlite")) as record:
+            (count,) = record.execute("SELECT COUNT(*) FROM messages").fetchone()
+        return pack_messages(folder, zero_ns) if count <= MAX_MESSAGES else None
+    except (InputError, sqlite3.Error):
+        return None
+
+
 def pack_database(
     path: Path,
     capture: Path | None,
@@ -75,7 +86,7 @@ def pack_database(
     if live or not (capture and is_capture(capture) and capture.stat().st_size <= _MAX_CAPTURE_BYTES):
         capture = None
     try:
-        with closing(open_store(path)) as record:
+        with closing(open_store(path)) as record, uncollected():
             if where:
                 names = RecordedNames(MessageSource(record, path.parent), lambda _note: None)
                 parse_where(where, check_name=names.check)
@@ -148,11 +159,15 @@ def _pack_message_blocks(
             for index, row in zip(columns.pop("snapshot_index"), rows, strict=True)
         ]
 
-        fates = list(map(arrivals.find, rows))
+        candidates = map(arrivals.may_be_stopped, columns["arrival"], columns["delivered"], columns["action"])
+        fates = [arrivals.find(row) if may_be else None for row, may_be in zip(rows, candidates, strict=True)]
         columns["arrival"] = [arrival and arrival.fate for arrival in fates]
         columns["late_ms"] = [arrival and round(arrival.late_ns / 1e6) for arrival in fates]
-        columns["copies"] = [format_copies(list_copies_ms(row)) for row in rows]
-        del columns["late_ns"], columns["copies_ns"]
+        columns["copies"] = [
+            format_copies(list_copies_ms(row)) if copies else ""
+            for copies, row in zip(columns.pop("copies_ns"), rows, strict=True)
+        ]
+        del columns["late_ns"]
         yield _pack_block(columns, len(rows))
 
 
@@ -170,6 +185,7 @@ def _pack_entry_blocks(record: sqlite3.Connection) -> Iterator[str]:
         "SELECT message, log_index, term, operation, key, value, detail FROM entries "
         "WHERE message IN (SELECT id FROM listed) ORDER BY message, position, part"
     )
+    cursor.row_factory = None
     while rows := cursor.fetchmany(_BLOCK_ROWS):
         messages, indexes, terms, operations, keys, values, details = zip(*rows, strict=True)
         texts = list(map(describe, operations, keys, values, details))

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from pathlib import Path
 
+from raftmon.driver.analysis.messages.source import MONITOR_CONFIG
 from raftmon.driver.analysis.results.experiment import check_experiment, collect_warnings
 from raftmon.driver.analysis.results.live_warnings import NO_PACKETS
 from raftmon.driver.analysis.results.results import Results, RunFacts
@@ -14,18 +14,12 @@ from raftmon.driver.analysis.results.wire import Invariants, unread_wire, wire_r
 from raftmon.driver.checkers.availability.rule_windows import rule_windows
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.history import History
-from raftmon.driver.storage.run_folder import RunFolder, json_object
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import NoteRow
 from raftmon.monitor.fidelity import Spoils, find_disturbances
 from raftmon.monitor.packets.tls_share import ENCRYPTED
 
-MONITOR_CONFIG = "monitor-config.json"
 _NO_HISTORY = "what clients saw was not checked"
-
-
-def is_attached_recording(path: Path) -> bool:
-    """Whether the folder was written by ``raftmon monitor --record``."""
-    return json_object(path / MONITOR_CONFIG).get("mode") == "attach"
 
 
 def judge_recording(folder: RunFolder) -> Results:

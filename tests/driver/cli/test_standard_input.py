@@ -1,6 +1,7 @@
 """``-`` and pipes, for every command that reads."""
 
 import os
+import signal
 import subprocess
 import sys
 import threading
@@ -137,3 +138,10 @@ def test_a_terminal_sees_the_progress_of_what_lasts_and_a_file_does_not():
     done = subprocess.run([sys.executable, "-P", "-c", code], capture_output=True, timeout=60)
     assert b"reading h: 50%, about 0 s left" in done.stdout, done.stderr
     assert done.stdout.endswith(b"\r\x1b[K")
+
+
+def test_a_log_gets_whole_lines_of_progress_on_request(capfd, monkeypatch):
+    monkeypatch.setattr(standard_input, "_LOG_EVERY_S", 0.01)
+    with standard_input.progress("decoding", lambda: 1.0, in_log=True):
+        signal.pause()
+    assert capfd.readouterr().err.startswith("raftmon: decoding: 100%, about 0 s left\n")

@@ -19,7 +19,7 @@ def test_a_report_is_given_up_at_the_deadline(tmp_path, monkeypatch, left_s, rep
     (path,) = (unpacked("fff93d7", tmp_path) / "etcd-kill").iterdir()
     folder = RunFolder(path)
     written = []
-    monkeypatch.setattr(finish, "write_report", lambda _: written.append(threading.Event().wait(report_s)))
+    monkeypatch.setattr(finish, "write_report", lambda _, story: written.append(threading.Event().wait(report_s)))
     log = open_event_log(folder.events, "driver")
 
     results = finish.conclude(

@@ -1,0 +1,102 @@
+"""A run's ``derived.json``: results that are slow to compute from its other files. It can be deleted at any time.
+
+The results are used only with the fingerprint under which they were stored. That covers each file of the run and of
+raftmon's source, and the installed packages. It includes inode numbers, so a copy of a run, such as one from someone
+else, is examined anew. Only a run itself creates the file: reading an older run leaves its folder unchanged.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import os
+import sys
+import sysconfig
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import orjson
+
+from raftmon.driver.storage.run_folder import json_object
+from raftmon.setup import IMPORTED_NS
+
+DERIVED = "derived.json"
+_FORMAT = 1
+_SOURCE_FOLDERS = [Path(__file__).resolve().parents[2] / name for name in ("adapters", "driver", "monitor", "setup")]
+_IGNORED = frozenset({DERIVED, "report.html", "messages.sqlite-shm", "__pycache__"})
+_SOURCE_SUFFIXES = (".py", ".pyx", ".pxd", ".toml")
+
+
+class DerivedResults:
+    """The stored results of a run, by name. They are JSON values other than null."""
+
+    def __init__(self, folder: Path) -> None:
+        self._path = folder / DERIVED
+        self._fingerprint = _take_fingerprint(folder) if self._path.is_file() else None
+        self._results: dict[str, Any] = {}
+        if self._fingerprint is not None:
+            stored = json_object(self._path)
+            if stored.get("format") == _FORMAT and stored.get("digest") == self._digest(stored.get("results")):
+                self._results = stored["results"]
+
+    @classmethod
+    def create(cls, folder: Path, results: Mapping[str, Any]) -> None:
+        """Store the first results of a run whose other files are complete."""
+        with contextlib.suppress(OSError):
+            (folder / DERIVED).write_text("{}")
+        cls(folder).update(results)
+
+    def get(self, name: str) -> Any:
+        """Return a result, or None if it is missing or outdated."""
+        return self._results.get(name)
+
+    def recall(self, name: str, compute: Callable[[], Any]) -> Any:
+        """Return a result. If it is missing or outdated, compute and store it."""
+        if name not in self._results:
+            self.update({name: compute()})
+        return self._results[name]
+
+    def update(self, results: Mapping[str, Any]) -> None:
+        """Add results, and store them unless the run is read-only or the disk is full."""
+        self._results |= results
+        if self._fingerprint is None:
+            return
+
+        # The file is rewritten in place to keep its owner under sudo. The digest reveals a torn write.
+        with contextlib.suppress(OSError, orjson.JSONEncodeError):
+            plain = orjson.loads(orjson.dumps(self._results, option=orjson.OPT_SERIALIZE_NUMPY))
+            content = orjson.dumps({"format": _FORMAT, "digest": self._digest(plain), "results": plain})
+            with open(os.open(self._path, os.O_WRONLY | os.O_TRUNC | os.O_NOFOLLOW), "wb") as file:
+                file.write(content)
+
+    def _digest(self, results: object) -> str:
+        return hashlib.sha256(repr((self._fingerprint, results)).encode()).hexdigest()
+
+
+def _take_fingerprint(folder: Path) -> str | None:
+    """Return a digest of a run's files and of the code. None if the code on disk may not be the code that runs."""
+    try:
+        shipped = [file for source_folder in _SOURCE_FOLDERS for file in _list_files(source_folder)]
+        # Readers of the database create its empty write-ahead log.
+        recorded = [(path, status) for path, status in _list_files(folder.resolve()) if status.st_size]
+        packages_ns = os.stat(sysconfig.get_path("purelib")).st_mtime_ns
+    except OSError:
+        return None
+    source = [(path, status) for path, status in shipped if path.endswith(_SOURCE_SUFFIXES)]
+    if any(status.st_ctime_ns > IMPORTED_NS for _, status in source):
+        return None
+
+    files = sorted((path, status.st_ino, status.st_size, status.st_mtime_ns) for path, status in source + recorded)
+    return hashlib.sha256(repr((sys.version, packages_ns, files)).encode()).hexdigest()
+
+
+def _list_files(folder: Path | str) -> Iterator[tuple[str, os.stat_result]]:
+    with os.scandir(folder) as entries:
+        for entry in entries:
+            if entry.name in _IGNORED:
+                continue
+            if entry.is_dir(follow_symlinks=False):
+                yield from _list_files(entry.path)
+            elif entry.is_file():
+                yield entry.path, entry.stat()
