@@ -250,6 +250,8 @@ def cap_verdict(
     rules: Sequence[str] = (),
     *,
     outage_at_least: bool = False,
+    quorum_lost_ms: float = 0.0,
+    waits_ms: Mapping[str, float] | None = None,
 ) -> CapVerdict:
     """Return the verdict over all windows that cut links.
 
@@ -257,7 +259,7 @@ def cap_verdict(
     is *unserved* in a window if less than 80% of its operations got a response, compared with the time without faults,
     or if it gave no response for half of the window at a stretch. If consistency failed, a node that served its reads
     (or its updates) counts as served, because that is how an inconsistent response is given. ``rules`` names the user's
-    rules that acted.
+    rules that acted. For ``quorum_lost_ms`` and ``waits_ms`` see ``Availability``.
     """
     consistent = combine(consistency)
     partly_unserved = find_unserved(served, windows, by_best_kind=False)
@@ -267,6 +269,9 @@ def cap_verdict(
 
     anomaly = _describe_anomaly(windows, consistency) if consistent is Valid.NO else ""
     outage = qualify(format_duration(outage_ms), at_least=outage_at_least) if outage_ms else ""
+    unseen = describe_unseen_gaps(quorum_lost_ms, waits_ms or {})
+    if unseen and not (anomaly or outage or partly_unserved):
+        return CapVerdict(Label.OUTAGE if quorum_lost_ms else Label.CP, f"Consistent; {'; '.join(unseen)}.")
     if not windows:
         return _verdict_without_faults(served, anomaly, outage, rules)
     if anomaly:
@@ -505,11 +510,15 @@ class Availability:
 
         served = measure(history.operations, windows, self.answered)
         verdict = cap_verdict(
-            served, windows, self.consistency, self.outage_ms, self.rules, outage_at_least=self.outage_at_least
+            served,
+            windows,
+            self.consistency,
+            self.outage_ms,
+            self.rules,
+            outage_at_least=self.outage_at_least,
+            quorum_lost_ms=self.quorum_lost_ms,
+            waits_ms=self.waits_ms,
         )
-        unseen = describe_unseen_gaps(self.quorum_lost_ms, self.waits_ms)
-        if unseen and verdict.label in (Label.UNHURT, Label.BOTH):
-            verdict = CapVerdict(Label.OUTAGE if self.quorum_lost_ms else Label.CP, f"Consistent; {'; '.join(unseen)}.")
         details = {
             "label": verdict.label.value,
             "sentence": verdict.sentence,
