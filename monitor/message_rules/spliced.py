@@ -150,7 +150,7 @@ class SplicedRules(SplicingRules):
 
     def is_wanted(self, link: Link) -> bool:
         """See ``UnitStage``."""
-        return bool(self._rules.get(link) or self.watch.waiting or self.table.open or not self._inserter.is_idle)
+        return bool(self._list_open_rules(link) or self.watch.waiting or self.table.open or not self._inserter.is_idle)
 
     def settle(self, now_ns: int) -> bool:
         """Forget the connections that have ended. Without rules, give those to the observer that need no splicer."""

@@ -187,6 +187,17 @@ def test_a_complete_message_does_not_wait_for_the_next(system):
 
 
 @every_system
+@pytest.mark.parametrize(("window", "withholds"), [("", True), ("@60s..", False)])
+def test_a_rule_withholds_nothing_outside_its_time(system, window, withholds):
+    rng = random.Random(1)
+    beginning = system.encode([(1, rng.randbytes(3000))], rng)[:-1000]
+
+    transfer = connect(system, Network(), 1, f"commit = 99 drop {window}").write(beginning).run()
+
+    assert (transfer.received != system.greeting + beginning) == withholds
+
+
+@every_system
 def test_rules_and_triggers_meet_a_message_only_when_its_cut_has_healed(system):
     transfer = connect(system, Network(), 1, system.idle_rule)
     trigger = transfer.stage.arm(parse_trigger("commit = 2", ("n1", "n2")), 0)
