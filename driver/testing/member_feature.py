@@ -18,6 +18,8 @@ from raftmon.setup.util.waiting import until
 
 _LAG_S = 10.0
 """How long a node that serves may list other members than those that were acknowledged."""
+_EXIT_REMOVED = 1
+"""The exit code of an etcd that is removed before it has finished its start. That of a panic is 2."""
 _NEW_ID_S = 1.0
 """etcd derives a member's ID from its address and the time in seconds, and refuses the ID of a removed member."""
 
@@ -51,10 +53,15 @@ class MemberFeature(Feature):
             self._roles |= {joiner.name: VOTER, absentee.name: LEARNER}
             return
 
+        removed_ns = time.monotonic_ns()
         for spare in (absentee, joiner):
             self._request(lambda spare=spare: self._system.remove_member(through, spare, REQUEST_S))  # type: ignore[misc]
             del self._roles[spare.name]
         self.cluster.inner.kill(joiner.name)
+        lives = self.cluster.inner.lives
+        for death in lives.list_deaths():
+            if death.node == joiner.name and death.exit_code == _EXIT_REMOVED and death.at_ns > removed_ns:
+                lives.claim(death)
 
     def _promote(self, through: Host) -> bool:
         try:
