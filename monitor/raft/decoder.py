@@ -108,6 +108,7 @@ class Decoder:
         self.left_out = TapCounters()  # bytes of connections to other ports
         self.now_ns = 0
         self.lost_at_join = 0  # messages that were undecodable because their stream's beginning is missing
+        self.bytes_after_lost: int | None = None  # behind the last such message in the packet of ``locate_messages``
         self.unknown_field_bytes = 0
         self.link_heartbeats = {"msgapp": 0, "message": 0}
         self.events: list[WireEvent] = []
@@ -150,8 +151,14 @@ class Decoder:
     def locate_messages(self, number: int, time_ns: int, data: bytes) -> list[tuple[RaftMessage, int]]:
         """Like ``packet``, but return each message with the number of bytes behind its frame in its last packet."""
         located: list[tuple[RaftMessage, int]] = []
+        lost_at_join = self.lost_at_join
+        self.bytes_after_lost = None
 
         def end_frame(bytes_after: int) -> None:
+            nonlocal lost_at_join
+            if self.lost_at_join > lost_at_join:
+                lost_at_join = self.lost_at_join
+                self.bytes_after_lost = bytes_after
             located.extend((message, bytes_after) for message in self._out)
             self._out.clear()
 

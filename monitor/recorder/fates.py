@@ -67,6 +67,8 @@ class FateLog:
         else:
             self._follow_segment(stream, segment, number, recorded)
             located = self._decoder.locate_messages(number, time_ns, data)
+            if (bytes_after := self._decoder.bytes_after_lost) is not None and segment.payload:
+                stream.undecoded_end = stream.find_offset(segment.seq) + len(segment.payload) - bytes_after
             logged = [(message, self._log(message, after, of_packet, delivered)) for message, after in located]
             self._assign_steps(stream, segment, recorded.steps)
             if segment.flags & ACK and not segment.flags & RST:
@@ -210,7 +212,9 @@ class FateLog:
 
     def _assign_early_steps(self, stream: FollowedStream) -> None:
         while stream.early_steps and (frame := stream.find_frame(stream.early_steps[0][0])):
-            _, step = stream.early_steps.popleft()
+            offset, step = stream.early_steps.popleft()
+            if stream.undecoded_end is not None and offset < stream.undecoded_end < frame[0].end:
+                continue
             assert step.position is not None
             # A codec that does not report its frames has all messages of a segment in one.
             for row in frame[step.position.number :]:

@@ -50,6 +50,7 @@ class FollowedStream:
         self.messages: list[LoggedMessage] = []  # in the order of the stream
         self.stopped: deque[LoggedMessage] = deque(maxlen=_MAX_MESSAGES)  # these wait for an acknowledgement
         self.early_steps: deque[tuple[int, Step]] = deque(maxlen=_MAX_EARLY_STEPS)  # on incomplete messages, by offset
+        self.undecoded_end: int | None = None  # of the last message that has no row, because the stream was joined
         self.last_drop: tuple[int, Treatment] = (-1, Treatment())  # the packet's number and treatment
         self.last_packet_ns = self.last_action_ns = 0
         self.is_reset = False

@@ -17,7 +17,17 @@ from raftmon.monitor.raft.treatment import DeliveryReport, Effect, parse_treatme
 from raftmon.monitor.recorder.message_sink import MessageRecord, decode_capture
 from raftmon.monitor.recorder.pipe import Batch, FrameDecoder, PipeFrame
 from tests.monitor.message_rules.bench import Bench
-from tests.monitor.raft.wire import STREAM_ANSWER, Wire, chunk, entry, frame, put, raftpb, stream_request
+from tests.monitor.raft.wire import (
+    STREAM_ANSWER,
+    Wire,
+    append_entries,
+    chunk,
+    entry,
+    frame,
+    put,
+    raftpb,
+    stream_request,
+)
 
 MS = 1_000_000
 NAMES = {"10.77.1.2": "n1", "10.77.2.2": "n2"}
@@ -192,3 +202,20 @@ def test_a_report_joins_the_comment_of_a_batch_s_last_packet():
     assert (first, last.delivered, len(log)) == (PipeFrame(MS, 0, b"a"), False, 1)
     assert (treatment.action, treatment.text) == (Effect.DROP_PACKET, "mine")
     assert treatment.reports == (DeliveryReport(position, False, 3 * MS),)
+
+
+@pytest.mark.parametrize("in_one_segment", [False, True])
+def test_an_action_on_an_append_that_is_lost_at_a_join_marks_no_other(tmp_path, in_one_segment):
+    recording = Recording(tmp_path, "MsgApp entries = 0 drop")
+    joined = Wire(port=40001, syn=False)
+    unrecorded = chunk(append_entries([entry(2, 14)], 13))  # only the rules learn the stream's position
+    recording.bench.engine.chain(0)(joined.packet("server", unrecorded), recording.now_ns)
+    joined.seq["server"] += len(unrecorded)
+
+    chunks = [chunk(append_entries([], 14)), chunk(append_entries([entry(2, 15)], 14)), chunk(append_entries([], 15))]
+    for payload in [b"".join(chunks)] if in_one_segment else chunks:
+        recording.send(payload, joined)
+    assert [(entries, action == "drop") for entries, action in recording.read("entries, action")] == [
+        (1, False),
+        (0, True),
+    ]
