@@ -19,7 +19,7 @@ from raftmon.adapters.etcd.codec.raftpb import read_entry, read_message
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
 from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, IgnoredBody, Request, Response
-from raftmon.monitor.raft.codecs.protobuf import Malformed
+from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import SNAPSHOT_ANSWERED, Channel
 
@@ -46,6 +46,10 @@ _TYPE_TAG = 0x08
 _RECEIVER_TAG = 0x10
 _LAST_MESSAGE_TYPE = 23
 _MAX_MEMBERS_BYTES = 1 << 20
+_MESSAGE_START = re.compile(rb"(\x02)?\x00{4}.{4}\x08[\x02-\x17]\x10[\x80-\xff]{0,9}[\x00-\x7f]\x18", re.DOTALL).match
+_APPEND_START = re.compile(rb"\x01\x00{5}.{3}\x00{4}.{4}", re.DOTALL).match
+ENTRY_HEAD = re.compile(rb"(?:\x08[\x00-\x7f])?\x10" + VARINT + rb"\x18" + VARINT, re.DOTALL).match
+"""Matches a raftpb.Entry up to its index. The groups are term and index. etcd 3.7 omits the type of a normal entry."""
 
 
 def message_chunks(data: bytes) -> Iterator[tuple[int, int, int]]:
@@ -94,6 +98,20 @@ def identify_stream(data: bytes, start: int, end: int) -> str | None:
     except Malformed:
         return None
     return "msgapp" if frame_type else "message"
+
+
+def find_frames(data: bytes) -> list[tuple[int, str]]:
+    """Return the chunks in a segment that begin with a frame, in order, as (offset of the chunk's header, carrier)."""
+    carriers = {header: identify_stream(data, start, end) for header, start, end in message_chunks(data)}
+
+    # A large frame does not end in this segment, so its first bytes have to identify it.
+    for header in _CHUNK_HEADER.finditer(data):
+        if message := _MESSAGE_START(data, header.end()):
+            has_frame_type = message[1] is not None
+            carriers[header.start()] = "msgapp" if has_frame_type else "message"
+        elif (append := _APPEND_START(data, header.end())) and ENTRY_HEAD(data, append.end()):
+            carriers[header.start()] = "msgapp"
+    return sorted((offset, carrier) for offset, carrier in carriers.items() if carrier is not None)
 
 
 _STREAM = re.compile(r"/raft/stream/(msgapp|message)/([0-9a-f]{1,16})$").match
@@ -216,12 +234,9 @@ class EtcdConversation:
         return IGNORED
 
     def join(self, data: bytes, body: Body | None, flow: Flow) -> tuple[int, Body] | None:
-        """See ``Conversation.join``. A stream can be joined at a complete chunk that begins with a valid frame."""
+        """See ``Conversation.join``. A stream can be joined at a chunk that begins with a frame, as rules join it."""
         previous = body if isinstance(body, MsgAppStream | MessageStream) else self._joined
-        for chunk_offset, start, end in message_chunks(data):
-            kind = identify_stream(data, start, end)
-            if kind is None:
-                continue
+        for chunk_offset, kind in find_frames(data):
             if isinstance(previous, MsgAppStream | MessageStream) and previous.kind != kind:
                 continue  # a stream keeps its kind, so these bytes only look like a frame
             return chunk_offset, self.stream(kind, flow, previous)

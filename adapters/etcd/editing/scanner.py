@@ -18,6 +18,7 @@ import struct
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from raftmon.adapters.etcd.codec import ENTRY_HEAD
 from raftmon.adapters.etcd.codec.raftpb import encode_message, read_entry, read_message
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, FULL_MESSAGE, LINK_HEARTBEAT, MAX_FRAME
@@ -56,9 +57,6 @@ Span = tuple[int, int]
 """(stream offset, size)."""
 Patch = tuple[int, bytes]
 """(stream offset, the new bytes at this offset)."""
-
-ENTRY_HEAD = re.compile(rb"(?:\x08[\x00-\x7f])?\x10" + VARINT + rb"\x18" + VARINT, re.DOTALL).match
-"""Matches a raftpb.Entry up to its index. The groups are term and index. etcd 3.7 omits the type of a normal entry."""
 
 _ENTRY_DATA = re.compile(
     rb"(?:\x08([\x00-\x02]))?(?:\x10" + VARINT + rb")?(?:\x18" + VARINT + rb")?\x22" + VARINT, re.DOTALL

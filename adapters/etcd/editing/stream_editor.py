@@ -8,14 +8,13 @@ and a rewritten frame of another length.
 from __future__ import annotations
 
 import bisect
-import re
 from collections import deque
 from collections.abc import Callable, Collection
 from typing import Any, NamedTuple
 
-from raftmon.adapters.etcd.codec import identify_stream, message_chunks
+from raftmon.adapters.etcd.codec import find_frames
 from raftmon.adapters.etcd.editing import frames
-from raftmon.adapters.etcd.editing.scanner import ENTRY_HEAD, MessageScanner, Patch
+from raftmon.adapters.etcd.editing.scanner import MessageScanner, Patch
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, Request, Response
@@ -26,9 +25,6 @@ from raftmon.monitor.splice.segments import MASK, distance
 _MAX_WINDOW = 16 << 20  # no retransmission is further behind
 _FIELDS_OF_APP_ENTRIES = frozenset({"commit", "key", "value"})
 NO_FLOW = Flow("", 0, "", 0, True, True)
-_CHUNK_HEADER = re.compile(rb"(?:^|(?<=\r\n))[0-9a-f]{1,8}\r\n")
-_MESSAGE_START = re.compile(rb"(\x02)?\x00{4}.{4}\x08[\x02-\x17]\x10[\x80-\xff]{0,9}[\x00-\x7f]\x18", re.DOTALL).match
-_APPEND_START = re.compile(rb"\x01\x00{5}.{3}\x00{4}.{4}", re.DOTALL).match
 
 
 class _Resize(NamedTuple):
@@ -73,20 +69,6 @@ class _Patches:
                 edited[overlap_start - offset : overlap_end - offset] = overlap
             index += 1
         return bytes(edited) if edited is not None else None
-
-
-def find_frames(data: bytes) -> list[tuple[int, str]]:
-    """Return the chunks in a segment that begin with a frame, in order, as (offset of the chunk's header, carrier)."""
-    carriers = {header: identify_stream(data, start, end) for header, start, end in message_chunks(data)}
-
-    # A large frame does not end in this segment, so its first bytes have to identify it.
-    for header in _CHUNK_HEADER.finditer(data):
-        if message := _MESSAGE_START(data, header.end()):
-            has_frame_type = message[1] is not None
-            carriers[header.start()] = "msgapp" if has_frame_type else "message"
-        elif (append := _APPEND_START(data, header.end())) and ENTRY_HEAD(data, append.end()):
-            carriers[header.start()] = "msgapp"
-    return sorted((offset, carrier) for offset, carrier in carriers.items() if carrier is not None)
 
 
 class _EditingConversation:

@@ -104,6 +104,15 @@ def test_the_first_append_on_an_open_stream_is_delayed(value: bytes) -> None:
     assert (posted.sender, posted.to, posted.term, posted.index, writes_of(posted)) == (A, B, 2, 9, {b"k": value})
 
 
+def test_the_recorder_joins_an_open_stream_at_a_large_append_as_rules_do() -> None:
+    recorder = Wire(syn=False)
+
+    for payload in split(chunked(append_entries([entry(2, 10, put(b"k", LARGE))], 9)), SEGMENT_BYTES):
+        recorder.server(payload)
+
+    assert [writes_of(message) for message in recorder.messages] == [{b"k": LARGE}]
+
+
 def test_an_empty_append_waits_for_the_leaders_term() -> None:
     connection = OpenConnection("MsgApp entries = 0 delay 1s")
     connection.transmit(chunk(append_entries([], 9)))
