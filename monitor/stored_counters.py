@@ -79,6 +79,7 @@ class StoredCounters(TypedDict, total=False):
     bytes: int
     judged: int
     dropped: int
+    absorbed: int
     delayed: int
     copied: int
     modified: int
@@ -93,6 +94,7 @@ class StoredCounters(TypedDict, total=False):
     copies_lost: int
     copies_cut: int
     hold_overflow: int
+    connections_reset: int
     own_errors: int
     task_refused: int
     own_time_us: dict[str, float]
@@ -115,6 +117,8 @@ class StoredCounters(TypedDict, total=False):
     tls: bool
     held: int
     held_most: int
+    gap_waited: int
+    gap_dropped: int
     recorder_lost_packets: int
     recorder_lost_bytes: int
     recorder_backlog_most_bytes: int
