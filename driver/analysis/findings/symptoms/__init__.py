@@ -2,9 +2,14 @@
 
 To add one:
 1. Add its ``Sign`` to ``signs.py``, with the causes that can produce it. A new cause is a record in ``../causes.py``.
-2. Write a function from ``Traffic`` to symptoms. ``find_lossy_links`` in ``losses.py`` is a short example.
+   Give it an unused rank, larger than that of each cause that can produce it, and a row in docs/reference/causes.md.
+   A sign without a cause becomes a note, and leaves the cluster healthy.
+2. Write a function from ``Traffic`` to symptoms. ``find_lossy_links`` is a short example for TCP, and
+   ``find_failed_snapshots`` for Raft messages. A capture on one member (``traffic.capture_point``) has only its links.
 3. List it in ``detectors.py``, with what it needs to see.
-4. Give the sign its sentences in ``../words/wordings.py``.
+4. Give the sign its sentences in ``../words/wordings.py``. ``test_words.py`` lists the verbs and commands that advice
+   may use. A new quantity needs a field in ``symptom.py``, and a name in ``../words/fields.py``.
+5. Try ``raftmon explain CAPTURE --findings``, and add the capture to ``TROUBLES`` in ``test_diagnose.py``.
 
-A detector need not rule out other troubles: step 4 drops a symptom that a cause of a lower rank explains.
+A detector need not rule out other troubles: ``../explanation/side_effects.py`` drops the side effects of each cause.
 """
