@@ -50,7 +50,6 @@ EXPECTATIONS = {
         Expectation("test sanity", "monitor changes nothing ok"),
         Expectation("messages --where", r"MsgVoteResp [-n>\d ]+ granted"),
         Expectation("slow_link.py", r"slow_link: was called for \S+ packets, acted on [1-9]"),
-        Expectation("make run SERVE=1", replaced_by="true"),  # tests/driver/serve has live pages
     ],
     "tutorial": [
         Expectation("isolate-leader", "isolate leader ok"),

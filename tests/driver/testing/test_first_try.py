@@ -74,6 +74,7 @@ def test_a_request_is_repeated_only_while_the_cluster_is_disturbed(cluster):
 def test_a_refusal_is_repeated_only_with_an_excuse_and_not_for_ever(monkeypatch, excuse, patience_s, error):
     monkeypatch.setattr(first_try, "find_excuse", lambda *_: excuse)
     monkeypatch.setattr(first_try, "PATIENCE_S", patience_s)
+    monkeypatch.setattr(first_try, "mark_if_suspicious", Mock())
     request = Mock(side_effect=[Definite("no responders"), 7])
     if error is None:
         assert first_try.repeat_if_excused(None, "a read failed", request) == 7
