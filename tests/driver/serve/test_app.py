@@ -255,7 +255,7 @@ def test_too_many_rows_are_cut_and_said(store: Path) -> None:
 
 @pytest.mark.slow
 def test_the_command_prints_an_address_that_works(store: Path) -> None:
-    import httpx
+    import httpx2
 
     made(store, "one")
     process = subprocess.Popen(
@@ -264,7 +264,7 @@ def test_the_command_prints_an_address_that_works(store: Path) -> None:
     try:
         address = process.stdout.readline().strip()
         assert address.startswith("http://127.0.0.1:")
-        with httpx.Client(follow_redirects=True) as browser:
+        with httpx2.Client(follow_redirects=True) as browser:
             assert "one" in browser.get(address).text
     finally:
         process.terminate()
