@@ -94,6 +94,7 @@ class StoredCounters(TypedDict, total=False):
     copies_lost: int
     copies_cut: int
     hold_overflow: int
+    comments_cut: int
     connections_reset: int
     own_errors: int
     task_refused: int

@@ -159,7 +159,7 @@ class SplicedRules(SplicingRules):
         had_connections = bool(self._connections)
         for key, connection in list(self._connections.items()):
             splicer = connection.splicer
-            if splicer.closed or (splicer.is_over and splicer.is_acknowledged):
+            if splicer.is_finished:
                 del self._connections[key]
             elif is_unused and splicer.is_neutral and all(direction.is_at_rest for direction in connection.directions):
                 self._observer.take_back(key, self._connections.pop(key))

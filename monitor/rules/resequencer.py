@@ -1,7 +1,7 @@
 """Gives the message rules each TCP stream in order, and lets its sender recover from a loss as it would without them.
 
 A segment behind a gap cannot be decoded, so it must not pass. It waits here, as it would wait in the receiver's kernel,
-and follows the segment that fills the gap. So the rules meet a message just when its receiver could have read it, no
+and follows the segment that fills the gap. So the rules meet a message when all bytes up to it have passed, no
 matter where the gap came from, and nothing that a packet rule has dropped has any effect.
 
 The sender has to learn of the gap. In place of the segment, the receiver gets a probe, and the monitor adds the waiting
@@ -33,6 +33,7 @@ from raftmon.monitor.splice.segments import (
 
 MAX_WAITING_BYTES = 16 << 20
 """The bound on the segments that wait on one link. Linux lets a connection have 6 MiB in flight."""
+_MAX_IN_FLIGHT = 16 << 20
 _MAX_FLOWS = 1024
 _MAX_SACK_BLOCKS = 3  # beside a timestamp
 _SILENCE_NS = 130_000_000_000  # a sender that is alive retransmits after at most 120 s
@@ -105,6 +106,7 @@ class Resequencer:
         self.passed_until: dict[bytes, int] = {}  # see ``follow``
         self._present = present or bytes
         self._waiting_bytes = 0
+        self._last_loss_ns = 0
 
     @property
     def is_needed(self) -> bool:
@@ -118,23 +120,31 @@ class Resequencer:
         """
         if view.seq is None:
             return
-        if not view.payload_size:
-            if view.syn:
-                self.passed_until.pop(ports_of(view), None)
-            return
-
         ports = ports_of(view)
-        end = view.seq + view.payload_size
-        known = self.passed_until.pop(ports, view.seq)
-        self.passed_until[ports] = end & MASK if passes and distance(end, known) > 0 else known
+        if not passes:
+            self._last_loss_ns = self.reverse._last_loss_ns = view.now_ns
+            if view.ack is not None and view.is_ack:  # the other end will repeat bytes that have arrived
+                self.reverse._note_passed(reverse_ports(ports), view.ack)
+        if view.payload_size and (passes or ports not in self.passed_until):
+            self._note_passed(ports, view.seq + view.payload_size if passes else view.seq)
+
+    def _note_passed(self, ports: bytes, seq: int) -> None:
+        known = self.passed_until.pop(ports, seq)
+        is_repeated = -_MAX_IN_FLIGHT < distance(seq, known) < 0
+        self.passed_until[ports] = known if is_repeated else seq & MASK
         if len(self.passed_until) > _MAX_FLOWS:
             del self.passed_until[next(iter(self.passed_until))]
+
+    def note_syn(self, view: PacketView) -> None:
+        """Forget an earlier flow with the same ports."""
+        self.passed_until.pop(ports_of(view), None)
 
     def apply(self, decision: Decision) -> bool:
         """Apply the message rules' ``effect`` to a packet, and to the segments that waited for it."""
         view = decision.view
-        if self.passed_until:
-            decision.join_seq = self.passed_until.get(ports_of(view))
+        passed_seq = self.passed_until.get(ports_of(view)) if self.passed_until else None
+        if passed_seq is not None and abs(distance(passed_seq, view.seq or 0)) < _MAX_IN_FLIGHT:  # else it is outdated
+            decision.join_seq = passed_seq
         acted = self.effect(decision)
         if view.flags is None or (decision.missing_seq is None and not self.is_needed):
             return acted
@@ -156,7 +166,9 @@ class Resequencer:
         return acted
 
     def expire(self, now_ns: int) -> None:
-        """Forget the gaps of connections that have ended without a packet that showed it."""
+        """Forget old losses, and the gaps of connections that have ended without a packet that showed it."""
+        if now_ns - self._last_loss_ns > _SILENCE_NS:
+            self.passed_until.clear()
         for ports, gap in list(self.gaps.items()):
             if now_ns - gap.newest.now_ns > _SILENCE_NS:
                 self._close(ports)

@@ -94,7 +94,7 @@ class LinkStreams:
             if splice is None:
                 if not is_wanted and (editor.is_at_rest or silent_ns > _SILENCE_NS):
                     self.close(ports)
-            elif splice.splicer.closed or silent_ns > _SILENCE_NS:
+            elif splice.splicer.is_finished or silent_ns > _SILENCE_NS:
                 self.close(ports)
             elif splice.splicer.is_neutral and now_ns - splice.needed_ns > _SPLICER_LINGER_NS:
                 del self.splices[ports]

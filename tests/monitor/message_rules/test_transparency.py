@@ -234,7 +234,9 @@ def test_a_rule_that_begins_at_a_retransmission_does_not_wait_for_what_has_arriv
     transfer = connect(system, Network(), 1, "payload > 999 drop")
     for message in messages[:2]:
         transfer.write(system.encode([message], rng), [1448])
-    transfer.run(50).load("commit = 3 drop")
+    transfer.run(50).load()
+    transfer.engine.settle(200_000 * MS)  # forgets the loss, as if it had happened before the monitor
+    transfer.load("commit = 3 drop")
     timeouts = transfer.run().needless_timeouts
 
     for message in messages[2:]:
@@ -242,6 +244,22 @@ def test_a_rule_that_begins_at_a_retransmission_does_not_wait_for_what_has_arriv
 
     assert [commit for commit, _ in system.decode(transfer.received)] == [1, 2, 4]
     assert transfer.needless_timeouts == timeouts
+
+
+@every_system
+@pytest.mark.parametrize("packet_rule", ["n2->n1 drop", "payload > 999 drop count 1"])
+def test_a_new_rule_leaves_a_message_alone_of_which_the_receiver_has_a_part(system, packet_rule):
+    rng = random.Random(1)
+    messages = [(1, rng.randbytes(1500)), (2, b"dropped"), (3, b"last")]
+    transfer = connect(system, Network(), 1)
+    transfer.load(packet_rule)
+    transfer.write(system.encode(messages[:1], rng), [1200, 1448]).run(4)
+
+    transfer.load("commit in (1, 2) drop")
+    for message in messages[1:]:
+        transfer.run().write(system.encode([message], rng), [1448])
+
+    assert system.decode(transfer.run().received) == [messages[0], messages[2]]
 
 
 @every_system

@@ -182,3 +182,13 @@ def test_items_leave_by_time_and_among_equals_as_they_came(times):
         left = [delivered(b"%d" % number) for due_ns, number in in_order if due_ns <= until_ns]
         assert [data for _, data in bench.log] == left
     assert (bench.delivery.held, bench.delivery.next_due_ns) == (0, None)
+
+
+@pytest.mark.parametrize(("messages", "cut"), [(500, 0), (2000, 1)])
+def test_a_comment_that_may_not_fit_into_the_recording_is_counted(messages, cut):
+    counters = MonitorCounters()
+    verdict = Verdict((Copy(),), comment="drop MsgApp term 2 index 17 at 2380>41234:77, " * messages)
+
+    Delivery(1, bool, TaskPool(print, 1), counters).perform(Packet([]), DATA, ROUTE, verdict, 0)
+
+    assert counters.comments_cut == cut

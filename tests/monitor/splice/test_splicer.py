@@ -96,6 +96,27 @@ def test_bytes_beyond_a_window_that_insertions_have_used_up_need_no_retransmissi
     assert (True, 2000, 5000, b"own") in _shape(talk.say(False, 5000, 2000))
 
 
+def test_own_segments_acknowledge_no_byte_that_was_lost_before_the_splicer_joined():
+    splicer = Splicer(Pass(), Pass())
+    splicer.join_at(False, 6000)
+    splicer.packet(True, _Talk().packet(True, 1000, 5000, b"abc", window=77), 0)
+    splicer.packet(False, _Talk().packet(False, 6000, 1003), 0)
+
+    (own,) = map(parse, splicer.insert(True, b"new", 0))
+
+    assert (own.ack, own.window) == (5000, 77)
+
+
+def test_released_messages_leave_room_for_withheld_bytes(monkeypatch):
+    monkeypatch.setattr("raftmon.monitor.splice.splicer.MAX_EDITS", 4)
+    talk = _Talk([Remove(3)], [Insert(b"abc"), Keep(1)])
+    talk.say(True, 1000, 5000, b"abc")
+    while talk.splicer.insert(True, b"released", 0) is not None:
+        pass
+
+    assert b"abc" in [segment.payload for _, segment in talk.say(True, 1003, 5000, b"d")]
+
+
 def test_no_keepalive_overtakes_bytes_that_are_under_way():
     talk = _Talk([Keep(3)], [Remove(4)])
     talk.say(True, 1000, 5000, b"abc")

@@ -292,6 +292,19 @@ def test_acknowledgements_come_back_from_the_kernel_when_bytes_are_withheld() ->
     assert table == []
 
 
+def test_acknowledging_a_request_does_not_leave_its_stream_to_the_kernel() -> None:
+    bench = Bench("n1->n2 MsgVote drop").stream()
+    bypassed: list[bytes | None] = []
+    bench.stage.bypass = lambda _addresses, ports: bypassed.append(ports)
+    bench.stage._needs_acknowledgements = True
+    bench.engine.chain(1)(bench.wire.packet("client", b"GET /raft/stream/message/1 HTTP/1.1\r\n\r\n"), 0)
+
+    for _ in range(PACKETS_BEFORE_BYPASS):
+        bench.send(b"")
+
+    assert bypassed == []
+
+
 @pytest.mark.parametrize(("is_there", "comment"), [(True, "kill n1"), (False, "kill n1: was not there")])
 def test_a_packet_says_whether_its_rule_could_kill(is_there: bool, comment: str) -> None:
     bench = Bench("MsgVote kill source").stream()
