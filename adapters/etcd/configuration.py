@@ -120,6 +120,13 @@ class EtcdConfiguration:
                 flags[name] = setting
         return list(flags.values()), variables
 
+    def find_value(self, name: str) -> str | None:
+        """Return the value that the server gets for a setting. None if it is not given, or if this version lacks it."""
+        setting = self.used.get(name)
+        if setting is None or setting in self._find_unknown():
+            return None
+        return setting.text
+
     def list_values(self) -> dict[str, str]:
         """Return the value of each setting that is used."""
         values = {name: setting.text for name, setting in self.used.items()}

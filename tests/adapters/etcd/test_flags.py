@@ -54,7 +54,9 @@ def test_each_nodes_binary_is_asked_which_names_it_knows(tmp_path, monkeypatch):
 def test_an_unknown_flag_reaches_the_server_unless_it_is_to_be_left_out(tmp_path, known_flags):
     options = {"server_flags": ["--no-such-flag=1", "--max-txn-ops=9"], "known_flags": known_flags}
     topology = Topology.star(1)
-    argv = EtcdAdapter(with_server("etcd", None, options)).command(topology.nodes[0], topology, tmp_path).argv
+    adapter = EtcdAdapter(with_server("etcd", None, options))
+    argv = adapter.command(topology.nodes[0], topology, tmp_path).argv
+    assert adapter.flag("no-such-flag") == (None if known_flags else "1")
     assert "--max-txn-ops=9" in argv
     assert ("--no-such-flag=1" in argv) is not known_flags
 
