@@ -222,7 +222,7 @@ def _read_nullable_bytes(reader: Reader) -> bytes | None:
 
 
 def records_in(reader: Reader, batch: Batch) -> Iterator[tuple[int, bytes | None, bytes | None]]:
-    """Yield (offset, key, value) of the records of a batch."""
+    """Yield (offset, key, value) of the records of a batch. Raises ValueError."""
     for _ in range(batch.records):
         record_size = reader.signed()
         record_end = reader.place + record_size
@@ -231,5 +231,7 @@ def records_in(reader: Reader, batch: Batch) -> Iterator[tuple[int, bytes | None
         offset = batch.base + reader.signed()
         key = _read_nullable_bytes(reader)
         value = _read_nullable_bytes(reader)
+        if record_end < reader.place:
+            raise ValueError("a record is longer than its size")
         yield offset, key, value
         reader.place = record_end  # skips the record's headers
