@@ -71,6 +71,7 @@ REMOVALS = frozenset({Effect.DROP, Effect.HOLD, Effect.DELAY})
 MESSAGE_EFFECTS = frozenset({*REMOVALS, Effect.REWRITE, Effect.DUPLICATE, Effect.FORGE, Effect.REPLAY, Effect.WAIT})
 """The effects of message rules. All others are those on a whole packet."""
 
+_MAX_STEPS_CHARS = 48 << 10  # a comment has 64 KiB, and may get reports of deliveries too
 _RANK = {effect: rank for rank, effect in enumerate(Effect)}
 _POSITION = r"(?P<source_port>\d{1,5})>(?P<target_port>\d{1,5}):(?P<seq>\d{1,10})(?:\+(?P<number>\d{1,9}))?"
 _FORGED = (
@@ -177,6 +178,11 @@ class Treatment:
         if not self.user_comment:
             return ", ".join(step.text for step in self.steps)
         return ", ".join([*(step.text for step in self.steps if step.kind), self.user_comment])
+
+
+def has_too_many_steps(comment: str) -> bool:
+    """Whether the monitor's line of a comment may not fit into the recording."""
+    return len(comment) > _MAX_STEPS_CHARS and "\n" not in comment[:_MAX_STEPS_CHARS]
 
 
 def join_comment(steps: str, user_comment: str) -> str:
