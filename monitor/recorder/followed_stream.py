@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 
 from raftmon.monitor.raft.treatment import Fate, Step, Treatment
+from raftmon.monitor.splice.segments import distance
 
-_SEQUENCE_SPACE = 1 << 32
 _MAX_MESSAGES = 50_000  # more than a window of TCP holds
 _MAX_EARLY_STEPS = 1024
 _MAX_GAPS = 4096
@@ -64,8 +64,7 @@ class FollowedStream:
         """Return the offset of a sequence number, which is the one nearest to the previous result."""
         if self._latest is None:
             self._latest = seq
-        half = _SEQUENCE_SPACE // 2
-        self._latest += (seq - self._latest + half) % _SEQUENCE_SPACE - half
+        self._latest += distance(seq, self._latest)
         return self._latest
 
     def add_gap(self, start: int, end: int) -> None:
