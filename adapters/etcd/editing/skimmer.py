@@ -16,7 +16,7 @@ from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, split_chunk
 from raftmon.adapters.etcd.editing.scanner import MessageScanner
 from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
-from raftmon.monitor.message_rules.stage import Reach
+from raftmon.monitor.message_rules.reach import Reach
 from raftmon.monitor.packets.view import FIN, RST, SYN, TCP
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints
 from raftmon.monitor.raft.message import KINDS, MessageHead

@@ -24,7 +24,7 @@ from raftmon.driver.run.faults.base import (
     of_rules,
     select,
 )
-from raftmon.monitor.message_rules.stage import Reach, unread_words
+from raftmon.monitor.message_rules.reach import Reach, unread_words
 from raftmon.monitor.raft.message import KINDS, PAPER_NAMES, kinds_named
 from raftmon.monitor.rules.actions.kinds import Loss
 from raftmon.monitor.rules.language import ruleset_from_items

@@ -19,7 +19,7 @@ from raftmon.driver.testing.steering.advice import suggest_traits
 from raftmon.driver.testing.steering.messages import Message, MessageLog
 from raftmon.monitor.fidelity import describe_backlog
 from raftmon.monitor.message_rules.calls import NO_COPIES
-from raftmon.monitor.message_rules.stage import reach_of
+from raftmon.monitor.message_rules.reach import reach_of
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.inferences import MessageType

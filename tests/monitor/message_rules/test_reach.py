@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftmon.monitor.message_rules.stage import Reach, reach_of, what_rules_missed
+from raftmon.monitor.message_rules.reach import Reach, reach_of, what_rules_missed
 from raftmon.setup.topology import Link
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import append_entries, chunk, entry, frame, full, put, raftpb

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from raftmon.monitor.message_rules.stage import reach_of
+from raftmon.monitor.message_rules.reach import reach_of
 from raftmon.monitor.raft.codecs.table import all_codecs
 from raftmon.setup.util.waiting import until
 from raftmon.systems import raft_by_names

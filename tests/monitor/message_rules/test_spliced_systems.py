@@ -14,7 +14,7 @@ from raftmon.adapters.ovsdb.codec import CODEC as OVSDB
 from raftmon.adapters.pysyncobj.codec import CODEC as PYSYNCOBJ
 from raftmon.adapters.zookeeper.codec import QUORUM
 from raftmon.codecs import Codec, JsonStreamTap, taps_of, unit_of
-from raftmon.monitor.message_rules.stage import what_rules_missed
+from raftmon.monitor.message_rules.reach import what_rules_missed
 from tests.adapters.hashicorp.test_codec import append, heartbeat, vote
 from tests.adapters.ovsdb.test_codec_order import call
 from tests.monitor.message_rules.test_spliced import Bench

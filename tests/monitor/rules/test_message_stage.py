@@ -10,7 +10,7 @@ import pytest
 from raftmon.adapters.etcd.editing.skimmer import Skimmer
 from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
-from raftmon.monitor.message_rules.stage import Reach
+from raftmon.monitor.message_rules.reach import Reach
 from raftmon.monitor.packets.view import ACK, PSH, RST, SYN
 from raftmon.monitor.rules.actions.decision import Decision
 from raftmon.monitor.rules.actions.kinds import Action

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from raftmon.driver.run.cluster.leadership import WIRE, LeaderSeen
-from raftmon.monitor.message_rules.stage import Reach
+from raftmon.monitor.message_rules.reach import Reach
 from raftmon.setup.disks.disk import Behaviour
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.topology import Host, Link, Topology

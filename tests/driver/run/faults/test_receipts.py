@@ -12,7 +12,7 @@ from raftmon.driver.run.faults.grudges import chain, star
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import plan_faults
 from raftmon.driver.run.faults.versions import ApiFault
-from raftmon.monitor.message_rules.stage import Reach
+from raftmon.monitor.message_rules.reach import Reach
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Host
 from tests.driver.run.faults.fake_target import FakeTarget
