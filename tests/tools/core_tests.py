@@ -18,10 +18,10 @@ TESTS_OF = {
 }
 
 
-def build_command(folder, jobs):
-    """Return the command that stops at the first failure of a folder's tests."""
+def build_command(tests, jobs):
+    """Return the command that stops at the first failure of these tests."""
     options = ["-q", "-x", "-m", "not extended", "-n", str(jobs), "--dist", "loadgroup"]
-    return [sys.executable, "-m", "pytest", *options, *TESTS_OF[folder]]
+    return [sys.executable, "-m", "pytest", *options, *tests]
 
 
 def main():
@@ -29,7 +29,7 @@ def main():
     parser.add_argument("folder", choices=TESTS_OF, type=lambda text: text.rstrip("/"))
     parser.add_argument("--jobs", type=int, default=4)
     arguments = parser.parse_args()
-    return subprocess.run(build_command(arguments.folder, arguments.jobs), check=False).returncode
+    return subprocess.run(build_command(TESTS_OF[arguments.folder], arguments.jobs), check=False).returncode
 
 
 if __name__ == "__main__":

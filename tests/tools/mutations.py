@@ -8,19 +8,26 @@ Faults are written into the source, because many of these tests run the code in 
 
 import argparse
 import ast
+import contextlib
 import os
 import random
 import subprocess
 import sys
 import tempfile
+import time
 from collections import Counter
 from pathlib import Path
 from typing import NamedTuple
+
+import psutil
+import pytest
 
 from raftmon.setup.util.cache import cache_home
 from tests.tools.core_tests import TESTS_OF, build_command
 
 ROOT = Path(__file__).parents[2]
+HANG_FACTOR = 4
+"""Tests hang, and so have caught a fault, if they take this many times as long as without it."""
 OPPOSITES = {
     ast.Add: ast.Sub, ast.Sub: ast.Add, ast.Mult: ast.FloorDiv, ast.BitOr: ast.BitAnd, ast.BitAnd: ast.BitOr,
     ast.And: ast.Or, ast.Or: ast.And, ast.Eq: ast.NotEq, ast.NotEq: ast.Eq, ast.Is: ast.IsNot, ast.IsNot: ast.Is,
@@ -100,16 +107,51 @@ def draw_faults(root, count, rng):
     return [(folder, path, rng.choice(mutations)) for folder, path, mutations in rng.sample(places, count)]
 
 
-def find_failure(root, folder, jobs):
+def find_failure(root, tests, jobs, limit_s=None):
     """Return the line about the first test that fails, or None if all pass."""
     environment = {"PYTHONPATH": str(root), "RAFTMON_CACHE": str(cache_home()), "RAFTMON_INTERPRETED": "1"}
-    done = subprocess.run(
-        build_command(folder, jobs), cwd=root, env=os.environ | environment, capture_output=True, text=True, check=False
-    )
-    if not done.returncode:
+    log = root / "tests.log"
+    with log.open("w") as output:
+        command = build_command(tests, jobs)
+        process = psutil.Popen(command, cwd=root, env=os.environ | environment, stdout=output, stderr=output)
+
+    try:
+        status = process.wait(limit_s)
+    except psutil.TimeoutExpired:
+        for hanging in [process, *process.children(recursive=True)]:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                hanging.kill()
+        process.wait()
+        return f"the tests hung for {limit_s:.0f} s"
+
+    if status in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
         return None
-    failures = (line for line in done.stdout.splitlines() if line.startswith(("FAILED", "ERROR")))
-    return next(failures, f"pytest ended with status {done.returncode}")
+    failures = (line for line in log.read_text().splitlines() if line.startswith(("FAILED", "ERROR")))
+    return next(failures, f"pytest ended with status {status}")
+
+
+def run_control(root, folder, jobs):
+    """Return the seconds that a folder's tests take without a fault. Exits if they fail."""
+    began_s = time.monotonic()
+    if failure := find_failure(root, TESTS_OF[folder], jobs):
+        sys.exit(f"the tests of {folder} fail without a fault: {failure}")
+    took_s = time.monotonic() - began_s
+    print(f"{folder}: the tests pass in {took_s:.0f} s without a fault", flush=True)
+    return took_s
+
+
+def try_fault(root, fault, jobs, limit_s):
+    """Return the first failure with this fault, or None. The module's own tests go first, which saves time."""
+    folder, path, mutation = fault
+    own_tests = sorted((root / "tests" / path.parent.relative_to(root)).glob(f"test_{path.stem}*.py"))
+    source = path.read_text()
+    path.write_text(mutation.apply(source))
+    try:
+        if own_tests and (failure := find_failure(root, own_tests, 0, limit_s)):
+            return failure
+        return find_failure(root, TESTS_OF[folder], jobs, limit_s)
+    finally:
+        path.write_text(source)
 
 
 def main():
@@ -124,15 +166,12 @@ def main():
         root = Path(temporary)
         subprocess.run(["git", "checkout-index", "--all", f"--prefix={root}/"], cwd=ROOT, check=True)
         faults = draw_faults(root, arguments.count, random.Random(arguments.seed))
-        for folder in sorted({folder for folder, _, _ in faults}):
-            if failure := find_failure(root, folder, arguments.jobs):
-                sys.exit(f"the tests of {folder} fail without a fault: {failure}")
+        folders = sorted({folder for folder, _, _ in faults})
+        usual_s = {folder: run_control(root, folder, arguments.jobs) for folder in folders}
 
-        for folder, path, mutation in faults:
-            source = path.read_text()
-            path.write_text(mutation.apply(source))
-            failure = find_failure(root, folder, arguments.jobs)
-            path.write_text(source)
+        for fault in faults:
+            folder, path, mutation = fault
+            failure = try_fault(root, fault, arguments.jobs, HANG_FACTOR * usual_s[folder])
             outcomes["caught" if failure else "missed"] += 1
             print(f"{path.relative_to(root)}:{mutation.node.lineno}: {ast.unparse(mutation.node)} => {mutation.text}")
             print(f"    {failure or 'MISSED'}", flush=True)

@@ -1,7 +1,7 @@
 import pytest
 
 from tests.tools.core_tests import TESTS_OF
-from tests.tools.mutations import ROOT, list_places
+from tests.tools.mutations import ROOT, find_failure, list_places
 
 SOURCE = '''
 def count(items):
@@ -33,3 +33,17 @@ def test_each_fault_is_valid_python_and_changes_the_result():
 @pytest.mark.parametrize("folder", TESTS_OF)
 def test_the_tests_of_each_folder_exist(folder):
     assert [path for path in (folder, *TESTS_OF[folder]) if not (ROOT / path).exists()] == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("body", "limit_s", "failure"),
+    [
+        ("pass", None, None),
+        ("assert False", None, "FAILED test_it.py::test_it - assert False"),
+        ("while True: pass", 2, "the tests hung for 2 s"),
+    ],
+)
+def test_a_fault_is_caught_by_a_test_that_fails_or_hangs(tmp_path, body, limit_s, failure):
+    (tmp_path / "test_it.py").write_text(f"def test_it():\n    {body}\n")
+    assert find_failure(tmp_path, ["test_it.py"], 0, limit_s) == failure
