@@ -18,6 +18,7 @@ from raftmon.driver.checkers.value_shapes import LISTS
 from raftmon.driver.histories.functions import WRITES
 from raftmon.driver.histories.history import History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
+from raftmon.driver.quantities import counted
 
 
 class DirtyReads:
@@ -159,7 +160,7 @@ class LongFork:
         unknown = None if reads else "unknown: nothing was read"
         return findings.result(
             self.name,
-            good=f"valid: {len(reads):,} reads of {len(written):,} keys saw all writes in one order",
+            good=f"valid: {len(reads):,} reads of {counted(len(written), 'key')} saw all writes in one order",
             details={"reads": len(reads), "keys": len(written)},
             unknown=f"unknown: {rewritten_key} was written twice" if rewritten_key else unknown,
         )
@@ -259,7 +260,7 @@ class AdyaG2:
         inserted = sum(bool(inserts) for _, inserts in keys.values())
         return findings.result(
             self.name,
-            good=f"of {inserted:,} keys that got a row none got two: no G2",
+            good=f"of {counted(inserted, 'key')} that got a row none got two: no G2",
             details={"keys": len(keys), "inserted": inserted},
             unknown=None if inserted else "unknown: no insert succeeded",
         )

@@ -43,6 +43,7 @@ from raftmon.driver.checkers.zones.observations import (
 from raftmon.driver.checkers.zones.zones import Conflict, ZoneConflict, binding_mismatches, find_violations
 from raftmon.driver.histories.history import History, Integers, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
+from raftmon.driver.quantities import counted
 
 
 def _is_versioned(operation: Operation) -> bool:
@@ -178,7 +179,7 @@ class RegisterChecker(SearchingChecker):
             if result.valid is not Valid.YES:
                 return result
 
-        sentence = f"valid: {len(history):,} operations on {keys:,} key{'s' * (keys != 1)} are linearizable"
+        sentence = f"valid: {len(history):,} operations on {counted(keys, 'key')} are linearizable"
         return Result(Valid.YES, self.name, sentence, details)
 
 

@@ -51,6 +51,7 @@ from raftmon.driver.checkers.queues import (
 )
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.quantities import counted
 
 
 class Lifetime(NamedTuple):
@@ -306,8 +307,8 @@ class UniqueValues(SearchWrapper):
             return result
 
         sentence = (
-            f"valid: {len(history):,} operations on {len(keys):,} keys are linearizable as {model} (values are unique: "
-            "decided by their order)"
+            f"valid: {len(history):,} operations on {counted(len(keys), 'key')} are linearizable as {model} "
+            "(values are unique: decided by their order)"
         )
         return Result(Valid.YES, self.name, sentence, details)
 

@@ -23,6 +23,7 @@ from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings, milliseconds
 from raftmon.driver.histories.history import History, freeze, is_pair
 from raftmon.driver.histories.operation import Operation
+from raftmon.driver.quantities import counted
 
 
 class CountedRegisters:
@@ -41,7 +42,7 @@ class CountedRegisters:
 
         unversioned = sum(1 for operation in history if operation.ok and _version(operation) is None)
         details = {"late": len(late), "late_ms": round(max(late, default=0) / 1e6, 3)}
-        good = f"valid: on {len(keys):,} keys no write was lost and no condition ignored"
+        good = f"valid: on {counted(len(keys), 'key')} no write was lost and no condition ignored"
         if late:
             good += f"; {len(late):,} reads were late, by up to {milliseconds(max(late))}"
         unknown = None

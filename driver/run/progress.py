@@ -9,8 +9,8 @@ PHASES = {
     "connecting clients": "at most 20 s until there is a leader, and 25 s for the clients",
     "healing": "at most 60 s for the faults, then the operations' timeout",
     "stopping clients": "at most the operations' timeout",
-    "final reads": "at most 20 s until there is a leader, --start-timeout more for nodes that were restarted, "
-    "15 s more after rules were lifted, 15 s for the reads and 10 s for the stores",
+    # 20 s for a leader, 15 s after rules were lifted, 15 s for the reads and 10 s for the stores
+    "final reads": "at most 60 s, plus --start-timeout after restarts",
     STOPPING_AND_DECODING: "at most 90 s, plus the time to decode a long run",
     STOPPING: "at most 90 s, plus the time to save a long run's records",
     "judging": "at most 60 s for each checker",

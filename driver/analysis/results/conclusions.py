@@ -84,7 +84,9 @@ def list_conclusions(results: StoredResults) -> list[Conclusion]:
     run_verdict = next((verdict for verdict in Valid if verdict == results.get("valid")), Valid.UNKNOWN)
     conclusions = [Conclusion(RUN, Valid.UNKNOWN, problem, RUN) for problem in list_run_problems(results)]
     conclusions += _read_checkers(results, run_verdict)
-    conclusions += [Conclusion(note["topic"], None, note["text"]) for note in results.get("notes", ())]
+    for note in results.get("notes", ()):
+        topic = note["topic"]
+        conclusions.append(Conclusion(topic, None, note["text"].removeprefix(f"{topic}: ")))
     if service := _describe_availability(results):
         conclusions.append(Conclusion(AVAILABILITY, None, service))
 

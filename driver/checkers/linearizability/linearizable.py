@@ -15,6 +15,7 @@ from raftmon.driver.checkers.linearizability.model import Model
 from raftmon.driver.checkers.linearizability.search import Limits, Search, search
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation
+from raftmon.driver.quantities import counted
 
 
 def scale_of(history: History) -> Scale:
@@ -140,7 +141,9 @@ class Linearizable(SearchingChecker):
                 f"them {len(longest.order):,} operations could be put in order"
             )
             return Result(Valid.UNKNOWN, self.name, sentence, details, advice=[Advice.RAISE_LIMITS])
-        sentence = f"valid: {len(history):,} operations on {len(results):,} keys are linearizable as {model.name}"
+        sentence = (
+            f"valid: {len(history):,} operations on {counted(len(results), 'key')} are linearizable as {model.name}"
+        )
         return Result(Valid.YES, self.name, sentence, details)
 
 

@@ -121,6 +121,12 @@ def test_availability_is_a_plain_sentence(fails, windows, outages_ms, sentence):
     assert describe_service(measure(fails, windows).details, outages) == sentence
 
 
+def test_a_note_does_not_repeat_its_label():
+    note = {"topic": "final reads", "text": "final reads: n2 answered 0 of 5"}
+    (line,) = list_conclusions({"valid": "valid", "checkers": {}, "notes": [note]})
+    assert (line.label, line.text) == ("final reads", "n2 answered 0 of 5")
+
+
 def test_the_line_about_messages_is_labelled_with_the_systems_protocol():
     checkers = {"invariants": Result(Valid.YES, "invariants", "", {"messages": 9}).as_json()}
     labels = [
