@@ -1,12 +1,26 @@
-"""How long a cluster may take to recover."""
+"""Whether a cluster serves, and how long it may take to recover."""
 
+import threading
+from concurrent.futures import Future
+from math import inf
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from raftmon.adapters.raft_traits import RaftTraits
-from raftmon.driver.run.cluster.health import allow_for_elections
+from raftmon.driver.run.cluster.health import (
+    allow_for_elections,
+    await_quorum,
+    await_reconnected,
+    await_restarted,
+    nodes_answering,
+    quorum_answers,
+)
 from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.topology import Topology
+from tests.driver.run.cluster.fake_monitor import FakeMonitor
 
 
 @pytest.mark.parametrize(
@@ -16,3 +30,114 @@ def test_the_limit_grows_with_the_election_timeout_unless_the_user_has_set_it(lo
     adapter = SimpleNamespace(raft_traits=RaftTraits(election_timeout_s=(longest_s / 2, longest_s)))
     cluster = SimpleNamespace(adapter=adapter, options=ClusterOptions(**options))
     assert allow_for_elections(cluster, cluster.options.start_timeout_s) == limit_s
+
+
+class RecoveringCluster:
+    """Its nodes refuse connections until their times in ``serve_at_s``."""
+
+    def __init__(self, virtual_time, serve_at_s, down=()):
+        self._time = virtual_time
+        self._serve_at_s = {f"n{number}": at_s for number, at_s in enumerate(serve_at_s, 1)}
+        self._down = down
+        self.topology = Topology.star(5).with_members(self._serve_at_s)
+        self.monitor = FakeMonitor()
+        self.check_alive = Mock()
+
+    def alive(self):
+        return [node for node in self._serve_at_s if node not in self._down]
+
+    def serves(self, node, _timeout_s):
+        if self._time.elapsed_s < self._serve_at_s[node]:
+            raise ConnectionRefusedError
+        return True
+
+
+@pytest.mark.parametrize(
+    ("serve_at_s", "answering", "is_quorum"),
+    [([0, inf, 0], ["n1", "n3"], True), ([0, inf, 0, inf], ["n1", "n3"], False), ([inf], [], False), ([], [], True)],
+)
+def test_a_quorum_is_more_than_half_of_the_nodes(virtual_time, serve_at_s, answering, is_quorum):
+    cluster = RecoveringCluster(virtual_time, serve_at_s)
+
+    assert nodes_answering(cluster, 1) == answering
+    assert quorum_answers(cluster, 1) == is_quorum
+
+
+def test_a_quorum_does_not_wait_for_a_node_that_hangs():
+    answered = threading.Event()
+    released = Future()
+
+    def serves(node, _timeout_s):
+        if node == "n3":
+            released.set_result(answered.wait(10))
+        return True
+
+    assert quorum_answers(SimpleNamespace(topology=Topology.star(3), serves=serves), 1)
+    answered.set()
+
+    assert released.result(30)
+
+
+@pytest.mark.parametrize(
+    ("serve_at_s", "down", "recovers", "waited_s"),
+    [
+        ([0, 0, inf], [], True, 0),
+        ([0, 1, inf], ["n3"], True, 1),
+        ([0, inf, inf], [], False, 2),
+        ([0, 0, inf, inf], ["n3", "n4"], False, 0),
+    ],
+)
+def test_a_quorum_is_awaited_while_a_majority_runs(virtual_time, serve_at_s, down, recovers, waited_s):
+    messages = []
+
+    assert await_quorum(RecoveringCluster(virtual_time, serve_at_s, down), 2, 1, messages.append) == recovers
+
+    assert round(virtual_time.elapsed_s) == waited_s
+    assert messages == (["no quorum answers; waiting for it, for at most 2 s"] if waited_s else [])
+
+
+def test_no_quorum_is_awaited_while_a_rule_of_the_user_acts(virtual_time):
+    cluster = RecoveringCluster(virtual_time, [1])
+    cluster.monitor.hit(cluster.monitor.put("mine", "drop"))
+    assert not await_quorum(cluster, 2, 1, print)
+
+    cluster.monitor.remove("mine")
+    assert await_quorum(cluster, 2, 1, print)
+
+
+def test_the_death_of_the_monitor_ends_the_wait_for_a_quorum(virtual_time):
+    cluster = RecoveringCluster(virtual_time, [inf])
+    cluster.check_alive.side_effect = RaftmonError("the monitor has died")
+
+    with pytest.raises(RaftmonError, match="the monitor has died"):
+        await_quorum(cluster, 2, 1, print)
+
+
+@pytest.mark.parametrize(("age_s", "serves_at_s", "waited_s"), [(0, 0, 0), (0, 1, 1), (58, inf, 2), (61, inf, 0)])
+def test_a_restarted_node_is_awaited_for_a_time_after_its_start(virtual_time, age_s, serves_at_s, waited_s):
+    cluster = RecoveringCluster(virtual_time, [inf, serves_at_s])
+    cluster.restarted = Mock(return_value={"n2": virtual_time.monotonic_ns() - age_s * 10**9})
+    messages = []
+
+    await_restarted(cluster, 60, 1, messages.append)
+
+    assert round(virtual_time.elapsed_s) == waited_s
+    assert messages == (["waiting for n2 to serve after a restart, for at most 60 s"] if waited_s else [])
+
+
+def test_no_node_is_queried_if_none_was_restarted():
+    cluster = SimpleNamespace(topology=Topology.star(2), restarted=dict, serves=Mock())
+
+    await_restarted(cluster, 60, 1, print)
+
+    cluster.serves.assert_not_called()
+
+
+@pytest.mark.parametrize("serves_at_s", [0, 2])
+def test_only_running_nodes_are_awaited_after_rules_were_lifted(virtual_time, serves_at_s):
+    messages = []
+
+    await_reconnected(RecoveringCluster(virtual_time, [0, serves_at_s, inf], down=["n3"]), 1, messages.append)
+
+    assert round(virtual_time.elapsed_s) == serves_at_s
+    assert messages == (["waiting for n2 to serve without your rules, for at most 15 s"] if serves_at_s else [])

@@ -15,8 +15,8 @@ from raftmon.driver.run.cluster.leadership import STATUS, WIRE, LeaderFinder, Le
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.message import Channel, RaftMessage
 from raftmon.monitor.raft.tracker import Tracker
-from raftmon.monitor.recorder.leader_board import BoardWriter
-from raftmon.setup.topology import Host, Topology
+from raftmon.monitor.recorder.leader_board import BoardWriter, LinkHeads
+from raftmon.setup.topology import Host, Link, Topology
 
 S = 1_000_000_000
 ALL = dict.fromkeys(("n1", "n2", "n3"), 0)
@@ -185,3 +185,40 @@ def test_an_adapter_that_raises_gives_no_answer_and_is_told_of_it_once(tmp_path:
     assert finder.statuses(1.0) == finder.statuses(1.0) == {"n1": None, "n2": LEADS, "n3": None}
     (sentence,) = told
     assert sentence.startswith("leadership(n3) raised NameError: name 'undefined' is not defined")
+
+
+def test_scanned_headers_name_the_leader_while_it_is_heard(tmp_path):
+    record = WireRecord(tmp_path / "m.sqlite", lambda: 20 * S)
+    board = BoardWriter(tmp_path, [Link("n1", "n2")], known=True)
+    heartbeat = LinkHeads(led_term=2, led_ns=9 * S, term=2, heads=1)
+
+    board.write([heartbeat], 0, 9 * S)
+    assert record.leader(ALL) == ("n1", 2, WIRE)
+    assert record.leader({"n2": 0}) is None, "its process is down"
+    assert record.leader({"n1": 10 * S}) is None, "it was started again since"
+
+    board.write([heartbeat], 0, 11 * S)
+    assert record.leader(ALL) is None, "it was silent for two seconds"
+    board.close()
+
+
+def test_the_leader_of_the_only_group_comes_with_the_name_of_the_group(tmp_path):
+    Record(tmp_path / "m.sqlite").add(1 * S, "MsgHeartbeat", "n1", 2, "_meta_")
+
+    assert WireRecord(tmp_path / "m.sqlite", lambda: 1 * S).leader(ALL).group == "_meta_"
+
+
+@pytest.mark.parametrize(("leader_is_asked", "leader"), [(False, "n2"), (True, "n1")])
+def test_a_system_may_have_the_messages_ignored(tmp_path, leader_is_asked, leader):
+    system = Asked({"n1": LEADS, "n2": None})
+    system.leader_is_asked = leader_is_asked
+    Record(tmp_path / "m.sqlite").add(time.monotonic_ns() + 600 * S, "MsgHeartbeat", "n2", 9)
+    messages = []
+
+    assert Finder(system, ["n1", "n2"], tmp_path, messages.append).leader() == leader
+    assert messages == []
+
+
+@pytest.mark.parametrize(("system", "alive"), [(object(), ["n1"]), (Asked({"n1": LEADS}), [])])
+def test_there_are_no_statuses_without_the_capability_or_a_running_node(tmp_path, system, alive):
+    assert Finder(system, alive, tmp_path).statuses(1.0) == {}

@@ -1,11 +1,14 @@
-"""How the monitor's process is watched; what it does inside is tests/monitor's."""
+"""How the monitor's process is started, watched and stopped. A shell script takes its place."""
 
-from __future__ import annotations
-
-import sys
+import contextlib
+import itertools
+import os
+import queue
+import signal
+import subprocess
 import threading
-import time
-from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,106 +16,205 @@ from raftmon.driver.run.cluster import monitor_process
 from raftmon.driver.run.cluster.monitor_process import MonitorProcess
 from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.control.client import MonitorGone, wait_until_ready
+from raftmon.monitor.fidelity import DRIVER, MONITOR, Heartbeats
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.process import forking
 from raftmon.setup.topology import Topology
-from raftmon.setup.util.eventlog import open_event_log
+from raftmon.setup.util.waiting import until
+from tests.run_logs import MemoryLog
+
+S = 1_000_000_000
 
 
-class FakeClient:
-    def add(self, _rule: str) -> None: ...
-    def stop(self) -> None: ...
-    def close(self) -> None: ...
+class ScriptedMonitor:
+    """``watched`` is the ``MonitorProcess``. Its ``child`` waits for ``proceed``, runs a script, and ends."""
+
+    def __init__(self, folder, monkeypatch):
+        self.folder = RunFolder(folder)
+        self.log = MemoryLog()
+        self.died = threading.Event()
+        self.client = Mock(stop=self.proceed)
+        self.connect = Mock(return_value=self.client)
+        self.cleanup = contextlib.ExitStack()
+        monkeypatch.setattr(monitor_process, "start_program", self._start_program)
+        monkeypatch.setattr(monitor_process, "wait_until_ready", self.connect)
+
+    def launch(self, script="true", **options):
+        self._script = script
+        self.watched = MonitorProcess(self.folder, ClusterOptions(**options), self.log, self.died.set)
+        self.watched.launch(Topology.star(3), "etcd")
+        self.cleanup.callback(self.watched.stop)
+        return self.watched
+
+    def proceed(self):
+        self.child.stdin.close()
+
+    def stop(self):
+        self.cleanup.close()
+
+    def _start_program(self, _program, arguments, **options):
+        _config, heartbeats, pipe = arguments
+        self.heartbeats = Heartbeats(os.dup(int(heartbeats)))
+        self.cleanup.callback(self.heartbeats.close)
+
+        script = f"RULE_LINES=/proc/self/fd/{pipe}; read line; {self._script}"
+        self.child = subprocess.Popen(["sh", "-c", script], **options | {"stdin": subprocess.PIPE})
+        self.cleanup.callback(self.proceed)
+        return self.child
 
 
-def started(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, body: str, died: threading.Event) -> MonitorProcess:
-    """A process that runs ``body`` in the monitor's place; it counts as ready at once."""
-    folder = RunFolder.create(tmp_path / "store", "r")
-    monkeypatch.setattr(forking, "module_command", lambda _module, *words: [sys.executable, "-c", body, *words])
-    monkeypatch.setattr(monitor_process, "wait_until_ready", lambda *_arguments: FakeClient())
-    log = open_event_log(folder.events, "driver")
-    made = MonitorProcess(folder, ClusterOptions(scripts=("/x/mine.py",)), log, died.set)
-    made.launch(Topology.star(3), "etcd")
-    made.wait_until_ready()
-    return made
+@pytest.fixture
+def scripted(tmp_path, monkeypatch):
+    scripted = ScriptedMonitor(tmp_path, monkeypatch)
+    yield scripted
+    scripted.stop()
+
+
+@pytest.mark.parametrize(("record", "decode"), [(True, "etcd"), (False, None)])
+def test_the_monitor_starts_with_its_rules_and_gets_those_with_triggers_once_it_is_ready(scripted, record, decode):
+    waiting = "when leader changes: n1->n3 drop"
+
+    watched = scripted.launch(rules=("n1->n2 drop", waiting), record=record, codecs=("mine.py",))
+
+    config = scripted.folder.read("monitor-config.json")
+    assert (config["rules"], config["codecs"], config["decode"]) == (["n1->n2 drop"], ["mine.py"], decode)
+    assert (config["leave_to_kernel"], config["wanted_clients"]) == (True, True)
+    assert watched.pid == scripted.child.pid
+    watched.wait_until_ready().add.assert_called_once_with(waiting)
 
 
 @pytest.mark.parametrize(
-    ("body", "how"),
-    [
-        ("import sys; sys.exit('boom')", "ended with status 1"),
-        ("import os; os.kill(os.getpid(), 9)", "was killed by SIGKILL"),
-    ],
+    ("script", "status", "how", "tail"),
+    [("echo boom; exit 1", 1, "ended with status 1", "boom"), ("kill -9 $$", -9, "was killed by SIGKILL", "(empty)")],
 )
-def test_a_monitor_that_dies_unasked_is_told_of_at_once_and_says_why(tmp_path, monkeypatch, body, how):
-    died = threading.Event()
-    process = started(tmp_path, monkeypatch, body, died)
-    assert died.wait(30)
-    why = process.why_died()
-    assert why is not None
-    assert why.startswith(f"the monitor {how} in the middle of the run")
-    assert "mine.py" in why
-    assert ("boom" in why) == ("boom" in body)
-    process.stop()
-    assert process.why_died() is None
+def test_a_death_is_reported_at_once_with_its_reason(scripted, script, status, how, tail):
+    watched = scripted.launch(script, scripts=("/x/mine.py",))
+    watched.wait_until_ready()
+    assert watched.why_died() is None
+
+    scripted.proceed()
+
+    assert scripted.died.wait(30)
+    assert scripted.log.events == [("monitor died", {"status": status})]
+    assert watched.why_died() == (
+        f"the monitor {how} in the middle of the run; from then on the cluster was cut off. "
+        f"Your rules run inside it: mine.py. The end of monitor.log: {tail}"
+    )
 
 
-def test_one_that_was_told_to_end_did_not_die(tmp_path, monkeypatch):
-    died = threading.Event()
-    monkeypatch.setattr(monitor_process, "STOP_TIMEOUT_S", 0.1)
-    monkeypatch.setattr(monitor_process, "finish_bound_s", lambda _folder: 0.0)
-    process = started(tmp_path, monkeypatch, "import time; time.sleep(600)", died)
-    assert process.why_died() is None
-    process.stop()  # it does not listen, and is killed
-    assert process.why_died() is None
-    assert not died.is_set()
+def test_a_monitor_that_has_closed_its_connection_is_awaited_for_its_reason(scripted):
+    watched = scripted.launch("sleep 0.05; exit 3")
+    watched.wait_until_ready()
+    scripted.proceed()
+
+    assert watched.why_died(MonitorGone()).startswith("the monitor ended with status 3")
 
 
 @pytest.mark.parametrize(
-    ("status", "kind", "words"),
-    [
-        (64, InputError, r"^n9 is no node$"),
-        (70, RaftmonError, r"^the monitor ended while it was starting: n9 is no node$"),
-    ],
+    ("behaviour", "exit_code"),
+    [("obeys", 0), ("never ready", -signal.SIGTERM), ("refuses", -signal.SIGTERM), ("ignores", -signal.SIGKILL)],
 )
-def test_a_monitor_that_does_not_start_is_told_in_its_own_words(status, kind, words, tmp_path, monkeypatch):
-    folder = RunFolder.create(tmp_path / "store", "r")
-    body = f"import sys; print('raftmon monitor: n9 is no node', file=sys.stderr); sys.exit({status})"
-    monkeypatch.setattr(forking, "module_command", lambda _module, *words: [sys.executable, "-c", body, *words])
-    process = MonitorProcess(folder, ClusterOptions(), open_event_log(folder.events, "driver"))
-    process.launch(Topology.star(3), "etcd")
-    with pytest.raises(kind, match=words):
-        process.wait_until_ready()
-    process.stop()
+def test_a_stop_uses_the_mildest_means_and_is_no_death(scripted, monkeypatch, behaviour, exit_code):
+    watched = scripted.launch()
+    if behaviour != "never ready":
+        watched.wait_until_ready()
+    if behaviour == "refuses":
+        scripted.client.stop = Mock(side_effect=MonitorGone())
+    if behaviour == "ignores":
+        scripted.client.stop = Mock()
+        monkeypatch.setattr(monitor_process, "STOP_TIMEOUT_S", 0.0)
+        monkeypatch.setattr(monitor_process, "finish_bound_s", lambda _folder: 0.0)
+
+    scripted.stop()
+
+    assert scripted.child.returncode == exit_code
+    assert watched.why_died() is None
+    assert not scripted.died.is_set()
+
+
+def list_open_files():
+    files = set()
+    for descriptor in os.listdir("/proc/self/fd"):
+        with contextlib.suppress(OSError):
+            files.add((descriptor, os.readlink(f"/proc/self/fd/{descriptor}")))
+    return files
+
+
+@pytest.mark.parametrize("is_ready", [False, True])
+def test_a_stop_leaves_no_descriptor_and_no_thread(scripted, is_ready):
+    files = list_open_files()
+    threads = set(threading.enumerate())
+    watched = scripted.launch()
+    if is_ready:
+        watched.wait_until_ready()
+    assert all(thread.daemon for thread in set(threading.enumerate()) - threads), "it would block Python's exit"
+
+    scripted.stop()
+
+    assert until(lambda: list_open_files() <= files and set(threading.enumerate()) <= threads, 10, 0.001)
+    assert scripted.client.close.called == is_ready
 
 
 def test_one_that_never_started_can_be_stopped(tmp_path):
-    folder = RunFolder.create(tmp_path / "store", "r")
-    process = MonitorProcess(folder, ClusterOptions(), open_event_log(folder.events, "driver"))
-    process.stop()
-    assert process.why_died() is None
+    watched = MonitorProcess(RunFolder(tmp_path), ClusterOptions(), MemoryLog())
+
+    watched.show_new_lines()
+    watched.stop()
+
+    assert watched.pid is None
+    assert watched.why_died() is None
 
 
-_BEATS_ONCE = """
-import mmap, os, sys, time
-mmap.mmap(int(sys.argv[2]), mmap.PAGESIZE)[:8] = time.monotonic_ns().to_bytes(8, "little")
-time.sleep(300)
-"""
+@pytest.mark.parametrize(
+    ("script", "kind", "message"),
+    [
+        ("echo raftmon monitor: no n9; exit 64", InputError, "no n9"),
+        ("echo raftmon monitor: no n9; exit 70", RaftmonError, "the monitor ended while it was starting: no n9"),
+        ("exit 64", RaftmonError, "the monitor ended while it was starting; its log says why"),
+    ],
+)
+def test_a_monitor_that_does_not_start_is_quoted(scripted, script, kind, message):
+    scripted.connect.side_effect = wait_until_ready
+    watched = scripted.launch(script)
+    scripted.proceed()
+
+    with pytest.raises(kind, match=f"^{message}$"):
+        watched.wait_until_ready()
+
+    assert watched.why_died() is None
 
 
-@pytest.mark.slow
-def test_a_monitor_that_lives_and_does_not_move_is_killed_and_told_of(tmp_path, monkeypatch):
-    monkeypatch.setattr(monitor_process, "STILL_S", 0.2)
-    process = started(tmp_path, monkeypatch, _BEATS_ONCE, threading.Event())
-    assert until(process.why_died, 30).startswith("the monitor had not moved for")
-    process.stop()
-    assert process.why_died() is None
+@pytest.mark.parametrize("is_ready", [False, True])
+def test_the_output_of_rules_is_shown_on_request_and_by_itself_once_the_monitor_is_ready(scripted, is_ready):
+    lines = queue.SimpleQueue()
+    watched = scripted.launch("echo hello > $RULE_LINES")
+    watched.show = lines.put
+    scripted.proceed()
+    scripted.child.wait()
+
+    if is_ready:
+        watched.wait_until_ready()
+    else:
+        watched.show_new_lines()
+
+    assert lines.get(block=is_ready, timeout=10) == "hello"
 
 
-def until(ask, timeout_s):
-    deadline = time.monotonic() + timeout_s
-    while time.monotonic() < deadline:
-        if (found := ask()) is not None:
-            return found
-        time.sleep(0.02)
-    raise AssertionError("it did not happen")
+@pytest.mark.parametrize(
+    ("checks_s", "still_s"),
+    [([*range(1, 20)], 10.9), ([1, 2, 3, 31, 32, 33, 34], 31.9)],
+    ids=["the driver runs", "the driver was stopped too"],
+)
+def test_a_monitor_without_heartbeats_is_killed(scripted, monkeypatch, checks_s, still_s):
+    watched = scripted.launch()
+    seconds = itertools.chain(checks_s, itertools.repeat(checks_s[-1]))
+    monkeypatch.setattr(monitor_process, "time", SimpleNamespace(monotonic_ns=lambda: next(seconds) * S))
+    monkeypatch.setattr(monitor_process, "PERIOD_NS", 1_000_000)
+    scripted.heartbeats.cells[MONITOR] = 1 * S
+
+    watched.wait_until_ready()
+
+    assert scripted.died.wait(10)
+    assert until(lambda: scripted.heartbeats.cells[DRIVER] == checks_s[-1] * S, 10, 0.001)
+    assert scripted.log.events == [("monitor hung", {"still_s": still_s}), ("monitor died", {"status": -9})]
+    assert watched.why_died().startswith(f"the monitor had not moved for {still_s:.0f} s")

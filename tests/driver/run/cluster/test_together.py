@@ -7,7 +7,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftmon.driver.run.cluster import health
 from raftmon.driver.run.cluster.health import await_together
 from raftmon.setup.topology import Topology
 from tests.command_line import raftmon
@@ -55,14 +54,13 @@ def cluster(tmp_path, *stats, nodes=3, monitored=True, **adapter):
     )
 
 
-def test_nodes_that_have_exchanged_nothing_are_named_with_what_to_do(tmp_path, monkeypatch):
-    monkeypatch.setattr(health, "_PATIENCE_S", 0.0)
+def test_nodes_that_have_exchanged_nothing_are_named_with_what_to_do(tmp_path, virtual_time):
     found = await_together(cluster(tmp_path, {"n1->n2": 0, "n3->c1": 9}))
     assert found.startswith("n1, n2 and n3 exchanged no data")
     assert "What to do: " in found
 
 
-def test_a_cluster_may_take_a_moment_to_talk(tmp_path):
+def test_a_cluster_may_take_a_moment_to_talk(tmp_path, virtual_time):
     assert await_together(cluster(tmp_path, {"n1->n2": 0}, {"n1->n2": 3, "n2->n3": 1})) is None
 
 
