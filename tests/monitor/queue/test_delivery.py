@@ -1,3 +1,4 @@
+import functools
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from raftmon.setup.topology import Topology
 BOOK = AddressBook(MonitorConfig.of_topology(Topology.star(2), Path("/x"), monotonic_ns=1, wall_ns=2))
 
 
+@functools.cache
 def tcp(payload, source="10.77.1.2", target="10.78.2.2"):
     return bytes(IP(src=source, dst=target) / TCP(dport=2380) / Raw(payload))
 
@@ -129,7 +131,7 @@ def test_packets_of_a_task_wait_for_its_end_in_order(bench):
     bench.perform(Verdict((Copy(0, tcp(b"one")),), "r", "held", task=task))
     bench.perform(Verdict((Copy(0, tcp(b"two")),), "r", "held", task=task))
     assert bench.log == []
-    assert bench.delivery.held == 2
+    assert bench.delivery.held == bench.counters.delayed == 2
     bench.tasks.close()
     bench.delivery.task_ended(task, 200)
     assert bench.log == [("accept", delivered(b"one")), ("accept", delivered(b"two"))]
@@ -192,3 +194,83 @@ def test_a_comment_that_may_not_fit_into_the_recording_is_counted(messages, cut)
     Delivery(1, bool, TaskPool(print, 1), counters).perform(Packet([]), DATA, ROUTE, verdict, 0)
 
     assert counters.comments_cut == cut
+
+
+def test_a_packet_that_was_meant_for_the_monitor_does_not_count_as_dropped(bench):
+    bench.perform(Verdict((), absorbed=True))
+    assert bench.log == [("drop", None)]
+    assert (bench.counters.absorbed, bench.counters.dropped) == (1, 0)
+
+
+def test_a_copy_with_the_same_bytes_does_not_count_as_modified(bench):
+    frame = bench.perform(Verdict((Copy(0, DATA),)))
+    assert (frame.sent, bench.counters.modified) == (None, 0)
+
+
+def test_an_unchanged_packet_with_real_addresses_is_not_handed_back_to_the_kernel(bench):
+    data = tcp(b"hello", "10.79.1.2", "10.77.2.2")
+    packet = Packet(bench.log, b"the kernel's bytes")
+
+    bench.delivery.perform(packet, data, BOOK.find(data, data[12:20]), Verdict((Copy(),)), 0)
+
+    assert bench.log == [("accept", b"the kernel's bytes")]
+
+
+def test_packets_that_derive_from_a_held_one_are_injected_when_due(bench):
+    bench.perform(Verdict((), later=(Copy(500, b"derived"),)))
+    assert bench.log == [("drop", None)]
+
+    bench.delivery.release_due(500)
+    assert bench.log[1:] == [("raw", b"derived")]
+    assert bench.counters.injected == 1
+
+
+def test_a_flush_releases_packets_by_time_and_then_what_waited_for_them(bench):
+    bench.delivery.on_flush = lambda: bench.log.append("messages")
+    bench.perform(Verdict((Copy(900, tcp(b"late")),)))
+    bench.perform(Verdict((Copy(500, tcp(b"early")),)))
+
+    assert bench.delivery.flush() == 2
+    assert bench.log == [("accept", delivered(b"early")), ("accept", delivered(b"late")), "messages"]
+
+
+@pytest.mark.parametrize(("due_ns", "next_ns"), [(500, 500), (5000, 1100)])
+def test_the_earlier_of_a_delay_and_a_tasks_limit_is_due_next(bench, due_ns, next_ns):
+    bench.perform(Verdict((Copy(due_ns),)))
+    bench.perform(Verdict((Copy(),), task=Task("work", lambda: None, limit_s=1e-6)))
+    bench.tasks.close()
+
+    assert bench.delivery.next_due_ns == next_ns
+
+
+def test_a_full_hold_lets_the_packets_of_a_task_go_at_once():
+    bench = Bench(hold_max=1)
+    task = Task("work", lambda: None)
+    for payload in (b"held", b"too many"):
+        bench.perform(Verdict((Copy(0, tcp(payload)),), task=task))
+    bench.tasks.close()
+
+    assert bench.log == [("accept", delivered(b"too many"))]
+    assert (bench.counters.hold_overflow, bench.counters.delayed) == (1, 1)
+
+
+def test_the_packet_of_a_refused_task_leaves_at_once(bench, monkeypatch):
+    monkeypatch.setattr(bench.tasks, "start", lambda *_: False)
+
+    bench.perform(Verdict((Copy(),), task=Task("work", lambda: None)))
+
+    assert bench.log == [("accept", delivered(b"hello"))]
+    assert bench.counters.task_refused == 1
+
+
+def test_a_delay_that_outlasts_its_task_is_kept_and_counts_once(bench):
+    task = Task("work", lambda: None)
+    bench.perform(Verdict((Copy(500),), task=task))
+    bench.tasks.close()
+
+    bench.delivery.task_ended(task, 200)
+    assert bench.log == []
+
+    bench.delivery.release_due(500)
+    assert bench.log == [("accept", delivered(b"hello"))]
+    assert bench.counters.delayed == 1
