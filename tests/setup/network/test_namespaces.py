@@ -4,14 +4,17 @@ import socket
 import subprocess
 import sys
 import threading
+from pathlib import Path
 
 import pytest
 from pyroute2 import IPRoute
 
 from raftmon.setup.errors import InputError, RaftmonError
-from raftmon.setup.network.namespaces import Network, in_namespace
+from raftmon.setup.network import namespaces
+from raftmon.setup.network.namespaces import Network, in_namespace, name_own_namespace
 from raftmon.setup.process import sandbox
-from raftmon.setup.topology import MTU, Topology
+from raftmon.setup.process.named_namespaces import NETWORK
+from raftmon.setup.topology import MTU, Link, Topology
 from tests.machine import has_ipv6
 
 TOPOLOGY = Topology.star(3, client_hosts=1)
@@ -130,12 +133,15 @@ def test_what_cannot_be_started_or_entered_is_named():
     with Network(TOPOLOGY) as network:
         with pytest.raises(InputError, match="'n7'"):
             network.popen("n7", ["true"])
-        with pytest.raises(RaftmonError, match=r"cannot start /no/etcd on n1: No such file"):
+        with pytest.raises(RaftmonError, match=r"cannot start /no/etcd on n1: No such file or directory$"):
             network.popen("n1", ["/no/etcd"])
+        with pytest.raises(RaftmonError, match="is it installed, and on PATH"):
+            network.popen("n1", ["no-such-etcd"])
         with pytest.raises(RaftmonError, match="no network namespace 'n7'"), in_namespace("n7"):
             pytest.fail("there is no n7")
 
 
+@pytest.mark.net  # so that a broken check changes only a sandbox
 def test_the_hosts_own_network_is_refused(monkeypatch):
     monkeypatch.setattr(sandbox, "inside", lambda: False)
     with pytest.raises(RaftmonError, match="only inside raftmon's sandbox"), Network(TOPOLOGY):
@@ -152,3 +158,98 @@ def test_every_interface_of_a_host_says_that_it_runs():
             for host in TOPOLOGY.hosts():
                 with in_namespace(host.namespace), IPRoute() as inner:
                     assert all(link["flags"] & _RUNNING for link in inner.get_links()), host.name
+
+
+ONE_HOST = Topology(TOPOLOGY.clients)
+
+
+@pytest.mark.net
+def test_a_cut_discards_one_direction_until_it_is_joined():
+    with Network(Topology.star(2)) as network, contextlib.ExitStack() as sockets:
+        ends = []
+        for name in ("n1", "n2"):
+            with in_namespace(name):
+                end = sockets.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+            end.bind((TOPOLOGY.host(name).address, 2380))
+            end.settimeout(10)
+            ends.append(end)
+        first, second = ends
+
+        network.cut([Link("n1", "n2")])
+        first.sendto(b"lost", second.getsockname())
+        second.sendto(b"back", first.getsockname())
+        assert first.recv(99) == b"back"
+
+        network.join([Link("n1", "n2")])
+        first.sendto(b"joined", second.getsockname())
+        assert second.recv(99) == b"joined"
+
+
+@pytest.mark.net
+def test_a_command_gets_its_hosts_name_in_place_of_the_containers(monkeypatch):
+    monkeypatch.setenv("HOSTNAME", "container")
+    command = ["/bin/sh", "-c", "read name < /proc/sys/kernel/hostname; echo $name $HOSTNAME"]
+
+    with Network(ONE_HOST) as network:
+        for given, printed in (("container", b"c1 c1\n"), ("chosen", b"c1 chosen\n")):
+            process = network.popen("c1", command, env={"HOSTNAME": given}, stdout=subprocess.PIPE)
+            assert process.communicate(timeout=20)[0] == printed
+
+    assert "10.79.1.2 c1" not in Path("/etc/hosts").read_text()
+
+
+@pytest.mark.net
+def test_a_thread_on_a_host_can_visit_the_router_by_a_name():
+    with Network(ONE_HOST):
+        name_own_namespace("router")
+        try:
+            with in_namespace("c1"), in_namespace("router"):
+                assert socket.if_nametoindex(ONE_HOST.host("c1").router_interface)
+        finally:
+            NETWORK.remove("router")
+
+
+@pytest.mark.net
+def test_no_interface_filters_by_reverse_path_or_solicits_routers():
+    def read_settings(interface):
+        names = [f"ipv4/conf/{scope}/rp_filter" for scope in ("all", "default", interface)]
+        if has_ipv6():
+            names += [f"ipv6/conf/{interface}/{setting}" for setting in ("accept_ra", "accept_dad")]
+        return {Path("/proc/sys/net", name).read_text() for name in names}
+
+    with Network(ONE_HOST):
+        assert read_settings(ONE_HOST.host("c1").router_interface) == {"0\n"}
+        with in_namespace("c1"):
+            assert read_settings("eth0") == {"0\n"}
+
+
+@pytest.mark.net
+@pytest.mark.parametrize("interface", ["eth0", ONE_HOST.host("c1").router_interface])
+def test_an_interface_that_stays_down_is_named_and_nothing_is_left(monkeypatch, interface):
+    class OneDown(IPRoute):
+        def link(self, command, **options):
+            if command != "get":
+                with IPRoute() as real:
+                    return real.link(command, **options)
+            return [options | {"operstate": "DOWN" if options["ifname"] == interface else "UP"}]
+
+    monkeypatch.setattr(namespaces, "IPRoute", OneDown)
+    monkeypatch.setattr(namespaces, "_LONGEST_CARRIER_S", 0)
+
+    with pytest.raises(RaftmonError, match=f"the interfaces {interface} never came up"), Network(ONE_HOST):
+        pytest.fail("the network was ready")
+
+    assert os.listdir("/run/netns") == []
+
+
+@pytest.mark.net
+def test_a_network_is_removed_if_the_kernel_refuses_its_last_step(monkeypatch):
+    def refuse(_hosts):
+        raise OSError("no names")
+
+    monkeypatch.setattr(namespaces, "name_hosts", refuse)
+
+    with pytest.raises(RaftmonError, match="refused a part of the network: no names"), Network(ONE_HOST):
+        pytest.fail("the network was ready")
+
+    assert os.listdir("/run/netns") == []
