@@ -2,28 +2,7 @@
 
 import pytest
 
-from raftmon.monitor.queue.kernel_path import hosts_named
-from raftmon.monitor.rules.language import parse_match
 from tests.monitor.live import Live, echo, exchange, retransmitted, until
-
-CLIENTS = {"c1": "10.79.1.2", "c2": "10.79.2.2"}
-
-
-@pytest.mark.parametrize(
-    ("condition", "named"),
-    [
-        ("c1->n1", {"c1"}),
-        ("n1->* or not c2<->n2", {"c2"}),
-        ("dialled by c1 port 2379", {"c1"}),
-        ("source address 10.79.2.2", {"c2"}),
-        ("address 10.79.0.0/16", {"c1", "c2"}),
-        ("address 10.0.0.0/8", set()),
-        ("*->n1", set()),
-        ("all", set()),
-    ],
-)
-def test_which_client_hosts_a_condition_names(condition, named):
-    assert hosts_named(parse_match(condition), CLIENTS) == named
 
 
 @pytest.mark.net

@@ -138,3 +138,26 @@ def test_copies_and_judged_packets_come_in_the_order_of_their_times(order, copie
 @given(frames, frames)
 def test_frames_that_are_not_in_order_come_as_both_orders_have_them(copies, judged):
     assert in_order(encode(copies), encode(judged)) == in_order_in_python(encode(copies), encode(judged))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize(
+    "damaged",
+    [
+        bytes(16),
+        message(packet(PAIRS[0]), 1)[:-1],
+        message(packet(PAIRS[0]), kind=3),
+        struct.pack("=IHHII4xHH", 24, 4 << 8, 0, 0, 0, 0, 9),
+        struct.pack("=IHHII4xHH", 64, 4 << 8, 0, 0, 0, 48, 9) + packet(PAIRS[0]),
+    ],
+    ids=["empty message", "cut message", "no packet", "empty attribute", "cut attribute"],
+)
+def test_a_damaged_message_gives_no_copy_and_spoils_no_earlier_one(kind, damaged):
+    _, (_, count, _, links, last_ns), rest = read(kind, [(message(packet(PAIRS[1])) + damaged, 0, SECOND)])
+    assert (count, links, last_ns, rest) == (1, {5: 1}, SECOND, None)
+
+
+@pytest.mark.parametrize("order", ORDERS)
+def test_a_changed_packet_keeps_both_versions_between_copies(order):
+    first, changed, last = PipeFrame(1, 0, b"a"), PipeFrame(2, 1, b"old", "why", sent=b"new"), PipeFrame(3, 0, b"b")
+    assert order(encode([first, last]), encode([changed])) == encode([first, changed, last])

@@ -128,3 +128,23 @@ def test_a_bounded_number_waits_and_all_go_at_the_end(bench: Bench, monkeypatch:
     bench.may_answer.set()
     bench.loop()
     assert bench.judged == []
+
+
+def test_packets_that_have_left_make_room_for_as_many_others(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "_MAX_WAITING", 2)
+    bench.may_answer.set()
+    for port in (50_000, 50_001):
+        assert [bench.feed(packet(port, 2382, "S")) for _ in range(3)] == [True, True, False]
+        bench.loop()
+
+
+def test_connections_that_open_during_a_search_share_the_next_one(bench: Bench) -> None:
+    bench.feed(packet(50_000, 2382, "S"))
+    eventually(lambda: bench.asked, "the first search")
+
+    bench.feed(packet(50_001, 2382, "S"))
+    bench.feed(packet(50_002, 2382, "S"))
+    bench.may_answer.set()
+    eventually(lambda: len(bench.posted) >= 2, "both answers")
+
+    assert bench.asked == [{(50_000, 2382)}, {(50_001, 2382), (50_002, 2382)}]

@@ -113,3 +113,17 @@ def test_what_the_judge_raises_comes_out():
     path = FastPath(broken, lambda _: None, time.monotonic_ns)
     with pytest.raises(KeyError, match="mine"):
         path.callback(lambda: None, lambda _: None, (), Stand())(Packet(1, b"x"))
+
+
+@pytest.mark.parametrize(
+    ("takes_ns", "counted", "slow"), [(600, [(767, 1)], []), (2_560_000, [], [2_560_000])], ids=["quick", "slow"]
+)
+def test_the_time_of_a_packet_is_either_counted_or_reported_as_slow(takes_ns, counted, slow):
+    stand = Stand()
+    stand.path.set_routes({PAIRS[0]: (None, 0)})
+    stand.takes_ns = takes_ns
+
+    stand.handle(Packet(1, packet_of(PAIRS[0])))
+
+    assert list(stand.path.take_own_time()) == counted
+    assert [spent_ns for what, spent_ns in stand.said if what == "slow"] == slow

@@ -1,98 +1,15 @@
 import random
-from pathlib import Path
 
 import pytest
 from scapy.layers.inet import ICMP, IP, TCP, UDP
 from scapy.layers.inet6 import IPv6
 from scapy.packet import Raw
 
-from raftmon.monitor.config import MonitorConfig
-from raftmon.monitor.fidelity import MonitorCounters
-from raftmon.monitor.packets.addresses import AddressBook
-from raftmon.monitor.queue.delivery import Delivery, TaskPool
-from raftmon.monitor.queue.handler import PacketHandler
-from raftmon.monitor.recorder.pipe import NO_LINK, FrameDecoder
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.recorder.pipe import NO_LINK
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import ruleset_from_items
-from raftmon.setup.topology import Topology
-from tests.monitor.playbook import Playbook
-from tests.run_logs import MemoryLog
-
-NAMES = ("n1", "n2", "c1")
-
-
-class Packet:
-    def __init__(self, data, number):
-        self.id = number
-        self.data = data
-        self.verdict = None
-
-    def get_payload(self):
-        return self.data
-
-    def set_payload(self, payload):
-        self.data = payload
-
-    def accept(self):
-        assert self.verdict is None
-        self.verdict = "accept"
-
-    def drop(self):
-        assert self.verdict is None
-        self.verdict = "drop"
-
-
-class Bench(Playbook):
-    """A packet handler with a clock of its own. Plays packets, of which it gives the verdicts."""
-
-    def __init__(self, *rules, strict=False, **options):
-        config = MonitorConfig.of_topology(Topology.star(2), Path("/x"), monotonic_ns=1, wall_ns=2, **options)
-        self.book = book = AddressBook(config)
-        self.now_ns = 1_000
-        self.log = MemoryLog()
-        self.counters = MonitorCounters()
-        self.engine = Engine(book.links, "seed", 0, present=book.present, strict=strict)
-        self.engine.load(ruleset_from_items(list(rules), NAMES), 0)
-        delivery = Delivery(10, lambda _: True, TaskPool(lambda _: None, 1.0), self.counters)
-        self.handler = PacketHandler(config, book, self.engine, delivery, self.counters, self.log, lambda: self.now_ns)
-        self.flushes = 0
-        self.periodic_work = []
-        self.posted = []
-        self.callback = self.handler.callback(self._flush, self.periodic_work.append, self.posted, delivery)
-        self.numbers = 0
-
-    def _flush(self):
-        self.flushes += 1
-        self.handler.take_batch()
-
-    def link_id(self, source, target):
-        return [(link.source, link.target) for link in self.book.links].index((source, target))
-
-    def load(self, *rules):
-        self.engine.load(ruleset_from_items(list(rules), NAMES), self.now_ns)
-        self.handler.refresh()
-
-    def kept(self):
-        """What the recorder would get."""
-        return list(FrameDecoder().feed(self.handler.take_batch().chunk))
-
-    def play(self, event):
-        return self.feed(event).verdict
-
-    def feed(self, data, number=None):
-        self.numbers = self.numbers + 1 if number is None else number
-        packet = Packet(data, self.numbers)
-        self.callback(packet)
-        return packet
-
-
-def tcp(source, target, payload=b"hello"):
-    return bytes(IP(src=source, dst=target) / TCP(dport=2380) / Raw(payload))
-
-
-PEER = tcp("10.77.1.2", "10.78.2.2")
-PRESENTED = tcp("10.78.1.2", "10.77.2.2")
+from raftmon.monitor.rules.verdict import Copy, Verdict
+from tests.monitor.queue.bench import NAMES, PEER, PRESENTED, STRANGER, Bench, FakeDialers, FakeKernelPath, tcp
 
 
 def test_a_peer_packet_leaves_in_presented_addresses_and_is_kept_as_it_came():
@@ -114,6 +31,7 @@ def test_a_packet_on_a_link_with_a_rule_that_does_not_match_is_presented_too():
     packet = bench.feed(PEER)
     assert (packet.verdict, packet.data) == ("accept", PRESENTED)
     assert bench.counters.judged == 1
+    assert bench.kept() == [(1_000, 0, PEER, "", True, None)]
 
 
 def test_a_new_set_of_rules_counts_from_the_next_packet():
@@ -177,6 +95,7 @@ def test_a_packet_cut_by_the_queue_is_counted_and_left_alone():
     packet = bench.feed(PEER[:-2])
     assert (packet.verdict, packet.data) == ("accept", PEER[:-2])
     assert bench.counters.truncated == 1
+    assert bench.kept() == [(1_000, 0, PEER[:-2], "truncated", True, None)]
 
 
 @pytest.mark.parametrize("data", [b"", b"E", PEER[:19], PEER + b"x", b"\x41" + PEER[1:], b"\x90" * 60, b"\x60" * 39])
@@ -185,7 +104,10 @@ def test_malformed_packets_follow_the_policy(data, policy):
     bench = Bench(malformed=policy)
     assert bench >> data << policy
     assert bench.counters.malformed == 1
-    assert bench.kept()[0][3].startswith("malformed: ")
+    assert bench.counters.dropped == (policy == "drop")
+    ((_, _, _, comment, delivered, _),) = bench.kept()
+    assert comment.startswith("malformed: ")
+    assert delivered == (policy == "accept")
     assert bench.log.events == []
 
 
@@ -215,6 +137,7 @@ def test_a_fault_of_the_monitor_lets_the_packet_pass_and_is_logged_once():
     assert [(packet.verdict, packet.data) for packet in packets] == [("accept", PRESENTED)] * 3
     assert bench.counters.own_errors == 3
     assert [event for event, _ in bench.log.events] == ["own-error"]
+    assert bench.kept() == [(1_000, NO_LINK, PEER, "not judged: the monitor failed", True, None)] * 3
 
 
 def test_strict_user_code_that_raises_ends_the_run_and_its_packet_passes():
@@ -287,34 +210,9 @@ def test_the_loop_hears_at_once_of_a_held_packet_that_is_due_before_its_next_cho
     assert bench.periodic_work == [1_000, 2_000]
 
 
-class KernelPath:
-    """What the handler asks of the kernel's path; it may be refused."""
-
-    waiting = False
-
-    def __init__(self, refused=False):
-        self.refused = refused
-        self.free = None
-        self.ended = False
-
-    def let_pass(self, free):
-        if self.refused:
-            raise OSError("no more")
-        self.free = set(free)
-
-    def with_copies(self, judged):
-        return judged
-
-    def counters(self):
-        return {}
-
-    def end(self):
-        self.ended = True
-
-
 def test_links_without_rules_are_left_to_the_kernel_until_a_rule_comes():
     bench = Bench("n1->n2 drop")
-    path = bench.handler.kernel_path = KernelPath()
+    path = bench.handler.kernel_path = FakeKernelPath()
     bench.handler.refresh()
     pairs = {str(route.link): pair for pair, route in bench.book.by_pair.items() if len(pair) == 8}
     assert pairs["n2->n1"] in path.free
@@ -326,7 +224,106 @@ def test_links_without_rules_are_left_to_the_kernel_until_a_rule_comes():
 
 def test_where_the_kernel_refuses_all_packets_are_queued_and_it_is_said():
     bench = Bench()
-    path = bench.handler.kernel_path = KernelPath(refused=True)
+    path = bench.handler.kernel_path = FakeKernelPath(refused=True)
     bench.handler.refresh()
     assert path.ended
     assert bench.log.events == [("every packet is queued from now on", {"error": "no more"})]
+
+
+@pytest.mark.parametrize(
+    ("data", "comment"),
+    [
+        (PEER[:19], "malformed: shorter than an IPv4 header"),
+        (b"\x44" + PEER[1:], "malformed: a wrong header length"),
+        (b"\x4f" + PEER[1:], "malformed: a wrong header length"),
+        (PEER + b"x", "malformed: a wrong total length"),
+        (b"\x60" * 39, "malformed: shorter than an IPv6 header"),
+        (b"\x50" + PEER[1:], "malformed: neither IPv4 nor IPv6"),
+        (bytes(IP(src="10.0.0.1", dst="10.0.0.2")), ""),
+        (tcp("10.0.0.1", "10.0.0.2", bytes(1000)), ""),
+        (bytes(IPv6(src="fd00::1", dst="fd00::2") / bytes(1000)), ""),
+    ],
+    ids=lambda value: value if isinstance(value, str) else len(value),
+)
+def test_the_recording_names_what_is_wrong_with_a_header(data, comment):
+    bench = Bench()
+    bench.feed(data)
+    assert bench.kept() == [(1_000, NO_LINK, data, comment, True, None)]
+
+
+@pytest.mark.parametrize(("record", "is_kept"), [(None, True), (True, True), (False, False)])
+def test_a_verdict_can_keep_its_packet_out_of_the_recording(monkeypatch, record, is_kept):
+    bench = Bench()
+    monkeypatch.setattr(bench.engine, "chain", lambda _link: lambda *_: Verdict((Copy(),), record=record))
+    bench.handler.refresh()
+
+    assert bench >> PEER << "accept"
+    assert bench.handler.waiting == is_kept
+
+
+SYN = bytes(IP(src="10.77.1.2", dst="10.78.2.2") / TCP(dport=2380, flags="S"))
+ACK = bytes(IP(src="10.77.1.2", dst="10.78.2.2") / TCP(dport=2380, flags="A"))
+SECOND_NS = 1_000_000_000
+
+
+@pytest.mark.parametrize(("syn", "verdict"), [("queued", "accept"), ("copied", "accept"), ("unseen", "drop")])
+def test_a_new_rule_knows_the_age_of_a_connection_that_has_just_opened(syn, verdict):
+    kernel = FakeKernelPath()
+    bench = Bench(kernel_path=kernel)
+    bench.now_ns = 10 * SECOND_NS
+    if syn == "queued":
+        bench.feed(SYN)
+    elif syn == "copied":
+        kernel.unflushed.append((bench.now_ns, 0, SYN))
+
+    assert bench >> ["n1->n2 age > 2s drop"] >> ACK << verdict
+
+
+def test_packets_that_were_searched_for_syns_are_still_recorded_once_and_in_order():
+    strangers_syn = SYN[:12] + STRANGER[12:20] + SYN[20:]
+    bench = Bench()
+    bench.feed(strangers_syn)
+
+    bench.load("n1->n2 age > 2s drop")
+    assert bench.handler.waiting
+    bench.feed(PEER)
+
+    assert [data for _, _, data, *_ in bench.kept()] == [strangers_syn, PEER]
+    assert not bench.handler.waiting
+
+
+@pytest.mark.parametrize(("payload", "is_tls"), [(b"\x17\x03\x03\x00\x01x", True), (b"GET /raft", False)])
+def test_an_attached_monitor_recognizes_tls(payload, is_tls):
+    bench = Bench(mode="attach")
+    data = tcp("10.77.1.2", "10.78.2.2", payload)
+    for _ in range(10):
+        bench.feed(data)
+        bench.handler.take_batch()
+
+    assert bench.handler.tls_share.dominates == is_tls
+
+
+def test_a_packet_meets_the_rules_when_its_dialer_is_known():
+    dialers = FakeDialers()
+    packet = Bench("n1->n2 drop", dialers=dialers).feed(PEER)
+    assert packet.verdict is None
+
+    dialers.answer()
+    assert packet.verdict == "drop"
+
+
+def test_the_counters_include_those_of_the_kernel_path():
+    bench = Bench(kernel_path=FakeKernelPath())
+    bench.handler.settle_counts()
+    assert bench.counters.copies_lost == 7
+
+
+def test_a_plain_packet_needs_no_search_of_the_address_book(monkeypatch):
+    bench = Bench()
+    searched = []
+    monkeypatch.setattr(bench.book, "find", lambda data, _pair: searched.append(data))
+
+    bench.feed(PEER)
+    bench.feed(STRANGER)
+
+    assert searched == [STRANGER]

@@ -64,3 +64,12 @@ def test_the_drops_of_the_socket_count_once_however_often_they_are_read(tmp_path
         counters.read()
 
     assert counters.user_dropped < 20
+
+
+def test_a_queue_that_is_not_in_the_table_has_lost_nothing(tmp_path):
+    (tmp_path / "table").write_text(TABLE)
+    counters = QueueCounters(8, table=tmp_path / "table")
+
+    counters.read()
+
+    assert set(counters.as_dict().values()) == {"proc", 0}

@@ -1,6 +1,7 @@
 import queue
 import threading
 
+from raftmon.monitor import cpu
 from raftmon.monitor.queue.delivery import TaskPool
 from raftmon.monitor.rules.verdict import Task
 
@@ -59,6 +60,7 @@ def test_hung_tasks_never_pile_up_past_the_bound():
     started = [pool.start(task, 0) for task in tasks]
     assert 64 <= sum(started) <= 64 + 64
     assert {task.error for task, ok in zip(tasks, started, strict=True) if not ok} == {"too many tasks wait already"}
+    assert [not task.ended for task in tasks] == started
     assert len(set(threading.enumerate()) - threads_before) <= 64
     go.set()
     pool.close()
@@ -81,3 +83,37 @@ def test_a_task_given_up_before_a_worker_was_free_is_not_run():
         ended.append(inbox.get(timeout=5))
     assert "ran" not in ended
     pool.close()
+
+
+def test_only_tasks_that_raise_or_time_out_are_reported():
+    pool, inbox = pool_with_inbox(limit_s=1.0)
+    failures = []
+    pool.on_failure = lambda task, error: failures.append((task.name, type(error)))
+
+    for task in (Task("good", lambda: None), Task("bad", lambda: 1 / 0)):
+        pool.start(task, 0)
+        pool.finish(inbox.get(timeout=30))
+    pool.start(Task("late", lambda: None), 0)
+    pool.give_up(1_000_000_000)
+    pool.close()
+
+    assert failures == [("bad", ZeroDivisionError), ("late", TimeoutError)]
+    assert pool.next_deadline_ns is None
+
+
+def test_one_unpinned_worker_runs_successive_tasks_and_ends_with_the_pool(monkeypatch):
+    unpinned = []
+    monkeypatch.setattr(cpu, "unpin", lambda: unpinned.append(threading.current_thread()))
+    pool, inbox = pool_with_inbox()
+    tasks = [Task("who", threading.current_thread) for _ in range(3)]
+    for task in tasks:
+        pool.start(task, 0)
+        pool.finish(inbox.get(timeout=30))
+
+    (worker,) = {task.result for task in tasks}
+    assert worker in unpinned
+    assert worker.daemon  # a task that hangs must not keep the monitor alive
+
+    pool.close()
+    worker.join(30)
+    assert not worker.is_alive()
