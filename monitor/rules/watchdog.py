@@ -71,10 +71,12 @@ class Watchdog:
 
     def _interrupt(self, entered_ns: int) -> None:
         """Raise UserCodeHung in the call that began at this time, unless it has just returned."""
+        # Under a tracer, Python 3.11 spins at the start of any Python function while the exception is pending.
+        is_main_thread = self._thread_id == threading.main_thread().ident
         self._is_interrupting = True
         if self._entered_ns == entered_ns:
             ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(self._thread_id), ctypes.py_object(UserCodeHung))
-            if self._thread_id == threading.main_thread().ident:
+            if is_main_thread:
                 signal.pthread_kill(self._thread_id, _WAKING_SIGNAL)
         self._is_interrupting = False
 

@@ -43,3 +43,32 @@ def test_a_call_that_returns_at_its_limit_leaves_no_exception_for_its_caller(mon
             time.sleep(0.0001)  # a late exception would be raised here
     finally:
         watchdog.stop()
+
+
+def test_a_wait_of_the_main_thread_is_interrupted_under_a_tracer():
+    """Debuggers and coverage.py trace each new thread."""
+    lock = threading.Lock()
+    lock.acquire()
+    rescue = threading.Timer(10, lock.release)
+    rescue.start()
+    previous_tracer = threading.gettrace()
+    threading.settrace(lambda *_event: None)
+
+    try:
+        with pytest.raises(UserCodeHung):
+            call_with_limit(lock.acquire, 0.01)
+        assert not rescue.finished.is_set()
+    finally:
+        rescue.cancel()
+        threading.settrace(previous_tracer)
+
+
+def test_a_call_that_returns_in_time_leaves_no_thread():
+    before = set(threading.enumerate())
+    started = set()
+
+    call_with_limit(lambda: started.update(set(threading.enumerate()) - before), 60)
+
+    (watcher,) = started
+    watcher.join(10)
+    assert not watcher.is_alive()
