@@ -86,7 +86,6 @@ class NodeSignals:
         self._standing: dict[str, NodeAct] = {}
         # Whoever sees a node die must find the signal here. Only packets that cause a signal take this lock.
         self._lock = threading.RLock()
-        self.missed = 0  # actions that could not be carried out
         self.keeper: StopListener | None = None  # the program that can resume frozen nodes
 
     def check(self, rules: RuleSet) -> None:
@@ -142,7 +141,6 @@ class NodeSignals:
         kills = isinstance(action, Kill)
         with self._lock:
             if not self._send(node, signal.SIGKILL if kills else signal.SIGSTOP):
-                self.missed += 1
                 return False
             self._report(NodeAct(node, "killed" if kills else "paused", rule, packet_ns, time.monotonic_ns()))
 
@@ -162,7 +160,6 @@ class NodeSignals:
     def _freeze(self, rule: str, packet_ns: int) -> bool:
         """Stop all nodes, and tell the program that will resume them. Return False if none is connected."""
         if self.keeper is None or not self.keeper.open:
-            self.missed += 1
             return False
 
         for node in self._pidfds:

@@ -90,11 +90,6 @@ def fields_read(match: Match) -> frozenset[str]:
     return frozenset(names)
 
 
-def reads_entries(match: Match) -> bool:
-    """Whether a condition needs the decoded entries of a message."""
-    return any(MESSAGE_FIELDS[name].of_entries for name in fields_read(match))
-
-
 def head_test(match: Match) -> HeadTest:
     """Return the condition as a function on messages. Raises InputError if a part of it applies only to packets."""
     for leaf in leaves(match):
