@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import random
 from itertools import groupby
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -13,7 +14,7 @@ from hypothesis import strategies as st
 from raftmon.monitor.packets.view import TCP, UDP, PacketView, transport_sum_is_valid
 from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.actions.decision import ActionContext, Decision, Order
-from raftmon.monitor.rules.actions.effects import TokenBucket, bind, draw_delay_ns
+from raftmon.monitor.rules.actions.effects import TokenBucket, bind, check_node, draw_delay_ns
 from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.verdict import Copy, Verdict
 from raftmon.setup.errors import InputError
@@ -240,3 +241,95 @@ def test_a_correlated_delay_stays_near_the_last_one_and_keeps_its_mean(distribut
         assert sum(drawn) / len(drawn) == pytest.approx(50, rel=0.1)
         steps.append(sum(abs(one - last) for last, one in itertools.pairwise(drawn)))
     assert steps[1] < steps[0] / 2
+
+
+@pytest.mark.parametrize(("distribution", "ms"), [("uniform", 57.5), ("normal", 61.5035), ("pareto", 60)])
+def test_a_correlated_delay_mixes_its_quantile_with_the_previous_one(distribution, ms):
+    rng = SimpleNamespace(random=iter([0.8, 0.9]).__next__)
+    action = kinds.Delay(50, 10, distribution, correlation=0.25)
+    memory = []
+
+    draw_delay_ns(action, rng, memory)
+
+    assert draw_delay_ns(action, rng, memory) / MS == pytest.approx(ms, abs=0.001)  # the quantile 0.875
+
+
+def test_jitter_is_cut_off_at_zero_and_at_an_hour():
+    rng = random.Random(1)
+    delays_ns = [draw_delay_ns(kinds.Delay(1e6, 3e6, "normal"), rng) for _ in range(50)]
+
+    assert (min(delays_ns), max(delays_ns)) == (0, 3_600_000 * MS)
+
+
+def test_loss_bursts_begin_in_the_good_state():
+    assert losses(kinds.LossBursts(enter=1, leave=1), 4) == [False, True, False, True]
+
+
+@pytest.mark.parametrize(
+    ("action", "comment"),
+    [
+        (kinds.Reorder(2.5), "reorder, held 2.5 ms"),
+        (kinds.Corrupt(), "corrupt 1 bit"),
+        (kinds.Corrupt(2), "corrupt 2 bits"),
+        (kinds.Call(lambda _view: [kinds.Mirror(), kinds.Loss(0)]), "mirror"),
+        (kinds.Call(lambda _view: [kinds.Mirror(), kinds.Accept(), kinds.Drop()]), "mirror"),
+    ],
+)
+def test_the_comment_says_what_was_done(action, comment):
+    assert apply(action, PACKET).comment == comment
+
+
+def test_a_function_whose_actions_do_not_apply_has_not_acted():
+    assert apply(kinds.Call(lambda _view: [kinds.Loss(0), kinds.Kill("n1")]), PACKET) is None
+
+
+@pytest.mark.parametrize(("is_alive", "comments"), [(True, ["kill n2"]), (False, [])])
+def test_a_kill_counts_only_if_its_signal_was_sent(is_alive, comments):
+    context = ActionContext(LINK, random.Random(0), nodes=SimpleNamespace(act=lambda *_arguments: is_alive))
+    decision = Decision(PacketView(PACKET))
+
+    assert bind(kinds.Kill("target"), context)(decision) == is_alive
+    assert decision.comments == comments
+
+
+def test_a_function_may_signal_only_known_nodes():
+    for action in (kinds.Kill("n1"), kinds.Pause("source"), kinds.Freeze()):
+        check_node(action, ["n1"])
+
+    with pytest.raises(InputError, match="no node 'n2': give one of n1"):
+        check_node(kinds.Pause("n2"), ["n1"])
+
+
+def test_corrupt_can_flip_each_bit_of_the_payload():
+    effect = bind(kinds.Corrupt(repair=True), scene())
+    payloads = set()
+    for _ in range(60):
+        decision = Decision(PacketView(craft(LINK, payload=b"\0")))
+        effect(decision)
+        payloads.add(PacketView(decision.finish(Order()).copies[0].data).payload)
+
+    assert payloads == {bytes([1 << bit]) for bit in range(8)}
+
+
+def test_two_flips_of_the_same_bit_still_damage_the_packet():
+    rng = SimpleNamespace(randrange=lambda start, _stop: start)
+    decision = Decision(PacketView(PACKET))
+
+    bind(kinds.Corrupt(2), ActionContext(LINK, rng))(decision)
+
+    assert not transport_sum_is_valid(decision.finish(Order()).copies[0].data)
+    assert decision.damaged
+
+
+@pytest.mark.parametrize(("other_rates", "is_held"), [(63, True), (64, False)])
+def test_a_function_keeps_the_buckets_of_64_rates(other_rates, is_held):
+    narrow = kinds.Rate(1, burst_bytes=len(PACKET))
+    results = [narrow, [kinds.Rate(2 + number) for number in range(other_rates)], narrow]
+    effect = bind(kinds.Call(lambda _view: results.pop()), scene())
+
+    while results:
+        decision = Decision(PacketView(PACKET))
+        effect(decision)
+        verdict = decision.finish(Order())
+
+    assert ("held" in verdict.comment) == is_held

@@ -93,3 +93,23 @@ def test_ipv6_has_its_own_unreachable() -> None:
 )
 def test_nothing_is_said_about_errors_groups_fragments_and_rubbish(packet: object) -> None:
     assert answers(packet) == []
+
+
+@pytest.mark.parametrize(
+    ("segment", "resets"),
+    [
+        (TCP(flags="F", seq=100, ack=0) / Raw(b"abc"), [("RA", 0, 104), ("R", 100, 0)]),
+        (TCP(flags="SA", seq=0, ack=9), [("R", 9, 0), ("RA", 0, 9)]),
+        (TCP(flags="", seq=5, ack=0), [("RA", 0, 5), ("R", 5, 0)]),
+        (TCP(flags="S", seq=2**32 - 1), [("RA", 0, 0)]),
+    ],
+)
+def test_resets_have_the_numbers_that_their_receivers_accept(segment, resets):
+    headers = [IP(answer)[TCP] for answer in answers(V4 / segment)]
+
+    assert [(str(header.flags), header.seq, header.ack) for header in headers] == resets
+
+
+@pytest.mark.parametrize(("header", "size"), [(V4, 576), (V6, 1280)])
+def test_an_unreachable_fits_the_smallest_mtu(header, size):
+    assert [len(answer) for answer in answers(header / UDP() / Raw(bytes(1400)))] == [size]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.monitor.packets.view import ICMP, UDP, PacketView
-from raftmon.monitor.rules.conditions import ALWAYS, NEVER, AllOf, Not, Port, both, either, negate
+from raftmon.monitor.rules.conditions import ALWAYS, NEVER, Age, AllOf, Not, Port, ProtocolIs, both, either, negate
 from raftmon.monitor.rules.conditions.connections import ConnectionTable
 from raftmon.monitor.rules.language import parse_match
 from raftmon.monitor.rules.replay import craft, parse_packet
@@ -131,3 +131,31 @@ def test_combinations_come_out_in_their_shortest_form() -> None:
 def test_impossible_conditions_are_refused(condition: str, sentence: str) -> None:
     with pytest.raises(InputError, match=sentence):
         parse_match(condition)
+
+
+@pytest.mark.parametrize(
+    ("make", "accepted", "refused"),
+    [
+        (lambda port: Port(frozenset({port})), (0, 65535), (-1, 1.5, 65536)),
+        (ProtocolIs, (0, 255), (-1, 1.5, 256)),
+        (lambda ms: Age(">", ms), (0, 1.5), (-1,)),
+    ],
+)
+def test_numbers_outside_their_range_are_refused(make, accepted, refused):
+    for number in accepted:
+        make(number)
+
+    for number in refused:
+        with pytest.raises(InputError, match=f"not {number}"):
+            make(number)
+
+
+def test_a_negated_link_matches_all_other_links():
+    assert parse_match("not n2->n1").specialise(HERE) is ALWAYS
+
+
+def test_an_address_needs_only_the_ip_header():
+    header = craft(HERE, protocol=253)
+
+    assert holds("source address 10.77.1.2", header)
+    assert not holds("source address 10.77.1.2", header[:-1])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftmon.monitor.packets.view import ACK, RST, SYN, PacketView
+from raftmon.monitor.packets.view import ACK, RST, SYN, UDP, PacketView
 from raftmon.monitor.rules.conditions.connections import ConnectionTable
 from raftmon.monitor.rules.replay import craft
 from raftmon.setup.topology import Link
@@ -63,3 +63,21 @@ def test_the_table_is_bounded_and_forgets_the_first() -> None:
     assert len(table._seen) == 4096
     assert table.age_ns(packet(4999, 60000, ACK, 6000)) == 1001
     assert table.age_ns(packet(0, 60000, ACK, 6000)) == 0
+
+
+def test_a_tcp_connection_without_a_syn_counts_from_the_start_of_watching():
+    table = ConnectionTable()
+    table.watched_since_ns = 1 * S
+
+    assert table.age_ns(packet(40000, 2380, ACK, 5 * S)) == 4 * S
+    assert table.age_ns(packet(40000, 2380, SYN, 6 * S)) == 0
+    assert table.age_ns(PacketView(craft(HERE, UDP), HERE, 7 * S)) == 0
+
+
+def test_a_connection_that_the_other_end_opens_on_the_same_ports_is_new():
+    table = ConnectionTable()
+    table.observe(packet(1, 2, SYN, 20 * S))
+
+    assert table.observe(packet(1, 2, SYN, 21 * S)) == ("n1", 20 * S)
+    assert table.observe(packet(1, 2, SYN | ACK, 22 * S)) == ("n2", 22 * S)
+    assert table.observe(packet(1, 2, ACK, 90 * S)) == ("n2", 22 * S)
