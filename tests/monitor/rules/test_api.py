@@ -63,3 +63,9 @@ def test_work_holds_or_drops_its_packet() -> None:
     held, dropped = api.work(task, hold=True), api.work(task)
     assert (len(held.copies), len(dropped.copies)) == (1, 0)
     assert held.task is dropped.task is task
+
+
+def test_a_new_task_has_no_outcome():
+    task = Task("look", print, limit_s=2)
+
+    assert (task.limit_s, task.started, task.ended, task.result, task.error) == (2, False, False, None, None)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftmon.monitor.packets.view import SYN
 from raftmon.monitor.rules.language import ruleset_from_items, with_items
 from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import RuleSet, Tallies
@@ -206,3 +207,47 @@ def test_a_counted_rule_is_remembered_by_its_first_and_last_hit() -> None:
 
     engine.load(RuleSet((), NAMES), 10 * MS)
     assert engine.list_hit_spans() == spans
+
+
+def test_a_later_rule_knows_the_age_of_each_connection():
+    engine = engine_with("udp drop")
+    engine.watch_connections(0)
+    engine.note_syn(0, craft(THERE, flags=SYN), 8 * MS)
+    assert not engine.asks_ages
+
+    engine.load(with_items(engine.ruleset, ["age > 5ms drop"]), 9 * MS)
+
+    assert engine.asks_ages
+    assert engine.chain(0)(PACKET, 13 * MS).copies
+    assert not engine.chain(0)(PACKET, 14 * MS).copies
+    assert not engine.chain(0)(craft(THERE, ports=(40001, 2380)), 14 * MS).copies
+
+
+def test_a_handshake_names_the_dialler_although_the_rule_does_not_match_it():
+    chain = chain_with("payload > 0 and dialled by n1 drop")
+    chain(craft(THERE, ports=(1, 2), flags=SYN), 0)
+
+    assert not chain(craft(THERE, ports=(1, 2), payload=b"x"), 1).copies
+    assert chain(craft(THERE, ports=(1, 3), payload=b"x"), 1).copies
+
+
+def test_a_link_loses_its_chain_when_its_last_delayed_packet_has_left():
+    engine = engine_with("slow: n1->n2 delay 5ms", "n2->n1 drop")
+    engine.chain(0)(PACKET, 0)
+    engine.load(engine.ruleset.without("slow"), MS)
+
+    assert [engine.settle(ms * MS) for ms in (4, 5, 6)] == [False, True, False]
+    assert engine.chain(0) is None
+
+
+def test_a_rewrite_that_fits_no_packet_is_an_error_and_the_packet_passes():
+    engine = engine_with(f'grow: rewrite "x" to "{"y" * 700}"')
+
+    assert engine.chain(0)(PACKET, 0) is ACCEPT
+    assert engine.stats()["grow"]["errors"] == 1
+
+
+def test_reject_answers_both_ends():
+    verdict = chain_with("reject")(PACKET, 0)
+
+    assert (verdict.copies, len(verdict.inject)) == ((), 2)

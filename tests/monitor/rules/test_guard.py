@@ -1,5 +1,6 @@
 """Wherever a user's code fails, and however, its own rule is named, and the other rules keep acting."""
 
+import bdb
 import queue
 
 import orjson
@@ -7,9 +8,10 @@ import pytest
 
 from raftmon.monitor.queue.delivery import TaskPool
 from raftmon.monitor.rules.engine import Engine
-from raftmon.monitor.rules.guard import Guard, UserCodeError
-from raftmon.monitor.rules.language import ruleset_from_items
+from raftmon.monitor.rules.guard import BREAKPOINT_ADVICE, Guard, UserCodeError, describe_error
+from raftmon.monitor.rules.language import parse_rule, ruleset_from_items
 from raftmon.monitor.rules.node_signals import NodeSignals
+from raftmon.monitor.rules.rule import RuleCounters
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.monitor.rules.watchdog import Watchdog
 from raftmon.setup.errors import InputError
@@ -140,6 +142,7 @@ def test_a_rule_that_hung_is_not_called_on_another_link(tmp_path):
     bench.engine.chain(1)(bench.wire.packet("client", b""), bench.now_ns)
 
     assert bench.guard.hung == ["mine"]
+    assert bench.engine.stats()["mine"]["errors"] == 1
     assert bench.engine.stats()["mine"]["packets"] == 1
 
 
@@ -186,3 +189,36 @@ def test_a_match_of_a_file_that_cannot_apply_to_a_class_gives_a_warning(tmp_path
     bench = GuardedBench(tmp_path, f"match = {match!r}\nclass A:\n    def {hook}(self, view): pass")
     bench.load_file()
     assert "rule mine.A ignores its file's match" in bench.guard.warnings[0]
+
+
+def test_ctrl_c_is_no_failure_of_a_rule():
+    def interrupt(*_arguments):
+        raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        Guard().call(RuleCounters(parse_rule("drop"), 0), interrupt, None)
+    with pytest.raises(KeyboardInterrupt):
+        Guard().call_hook("mine", "done", interrupt)
+
+
+def test_twenty_warnings_are_kept_and_each_is_shown_once():
+    shown = []
+    guard = Guard(on_warning=shown.append)
+    sentences = [f"warning {number}" for number in range(30)]
+
+    for sentence in sentences:
+        guard.warn(sentence)
+        guard.warn(sentence)
+
+    assert guard.warnings == shown == sentences[:20]
+
+
+class UnprintableError(Exception):
+    def __str__(self):
+        raise ValueError
+
+
+def test_any_exception_has_a_short_description():
+    assert describe_error(UnprintableError()) == "UnprintableError"
+    assert describe_error(bdb.BdbQuit()) == BREAKPOINT_ADVICE
+    assert len(describe_error(ValueError("x" * 1000))) == 300

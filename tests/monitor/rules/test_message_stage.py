@@ -11,7 +11,7 @@ from raftmon.adapters.etcd.editing.skimmer import Skimmer
 from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
 from raftmon.monitor.message_rules.reach import Reach
-from raftmon.monitor.packets.view import ACK, PSH, RST, SYN
+from raftmon.monitor.packets.view import ACK, PSH, RST, SYN, PacketView
 from raftmon.monitor.rules.actions.decision import Decision
 from raftmon.monitor.rules.actions.kinds import Action
 from raftmon.monitor.rules.conditions import ALWAYS
@@ -132,3 +132,69 @@ def test_a_message_stage_that_fails_lets_the_packet_pass_and_is_told_once() -> N
         assert chain(craft(THERE, payload=b"!"), 0) is ACCEPT
     assert [rule for rule, _ in told] == ["messages"]
     assert "a message that cannot be read" in told[0][1]
+
+
+def test_failures_of_the_stage_are_counted_and_the_first_is_kept():
+    engine = engine_with(message_stage=Stage())
+    assert engine.codec_failures == {"codec_failures": 0, "codec_failure": ""}
+
+    engine.unread(ValueError("first"))
+    engine.unread(ValueError("second"))
+
+    assert engine.codec_failures == {"codec_failures": 2, "codec_failure": "ValueError: first"}
+
+
+class ShiftingStage(Stage):
+    """Translates a stream that has grown by five bytes. ``calls`` has (``paused``, ``join_seq``) for each packet."""
+
+    def __init__(self):
+        super().__init__()
+        self.paused = False
+        self.calls = []
+        self.syns = []
+
+    def note_syn(self, view):
+        self.syns.append(view.seq)
+
+    def bind(self, link, gates):
+        return self._shift if link == THERE else None
+
+    def _shift(self, decision):
+        self.calls.append((self.paused, decision.join_seq))
+        decision.data = craft(THERE, flags=decision.view.flags, seq=decision.view.seq + 5)
+        return True
+
+
+@pytest.mark.parametrize(
+    ("stage", "flags", "numbers"),
+    [(ShiftingStage, ACK, [2000, 1005]), (Stage, ACK, [2000, 1000]), (ShiftingStage, SYN, [0])],
+)
+def test_the_reset_of_an_edited_stream_has_the_number_that_its_target_expects(stage, flags, numbers):
+    verdict = chain_with("reject", message_stage=stage())(craft(THERE, flags=flags), 0)
+
+    assert [PacketView(reset).seq for reset in verdict.inject] == numbers
+
+
+def test_an_edited_stream_is_translated_while_rules_are_paused():
+    stage = ShiftingStage()
+    engine = engine_with("drop", message_stage=stage)
+
+    (copy,) = engine.paused_chain(0)(PACKET, 0).copies
+
+    assert PacketView(copy.data).seq == 1005
+    assert (stage.calls, stage.paused) == ([(True, None)], False)
+    assert engine.paused_chain(1) is None
+
+
+@pytest.mark.parametrize("rules", [["drop count 1"], ["corrupt count 1", "mirror"]])
+def test_the_stage_learns_how_far_a_connection_has_got_after_a_loss(rules):
+    stage = ShiftingStage()
+    engine = engine_with(*rules, message_stage=stage)
+    for _ in range(3):
+        engine.chain(0)(PACKET, 0)
+
+    engine.note_syn(0, craft(THERE, flags=SYN, seq=999), 0)
+    engine.chain(0)(PACKET, 0)
+
+    assert [join_seq for _, join_seq in stage.calls] == [1000, 1100, None]
+    assert stage.syns == [999]

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import errno
+import os
+import select
 import signal
 import subprocess
 import threading
@@ -10,6 +13,7 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
+from raftmon.monitor.rules import node_signals
 from raftmon.monitor.rules.actions.kinds import Freeze, Kill, Pause
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import parse_rule, ruleset_from_items, write_rule
@@ -17,12 +21,14 @@ from raftmon.monitor.rules.node_signals import NodeAct, NodeSignals, start_ticks
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
+from raftmon.setup.util import syscalls
 from raftmon.testing import eventually
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import chunk, frame, raftpb
 from tests.monitor.rules.chains import craft
 
 NAMES = ("n1", "n2", "n3")
+PID = 1 << 23  # no real process has so high a pid
 
 
 @pytest.fixture
@@ -166,3 +172,138 @@ def test_such_rules_are_written_in_one_line_and_read_back(line: str) -> None:
 def test_a_rule_on_no_single_node_is_refused(line: str) -> None:
     with pytest.raises(InputError):
         parse_rule(line, NAMES)
+
+
+class FakeKernel:
+    """Records signals instead of sending them. A pidfd is a pipe, whose other end is in ``pipes``."""
+
+    def __init__(self):
+        self.pipes = []
+        self.signals = []
+        self.has_group_signals = True
+        self.is_process_alive = True
+
+    def pidfd_open(self, _pid):
+        pidfd, pipe = os.pipe()
+        self.pipes.append(pipe)
+        return pidfd
+
+    def pidfd_send_signal(self, _pidfd, number, flags=0):
+        if flags and not self.has_group_signals:
+            raise OSError(errno.EINVAL, "unknown flag")
+        if not self.is_process_alive:
+            raise ProcessLookupError
+        if number:
+            self.signals.append(number)
+
+    def count_open_pidfds(self):
+        poll = select.poll()
+        for pipe in self.pipes:
+            poll.register(pipe, select.POLLERR)
+        return len(self.pipes) - len(poll.poll(0))
+
+
+@pytest.fixture
+def kernel(monkeypatch):
+    kernel = FakeKernel()
+    monkeypatch.setattr(syscalls, "pidfd_open", kernel.pidfd_open)
+    monkeypatch.setattr(syscalls, "pidfd_send_signal", kernel.pidfd_send_signal)
+    monkeypatch.setattr(os, "killpg", lambda _pid, number: kernel.signals.append(number))
+    monkeypatch.setattr(node_signals, "start_ticks", lambda _pid: 0)
+    yield kernel
+    for pipe in kernel.pipes:
+        os.close(pipe)
+
+
+@pytest.fixture
+def nodes(kernel):
+    nodes = NodeSignals(possible=True, on_act=Told())
+    nodes.know("n1", PID, 0)
+    yield nodes
+    nodes.close()
+
+
+def list_standing(nodes):
+    return [(pid, act.what) for pid, act in nodes.take_acts().standing]
+
+
+@pytest.mark.parametrize("has_group_signals", [True, False])
+def test_old_and_new_kernels_signal_only_a_living_process(kernel, nodes, has_group_signals):
+    kernel.has_group_signals = has_group_signals
+    assert nodes.act(Pause("n1"), "n1", "r1", 5)
+
+    kernel.is_process_alive = False
+    assert not nodes.act(Kill("n1"), "n1", "r1", 6)
+
+    assert kernel.signals == [signal.SIGSTOP]
+    assert [act.what for act in nodes.acts] == ["paused"]
+
+
+def test_a_kill_stands_until_the_node_has_another_process(nodes):
+    nodes.act(Pause("n1"), "n1", "r1", 5)
+    assert list_standing(nodes) == [(PID, "paused")]
+
+    nodes.kill("n1", "mine")
+    nodes.act(Pause("n1"), "n1", "r1", 6)
+    nodes.know("n1", PID, 0)
+    assert list_standing(nodes) == [(PID, "killed")]
+
+    nodes.know("n1", PID + 1, 0)
+    assert list_standing(nodes) == []
+
+
+def test_each_signal_is_taken_once_in_batches_of_a_thousand(nodes):
+    for packet_ns in range(1001):
+        nodes.act(Pause("n1"), "n1", "r1", packet_ns)
+
+    first, second = nodes.take_acts(), nodes.take_acts()
+
+    assert ([act.packet_ns for act in first.acts], first.has_more) == (list(range(1000)), True)
+    assert ([act.packet_ns for act in second.acts], second.has_more) == ([1000], False)
+
+
+def test_a_freeze_is_reported_for_all_nodes_together(nodes):
+    nodes.keeper = Awake()
+    nodes.act(Freeze(), "all nodes", "r1", 5)
+
+    batch = nodes.take_acts()
+
+    assert ([(act.node, act.what) for act in batch.acts], batch.standing) == ([("all nodes", "frozen")], [])
+
+
+@pytest.mark.parametrize(("pid", "signals"), [(PID, [signal.SIGSTOP, signal.SIGCONT]), (PID + 1, [signal.SIGSTOP])])
+def test_the_end_of_a_pause_resumes_only_the_process_that_was_paused(kernel, nodes, monkeypatch, pid, signals):
+    timers = []
+    monkeypatch.setattr(threading.Timer, "start", lambda timer: timers.append(timer))
+    nodes.act(Pause("n1", 2000), "n1", "r1", 5)
+    nodes.know("n1", pid, 0)
+
+    (timer,) = timers
+    timer.function(*timer.args)
+
+    assert (timer.interval, timer.daemon) == (2, True)
+    assert kernel.signals == signals
+
+
+def test_no_pidfd_is_leaked(kernel, nodes):
+    nodes.know("n1", PID + 1, 0)
+    with pytest.raises(InputError, match="another process"):
+        nodes.know("n1", PID, 1)
+    assert kernel.count_open_pidfds() == 1
+
+    nodes.close()
+
+    assert kernel.count_open_pidfds() == 0
+    with pytest.raises(InputError, match="available: none"):
+        nodes.kill("n1", "mine")
+
+
+def test_a_node_has_ended_when_its_process_has(sleeper):
+    nodes = signals_of(sleeper, Told())
+    assert not nodes.ended("n1")
+
+    sleeper.kill()
+    sleeper.wait()
+
+    assert (nodes.ended("n1"), nodes.ended("n2")) == (True, False)
+    nodes.close()

@@ -7,10 +7,13 @@ from pathlib import Path
 import pytest
 
 from raftmon.monitor.packets.view import PSH, PacketView
+from raftmon.monitor.recorder.message_sink import MessageSink
+from raftmon.monitor.recorder.pipe import RecordedPacket
 from raftmon.monitor.rules.replay import Sample, craft, parse_packet, replay
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
+from tests.monitor.raft.wire import Wire, append_entries, chunk, entry
 
 
 def test_lines_are_judged_one_after_the_other() -> None:
@@ -57,3 +60,15 @@ def test_a_rules_file_is_loaded(tmp_path: Path) -> None:
         "0.000ms n1->n2 40 B: drop (mine)",
         "0.000ms n1->n2 40 B: accept",
     ]
+
+
+def test_the_messages_of_a_recording_are_evaluated(tmp_path):
+    path = tmp_path / "messages.sqlite"
+    sink = MessageSink(path, {"10.77.1.2:2380": "n1"})
+    data = Wire(syn=False).packet("server", chunk(append_entries([entry(5, 21)], 9)))
+    sink.packet(RecordedPacket(1, 1, Link("n1", "n2"), data, "", delivered=True, sent=None))
+    sink.close()
+
+    (result,) = replay(["votes: MsgVote drop", "appends: MsgApp drop"], path)
+
+    assert (result.dropped, result.rules) == (True, ("appends",))

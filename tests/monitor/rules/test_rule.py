@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from raftmon.monitor.rules import rule as rules_module
-from raftmon.monitor.rules.actions.kinds import Call
+from raftmon.monitor.rules.actions.kinds import Call, Drop
 from raftmon.monitor.rules.conditions import ALWAYS, Port
-from raftmon.monitor.rules.language import ruleset_from_items, ruleset_to_items, with_items
+from raftmon.monitor.rules.language import parse_rule, ruleset_from_items, ruleset_to_items, with_items
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
@@ -65,3 +65,37 @@ def test_there_is_a_most_of_rules(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rules_module, "MAX_RULES", 2)
     with pytest.raises(InputError, match="already 2 rules"):
         ruleset_from_items(["drop", "drop", "drop"], NAMES)
+
+
+@pytest.mark.parametrize(
+    ("field", "accepted", "refused"),
+    [
+        ("every_nth", [1, 2**31], [0, 1.5, 2**31 + 1]),
+        ("count", [1, 2**62], [0, 1.5, 2**62 + 1]),
+        ("after_ms", [0], [-1]),
+        ("for_ms", [0], [-1]),
+        ("from_ms", [0], [-1]),
+        ("until_ms", [None], [5]),
+        ("name", ["x" * 64], ["x" * 65, "a+b"]),
+    ],
+)
+def test_a_field_is_accepted_only_within_its_range(field, accepted, refused):
+    plain = {"name": "cut", "match": ALWAYS, "action": Drop()}
+    for value in accepted:
+        assert getattr(Rule(**plain | {field: value}), field) == value
+
+    for value in refused:
+        with pytest.raises(InputError, match=field):
+            Rule(**plain | {field: value})
+
+
+def test_only_a_rule_that_loses_every_packet_cuts_a_link():
+    lines = ["drop", "n1->n2 reject", "n2->n1 drop", "tcp drop", "drop every 2", "drop count 9", "delay 1s"]
+
+    assert [line for line in lines if parse_rule(line).cuts(Link("n1", "n2"))] == ["drop", "n1->n2 reject"]
+
+
+def test_the_name_of_a_removed_rule_is_not_given_again():
+    emptied = ruleset_from_items(["drop"], NAMES).without("r1")
+
+    assert names_of(with_items(emptied, ["drop"])) == ["r2"]

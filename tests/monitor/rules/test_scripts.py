@@ -18,7 +18,9 @@ from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_match, ruleset_from_items
 from raftmon.monitor.rules.replay import craft, replay
 from raftmon.monitor.rules.rule import RuleSet
+from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.monitor.rules.scripts import Scripts
+from raftmon.monitor.rules.sources import RuleSource
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
@@ -245,3 +247,106 @@ def test_a_new_version_that_the_monitor_cannot_carry_out_leaves_the_old_one_runn
     assert scripts.rules() == before
     assert len(notes) == len(scripts.rejections) == 1
     assert "impossible: of TLS" in scripts.rejections[0]
+
+
+@pytest.mark.parametrize(
+    ("text", "sentence"),
+    [
+        ("a = 1\nb = = 2\nc = 3\n", "line 2: b = = 2\nSyntaxError"),
+        ("a = 1\0\n", "line 1: a = 1"),
+        ("# a cut\n\nn1->n2 drop\n", "as in --rule 'n1->n2 drop'"),
+        ("1 / 0\n", "the rules file {path} cannot be used\nTraceback (your code only)"),
+        ("match = 'n1->n7'\ndef packet(view): pass\n", "{path}: column 5"),
+    ],
+)
+def test_a_refusal_points_at_the_mistake(tmp_path, text, sentence):
+    with pytest.raises(InputError) as caught:
+        load(tmp_path / "bad.py", text)
+
+    assert sentence.format(path=tmp_path / "bad.py") in str(caught.value)
+
+
+def test_ctrl_c_while_loading_is_no_mistake_of_the_file(tmp_path):
+    with pytest.raises(KeyboardInterrupt):
+        load(tmp_path / "slow.py", "raise KeyboardInterrupt\n")
+
+
+def test_the_notes_and_variables_of_a_file_are_found_by_both_its_rules(tmp_path):
+    text = (
+        "home = __file__\ndef configure(context): context.note('a\\ud800'); context.note(5)\ndef message(view): pass\n"
+    )
+    scripts = load(tmp_path / "mine.py", DROP_ALL + text)
+
+    assert scripts.list_names() == ["mine", "mine.message"]
+    for name in scripts.list_names():
+        assert scripts.list_notes(name) == ["a\\ud800", "5"]
+        assert scripts.list_variables(name) == {"home": str(tmp_path / "mine.py")}
+
+
+def test_an_added_rule_has_the_context_of_the_run_and_its_own_options():
+    class Killer:
+        def configure(self, context):
+            context.kill(context.names[int(context.options["victim"])])
+
+        def packet(self, view):
+            pass
+
+    kills = []
+    scripts = Scripts([], names=NAMES, kill=lambda node, rule: kills.append((node, rule)))
+
+    added = scripts.load_other(RuleSource.of(Killer), {"victim": "1"})
+
+    assert kills == [("n2", "Killer")]
+    assert (scripts.list_names(), added.list_names()) == ([], ["Killer"])
+
+
+@pytest.mark.parametrize(
+    "reader",
+    [
+        "def configure(context): assert 'EVERY'.lower() in context.options",
+        "def configure(context): assert context.options['EVERY'.lower()] == 'a=b'",
+        "def read_later(context): return context.options['every']",
+    ],
+)
+def test_an_option_is_accepted_only_if_a_file_can_read_it(tmp_path, reader):
+    path = tmp_path / "mine.py"
+    options = parse_rule_options([" every =a=b"], [path])
+
+    assert load(path, DROP_ALL + reader, options=options).list_names() == ["mine"]
+    with pytest.raises(InputError, match=r"no rules file reads this option; read context\.options"):
+        load(path, DROP_ALL + "every = 5", options=options)
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_new_version_is_started_only_if_the_run_is(tmp_path, is_running):
+    scripts = load(tmp_path / "live.py", DROP_ALL)
+    if is_running:
+        scripts.started()
+    assert not scripts.poll(10**9)
+    write(tmp_path / "live.py", DROP_ALL + "starts = []\ndef started(): starts.append(1)\n")
+
+    assert [scripts.poll(ms * 10**6) for ms in (1249, 1250)] == [False, True]
+    assert scripts.list_variables("live") == {"starts": [1] * is_running}
+
+
+def test_each_broken_version_is_reported_and_ten_reasons_are_kept(tmp_path):
+    path, reported = tmp_path / "live.py", []
+    scripts = load(path, DROP_ALL)
+    scripts.on_rejection = lambda path, _error: reported.append(path)
+
+    for second, reason in enumerate([0, *range(11)]):
+        write(path, f"raise KeyError({reason})\n")
+        scripts.poll(second * 10**9)
+
+    assert reported == [str(path)] * 12
+    assert [text.partition("in force: ")[2] for text in scripts.rejections] == [f"KeyError: {n}" for n in range(10)]
+
+
+@pytest.mark.parametrize(
+    ("beginning", "match"),
+    [("match = 'MsgApp'\n", "MsgApp"), ("match = 'tcp'\n", "*"), (DROP_ALL + "match = 'n1->n2'\n", "*")],
+)
+def test_a_class_for_messages_inherits_no_match_that_is_meant_for_packets(tmp_path, beginning, match):
+    scripts = load(tmp_path / "mine.py", beginning + "class A:\n    def message(self, view): pass\n")
+
+    assert scripts.rules()[-1].match == parse_match(match)

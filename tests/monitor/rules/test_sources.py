@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import orjson
 import pytest
@@ -15,7 +16,7 @@ import raftmon.rules
 from raftmon.monitor.control.shipping import pack_rule
 from raftmon.monitor.raft.message import LoggedOperation
 from raftmon.monitor.rules.guard import UserCodeError
-from raftmon.monitor.rules.sources import RuleSource, list_variables
+from raftmon.monitor.rules.sources import RuleSource, is_python, list_variables
 from raftmon.rules import Link, MessageView, delay, drop
 from raftmon.setup.errors import InputError
 from raftmon.testing import replay
@@ -62,6 +63,7 @@ class Counting:
         (lambda view: drop(), {"on": "messages"}, APPEND),
         (lambda view: drop() if view.kind == "MsgApp" else None, {}, APPEND),
         (annotated, {}, APPEND),
+        (lambda view: [drop() for _ in "x" if view.kind], {}, APPEND),
         (message, {}, APPEND),
         (functools.partial(has_key, "k1"), {}, APPEND),
     ],
@@ -93,6 +95,8 @@ async def waits(view):
         (lambda: None, {}, "is called with one argument, the view"),
         (drop, {}, 'write a line such as "n1->n2 drop"'),
         (waits, {}, "remove async and yield"),
+        (dict, {}, "give it packet"),
+        (message, {"match": ["MsgApp"]}, "match is a condition as text"),
         (message, {"on": "frames"}, 'on is "packets" or "messages"'),
         (Counting, {"on": "messages"}, "on is for a function"),
         ("absent.py", {}, "absent.py cannot be read"),
@@ -198,3 +202,30 @@ print([result.dropped for result in replay(rule, ["n1->n2 bytes 3", "n1->n2 byte
         [sys.executable, "-c", program], input=request, cwd=tmp_path, capture_output=True, check=False
     )
     assert done.stdout == b"[False, True] False\n", done.stderr
+
+
+def test_a_module_stands_for_its_file():
+    assert RuleSource.of(threading) == RuleSource("threading", Path(threading.__file__))
+
+
+def test_a_taken_name_gets_the_next_number():
+    source = RuleSource.of(functools.partial(has_key, "k1"))
+
+    assert source.with_free_name([]).name == "has_key"
+    assert source.with_free_name(["has_key"]).name == "has_key-2"
+
+
+def test_text_with_spaces_names_a_file_only_if_that_exists(tmp_path):
+    path = tmp_path / "my rules.py"
+    assert not is_python(str(path))
+
+    path.touch()
+    assert is_python(str(path))
+
+
+def test_partials_and_methods_have_the_variables_that_are_bound_to_them():
+    variables = list_variables(functools.partial(has_key, "k1"))
+
+    assert (variables["key"], variables["LIMIT"]) == ("k1", 3)
+    assert variables.keys().isdisjoint({"sys", "annotations", "Counting", "message", "__name__"})
+    assert list_variables(Counting([1]).packet) == {"sizes": [1]}

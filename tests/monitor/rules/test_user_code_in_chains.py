@@ -8,7 +8,7 @@ import pytest
 
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.rules.actions.kinds import Call, Drop
-from raftmon.monitor.rules.api import accept, delay, drop, rate
+from raftmon.monitor.rules.api import Task, accept, delay, drop, kill, rate, work
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.guard import UserCodeError
@@ -83,3 +83,22 @@ def test_in_a_strict_run_user_code_that_fails_ends_it() -> None:
     chain = chain_with(call(lambda view: 1 // 0), strict=True)
     with pytest.raises(UserCodeError, match=r"rule mine: (.|\n)*ZeroDivisionError"):
         chain(PACKET, 0)
+
+
+def test_a_client_is_no_node_that_a_function_can_kill():
+    engine = engine_with(call(lambda view: kill("n3")), clients=["n3"])
+
+    engine.chain(0)(PACKET, 0)
+
+    assert "give one of n1, n2, or" in engine.stats()["mine"]["first_error"]
+
+
+def test_a_failed_task_counts_for_the_rule_that_returned_it():
+    task = Task("job", print)
+    engine = engine_with(call(lambda view: work(task)))
+    engine.count_task_failure(task, ValueError("of no rule"))
+
+    engine.chain(0)(PACKET, 0)
+    engine.count_task_failure(task, ValueError("late"))
+
+    assert engine.stats()["mine"]["first_error"] == "task 'job': ValueError: late"
