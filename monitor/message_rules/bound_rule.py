@@ -124,11 +124,6 @@ class Replays:
         if (rule.name, action) in self._buffers or len(self._buffers) < _MAX_REPLAYS:
             self._ensure_buffer(rule, action, message.since_ns).messages.append(message)
 
-    @property
-    def waiting(self) -> int:
-        """The number of remembered messages."""
-        return sum(len(buffer.messages) for buffer in self._buffers.values())
-
     def _replay(self, messages: deque[KeptMessage], _armed: ArmedTrigger) -> None:
         while messages:
             self._deliver(messages.popleft())

@@ -73,7 +73,6 @@ class CallDirection:
         self.earlier_messages = 0  # in that unit
         self.carries = False  # whether messages were read
         self.unread = 0  # bytes that passed without being decoded
-        self.began_unit = False  # whether the last bytes may belong to a message that is not complete
         self.units = 0  # complete units so far
         self._is_wait_limited = False  # for the current unit
         self._owner = owner
@@ -144,7 +143,6 @@ class CallDirection:
         elif not self._is_wait_limited and self.may_never_end:
             self._is_wait_limited = True
             self._owner.limit_wait(self)
-        self.began_unit = self._is_editing and (self.began_unit or bool(self._buffer))
         return _replace_bytes(data, passing) if self._is_editing else [Keep(len(data))]
 
     def finish(self) -> list[Edit]:
@@ -185,7 +183,6 @@ class CallDirection:
         piece = editor.detach(self.forth, unit, editable=self._is_editing, is_message=bool(messages))
         self.carries |= bool(messages)
         self._owner.has_read |= self.carries
-        self.began_unit |= piece.is_partial
         if self._is_editing:
             # Later units rely on the shared bytes, so these pass whatever the rules decide.
             passing += piece.shared + self._route(piece, messages)

@@ -101,7 +101,6 @@ class EditedDirection:
         self.taken: KeptMessage | None = None  # the last message that a table holds, if the order matters
         self.last_unit = b""  # the model for forged messages
         self.carries = False  # whether messages were seen here; nodes may have other connections for other purposes
-        self.began_unit = False  # whether the last bytes had the beginning of a unit, but not its end
         self.bytes_to_end = 0  # from the start of the unit that is being decided to the end of its last segment
         self.dropped = False  # whether the last unit was removed permanently
         self.unread = 0  # bytes that passed without being decoded
@@ -217,7 +216,6 @@ class EditedDirection:
 
         # The receiver gets no part of a unit until it is complete and the rules have decided.
         edits.append(Remove(len(self._buffer) - self._withheld))
-        self.began_unit = bool(self._buffer) and not self._withheld
         self._withheld = len(self._buffer)
         return edits
 

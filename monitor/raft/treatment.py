@@ -22,7 +22,7 @@ from typing import NamedTuple
 from raftmon.monitor.raft.message import StreamPosition
 
 HELD = "held: a message goes on in the next segment"
-"""The comment on the first segment of a message that is decided when it is complete."""
+"""The comment on the header of a snapshot that is rewritten, so that the recorder follows its stream until the end."""
 
 HELD_HEADER = "held: the next segment completes a message's header"
 """The comment on a segment that is held until the next one, or a retransmission, arrives."""

@@ -14,15 +14,14 @@ class Piece:
 
     The pieces of one ``lane`` keep their order. ``shared`` has the bytes that other lanes rely on, which pass at once.
     ``cancels`` means that the caller gives up. Such a piece is discarded if its request waits, so that the server
-    still handles the request. ``is_partial`` means that a later piece completes its message. ``is_separable``
-    means that it is one whole message for which nobody waits, so that its call goes on without it.
+    still handles the request. ``is_separable`` means that it is one whole message for which nobody waits, so that its
+    call goes on without it.
     """
 
     data: bytes
     lane: int
     shared: bytes = b""
     cancels: bool = False
-    is_partial: bool = False
     is_separable: bool = False
 
 

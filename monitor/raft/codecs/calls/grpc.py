@@ -129,10 +129,9 @@ class GrpcEditor(CallEditor):
 
         stream = int.from_bytes(unit[_STREAM_OFFSET:_HEADER_BYTES], "big")
         if kind != _HEADERS:
-            is_partial = kind == _DATA and len(unit) > _HEADER_BYTES and not is_message
             cancels = forth and kind == _RST_STREAM
             is_separable = any(unit is frame for frame in self._whole_messages)
-            return Piece(unit, stream, cancels=cancels, is_partial=is_partial, is_separable=is_separable)
+            return Piece(unit, stream, cancels=cancels, is_separable=is_separable)
 
         # HPACK refers to earlier headers, so every block is decoded. An editable one is written again as literals.
         try:

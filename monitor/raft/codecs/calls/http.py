@@ -59,7 +59,7 @@ class HttpEditor(CallEditor):
             head = unit[:_MAX_HEAD].partition(b"\r\n\r\n")[0].lower()
             self._request_was_head = head.startswith(b"head ")
             self._header_awaiting_body = head if _expects_continue(head) else b""
-        return Piece(unit, 0, is_partial=forth and bool(self._header_awaiting_body))
+        return Piece(unit, 0)
 
     def fail(self, piece: Piece) -> Failure:
         return Failure(reset=True)
