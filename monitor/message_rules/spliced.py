@@ -193,7 +193,8 @@ class SplicedRules(SplicingRules):
                 return connection
 
         reverse_link = Link(link.target, link.source)
-        if not (self._rules.get(link) or self._rules.get(reverse_link) or self.watch.waiting or self.table.open):
+        is_wanted = self._rules.get(link) or self._rules.get(reverse_link) or self.watch.waiting or self.table.open
+        if not is_wanted and connection is None:  # an earlier connection's splicer must be replaced in any case
             return None
 
         if len(self._connections) >= _MAX_CONNECTIONS:
