@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.monitor.message_rules.comments import EditLog, describe
+from raftmon.monitor.message_rules.comments import EditLog, FieldChange, describe
 from raftmon.monitor.raft.message import MessageHead
-from raftmon.monitor.raft.treatment import HELD, parse_treatment
+from raftmon.monitor.raft.treatment import HELD, HELD_HEADER, parse_treatment
 from raftmon.monitor.recorder.message_sink import MessageRecord
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import (
@@ -195,3 +195,38 @@ def test_edits_whose_messages_never_come_are_forgotten() -> None:
     for number in range(10_000):
         assert log.note(number, parse_treatment(f"drop MsgApp term ? index {number}")) is None
     assert sum(map(len, log.open.values())) < 1000
+
+
+@pytest.mark.parametrize(("first_comment", "delivered"), [(HELD_HEADER, [0, 1]), ("", [1, 0])])
+def test_in_an_older_recording_an_edit_belongs_to_the_header_that_its_packet_completes(
+    tmp_path, first_comment, delivered
+):
+    recorded = Recorded(tmp_path, "n1->n2 MsgHeartbeat drop")
+    vote = chunk(frame(raftpb(5)))
+
+    for payload, comment in ((vote[:14], first_comment), (vote[14:] + vote, "drop MsgVote term 2 index 0")):
+        recorded.take("server", payload, comment, True)
+        recorded.bench.wire.seq["server"] += len(payload)
+
+    assert [row[3] for row in recorded.rows()] == delivered
+
+
+def test_in_an_older_recording_term_and_index_select_the_edited_message(tmp_path):
+    recorded = Recorded(tmp_path, "n1->n2 MsgHeartbeat drop")
+    votes = [chunk(frame(raftpb(5, term=term, index=index))) for term, index in ((2, 8), (3, 7), (3, 8))]
+
+    recorded.take("server", b"".join(votes), "drop MsgVote term 3 index 8", True)
+
+    assert [row[3] for row in recorded.rows()] == [1, 1, 0]
+
+
+@pytest.mark.parametrize(
+    ("changes", "text"),
+    [
+        ([FieldChange("reject", 0, 1)], "reject false -> true"),
+        ([FieldChange("key", b"a,\n", b"k" * 41)], f'key "a\\x2c\\x0a" -> "{"k" * 40}..." of 41 B'),
+        ([FieldChange("term", 1, 2)] * 10, "term 1 -> 2; " * 8 + "2 more"),
+    ],
+)
+def test_the_changes_of_a_rewrite_are_escaped_and_shortened(changes, text):
+    assert describe("rewrite", MessageHead("MsgApp", ""), changes) == f"rewrite MsgApp term ? index ? ({text})"

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from raftmon.monitor.message_rules.reach import Reach, reach_of, what_rules_missed
+import pytest
+
+from raftmon.monitor.message_rules.reach import Reach, reach_of, unread_words, what_rules_missed
 from raftmon.setup.topology import Link
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import append_entries, chunk, entry, frame, full, put, raftpb
@@ -55,3 +57,39 @@ def test_messages_that_did_not_arrive_are_told() -> None:
         "2 messages that rules delayed, held, repeated or forged did not arrive (n1: Connection refused)"
     ]
     assert what_rules_missed({}) == []
+
+
+@pytest.mark.parametrize("counter", ["undeliverable", "failed"])
+def test_a_single_message_that_did_not_arrive_is_reported_without_a_reason(counter):
+    assert what_rules_missed({"messages": {counter: 1}}) == [
+        "one message that rules delayed, held, repeated or forged did not arrive"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("reach", "is_short"),
+    [
+        (Reach(95, 5), False),
+        (Reach(94, 6), True),
+        (Reach(0, 0, 400, 600), False),
+        (Reach(0, 0, 401, 600), True),
+        (Reach(1, 0, 0, 5000), False),
+    ],
+)
+def test_rules_may_miss_a_twentieth_of_the_messages_or_a_greeting(reach, is_short):
+    assert reach.short == is_short
+
+
+@pytest.mark.parametrize(
+    ("size", "text"), [(999, "999 B"), (1000, "1 kB"), (12_340, "12.3 kB"), (10**6, "1 MB"), (2 * 10**9, "2,000 MB")]
+)
+def test_unread_bytes_are_shown_in_a_fitting_unit(size, text):
+    assert unread_words(Reach(7, 2, size)) == f"2 packets ({text}) passed unread, and 7 messages were read"
+    assert unread_words(Reach(7, foreign_bytes=size)) == ""
+
+
+def test_counters_are_summed_over_the_chosen_links_and_compared_with_earlier_ones():
+    counters = {"messages": {"links": {"n1->n2": {"read": 3}, "n2->n1": {"read": 4, "unread": 1}}}}
+
+    assert reach_of(counters, [LINK]) == Reach(read=3)
+    assert reach_of(counters).since(Reach(read=2)) == Reach(read=5, unread=1)

@@ -7,9 +7,12 @@ from typing import Any
 import orjson
 import pytest
 
+from raftmon.monitor.message_rules import bound_rule
 from raftmon.monitor.message_rules.spliced import SplicedRules
 from raftmon.monitor.raft.codecs.table import codec_of
+from raftmon.monitor.raft.message import MessageHead
 from raftmon.setup.errors import InputError
+from raftmon.setup.topology import Link
 from tests.monitor.message_rules.bench import LOST, PASSES, Bench
 from tests.monitor.raft.wire import chunk, frame, raftpb
 
@@ -115,3 +118,78 @@ def test_where_answers_are_counted_in_order_messages_are_taken_by_who_keeps_it()
     with pytest.raises(InputError, match="in order"):
         stage.check_taking(in_order=False)
     stage.check_taking(in_order=True)
+
+
+def open_table(reader, **options):
+    """Return a table, and the list of the terms of the messages that it delivers."""
+    delivered = []
+    table = bound_rule.MessageTable(lambda message: delivered.append(message.head.term))
+    table.begin(reader.send, b"", **options)
+    return table, delivered
+
+
+def make_vote(term=None, **fields):
+    return bound_rule.KeptMessage(0, Link("n1", "n2"), MessageHead("MsgVote", "message", term=term, **fields))
+
+
+def test_a_reader_gets_the_known_fields_and_zero_for_the_others():
+    reader = Reader()
+    table, _ = open_table(reader)
+    numbers = {"term": 2, "log_term": 3, "index": 4, "entries": 5, "commit": 6}
+
+    table.take(make_vote(context=b"\x07", **numbers))
+    table.take(make_vote())
+
+    known, unknown = reader.told()
+    assert known.items() >= {"message": 1, "context": "07", **numbers}.items()
+    assert unknown.items() >= {"message": 2, "context": "", **dict.fromkeys(numbers, 0)}.items()
+
+
+def test_a_reader_takes_only_its_raft_groups():
+    table, _ = open_table(Reader(), group="S-")
+
+    assert table.wants(make_vote(group="S-1").head)
+    assert not table.wants(make_vote(group="C-1").head)
+
+
+def test_only_its_own_reader_ends_the_table():
+    table, delivered = open_table(Reader())
+    table.take(make_vote(1))
+    table.end(Reader().send)
+    assert delivered == []
+
+    table.end()
+    table.take(make_vote(2))  # its last byte has arrived only now
+
+    assert delivered == [1, 2]
+
+
+def test_the_oldest_message_is_lost_at_the_bound(monkeypatch):
+    monkeypatch.setattr(bound_rule, "_MAX_HELD", 2)
+    table, delivered = open_table(Reader())
+    for term in (1, 2, 3):
+        table.take(make_vote(term))
+
+    assert table.lose([1, 2]) == 1
+    table.end()
+    assert delivered == [3]
+
+
+def test_a_reader_that_lags_too_far_loses_the_table_and_leaves_nothing_to_the_next(monkeypatch):
+    monkeypatch.setattr(bound_rule, "_MAX_UNSENT_BYTES", 300)  # between one line and two
+    reader = Reader()
+    table, delivered = open_table(reader)
+    table.take(make_vote(1))
+    reader.room = 0
+    table.take(make_vote(2))
+    assert table.open
+
+    table.take(make_vote(3))
+    assert delivered == [1, 2, 3]
+
+    successor = Reader(room=0)
+    table.begin(successor.send, b'"begun"\n')
+    successor.room = None
+    table.take(make_vote(4))
+    assert successor.told()[0] == "begun"
+    assert len(table) == 1

@@ -14,6 +14,7 @@ from raftmon.monitor.message_rules.triggers import (
     TriggerWord,
     of_groups,
     parse_trigger,
+    split_waiting,
     triggers_help,
 )
 from raftmon.monitor.raft.message import MessageHead
@@ -215,3 +216,78 @@ def test_a_waiting_trigger_outlives_any_number_of_others() -> None:
         watch.arm(brief, 0)
         watch.expire(10**9)
     assert watch.armed[waiting.name] is waiting
+
+
+def test_only_the_newest_ended_triggers_are_listed():
+    watch = TriggerWatch()
+    trigger = parse_trigger("MsgSnap within 1ms", ())
+
+    for _ in range(2001):
+        watch.arm(trigger, 0)
+        watch.expire(2 * MS)
+
+    assert list(watch.armed) == [f"t{number}" for number in range(2, 2002)]
+
+
+def test_the_time_of_a_trigger_counts_from_its_arming():
+    watch = TriggerWatch()
+    watch.arm(parse_trigger("MsgSnap within 5ms", ()), 100 * MS)
+    watch.feed(Link("n1", "n2"), BEAT, 105 * MS)
+    assert watch.leader == "n1"
+
+    watch.expire(106 * MS)
+
+    assert watch.leader is None
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("leader->n2 MsgApp", "cannot name the leader"),
+        ("n1->follower MsgApp", "cannot name the follower"),
+        ("MsgApp payload > 5", "only packets have"),
+        ("n1->n2", "names no message"),
+    ],
+)
+def test_a_trigger_on_roles_or_packets_is_refused(text, error):
+    with pytest.raises(InputError, match=error):
+        parse_trigger(text, NAMES)
+
+
+def test_a_line_is_split_at_the_first_colon_outside_quotes():
+    assert split_waiting('when key = "a:b": cut: drop') == ('when key = "a:b"', "cut: drop")
+    assert split_waiting("cut: drop") is None
+    with pytest.raises(InputError, match="lacks its rule"):
+        split_waiting("when MsgSnap")
+
+
+@pytest.mark.parametrize(
+    ("sent", "response_ms", "fires"),
+    [(SNAP, 5999, True), (SNAP, 6000, False), (seen("MsgApp", entries=1), 5001, True), (seen("MsgApp"), 5001, False)],
+)
+def test_a_node_is_catching_up_for_a_second_after_it_was_sent_data(sent, response_ms, fires):
+    messages = [
+        (0, "n1", "n2", seen("MsgApp", commit=500)),
+        (5000, "n1", "n3", sent),
+        (response_ms, "n3", "n1", seen("MsgAppResp", index=10)),
+    ]
+
+    assert fired_at("n3 is catching up", *messages) == (2 if fires else None)
+
+
+@pytest.mark.parametrize(("leader", "entries", "fires"), [("n1", 100, False), ("n1", 101, True), ("n2", 101, False)])
+def test_a_lag_counts_the_sent_entries_and_the_responses_to_the_present_leader(leader, entries, fires):
+    messages = [
+        (0, "n1", "n3", BEAT),
+        (1, "n3", "n1", seen("MsgAppResp", index=10)),
+        (2, leader, "n3", seen("MsgApp", 3, index=10, entries=entries)),
+    ]
+
+    assert fired_at("n3 is catching up", *messages) == (2 if fires else None)
+
+
+def test_messages_of_other_nodes_do_not_fire_a_repeating_trigger_again():
+    append = seen("MsgApp", index=200, entries=1)
+    appends = [(1, "n1", target, append) for target in ("n3", "n2", "n3")]
+
+    assert times_fired("n3 is catching up repeat", (0, "n3", "n1", seen("MsgAppResp")), *appends) == 1
