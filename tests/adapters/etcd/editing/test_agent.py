@@ -3,87 +3,27 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import queue
 import socket
 import subprocess
 import threading
 import time
-from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
-import orjson
 import pytest
 
-from raftmon.adapters.etcd.editing.agent import PostAgent, encode_message
-from raftmon.adapters.etcd.editing.pipeline import Pipeline
-from raftmon.monitor.raft.message import KINDS
+from raftmon import testing
+from raftmon.adapters.etcd.editing.agent import PostAgent
+from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor.rules.node_signals import NodeSignals, start_ticks
-from raftmon.testing import eventually
+from tests.adapters.etcd.editing.peer import PROPOSAL, Peer, started_again
 
-PROPOSAL = encode_message(KINDS.index("MsgProp"), 1, 2)
-
-
-class Peer:
-    """A member's peer port as far as the agent needs it: its members, its version, and what was posted to it."""
-
-    def __init__(self, port: int = 0, member: int = 7) -> None:
-        self.got: list[bytes] = []
-        self.refuses: int | None = None
-        self.led = threading.Event()  # without a leader a proposal is kept, and not answered
-        self.members = {"n1": member}
-        self._open: list[Any] = []
-        peer = self
-
-        class Handler(BaseHTTPRequestHandler):
-            protocol_version = "HTTP/1.1"
-
-            def setup(self) -> None:
-                super().setup()
-                peer._open.append(self.connection)
-
-            def log_message(self, format: str, *args: Any) -> None:
-                pass
-
-            def _say(self, status: int, body: bytes = b"") -> None:
-                self.send_response(status)
-                self.send_header("X-Etcd-Cluster-Id", "c1")
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
-
-            def do_GET(self) -> None:
-                members = [{"name": name, "id": number} for name, number in peer.members.items()]
-                self._say(200, orjson.dumps(members if self.path == "/members" else {"etcdserver": "3.5.0"}))
-
-            def do_POST(self) -> None:
-                body = self.rfile.read(int(self.headers["Content-Length"]))
-                if body.startswith(PROPOSAL):
-                    peer.led.wait()
-                if peer.refuses is not None and body != str(peer.refuses).encode():
-                    self._say(403, b"cannot process message to mismatch member")
-                    return
-                peer.got.append(body)
-                self._say(204)
-
-        self._server = ThreadingHTTPServer(("127.0.0.1", port), Handler)
-        self._server.daemon_threads = True
-        self._server.handle_error = lambda *_: None  # an agent that is closed resets its connections
-        self.port: int = self._server.server_address[1]
-        threading.Thread(target=self._server.serve_forever, args=(0.01,), daemon=True).start()
-
-    def die(self) -> None:
-        self._server.shutdown()
-        self._server.server_close()
-        for one in self._open:
-            with contextlib.suppress(OSError):
-                one.shutdown(socket.SHUT_RDWR)
-
-
-@pytest.fixture
-def peer() -> Any:
-    one = Peer()
-    yield one
-    one.die()
+MS = 1_000_000
+HOUR = 3_600_000 * MS
+eventually = partial(testing.eventually, poll_s=0.002)
 
 
 def ended(agent: PostAgent) -> int:
@@ -103,7 +43,6 @@ def test_a_node_that_does_not_answer_delays_no_other(peer: Peer) -> None:
         agent.close()
 
 
-@pytest.mark.slow
 def test_a_proposal_that_waits_for_a_leader_delays_no_message(peer: Peer) -> None:
     agent = PostAgent({"n1": ("127.0.0.1", peer.port)})
     proposals = [PROPOSAL + bytes([number]) for number in range(50)]
@@ -118,14 +57,14 @@ def test_a_proposal_that_waits_for_a_leader_delays_no_message(peer: Peer) -> Non
     agent.close()
 
 
-def test_only_a_node_that_runs_can_fail_to_take_a_message() -> None:
+def test_only_a_node_that_runs_can_fail_to_take_a_message(closed_port) -> None:
     nodes, answers = NodeSignals(possible=True, on_act=lambda _act: None), list[bool]()
 
     def down(node: str) -> bool:
         answers.append(nodes.ended(node))
         return answers[-1]
 
-    agent = PostAgent({"n2": ("127.0.0.1", 1)}, down=down)
+    agent = PostAgent({"n2": closed_port}, down=down)
     with subprocess.Popen(["sleep", "60"]) as process:
         nodes.know("n2", process.pid, start_ticks(process.pid))
         agent.post("n2", b"refused")
@@ -139,21 +78,10 @@ def test_only_a_node_that_runs_can_fail_to_take_a_message() -> None:
 
 
 @pytest.fixture
-def agent(peer: Peer) -> Any:
-    one = PostAgent({"n1": ("127.0.0.1", peer.port), "n2": ("127.0.0.1", 1)})
+def agent(peer: Peer, closed_port) -> Any:
+    one = PostAgent({"n1": ("127.0.0.1", peer.port), "n2": closed_port})
     yield one
     one.close()
-
-
-@contextlib.contextmanager
-def started_again(peer: Peer, member: int = 7) -> Iterator[Peer]:
-    """Another process at the same port."""
-    peer.die()
-    again = Peer(peer.port, member)
-    try:
-        yield again
-    finally:
-        again.die()
 
 
 def test_the_first_message_to_a_restarted_node_arrives(peer: Peer, agent: PostAgent) -> None:
@@ -211,14 +139,161 @@ def test_a_refusal_costs_only_its_own_message(peer: Peer, agent: PostAgent) -> N
     assert peer.got == [b"8"]
 
 
-def test_a_request_behind_an_unanswered_one_is_sent_at_once_and_exceeds_the_buffer_of_etcd() -> None:
-    request = b"POST /raft HTTP/1.1\r\nContent-Length: 0\r\n\r\n"
-    client, server = socket.socketpair()
-    with client, server:
-        pipeline = Pipeline[int](client)
-        sizes = []
-        for number in (1, 2):
-            pipeline.add(number, request, [])
-            pipeline.write()
-            sizes.append(len(server.recv(65536)))
-    assert sizes[0] == len(request) < 4096 < sizes[1]
+def deliver(agent, target, make, **options):
+    """Post a message. Return whether it has arrived, when its delivery has ended."""
+    receipts = queue.SimpleQueue()
+    agent.post(target, make, receipt=lambda _time_ns, has_arrived: receipts.put(has_arrived), **options)
+    return receipts.get(timeout=30)
+
+
+@pytest.fixture
+def clock():
+    return SimpleNamespace(now_ns=HOUR, readings=0)
+
+
+@pytest.fixture
+def clocked_agent(peer, clock):
+    def read():
+        clock.readings += 1
+        return clock.now_ns
+
+    with contextlib.closing(PostAgent({"n1": peer.address}, read)) as agent:
+        yield agent
+
+
+def test_a_delayed_message_waits_for_its_time_and_its_lateness_is_measured(peer, clock, clocked_agent):
+    clocked_agent.post("n1", b"delayed", HOUR + MS)
+    assert deliver(clocked_agent, "n1", b"at once")
+    assert peer.got == [b"at once"]
+
+    clock.now_ns += 8 * MS
+    eventually(lambda: peer.got == [b"at once", b"delayed"], "the delayed message")
+
+    clock.now_ns += HOUR
+    assert deliver(clocked_agent, "n1", b"without a time")
+    assert clocked_agent.stats()["lateness_ms"]["max"] == 7
+
+
+@pytest.mark.parametrize("first", [b"arrives", None])
+def test_the_wait_for_a_node_is_not_lateness(clock, clocked_agent, first):
+    def make_slowly(_ids):
+        clock.now_ns += 500 * MS
+        return first
+
+    deliver(clocked_agent, "n1", make_slowly)
+    clock.now_ns += 2 * MS
+
+    assert deliver(clocked_agent, "n1", b"next", due_ns=HOUR)
+    assert clocked_agent.stats()["lateness_ms"]["max"] == 2
+
+
+def test_a_flush_wakes_an_agent_that_sleeps_until_its_next_message(peer, clock, clocked_agent):
+    clocked_agent.post("n1", b"delayed", 2 * HOUR)
+    assert deliver(clocked_agent, "n1", b"at once")
+    assert deliver(clocked_agent, "n1", b"at once")
+    clock.now_ns += MS
+
+    clocked_agent.flush()
+
+    eventually(lambda: b"delayed" in peer.got, "the delayed message")
+    assert clocked_agent.stats()["lateness_ms"]["max"] == 0
+    assert clock.readings < 50, "it polls"
+
+
+def test_delayed_and_unanswered_messages_share_a_bound(peer, clocked_agent, monkeypatch):
+    monkeypatch.setattr("raftmon.adapters.etcd.editing.agent._MAX_WAITING", 2)
+    reasons = []
+    clocked_agent.post("n1", PROPOSAL)
+    eventually(lambda: "/raft" in peer.paths, "the proposal")
+    clocked_agent.post("n1", b"delayed", 2 * HOUR, on_failure=reasons.append)
+
+    assert not deliver(clocked_agent, "n1", b"one too many", on_failure=reasons.append)
+    assert reasons == ["too many messages were waiting for their delivery"]
+    assert clocked_agent.stats()["overrun"] == 1
+
+
+def test_a_rule_learns_only_of_failures_that_a_peer_would_not_have_had(peer, agent):
+    peer.refuses = 8
+    reasons = []
+
+    for target, make in ("n1", b"refused"), ("n2", b"not listening"), ("n1", lambda _ids: None):
+        assert not deliver(agent, target, make, on_failure=reasons.append)
+    agent.close()
+
+    unknown = "n1: no member has the name or the address of the message's sender or receiver"
+    assert reasons == [f"a message could not be delivered to {unknown}"]
+    assert agent.stats()["errors"] == [
+        "n1: the node answered 403 Forbidden cannot process message to mismatch member",
+        unknown,
+        "n2: Connection refused",
+    ]
+    assert peer.paths.count("/raft") == 2
+
+
+def test_ten_errors_are_kept_and_all_are_counted(agent):
+    for _ in range(12):
+        deliver(agent, "n2", b"lost")
+    agent.close()
+
+    assert (agent.stats()["failed"], len(agent.stats()["errors"])) == (12, 10)
+
+
+def test_ids_are_requested_again_only_after_a_refusal(peer, clocked_agent):
+    for member in (7, 7, 8):
+        peer.members["n1"] = peer.refuses = member
+        assert deliver(clocked_agent, "n1", lambda ids: b"%d" % ids["n1"])
+
+    assert peer.paths.count("/members") == 2
+
+
+def test_a_message_whose_write_fails_takes_a_new_connection(peer, clocked_agent, connections):
+    assert deliver(clocked_agent, "n1", b"first")
+    broken = connections[-1]
+
+    def break_connection(_ids):
+        with contextlib.suppress(OSError):
+            broken.shutdown(socket.SHUT_WR)
+        return b"second"
+
+    assert deliver(clocked_agent, "n1", break_connection)
+    assert (peer.got, broken.fileno()) == ([b"first", b"second"], -1)
+
+
+def test_a_database_larger_than_the_socket_buffer_arrives(peer, agent):
+    content = bytes(range(256)) * 24_000
+    database = SnapshotDatabase(len(content))
+    database.append(content)
+
+    assert deliver(agent, "n1", b"snap", database=database)
+    assert peer.got[0].endswith(b"snap" + content)
+
+
+def test_closing_ends_threads_and_connections_and_sends_nothing_more(peer, clocked_agent, connections):
+    threads = []
+
+    def make(_ids):
+        threads.append(threading.current_thread())
+        return b"sent"
+
+    clocked_agent.post("n1", b"delayed", 2 * HOUR)
+    assert deliver(clocked_agent, "n1", make)
+
+    clocked_agent.close()
+    clocked_agent.flush()
+
+    assert not threads[0].is_alive()
+    assert {connection.fileno() for connection in connections} == {-1}
+    assert peer.got == [b"sent"]
+
+
+def test_deliveries_do_not_inherit_the_cpu_of_the_loop(agent):
+    allowed = os.sched_getaffinity(0)
+    used = queue.SimpleQueue()
+
+    def post_from_pinned_thread():
+        os.sched_setaffinity(0, {min(allowed)})
+        agent.post("n1", b"sent", receipt=lambda *_: used.put(os.sched_getaffinity(0)))
+
+    threading.Thread(target=post_from_pinned_thread).start()
+
+    assert used.get(timeout=30) >= allowed

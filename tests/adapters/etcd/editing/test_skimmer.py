@@ -6,13 +6,15 @@ from dataclasses import replace
 import pytest
 
 from raftmon.adapters.etcd.editing import scanner
+from raftmon.adapters.etcd.editing.skimmer import PACKETS_BEFORE_BYPASS
+from raftmon.monitor.packets.view import ACK, FIN, RST
 from raftmon.monitor.rules.actions.kinds import Drop, MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.message_view import MessageView
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from tests.adapters.etcd.editing.test_whole_messages import FIRST_APPEND, OpenConnection, transaction
-from tests.monitor.message_rules.bench import NAMES
-from tests.monitor.raft.wire import append_entries, chunk, entry, frame, put, raftpb
+from tests.monitor.message_rules.bench import LINKS, NAMES, Bench, S
+from tests.monitor.raft.wire import append_entries, chunk, entry, frame, put, raftpb, scalar
 
 FIRST_FRAMES = {"msgapp": FIRST_APPEND, "message": frame(raftpb(4))}
 FRAMES = {
@@ -79,3 +81,72 @@ def test_an_assignment_to_an_unknown_field_is_an_error_of_the_rule():
     connection = transmit("msgapp", lambda view: setattr(view, "comit", 0))
 
     assert "no attribute 'comit'" in connection.engine.stats()["own"]["first_error"]
+
+
+def open_stream(rule, carrier="message"):
+    """Return a bench whose editor has read the first frame of a stream, and the skimmer of its link."""
+    bench = Bench(rule).stream()
+    bench.send(chunk(FIRST_FRAMES[carrier]))
+    return bench, bench.stage.skimmer(LINKS[0])
+
+
+@pytest.mark.parametrize(
+    ("raw", "flags", "passes"),
+    [
+        pytest.param(raftpb(4), ACK, True, id="another kind"),
+        pytest.param(raftpb(5, term=3), ACK, True, id="no match"),
+        pytest.param(raftpb(5, term=3, log_term=2, index=7), ACK, False, id="match"),
+        pytest.param(raftpb(99), ACK, False, id="unknown kind"),
+        pytest.param(scalar(1, 4), ACK, False, id="no ids"),
+        pytest.param(raftpb(4), FIN, False, id="fin"),
+        pytest.param(raftpb(4), RST, False, id="reset"),
+    ],
+)
+def test_only_plain_messages_on_which_no_rule_acts_skip_the_editor(raw, flags, passes):
+    bench, skim = open_stream("MsgVote term = 3 and log_term = 2 and index = 7 drop")
+
+    assert skim(bench.wire.packet("server", chunk(frame(raw)), flags), S) is passes
+
+
+def test_an_acknowledgement_passes_unless_it_is_truncated():
+    bench, skim = open_stream("MsgVote drop")
+    acknowledgement = bench.wire.packet("server", b"")
+
+    assert (skim(acknowledgement, S), skim(acknowledgement[:30], S)) == (True, False)
+
+
+def test_the_editor_gets_the_first_heartbeat_of_each_term():
+    bench, skim = open_stream("MsgVote drop")
+
+    passed = []
+    for term in (1, 1, 3, 3, 0, 0):
+        payload = chunk(frame(raftpb(8, term=term)))
+        passed.append(skim(bench.wire.packet("server", payload), S))
+        bench.send(payload)
+
+    assert passed == [False, True, False, True, False, False]
+
+
+def test_the_kernel_is_asked_again_and_again_to_forward_a_stream_without_rules():
+    bench, skim = open_stream("MsgVote drop", "msgapp")
+    packet = bench.wire.packet("server", b"unread")
+    asked_at = []
+    bench.stage.bypass = lambda _addresses, _ports: asked_at.append(len(passed) + 1)
+
+    passed = []
+    while len(passed) < 1100:
+        passed.append(skim(packet, S))
+
+    assert all(passed)
+    assert asked_at == [PACKETS_BEFORE_BYPASS, PACKETS_BEFORE_BYPASS + 1024]
+
+
+def test_a_message_without_the_key_of_a_rule_is_not_decoded(monkeypatch):
+    bench, skim = open_stream('MsgApp key has "pods" drop', "msgapp")
+    decoded = []
+    monkeypatch.setattr(scanner, "add_key", lambda _head, raw: decoded.append(raw))
+    entries = [entry(2, 10, put(b"/nodes/1", b"v")), entry(2, 11, put(b"/pods/1", b"v"))]
+
+    skim(bench.wire.packet("server", chunk(b"".join(append_entries([item], 9) for item in entries))), S)
+
+    assert decoded == entries[1:]

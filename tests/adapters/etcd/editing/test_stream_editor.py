@@ -12,6 +12,7 @@ from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.splice.direction import Insert, Keep
 from tests.adapters.etcd.codec.test_conversation import ENTRIES, MSGAPP
+from tests.adapters.etcd.editing.test_whole_messages import chunked, split
 from tests.monitor.raft.wire import (
     STREAM_ANSWER,
     Wire,
@@ -199,3 +200,75 @@ def test_requests_are_edited_too(path: bytes) -> None:
     wire.client(edited or b"")
     assert [m.kind for m in wire.messages] == ["MsgBeat"]
     assert seen[0].keys == [b"key"]
+
+
+VOTE = chunk(frame(raftpb(5)))
+
+
+@pytest.mark.parametrize("kind", BODIES)
+@pytest.mark.parametrize(("chunk_bytes", "segment_bytes"), [(7, 900), (900, 13)])
+def test_tiny_chunks_and_segments_get_the_edits_of_a_single_one(kind, chunk_bytes, segment_bytes):
+    body = BODIES[kind]
+    at_once = _through(StreamEditor(lambda _head: True, 100), [STREAM_ANSWER + chunk(body)])
+    edited_body = at_once[-len(body) - 2 : -2]
+    segments = split(STREAM_ANSWER + chunked(body, chunk_bytes), segment_bytes)
+
+    received = _through(StreamEditor(lambda _head: True, 100), segments)
+
+    assert received == STREAM_ANSWER + chunked(edited_body, chunk_bytes)
+    assert {message.kind for message in _received(kind, received)[0]} <= LOCAL
+
+
+@pytest.mark.parametrize(
+    "stream",
+    [
+        pytest.param(STREAM_ANSWER.replace(b"200", b"404") + VOTE, id="an error"),
+        pytest.param(STREAM_ANSWER.replace(b"X-Etcd", b"X-Else") + VOTE, id="another server"),
+        pytest.param(b"POST /leases HTTP/1.1\r\nContent-Length: 2\r\n\r\n\x08\x05", id="another path"),
+        pytest.param(b"PUT /raft HTTP/1.1\r\nContent-Length: 2\r\n\r\n\x08\x05", id="another method"),
+    ],
+)
+def test_a_body_that_only_looks_like_a_message_is_not_edited(stream):
+    assert _through(StreamEditor(lambda _head: True, 100), [stream]) == stream
+
+
+def test_an_edit_is_kept_until_its_last_byte_is_acknowledged():
+    stream = STREAM_ANSWER + VOTE
+    editor = StreamEditor(lambda _head: True, 100)
+    editor.segment(100, stream)
+    type_seq = 100 + stream.index(raftpb(5)) + 1
+
+    editor.acknowledge(type_seq)
+    assert not editor.is_at_rest
+    editor.acknowledge(type_seq + 1)
+    assert editor.is_at_rest
+
+
+def test_without_acknowledgements_edits_are_kept_for_one_window(monkeypatch):
+    monkeypatch.setattr("raftmon.adapters.etcd.editing.stream_editor._MAX_WINDOW", len(VOTE))
+    editor = StreamEditor(lambda _head: True, 0, joined=True)
+
+    _through(editor, [VOTE] * 3)
+
+    assert [bool(editor.repeat_edits(number * len(VOTE), VOTE)) for number in range(3)] == [False, True, True]
+    assert [editor.is_repeated(number * len(VOTE)) for number in (1, 2, 3)] == [False, True, False]
+
+
+def test_after_skipped_bytes_a_stream_keeps_its_kind_and_its_ids():
+    heads = []
+    editor = StreamEditor(heads.append, 100)
+    _through(editor, [STREAM_ANSWER + chunk(full(raftpb(3, sender=5, to=6, index=9)))])
+
+    editor.skip_to(9000)
+    assert not editor.may_skip({"MsgVote"}), "another body may have begun"
+    _through(editor, [VOTE, chunk(append_entries([], 20))])
+
+    assert [(head.sender, head.receiver, head.index) for head in heads] == [(5, 6, 9), (5, 6, None)]
+    assert editor.unread == len(VOTE)
+
+
+@pytest.mark.parametrize("ending", [chunk(b""), chunk(b"\xff" * 20)], ids=["end of the body", "damage"])
+def test_withheld_bytes_pass_when_their_message_cannot_be_completed(ending):
+    segments = [STREAM_ANSWER + VOTE, chunk(bytes(3)), ending]
+
+    assert _through(StreamEditor(lambda _head: False, 100), segments) == b"".join(segments)
