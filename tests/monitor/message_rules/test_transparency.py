@@ -175,6 +175,19 @@ def test_a_rule_that_comes_and_goes_during_losses_damages_no_message(system, see
     assert [message for message in messages if message[0] % 3 or message in received] == received
 
 
+def test_a_drop_that_has_begun_is_completed_without_its_rule():
+    system = Etcd("msgapp", "")
+    data = system.encode([(1, bytes(3000)), (2, b"next")], random.Random(1))
+    transfer = connect(system, Network(), 1, "MsgApp index > 8 drop").write(data[:1000], [1448]).run()
+
+    transfer.load()
+    for part in data[1000:2000], data[2000:]:
+        transfer.engine.settle(transfer.now_ns)
+        transfer.write(part, [1448]).run()
+
+    assert system.decode(transfer.received) == [(2, b"next")]
+
+
 @every_system
 def test_a_complete_message_does_not_wait_for_the_next(system):
     rng = random.Random(1)
@@ -237,10 +250,10 @@ def test_a_rule_that_begins_at_a_retransmission_does_not_wait_for_what_has_arriv
     transfer.run(50).load()
     transfer.engine.settle(200_000 * MS)  # forgets the loss, as if it had happened before the monitor
     transfer.load("commit = 3 drop")
-    timeouts = transfer.run().needless_timeouts
+    timeouts = transfer.run(1000).needless_timeouts
 
     for message in messages[2:]:
-        transfer.write(system.encode([message], rng), [1448]).run()
+        transfer.write(system.encode([message], rng), [1448]).run(1000)
 
     assert [commit for commit, _ in system.decode(transfer.received)] == [1, 2, 4]
     assert transfer.needless_timeouts == timeouts

@@ -9,10 +9,12 @@ from hypothesis import strategies as st
 
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 from raftmon.monitor.splice.direction import Departure, EditMap, Insert, Keep, Overwrite, Remove
-from raftmon.monitor.splice.segments import OutgoingSegment, build, options_with, parse, stamp_option
+from raftmon.monitor.splice.segments import OutgoingSegment, build, options_with, parse, sack_option, stamp_option
 from raftmon.monitor.splice.splicer import MAX_OWNED, Splicer
 from tests.monitor.splice.model import Pass, RandomEdits, is_probe, run, template
 from tests.tools.fuzz_splice import fuzz
+
+MS = 1_000_000
 
 
 @pytest.mark.slow
@@ -63,6 +65,13 @@ class _Talk:
         outcome = self.splicer.packet(forth, self.packet(forth, seq, ack, data, flags, window), now_ns)
         out = [*([outcome.packet] if outcome.packet else []), *outcome.extra]
         return [(packet[21] == 1, parse(packet)) for packet in out]
+
+
+def _join(*answers):
+    """Return a talk whose splicer has seen no packet yet."""
+    talk = _Talk()
+    talk.splicer = Splicer(_Script(*answers), Pass())
+    return talk
 
 
 def _shape(segments):
@@ -164,7 +173,7 @@ def test_a_removal_beyond_the_bound_passes_and_is_counted(monkeypatch):
     talk = _Talk([Keep(1), Remove(1), Keep(1), Remove(1)])
 
     assert b"".join(segment.payload for _, segment in talk.say(True, 1000, 5000, b"abcd")) == b"acd"
-    assert talk.splicer.refused == 1
+    assert (talk.splicer.refused, talk.splicer.next_seq(True)) == (1, 1004)
 
 
 def test_an_insertion_does_not_wait_behind_an_unacknowledged_removal():
@@ -305,9 +314,7 @@ def test_more_than_the_bound_is_refused_and_counted():
 
 
 def test_acknowledgements_of_bytes_from_before_it_joined_pass_as_they_are():
-    talk = _Talk.__new__(_Talk)
-    talk.splicer = Splicer(_Script([Remove(4)]), Pass())
-    talk.heads = template("10.0.0.2", "10.0.0.1", 2, 1), template("10.0.0.1", "10.0.0.2", 1, 2)
+    talk = _join([Remove(4)])
     talk.say(True, 1000, 5000, b"lost")
     assert _shape(talk.say(False, 5000, 900)) == [(False, 5000, 900, b"")]
     assert _shape(talk.say(False, 5000, 1000)) == [(False, 5000, 1004, b"")]
@@ -348,3 +355,189 @@ def test_places_of_both_streams_agree(operations, data):
 def test_hostile_packets_harm_nothing():
     totals = fuzz(8_000, seed=3)
     assert min(totals["malformed"], totals["sent"], totals["edited"]) > 0
+
+
+def test_the_timeout_doubles_up_to_two_seconds_and_starts_anew_at_progress():
+    talk = _Talk()
+    talk.splicer.insert(True, b"new", 0)
+
+    times_ms = []
+    for _ in range(6):
+        due_ns = talk.splicer.due_ns
+        assert talk.splicer.tick(due_ns - 1) == []
+        assert [parse(packet).payload for packet in talk.splicer.tick(due_ns)] == [b"new"]
+        assert _shape(talk.say(False, 5000, 1000, now_ns=due_ns + MS)) == [(False, 5000, 1000, b"")]
+        times_ms.append(due_ns // MS)
+    assert times_ms == [200, 600, 1400, 3000, 5000, 7000]
+
+    talk.say(False, 5000, 1001, now_ns=8000 * MS)
+    assert talk.splicer.due_ns == 8200 * MS
+
+
+def test_bursts_of_new_and_of_repeated_segments_are_bounded():
+    talk = _Talk()
+
+    assert len(talk.splicer.insert(True, bytes(40 * 524), 0)) == 32
+    assert sum(forth for forth, _ in talk.say(False, 5000, 1000)) == 8
+    assert len(talk.splicer.tick(10**12)) == 32
+
+
+def test_insertions_share_the_bound_on_bytes_in_flight_and_have_the_senders_segment_size():
+    talk = _Talk()
+    talk.say(True, 1000, 5000, bytes(40_000))
+
+    packets = talk.splicer.insert(True, bytes(40_000), 0) + talk.splicer.insert(True, bytes(40_000), 0)
+
+    assert [len(parse(packet).payload) for packet in packets] == [40_000, 65_536 - 40_000]
+
+
+def test_unacknowledged_insertions_share_the_bound_on_memory(monkeypatch):
+    monkeypatch.setattr("raftmon.monitor.splice.splicer.MAX_OWNED", 5)
+    talk = _Talk()
+    assert [bool(talk.splicer.insert(True, data, 0)) for data in (b"abc", b"def", b"gh")] == [True, False, True]
+
+    talk.say(False, 5000, 1003)
+
+    assert (talk.splicer.owned, talk.splicer.through(True)) == (2, (5, 3))
+
+
+@pytest.mark.parametrize("first", [True, False])
+def test_a_connection_is_over_at_its_second_fin_and_finished_at_the_last_acknowledgement(first):
+    talk = _Talk()
+    seq, ack = (1000, 5000) if first else (5000, 1000)
+
+    talk.say(first, seq, ack, flags=FIN | ACK)
+    assert (talk.splicer.is_over, talk.splicer.is_finished) == (False, False)
+    talk.say(not first, ack, seq + 1, flags=FIN | ACK)
+    assert (talk.splicer.is_over, talk.splicer.is_finished) == (True, False)
+    talk.say(first, seq + 1, ack + 1)
+    assert talk.splicer.is_finished
+
+
+def test_a_withheld_fin_follows_what_is_inserted_meanwhile():
+    talk = _Talk()
+    talk.splicer.delays_end = lambda forth: forth
+    assert [(one.payload, one.flags) for _, one in talk.say(True, 1000, 5000, b"end", FIN | ACK)] == [(b"end", ACK)]
+    assert (talk.splicer.resume_end(True, 0), talk.splicer.is_neutral) == ([], False)
+
+    talk.splicer.insert(True, b"new", 0)
+    talk.splicer.delays_end = lambda _forth: False
+
+    assert [one.seq for one in map(parse, talk.splicer.resume_end(True, 0)) if one.flags & FIN] == [1006]
+    assert talk.splicer.resume_end(True, 0) == []
+
+
+def test_a_fin_travels_with_the_last_part_of_its_segment():
+    talk = _Talk([Keep(1), Remove(1)])
+
+    segments = talk.say(True, 1000, 5000, b"abcd", FIN | ACK)
+
+    assert [(one.seq, one.payload, one.flags) for _, one in segments] == [(1000, b"a", ACK), (1001, b"cd", FIN | ACK)]
+
+
+def test_a_syn_opens_a_new_connection_unless_it_repeats_that_of_an_open_one():
+    talk = _Talk(begins=True)
+    talk.splicer.insert(True, b"new", 0)
+    assert [talk.splicer.followed_by(True, seq) for seq in (999, 1000)] == [False, True]
+    assert _shape(talk.say(True, 999, 0, flags=SYN)) == [(True, 999, 0, b"")]
+
+    talk.say(False, 5000, 1000, flags=RST)
+
+    assert (talk.splicer.followed_by(True, 999), talk.splicer.due_ns) == (True, None)
+
+
+def test_only_a_stream_of_unchanged_length_skips_bytes():
+    talk = _Talk([Remove(1)])
+    assert Splicer(Pass(), Pass()).skip_to(True, 1010) == 0
+    assert [talk.splicer.skip_to(True, seq) for seq in (1010, 1005, 1015)] == [10, 0, 5]
+
+    talk.say(True, 1015, 5000, b"x")
+
+    assert (talk.splicer.skip_to(True, 1020), talk.splicer.next_seq(True)) == (0, 1016)
+
+
+@pytest.mark.parametrize(
+    ("data", "flags", "missing"), [(b"x", ACK, 1000), (b"", FIN | ACK, 1000), (b"", ACK, None), (b"x", RST, None)]
+)
+def test_only_data_and_a_fin_wait_behind_a_gap(data, flags, missing):
+    talk = _Talk()
+
+    assert talk.splicer.packet(True, talk.packet(True, 1001, 5000, data, flags), 0).missing_seq == missing
+
+
+def test_an_acknowledgement_beyond_the_decided_bytes_is_shifted_and_its_window_is_used():
+    talk = _Talk([Remove(4)])
+    talk.say(True, 1000, 5000, b"lost")
+
+    assert _shape(talk.say(False, 5000, 1010, window=77)) == [(False, 5000, 1014, b"")]
+    assert talk.splicer.through(True) == (0, 0)
+    assert [parse(packet).window for packet in talk.splicer.insert(False, b"new", 0)] == [77]
+
+
+@pytest.mark.parametrize(
+    ("edits", "announced", "told"),
+    [([Insert(bytes(100))], 1000, 900), ([Keep(1), Remove(2)], 1000, 1002), ([Keep(1), Remove(2)], 0xFFFF, 0xFFFF)],
+)
+def test_the_senders_window_ends_where_the_receivers_does(edits, announced, told):
+    talk = _Talk(edits, begins=True)
+    talk.say(True, 1000, 5000, b"abcd")
+
+    assert [segment.window for _, segment in talk.say(False, 5000, 1000, window=announced)] == [told]
+
+
+@pytest.mark.parametrize(
+    ("ack", "block", "told"),
+    [
+        pytest.param(1000, (1025, 1030), ((1015, 1020),), id="up to a removal"),
+        pytest.param(1000, (1010, 1020), (), id="only inserted bytes"),
+        pytest.param(1010, (1025, 1030), (), id="inserted bytes are missing"),
+        pytest.param(1005, (1000, 1005), (), id="acknowledged"),
+        pytest.param(1000, (1025, 1099), (), id="never sent"),
+    ],
+)
+def test_sack_blocks_report_only_the_senders_own_losses(ack, block, told):
+    talk = _Talk([Keep(10), Insert(bytes(10)), Keep(10), Remove(5)])
+    talk.say(True, 1000, 5000, bytes(30))
+    packet = build(talk.heads[False], OutgoingSegment(5000, ack, ACK, 1000, b"", sack_option([block])))
+
+    assert parse(talk.splicer.packet(False, packet, 0).packet).sack == told
+
+
+def test_bytes_that_were_lost_before_the_splicer_joined_are_retransmitted():
+    talk = _join([Remove(1)])
+    talk.say(True, 1000, 5000, b"ab")
+
+    segments = talk.say(True, 997, 5000, b"oldab", FIN | ACK)
+
+    assert [(one.seq, one.payload, one.flags) for _, one in segments] == [(997, b"old", ACK), (1000, b"b", FIN | ACK)]
+
+
+def test_a_removed_first_segment_draws_an_answer_also_through_a_firewall():
+    _, _, keepalive = _shape(_join([Remove(4)]).say(True, 1000, 5000, b"lost"))
+
+    assert keepalive == (True, 999, 5000, b"")
+
+
+def test_before_any_acknowledgement_insertions_use_the_window_that_the_sender_has_used():
+    talk = _join([Remove(4), Insert(b"longer")])
+
+    assert _shape(talk.say(True, 1000, 5000, b"lost"))[-1] == (True, 1000, 5000, b"long")
+    assert talk.splicer.insert(False, b"no header to copy", 0) is None
+
+
+def test_the_window_of_a_syn_admits_an_insertion():
+    talk = _join()
+    talk.say(True, 999, 0, flags=SYN)
+    talk.say(False, 4999, 1000, flags=SYN | ACK, window=2)
+
+    assert [parse(packet).payload for packet in talk.splicer.insert(True, b"new", 0)] == [b"ne"]
+
+
+def test_delayed_bytes_beyond_the_window_keep_their_delay():
+    talk = _Talk(begins=True)
+    talk.splicer.insert(True, bytes(1000), 0)
+    _send_stamped(talk, 1000, b"own", 10, 0, Departure(10**9))
+
+    assert not any(segment.payload for _, segment in talk.say(False, 5000, 2000))
+    assert [parse(packet).payload for packet in talk.splicer.tick(10**9)] == [b"own"]
+    assert talk.splicer.due_ns == 1200 * MS
