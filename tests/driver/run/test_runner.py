@@ -136,11 +136,11 @@ def test_a_crash_is_shown_at_once_and_reaches_the_verdict(simulation, simulated_
 def test_a_node_that_a_rule_killed_is_restarted_and_awaited(simulation, simulated_run):
     def kill_by_rule():
         simulation.monitor.signals.act(Kill("n3"), "n3", "mine", 0)
-        simulation.system.ready_at_s["n3"] = 10
+        simulation.system.ready_at_s["n3"] = 15
 
     simulated_run.at["first progress"] = kill_by_rule
 
-    facts = simulated_run.execute().facts
+    facts = simulated_run.execute(duration_s=5).facts
 
     assert simulated_run.messages[1].startswith("n3 killed by rule mine")
     assert simulated_run.messages[2:] == ["waiting for n3 to serve after a restart, for at most 20 s"]

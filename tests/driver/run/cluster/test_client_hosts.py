@@ -1,5 +1,7 @@
 """Clients and the user's applications on the client hosts of a cluster."""
 
+import time
+
 import pytest
 
 from raftmon.driver.run.applications.instance import InstanceSpec
@@ -7,6 +9,12 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.util.waiting import until
 from tests.driver.run.cluster.fake_system import SLEEP
 from tests.driver.run.cluster.virtual_time import KERNEL_POLL_S
+
+
+@pytest.fixture(autouse=True)
+def wait_in_real_time(virtual_time, monkeypatch):
+    """The end of an application waits for the thread that reads its output."""
+    monkeypatch.setattr("raftmon.setup.util.waiting.time", time)
 
 
 @pytest.mark.parametrize(("port", "suffix"), [(None, ""), (2379, ":2379")])
