@@ -11,6 +11,7 @@ from raftmon.monitor.control.client import MonitorGone
 from raftmon.monitor.rules.actions.kinds import Pause
 from raftmon.setup.process.node import NodeProcess
 from tests.driver.run.cluster.fake_system import SLEEP
+from tests.driver.run.cluster.leaks import LeakWatch
 from tests.driver.run.cluster.simulation import CRASH, read_events
 from tests.run_logs import MemoryLog
 
@@ -93,3 +94,27 @@ def test_a_process_that_ends_before_it_is_seen_has_died(tmp_path):
     NodeLives({"n1": node}, dict, log).start("n1")
 
     assert [(name, fields["exit_code"]) for name, fields in log.events] == [("node died", -signal.SIGKILL)]
+
+
+def test_a_process_leaves_no_descriptor_and_no_thread(tmp_path):
+    leaks = LeakWatch()
+    lives = NodeLives({"n1": NodeProcess("n1", SLEEP, {}, tmp_path)}, dict, MemoryLog())
+
+    lives.start("n1")
+    would_block_exit = leaks.would_block_exit()
+    lives.kill("n1")
+
+    assert not would_block_exit
+    assert leaks.list_leaks() == []
+
+
+def test_a_node_that_is_still_dying_of_a_rule_is_replaced_when_it_is_revived(simulation):
+    cluster = simulation.start()
+    dying = simulation.processes["n2"]
+    kill = {"node": "n2", "what": "killed", "rule": "r1", "packet_ns": 1, "done_ns": 2}
+    simulation.monitor.take_acts = lambda: {"acts": [], "has_more": False, "standing": [(dying.pid, kill)]}
+
+    cluster.revive()
+
+    assert dying.returncode == -signal.SIGKILL
+    assert "n2" in cluster.alive()

@@ -15,12 +15,14 @@ import pytest
 from raftmon.driver.run.cluster import monitor_process
 from raftmon.driver.run.cluster.monitor_process import MonitorProcess
 from raftmon.driver.run.cluster.options import ClusterOptions
+from raftmon.driver.run.cluster.rule_lines import RuleLines
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorGone, wait_until_ready
 from raftmon.monitor.fidelity import DRIVER, MONITOR, Heartbeats
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.waiting import until
+from tests.driver.run.cluster.leaks import LeakWatch
 from tests.run_logs import MemoryLog
 
 S = 1_000_000_000
@@ -132,26 +134,17 @@ def test_a_stop_uses_the_mildest_means_and_is_no_death(scripted, monkeypatch, be
     assert not scripted.died.is_set()
 
 
-def list_open_files():
-    files = set()
-    for descriptor in os.listdir("/proc/self/fd"):
-        with contextlib.suppress(OSError):
-            files.add((descriptor, os.readlink(f"/proc/self/fd/{descriptor}")))
-    return files
-
-
 @pytest.mark.parametrize("is_ready", [False, True])
 def test_a_stop_leaves_no_descriptor_and_no_thread(scripted, is_ready):
-    files = list_open_files()
-    threads = set(threading.enumerate())
+    leaks = LeakWatch()
     watched = scripted.launch()
     if is_ready:
         watched.wait_until_ready()
-    assert all(thread.daemon for thread in set(threading.enumerate()) - threads), "it would block Python's exit"
+    assert not leaks.would_block_exit()
 
     scripted.stop()
 
-    assert until(lambda: list_open_files() <= files and set(threading.enumerate()) <= threads, 10, 0.001)
+    assert leaks.list_leaks() == []
     assert scripted.client.close.called == is_ready
 
 
@@ -218,3 +211,16 @@ def test_a_monitor_without_heartbeats_is_killed(scripted, monkeypatch, checks_s,
     assert until(lambda: scripted.heartbeats.cells[DRIVER] == checks_s[-1] * S, 10, 0.001)
     assert scripted.log.events == [("monitor hung", {"still_s": still_s}), ("monitor died", {"status": -9})]
     assert watched.why_died().startswith(f"the monitor had not moved for {still_s:.0f} s")
+
+
+def test_the_last_output_of_rules_is_shown_before_the_stop_returns(scripted, monkeypatch, request):
+    follow = RuleLines.follow
+    monkeypatch.setattr(RuleLines, "follow", lambda self: request.addfinalizer(lambda: follow(self)))  # a late thread
+    lines = []
+    watched = scripted.launch("echo goodbye > $RULE_LINES")
+    watched.show = lines.append
+    watched.wait_until_ready()
+
+    scripted.stop()
+
+    assert lines == ["goodbye"]

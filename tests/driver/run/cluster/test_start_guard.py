@@ -9,6 +9,7 @@ from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.run.cluster.start_guard import StartGuard
 from raftmon.setup.errors import NotFormed
 from raftmon.setup.process.node import NodeStartError
+from tests.driver.run.cluster.leaks import LeakWatch
 from tests.driver.run.cluster.simulation import read_events
 
 RULES = ("mine: n1->n2 drop",)
@@ -112,3 +113,13 @@ def test_a_crash_is_not_blamed_on_a_rule(simulation):
 
     with pytest.raises(NodeStartError):
         fail_step(cluster, lambda: simulation.monitor.hit("mine"))
+
+
+def test_the_watch_has_ended_when_its_step_is_over(simulation):
+    cluster = simulation.start(rules=RULES)
+    leaks = LeakWatch()
+
+    with cluster.start_guard.watching("there is no leader", NEVER_OVERDUE_S):
+        assert not leaks.would_block_exit()
+
+    assert leaks.list_new_threads() == []

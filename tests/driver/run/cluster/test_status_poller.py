@@ -11,6 +11,8 @@ import orjson
 from raftmon.adapters.capabilities import Leadership
 from raftmon.driver.run.cluster.leadership import log_statuses
 from raftmon.setup.util.eventlog import open_event_log
+from tests.driver.run.cluster.leaks import LeakWatch
+from tests.run_logs import MemoryLog
 
 LEADS, FOLLOWS = Leadership(True, 2), Leadership(False, 2)
 
@@ -52,3 +54,12 @@ def test_a_question_that_fails_is_told_and_asked_again(tmp_path: Path) -> None:
     events = _watch(tmp_path / "e.jsonl", OSError("no route"), {"n1": LEADS})
     assert [event["event"] for event in events] == ["status unknown", "status"]
     assert events[0]["error"].startswith("OSError: no route (")
+
+
+def test_the_polling_has_ended_when_the_block_is_left():
+    leaks = LeakWatch()
+
+    with log_statuses(lambda _timeout_s: {}, MemoryLog(), poll_s=600):
+        assert not leaks.would_block_exit()
+
+    assert leaks.list_new_threads() == []
