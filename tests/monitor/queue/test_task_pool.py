@@ -1,6 +1,8 @@
 import queue
 import threading
 
+import pytest
+
 from raftmon.monitor import cpu
 from raftmon.monitor.queue.delivery import TaskPool
 from raftmon.monitor.rules.verdict import Task
@@ -101,6 +103,7 @@ def test_only_tasks_that_raise_or_time_out_are_reported():
     assert pool.next_deadline_ns is None
 
 
+@pytest.mark.filterwarnings("error::pytest.PytestUnhandledThreadExceptionWarning")
 def test_one_unpinned_worker_runs_successive_tasks_and_ends_with_the_pool(monkeypatch):
     unpinned = []
     monkeypatch.setattr(cpu, "unpin", lambda: unpinned.append(threading.current_thread()))

@@ -3,12 +3,12 @@
 import struct
 
 
-def acknowledgement(code=0):
-    return struct.pack("=IHHIIi", 20, 2, 0, 0, 0, -code)
+def acknowledgement(code=0, serial=0):
+    return struct.pack("=IHHIIi", 20, 2, 0, serial, 0, -code)
 
 
 class FakeNetlink:
-    """``answers`` are messages, or errors to raise. Like an unprivileged one, it cannot force its buffer's size."""
+    """``answers`` are messages, or errors to raise. Like an unprivileged one, it cannot force its receive buffer."""
 
     _SO_RCVBUFFORCE = 33
 

@@ -144,6 +144,16 @@ def test_a_refused_table_gives_the_first_reason_and_closes_its_socket(monkeypatc
     assert kernel.is_closed
 
 
+def test_the_socket_has_room_for_all_links_of_the_largest_cluster(monkeypatch):
+    kernel = FakeNetlink(acknowledgement(serial=2), acknowledgement(serial=3))
+    monkeypatch.setattr(nftables, "netfilter", lambda: kernel)
+
+    LinkTable("large", ())
+
+    (send_buffer_bytes,) = kernel.options.values()
+    assert send_buffer_bytes > 250 * 250 * 20
+
+
 @pytest.mark.net
 def test_a_refusal_of_the_last_step_is_noticed():
     skip_without_kernel_path()
