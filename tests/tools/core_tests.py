@@ -7,12 +7,16 @@ import sys
 _EDITING = ["tests/adapters/etcd/editing", "tests/monitor/message_rules"]
 _RUNS = ["tests/driver/run", "tests/driver/testing/test_judging.py"]
 TESTS_OF = {
-    "monitor/queue": ["tests/monitor/queue", "tests/monitor/test_kernel_path.py", "tests/monitor/test_process.py"],
+    "monitor/queue": ["tests/monitor/queue", "tests/monitor/test_process.py"],
     "monitor/rules": ["tests/monitor/rules", "tests/monitor/dry_run", "tests/monitor/control", *_EDITING],
     "monitor/message_rules": [*_EDITING, "tests/monitor/recorder/test_fates.py", "tests/monitor/control"],
     "monitor/splice": ["tests/monitor/splice", *_EDITING],
     "adapters/etcd/editing": _EDITING,
-    "setup/network": ["tests/setup/network", "tests/monitor/test_kernel_path.py", "tests/monitor/test_client_links.py"],
+    "setup/network": [
+        "tests/setup/network",
+        "tests/monitor/queue/test_packet_log.py",
+        "tests/monitor/test_client_links.py",
+    ],
     "driver/run/cluster": _RUNS,
     "driver/run/runner.py": _RUNS,
 }
