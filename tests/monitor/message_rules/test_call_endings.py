@@ -159,3 +159,16 @@ def test_at_the_bound_an_ended_connection_is_forgotten_before_a_silent_one(has_c
 
     assert [tap.has_ended for tap in taps[::2]] == [has_closed, not has_closed, False]
     assert network.undeliverable == (0 if has_closed else 1)
+
+
+def test_a_request_that_a_program_gives_twice_arrives_once_and_no_rule_is_blamed():
+    network = Network(CALLS, "MsgApp accept")
+    network.take_messages()
+    caller, server = network.connect()
+    transmit(caller, server, APPEND, VOTE)
+
+    network.stage.table.give(1, keep=True)
+    network.stage.table.give(1)
+
+    assert server.read() == VOTE
+    assert "unable" not in network.counters()

@@ -230,3 +230,9 @@ def test_in_an_older_recording_term_and_index_select_the_edited_message(tmp_path
 )
 def test_the_changes_of_a_rewrite_are_escaped_and_shortened(changes, text):
     assert describe("rewrite", MessageHead("MsgApp", ""), changes) == f"rewrite MsgApp term ? index ? ({text})"
+
+
+def test_steps_on_the_packet_are_kept_behind_steps_on_its_messages():
+    comment = "drop MsgVote term 2 index 0 at 1>2:77, drop MsgApp term 2 index 0, kill n2"
+
+    assert EditLog().note(1, parse_treatment(comment)).text == "kill n2"

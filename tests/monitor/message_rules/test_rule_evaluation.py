@@ -1,5 +1,6 @@
 """Which rule decides about a message, and what its side effects do and record."""
 
+from contextlib import closing
 from dataclasses import replace
 from types import SimpleNamespace
 
@@ -7,6 +8,7 @@ import pytest
 
 from raftmon.monitor.message_rules import bound_rule
 from raftmon.monitor.message_rules.triggers import parse_trigger
+from raftmon.monitor.raft.codecs.table import codec_of
 from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.monitor.rules import api
 from raftmon.monitor.rules.guard import UserCodeError
@@ -14,8 +16,9 @@ from raftmon.monitor.rules.language import parse_rule
 from raftmon.monitor.rules.verdict import ACCEPT
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError
-from tests.monitor.message_rules.simulated_network import ADDRESSES, START_NS, Network, transmit
+from tests.monitor.message_rules.simulated_network import ADDRESSES, LINKS, START_NS, Network, transmit
 from tests.monitor.message_rules.toy_protocol import APPEND, SECOND_VOTE, STREAMS, VOTE
+from tests.monitor.raft.wire import STREAM_ANSWER, chunk, frame, raftpb, stream_request
 
 
 def test_a_fault_decides_before_a_users_rule():
@@ -155,3 +158,30 @@ def test_without_a_codec_the_stage_has_no_work_and_refuses_each_request():
         stage.deliver_again(None, "n2", START_NS)
     with pytest.raises(InputError, match="impossible here: no codec"):
         stage.arm(parse_trigger("MsgVote", ()), START_NS)
+
+
+def test_no_message_skips_the_editor_while_a_trigger_or_a_program_waits():
+    idle, watched, taken = (Network(STREAMS) for _ in range(3))
+    watched.stage.arm(parse_trigger("MsgVote", ()), START_NS)
+    taken.take_messages()
+
+    passes = [network.stage.preview(LINKS[0], [None], START_NS) for network in (idle, watched, taken)]
+
+    assert passes == [True, False, False]
+
+
+def test_an_editing_codec_repeats_the_withheld_bytes_that_were_lost():
+    network = Network(codec_of("etcd"), "MsgVoteResp drop")
+    with closing(network.stage):
+        caller, server = network.connect()
+        caller.send(stream_request())
+        transmit(server, caller, STREAM_ANSWER)
+        heartbeat = chunk(frame(raftpb(8)))
+        server.send(heartbeat[:13])
+        caller.is_deaf = True
+        server.send(heartbeat[13:])
+        caller.is_deaf = False
+
+        network.wait(1000)
+
+        assert caller.read().startswith(heartbeat[:13])
