@@ -9,7 +9,12 @@ _RUNS = ["tests/driver/run", "tests/driver/testing/test_judging.py"]
 TESTS_OF = {
     "monitor/queue": ["tests/monitor/queue", "tests/monitor/test_process.py"],
     "monitor/rules": ["tests/monitor/rules", "tests/monitor/dry_run", "tests/monitor/control", *_EDITING],
-    "monitor/message_rules": [*_EDITING, "tests/monitor/recorder/test_fates.py", "tests/monitor/control"],
+    "monitor/message_rules": [
+        *_EDITING,
+        "tests/monitor/recorder/test_fates.py",
+        "tests/monitor/rules/test_message_stage.py",
+        "tests/monitor/control",
+    ],
     "monitor/splice": ["tests/monitor/splice", *_EDITING],
     "adapters/etcd/editing": _EDITING,
     "setup/network": [
