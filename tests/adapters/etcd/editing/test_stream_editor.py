@@ -130,6 +130,16 @@ def test_retransmissions_get_the_same_edits() -> None:
     assert editor.segment(100 + 40, stream[40:]) == once[40:]
 
 
+def test_a_retransmission_may_end_inside_an_edit() -> None:
+    stream = STREAM_ANSWER + chunk(full(raftpb(3, log_term=2, index=9))) + chunk(append_entries(ENTRIES, 10))
+    editor = StreamEditor(lambda frame: frame.entries == 3, 100)
+    once = editor.segment(100, stream)
+    assert once not in (None, stream)
+
+    for size in range(1, len(stream)):
+        assert (editor.segment(100, stream[:size]) or stream[:size]) == once[:size]
+
+
 def test_the_beginning_of_a_header_passes_when_its_stream_ends() -> None:
     stream = STREAM_ANSWER + chunk(frame(raftpb(6, term=3)))[:15]
     editor = StreamEditor(lambda frame: True, 100)
