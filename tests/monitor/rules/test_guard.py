@@ -2,10 +2,12 @@
 
 import bdb
 import queue
+import threading
 
 import orjson
 import pytest
 
+from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.queue.delivery import TaskPool
 from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.guard import BREAKPOINT_ADVICE, Guard, UserCodeError, describe_error
@@ -222,3 +224,26 @@ def test_any_exception_has_a_short_description():
     assert describe_error(UnprintableError()) == "UnprintableError"
     assert describe_error(bdb.BdbQuit()) == BREAKPOINT_ADVICE
     assert len(describe_error(ValueError("x" * 1000))) == 300
+
+
+@pytest.mark.parametrize(("limit_s", "stays"), [(None, True), (60.0, False)])
+def test_only_a_hook_with_a_limit_leaves_the_thread_of_its_caller(limit_s, stays):
+    guard = Guard()
+    guard.hook_limit_s = limit_s
+    threads = []
+    caller = threading.Thread(
+        target=guard.limit_hook, args=("done", lambda: threads.append(threading.current_thread()))
+    )
+    caller.start()
+    caller.join()
+
+    assert [thread is caller for thread in threads] == [stays]
+
+
+@pytest.mark.parametrize(("code", "loads"), [("view.scapy()", True), ("view.size", False)])
+def test_scapy_is_loaded_with_a_file_that_uses_it_so_that_no_packet_waits(tmp_path, monkeypatch, code, loads):
+    views = []
+    monkeypatch.setattr(PacketView, "scapy", lambda view: views.append(view))
+    GuardedBench(tmp_path, f"def packet(view): {code}").load_file()
+
+    assert bool(views) == loads
