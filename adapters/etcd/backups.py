@@ -18,6 +18,10 @@ _SECTOR_BYTES = 512
 _CHECKSUM_BYTES = 32
 
 
+class MissingTool(InputError):
+    """The server has no program that restores a backup."""
+
+
 def check_backup(backup: Path) -> None:
     """Raise InputError unless a file is a database with a checksum at its end."""
     try:
@@ -37,7 +41,7 @@ def _find_tool(server: str) -> str:
         for name in ("etcdutl", "etcdctl"):
             if tool := shutil.which(name, path=folder):
                 return tool
-    raise InputError(f"a restore needs etcdutl: put it next to {server}, or on PATH")
+    raise MissingTool(f"a restore needs etcdutl: put it next to {server}, or on PATH")
 
 
 def restore(backup: Path, data: Path, server: str, flags: Sequence[str]) -> None:

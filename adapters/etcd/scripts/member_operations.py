@@ -8,6 +8,7 @@ import shutil
 from functools import partial
 from http import HTTPStatus
 
+from raftmon.adapters.etcd.backups import MissingTool
 from raftmon.adapters.etcd.model.call import Behaviour
 from raftmon.adapters.etcd.scripts.administration import (
     ALL_KEYS,
@@ -139,7 +140,10 @@ def restore_backup(session: Session) -> str:
 
     session.begin_event("all members were restored from a backup")
     session.close()
-    cluster.restore(backup)
+    try:
+        cluster.restore(backup)
+    except MissingTool as error:  # a user's build may consist of the server alone
+        not_applicable(str(error))
     session.begin(saved)
     check_nodes(session)
     for node in cluster.nodes:

@@ -1,5 +1,6 @@
 """What operators rehearse: a restore, a forced new cluster, and a full quota."""
 
+import shutil
 import subprocess
 from types import SimpleNamespace
 
@@ -9,9 +10,10 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.testing.judging import _violations_span
+from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.testing import eventually
-from tests.command_line import command_line
+from tests.command_line import command_line, raftmon
 
 pytestmark = pytest.mark.filterwarnings("ignore:the (restore undid|forced node|alarm NOSPACE)")
 
@@ -113,3 +115,15 @@ def test_a_forced_start_excuses_only_contradictions_across_it(witnesses_ns, is_e
     violations = [{"witnesses": [{"time_ns": time_ns} for time_ns in pair]} for pair in witnesses_ns]
     results = SimpleNamespace(checkers={"invariants": {"details": {"violations": violations}}})
     assert _violations_span(results, 5) == is_excused
+
+
+@pytest.mark.servers
+@pytest.mark.sandbox
+@pytest.mark.skipif(bool(shutil.which("etcdutl") or shutil.which("etcdctl")), reason="etcd's tools are on PATH")
+def test_the_restore_of_a_build_without_tools_is_not_applicable(tmp_path):
+    server = shutil.copy(resolve("etcd").path, tmp_path)
+    done = raftmon("test", "operations", "-k", "restored-backup or lock-queue", "--server", server, cwd=tmp_path)
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "1 passed, 1 not applicable" in done.stdout
+    assert "needs etcdutl" in done.stdout
