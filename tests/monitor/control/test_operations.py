@@ -48,6 +48,7 @@ class Served:
         self.paused = False
         self.stopped = threading.Event()
         self.refreshed = 0
+        self._loop_lock = threading.RLock()  # a real loop does one thing at a time
         self.handler = self.loop = self
         self.links, self.names, self.clients, self.find = LINKS, (), None, None
         self.nodes = NodeSignals(possible=True, on_act=lambda _act: None)
@@ -61,10 +62,15 @@ class Served:
     def post(self, work):
         future = Future()
         try:
-            future.set_result(work())
+            with self._loop_lock:
+                future.set_result(work())
         except Exception as error:
             future.set_exception(error)
         return future
+
+    def await_loop(self):
+        """Wait for the loop's current work, as a packet does. ``take`` responds before its work is complete."""
+        self.post(lambda: None)
 
     def stop(self):
         self.stopped.set()
@@ -330,8 +336,7 @@ def test_taken_messages_are_told_and_given_by_number(tmp_path):
         with TakenMessages(one.path, "kim") as taken, wait_until_ready(one.path, "kim", 5) as client:
             with pytest.raises(InputError, match="another program already takes"):
                 TakenMessages(one.path, "lee")
-            # The answer comes before the links are read. On a real monitor, no packet is judged in between.
-            eventually(lambda: bench.engine.chain(0), "that messages are read")
+            one.await_loop()
             bench.stream().send(chunk(frame(raftpb(6, term=4))))
             (message,) = taken.new()
             assert (message.source, message.kind, message.term) == ("n1", "MsgVoteResp", 4)
@@ -358,6 +363,7 @@ def test_a_stop_is_told_with_the_message_at_which_it_happened(tmp_path):
     one = Served(tmp_path / "monitor.sock", bench=bench)
     try:
         with TakenMessages(one.path, "kim") as taken, wait_until_ready(one.path, "kim", 5):
+            one.await_loop()
             bench.stage.watch.arm(
                 parse_trigger("MsgVoteResp from n1", NAMES), 0, lambda _one: bench.stage.table.report_stop("t1", 5, 6)
             )
