@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
 from raftmon.monitor.rules.watchdog import UserCodeHung, Watchdog, call_with_limit
-from raftmon.setup.errors import RaftmonError
-from raftmon.setup.plugins.user_code import short_place
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.plugins.user_code import place_in_user_code, short_place
 
 _T = TypeVar("_T")
 
@@ -140,7 +140,8 @@ def describe_error(error: BaseException) -> str:
     text = name_error(error)[:_MAX_ERROR_CHARS]
     if type(error).__name__ == "BdbQuit":  # of pdb.set_trace(), which has no terminal
         text = BREAKPOINT_ADVICE
-    if error.__traceback__ is not None:
+    is_refused_result = isinstance(error, InputError) and place_in_user_code(error) is None
+    if error.__traceback__ is not None and not is_refused_result:  # else the place would be raftmon's own check
         text += f" ({short_place(error)})"
     return escape_surrogates(text)
 

@@ -2,6 +2,7 @@
 
 import bdb
 import queue
+import re
 import threading
 
 import orjson
@@ -123,6 +124,15 @@ def test_a_failure_names_its_rule_and_another_rule_keeps_acting(tmp_path, place,
     counts, warnings = orjson.loads(orjson.dumps([bench.engine.stats(), bench.guard.warnings]))
     assert counts["mine"]["errors"] or "rule mine" in warnings[0]
     assert not counts["other"]["errors"]
+
+
+@pytest.mark.parametrize("place", ["packet", "message", "task"])
+@pytest.mark.parametrize("failure", ["raises", "names a role"])
+def test_a_failure_points_to_no_file_but_the_users(tmp_path, place, failure):
+    first_error = play_failure(tmp_path, place, failure).engine.stats()["mine"]["first_error"]
+
+    is_in_traceback = failure == "raises" or place == "task"  # a returned action is checked after the call
+    assert re.findall(r"\((\w+\.py):\d+\)", first_error) == (["mine.py"] if is_in_traceback else [])
 
 
 @pytest.mark.parametrize("failure", FAILURES)
