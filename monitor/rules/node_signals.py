@@ -26,6 +26,8 @@ from raftmon.setup.util import syscalls
 _SIGNAL_PROCESS_GROUP = 4  # PIDFD_SIGNAL_PROCESS_GROUP, Linux 6.9
 _MAX_ACTS = 1000  # in one response
 MAX_UNTAKEN_ACTS = 100_000
+_LATEST_IN_SUMMARY = 50
+_MAX_SERIES = 200
 _START_TIME_FIELD = 19  # of /proc/PID/stat, counted from the field after the command's name
 
 
@@ -84,6 +86,7 @@ class NodeSignals:
         self.acts: deque[NodeAct] = deque(maxlen=_MAX_ACTS)  # the latest
         self._untaken: deque[NodeAct] = deque(maxlen=MAX_UNTAKEN_ACTS)
         self._standing: dict[str, NodeAct] = {}
+        self._series: dict[tuple[str, str, str], tuple[NodeAct, NodeAct]] = {}  # the first and the last of equal acts
         # Whoever sees a node die must find the signal here. Only packets that cause a signal take this lock.
         self._lock = threading.RLock()
         self.keeper: StopListener | None = None  # the program that can resume frozen nodes
@@ -128,6 +131,16 @@ class NodeSignals:
             standing = [(self._pids[node], act) for node, act in self._standing.items()]
             return ActBatch(acts, bool(self._untaken), standing)
 
+    def summarize_acts(self) -> list[NodeAct]:
+        """Return the latest signals, and the first and the last of each kind that a rule sent to a node, by time.
+
+        A verdict is made from these, so one rule's many pauses must not displace a kill, or their own beginning.
+        """
+        with self._lock:
+            acts = [act for ends in self._series.values() for act in ends]
+            acts += list(self.acts)[-_LATEST_IN_SUMMARY:]
+        return sorted(dict.fromkeys(acts), key=lambda act: act.done_ns)
+
     def ended(self, node: str) -> bool:
         """Whether the node's process has ended. False if its process is not known."""
         pidfd = self._pidfds.get(node)
@@ -166,7 +179,8 @@ class NodeSignals:
             self._send(node, signal.SIGSTOP)
         done_ns = time.monotonic_ns()
         self.keeper.report_stop(rule, packet_ns, done_ns)
-        self._report(NodeAct(Freeze().node, "frozen", rule, packet_ns, done_ns))
+        with self._lock:
+            self._report(NodeAct(Freeze().node, "frozen", rule, packet_ns, done_ns))
         return True
 
     def close(self) -> None:
@@ -204,8 +218,17 @@ class NodeSignals:
     def _report(self, act: NodeAct) -> None:
         self.acts.append(act)
         self._untaken.append(act)
+        self._extend_series(act)
         earlier = self._standing.get(act.node)
         is_dead = earlier is not None and earlier.what == "killed"  # it accepts signals until its parent reaps it
         if act.node in self._pids and not is_dead:
             self._standing[act.node] = act
         self._reports.submit(self._on_act, act)
+
+    def _extend_series(self, act: NodeAct) -> None:
+        """Make an act the last of its series. If there are too many series, forget the one that ended first."""
+        key = (act.rule, act.what, act.node)
+        first, _ = self._series.pop(key, (act, act))
+        self._series[key] = (first, act)
+        if len(self._series) > _MAX_SERIES:
+            del self._series[next(iter(self._series))]

@@ -121,6 +121,16 @@ def test_what_a_rule_did_to_a_node_has_its_line():
     assert "4.0s  rule r2 resumed n1\n" in "".join(line.rstrip(" │") + "\n" for line in text.splitlines())
 
 
+def test_repeated_signals_share_a_line_and_leave_room_for_a_later_kill():
+    def act(what, second):
+        return {"node": "n3", "what": what, "rule": "r1", "packet_ns": second * 10**9, "done_ns": second * 10**9}
+
+    acts = [*(act("paused", second) for second in range(2, 30)), act("killed", 31)]
+    text = shown({**RESULTS, "began_ns": 1_000_000_000}, node_acts=acts)
+    assert "1.0s  rule r1 paused n3 repeatedly, until 28.0s" in text
+    assert "30.0s  rule r1 killed n3" in text
+
+
 def test_a_rule_that_was_in_force_for_a_time_stands_among_the_faults_with_its_terms():
     ruled = {"name": "rule r1", "did": "rule r1: n1->n2 drop (acted on 9)", "start_ns": 3 * 10**9, "stop_ns": 5 * 10**9}
     outage = {"start_s": 3.5, "ms": 2000.0, "during": {"rule r1": 500.0}}

@@ -239,6 +239,26 @@ def test_old_and_new_kernels_signal_only_a_living_process(kernel, nodes, has_gro
     assert [act.what for act in nodes.acts] == ["paused"]
 
 
+def test_many_pauses_displace_neither_a_kill_nor_their_own_beginning(nodes):
+    nodes.act(Kill("n1"), "n1", "once", 0)
+    for packet_ns in range(1, 1201):
+        nodes.act(Pause("n1"), "n1", "early", packet_ns)
+    for packet_ns in range(1201, 1301):
+        nodes.act(Pause("n1"), "n1", "late", packet_ns)
+
+    assert [act.packet_ns for act in nodes.summarize_acts()] == [0, 1, 1200, 1201, *range(1251, 1301)]
+
+
+def test_a_series_that_goes_on_outlasts_those_of_many_other_rules(nodes):
+    for number in range(300):
+        nodes.act(Pause("n1"), "n1", "lasting", number)
+        nodes.act(Pause("n1"), "n1", f"r{number}", number)
+
+    first, *others = nodes.summarize_acts()
+    assert (first.rule, first.packet_ns) == ("lasting", 0)
+    assert [act.packet_ns for act in others if act.rule != "lasting"] == list(range(101, 300))
+
+
 def test_a_kill_stands_until_the_node_has_another_process(nodes):
     nodes.act(Pause("n1"), "n1", "r1", 5)
     assert list_standing(nodes) == [(PID, "paused")]

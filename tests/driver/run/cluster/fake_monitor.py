@@ -60,7 +60,7 @@ class FakeMonitor:
 
     def stats(self):
         rules = {name: {**counts, "removed": name not in self.lines} for name, counts in self.counts.items()}
-        acts = [asdict(act) for act in self.signals.acts]
+        acts = [asdict(act) for act in self.signals.summarize_acts()]
         return {"rules": rules, "rule_owners": self.owners, "node_acts": acts, **self.counters}
 
     def held(self):
