@@ -151,7 +151,7 @@ def test_what_a_protocol_may_do_stands_in_the_results_and_in_the_box(tmp_path):
     assert "no pre-vote before Open vSwitch 3.2 (allowed, not a violation)" in screen.export_text()
 
 
-def check_two_writes(path, codec, operation, foreign_bytes):
+def check_two_writes(path, codec, operation, foreign_bytes, **further_counters):
     """Return the results for two acknowledged writes, and a log that has one entry with this operation."""
     store = MessageStore(path / "messages.sqlite", {}, live=False)
     channel = Channel(1, "peer", codec, "n1", "n2")
@@ -163,7 +163,7 @@ def check_two_writes(path, codec, operation, foreign_bytes):
 
     folder = RunFolder(path)
     sinks = {"messages": {"messages": 1, "foreign_bytes": foreign_bytes}}
-    folder.save("monitor.json", {"finished": True, "recorder": {"sinks": sinks}})
+    folder.save("monitor.json", {"finished": True, "recorder": {"sinks": sinks}, **further_counters})
     writes = [Operation(0, "write", "k", value, 10 * value, 10 * value + 5, Outcome.OK) for value in (1, 2)]
     return wire_results(folder, History(writes), "register")
 
@@ -175,6 +175,21 @@ def test_a_missing_entry_may_be_on_a_connection_that_a_users_codec_ignores(tmp_p
     invariants, comparison = check_two_writes(tmp_path, codec, "put", foreign_bytes)
     assert comparison.valid is valid
     assert "not compared" not in invariants.sentence
+
+
+@pytest.mark.parametrize(
+    ("trouble", "valid"),
+    [
+        pytest.param({"rules_hung": ["slow"], "rule_warnings": []}, Valid.NO, id="hung rule"),
+        pytest.param({"tasks_timed_out": 1}, Valid.NO, id="hung task"),
+        pytest.param({"task_refused": 1}, Valid.NO, id="refused task"),
+        pytest.param({"rules_hung": ["slow"]}, Valid.UNKNOWN, id="hung rule in an older monitor"),
+        pytest.param({"tasks_timed_out": 1, "copies_lost": 1}, Valid.UNKNOWN, id="lost packet"),
+    ],
+)
+def test_only_a_gap_in_the_recording_excuses_a_missing_entry(tmp_path, trouble, valid):
+    _invariants, comparison = check_two_writes(tmp_path, "etcd", "put", 0, **trouble)
+    assert comparison.valid is valid
 
 
 def test_a_log_that_cannot_be_compared_is_reported(tmp_path):
