@@ -7,7 +7,6 @@
 """
 
 import argparse
-import shlex
 import sys
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.driver.wrapping import print_wrapped
 from raftmon.setup.errors import EXIT_USAGE, InputError
 from raftmon.setup.process.refusals import name_raftmon
+from raftmon.setup.util.shell_commands import format_command
 
 ARCHIVE = Path(__file__).with_name("failover.zip")
 RULE = Path(__file__).resolve().parents[1] / "rules" / "lose_every_fifth_append.py"
@@ -53,12 +53,12 @@ def main() -> int:
         "killed after 2 s, and the others held this election:",
         indent=0,
     )
-    print(f"\n$ {raftmon} {shlex.join(ELECTION)}", flush=True)
+    print(f"\n$ {raftmon} {format_command(*ELECTION)}", flush=True)
     status = cli.main(ELECTION)
 
     rule = RULE.relative_to(Path.cwd()) if RULE.is_relative_to(Path.cwd()) else RULE
     print("\nRead the recording's events, check it, and see what a rule would do to it:")
-    for arguments in ("timeline", "check", f"messages --rules {shlex.quote(str(rule))}"):
+    for arguments in ("timeline", "check", format_command("messages", "--rules", rule)):
         print(f"    {raftmon} {arguments}")
     print(f"Open its report in a browser:\n    {run.path / 'report.html'}")
     return status

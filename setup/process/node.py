@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shlex
 import signal
 import subprocess
 import threading
@@ -24,6 +23,7 @@ import psutil
 
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.signals import is_pending
+from raftmon.setup.util.shell_commands import format_command
 from raftmon.setup.util.waiting import until
 
 Popen = Callable[..., "subprocess.Popen[Any]"]
@@ -305,7 +305,7 @@ class NodeProcess:
 
         # A stack trace or a usage text may have pushed the reason out of the tail.
         reason = self.last_word()
-        context = f"see docs/troubleshooting.md; its command is `{shlex.join(self._argv)}`"
+        context = f"see docs/troubleshooting.md; its command is `{format_command(*self._argv)}`"
         if reason not in tail:
             return f'its log says "{reason}"; {context}; the log is {self.log}'
         return f"{context}; {self.log} ends:\n{tail}"
