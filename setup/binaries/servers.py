@@ -427,7 +427,23 @@ def _by_path(path: Path) -> ServerBinary:
     system_by_prefix["raftkv"] = "hashicorp-raft"
     system = next((name for prefix, name in system_by_prefix.items() if path.name.startswith(prefix)), path.name)
     tools = {"etcdctl": path.with_name("etcdctl")} if path.with_name("etcdctl").is_file() else {}
-    return ServerBinary(system, _query_version(path) or "unknown", path, tools)
+    return ServerBinary(system, _find_version(path) or "unknown", path, tools)
+
+
+def _find_version(binary: Path) -> str | None:
+    """Return the version of a binary, or None.
+
+    A server without ``--version`` is not asked, because it would start to serve, outside the sandbox. Its version is
+    known only if raftmon has installed it.
+    """
+    without_flag = tuple(release.system for release in RELEASES if release.probe != ("--version",))
+    if not binary.name.startswith(without_flag):
+        return _query_version(binary)
+
+    for folder in binary.parents:
+        with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
+            return str(json.loads((folder / _STAMP).read_text())["version"])
+    return None
 
 
 def _query_version(binary: Path) -> str | None:

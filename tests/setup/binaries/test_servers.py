@@ -196,6 +196,19 @@ def test_a_path_names_a_binary_whose_version_is_asked(tmp_path):
     assert (binary.system, binary.version, binary.path) == ("etcd", "3.7.0", path)
 
 
+@pytest.mark.parametrize(("stamp", "version"), [('{"version": "1.3.1"}', "1.3.1"), ("{", "unknown"), ("", "unknown")])
+def test_a_server_that_would_ignore_the_version_flag_is_not_started(tmp_path, stamp, version):
+    path = tmp_path / "node_modules/antietcd-app.js"
+    path.parent.mkdir()
+    path.write_text('#!/bin/sh\ntouch "$0.started"\n')
+    path.chmod(0o755)
+    if stamp:
+        (tmp_path / "raftmon-server.json").write_text(stamp)
+
+    assert resolve(str(path)).version == version
+    assert list(path.parent.iterdir()) == [path]
+
+
 def test_a_path_without_a_file_is_named(tmp_path):
     with pytest.raises(InputError, match=r"there is no server binary /nonexistent/etcd"):
         resolve("/nonexistent/etcd")
