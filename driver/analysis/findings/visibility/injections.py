@@ -27,6 +27,7 @@ class Injection(NamedTuple):
 
     Without ``nodes``, it may affect any node. Without ``mechanisms``, it may have any effect. ``links`` are such as
     ``n1->n2``, and empty unless it is confined to them. ``delay_s`` is the size of a rule that only delays.
+    ``rule`` is the name of the user's rule that ``text`` quotes.
     """
 
     text: str
@@ -36,6 +37,7 @@ class Injection(NamedTuple):
     mechanisms: frozenset[str] = frozenset()
     links: frozenset[str] = frozenset()
     delay_s: float | None = None
+    rule: str = ""
 
     @property
     def kills(self) -> bool:
@@ -52,7 +54,7 @@ def read_injections(folder: RunFolder, log: RunLog, offset_ns: int) -> list[Inje
     counters = folder.counters()
     windows = [window for window in counters.get("rule_windows") or () if window["hits"]]
 
-    def convert(text: str, row: Mapping[str, Any]) -> Injection:
+    def convert(text: str, row: Mapping[str, Any], rule: str = "") -> Injection:
         links = (*row.get("links", ()), *row.get("hit_links", ()))
         nodes = frozenset([*row.get("nodes", ()), *(node for link in links for node in link.split("->"))])
         mechanisms = row.get("mechanisms") or ([Mechanism.KILL] if row.get("hard") in (CRASH, POWER_CUT) else [])
@@ -65,11 +67,14 @@ def read_injections(folder: RunFolder, log: RunLog, offset_ns: int) -> list[Inje
             mechanisms=frozenset(mechanisms),
             links=frozenset(links),
             delay_s=_read_delay_s(row.get("rule") or ""),
+            rule=rule,
         )
 
     faults = [convert(_describe_fault(row), row) for row in folder.results().get("faults", ()) if _has_acted(row)]
     rules = [
-        convert(describe_window(counters, row), row) for row in windows if not is_fault_rule(counters, row["name"])
+        convert(describe_window(counters, row), row, row["name"])
+        for row in windows
+        if not is_fault_rule(counters, row["name"])
     ]
     rules += [  # rules in Python and rules with a count have no window
         convert(describe_rules([span]), {**span, "start_ns": span["first_ns"], "stop_ns": span["last_ns"]})

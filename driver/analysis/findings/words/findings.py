@@ -14,6 +14,7 @@ from raftmon.driver.analysis.findings.visibility.timing import MOMENT_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.driver.analysis.findings.words import advice
 from raftmon.driver.analysis.findings.words.fields import collect_fields
+from raftmon.driver.analysis.findings.words.injections import list_injections
 from raftmon.driver.analysis.findings.words.quantities import format_delay, format_period, format_time_of_day
 from raftmon.driver.analysis.findings.words.wordings import WORDINGS
 from raftmon.driver.histories.outages import qualify
@@ -50,7 +51,7 @@ def write_finding(traffic: Traffic, trouble: Trouble) -> Finding:
         alternatives=trouble.causes[1:],
         packets=tuple(filter(None, packets)),
         ongoing=ongoing,
-        injected=_name_injections(trouble) or None,
+        injected=_quote_injections(trouble) or None,
         members=tuple(map(shorten, trouble.members)),
         time_of_day=format_time_of_day(traffic, period),
     )
@@ -67,7 +68,7 @@ def _is_general_slowness(trouble: Trouble) -> bool:
     return trouble.cause.traits.is_slowness and len(trouble.members) > 1
 
 
-def _name_injections(trouble: Trouble) -> str:
+def _quote_injections(trouble: Trouble) -> str:
     return "; ".join(dict.fromkeys(each.text for each in trouble.injections))
 
 
@@ -123,7 +124,7 @@ def _describe_cause(traffic: Traffic, trouble: Trouble, fields: Mapping[str, obj
 def _describe_origin(traffic: Traffic, trouble: Trouble, cause: str) -> str:
     run = traffic.run
     if trouble.origin is Origin.INJECTION:
-        return f"injected by raftmon: {_name_injections(trouble)}. Effect: {cause}"
+        return f"injected by raftmon: {'; '.join(list_injections(trouble.injections))}. Effect: {cause}"
     if trouble.origin is Origin.MACHINE:
         return f"{cause} The nodes share this machine, so {trouble.member} may only have waited for a CPU."
     if trouble.origin is Origin.MONITOR and run.is_own_cluster:

@@ -13,6 +13,7 @@ from raftmon.driver.analysis.findings.record import NO_PROBLEM
 from raftmon.driver.analysis.findings.visibility.run import Outage
 from raftmon.driver.analysis.findings.visibility.sight import Sight
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
+from raftmon.driver.analysis.findings.words.injections import list_injections
 from raftmon.driver.analysis.findings.words.quantities import format_delay, format_period
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import enumerated
@@ -74,7 +75,7 @@ def _name_injections(assessment: Assessment) -> str:
         *assessment.outage_injections,
         *(each for trouble in assessment.troubles for each in trouble.injections),
     ]
-    texts = list(dict.fromkeys(each.text for each in injections))
+    texts = list_injections(injections)
     return f"raftmon injected {_join_first(texts, '; ')}. Effect: " if texts else ""
 
 

@@ -1,7 +1,10 @@
 """Which of raftmon's faults and rules are given as the cause of a finding."""
 
 from raftmon.driver.analysis.findings.causes import Cause
-from raftmon.driver.analysis.findings.visibility.injections import Injection, select_injections
+from raftmon.driver.analysis.findings.visibility.injections import Injection, read_injections, select_injections
+from raftmon.driver.analysis.findings.words.injections import list_injections
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.util.run_log import RunLog
 
 MS = 1_000_000
 UNKNOWN = Injection("rule mine", 100, None, frozenset())
@@ -27,3 +30,21 @@ def test_a_pause_is_not_the_cause_of_connections_that_a_rule_rejected():
     pause = Injection("pause-majority", 3000 * MS, 5100 * MS, frozenset({"n1"}), frozenset({"pause"}))
     rule = Injection("rule r1", 5000 * MS, None, frozenset({"n1", "n3"}), frozenset({"reject"}))
     assert select_injections([pause, rule], {"n1"}, 3000 * MS, 9000 * MS, Cause.REFUSED.traits.mechanisms) == [rule]
+
+
+def read_rules(path, count):
+    """Return the injections of a run in which so many rules acted."""
+    window = {"rule": "n1->n2 and MsgApp drop", "start_ns": 1, "stop_ns": 2, "hits": 3, "links": []}
+    folder = RunFolder(path)
+    folder.save("monitor.json", {"rule_windows": [{**window, "name": f"r{number + 1}"} for number in range(count)]})
+    return read_injections(folder, RunLog([]), 0)
+
+
+def test_a_few_rules_are_quoted_once(tmp_path):
+    (rule,) = read_rules(tmp_path, 1)
+    assert list_injections([rule, KILL, rule]) == ["rule r1: n1->n2 and MsgApp drop (acted on 3)", KILL.text]
+
+
+def test_many_rules_are_only_named_and_hide_no_fault(tmp_path):
+    first, *others = read_rules(tmp_path, 6)
+    assert list_injections([first, KILL, *others]) == ["rules r1, r2, r3, r4, r5 and r6", KILL.text]

@@ -122,7 +122,7 @@ def _was_overloaded(members: list[str], period: Period, evidence: Evidence) -> b
 def _find_first_name(reason: str, evidence: Evidence) -> str | None:
     """Return the fault or rule that a cause names first."""
     names = {_label(act): act.name for act in evidence.acts}
-    first = re.search(rf"(?<![\w-])({'|'.join(map(re.escape, names))})[:;. ]", reason.replace('"', ""))
+    first = re.search(rf"(?<![\w-])({'|'.join(map(re.escape, names))})[:;,. ]", reason.replace('"', ""))
     return names[first[1]] if first else None
 
 
