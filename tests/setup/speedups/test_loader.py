@@ -1,5 +1,6 @@
 """Compiled twins: taken where they were made of this very source, and made by one builder at a time."""
 
+import importlib
 import os
 import subprocess
 import sys
@@ -134,6 +135,10 @@ def test_only_one_process_waits_for_the_end_of_a_command(small, monkeypatch):
 @pytest.mark.parametrize("name", loader.TWINS)
 def test_each_module_is_compiled_and_loads(name):
     """Otherwise the tests that compare both versions would compare Python with itself."""
+    # Their compiled versions import them, so they come first, as they do in a run.
+    importlib.import_module("raftmon.monitor.recorder.pipe")
+    importlib.import_module("raftmon.adapters.etcd.codec.head_scan")
+
     assert loader.twin(name) is not None, "run python -m raftmon.setup.speedups.compiler"
 
 
