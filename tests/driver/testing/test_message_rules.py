@@ -34,6 +34,8 @@ def _stand(cluster, monitor, target):
         eventually(lambda: monitor.stats()["messages"]["sent"] > before, "the forged message delivered")
 
 
+# A forged election has no pre-vote. The target asks for one only if its timer ends before another node leads.
+@pytest.mark.filterwarnings("ignore:rule .* matched nothing.*MsgPreVoteResp drop")
 def test_a_node_whose_votes_are_lost_wins_no_election_and_loses_no_stream(cluster, monitor):
     target = cluster.followers()[0]
     eventually(lambda: _opened(cluster) >= 12, "every stream open")
