@@ -20,7 +20,7 @@ pytestmark = pytest.mark.servers
 def running(tmp_path: Path) -> Iterator[str]:
     """A run that goes on until it is interrupted; its store."""
     store = tmp_path / "store"
-    command = command_line("run", "--fault", "none", "--duration", 600, "--rate", 100, "--store", store)
+    command = command_line("run", "--fault", "none", "--duration", 600, "--rate", 5, "--store", store)
     with (tmp_path / "run.log").open("wb") as log:
         process = subprocess.Popen(command, stdout=log, stderr=log)
     try:
