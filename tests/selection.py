@@ -11,7 +11,10 @@ from tests.tiers import NOT_FAST
 WITHOUT_SERVERS = (
     "tests/monitor/",
     "tests/setup/network/",
-    "tests/driver/checkers/",
+    "tests/driver/checkers/test_register.py",
+    "tests/driver/checkers/test_stores_agree.py",
+    "tests/driver/checkers/wire/",
+    "tests/driver/checkers/zones/",
     "tests/driver/cli/test_on_terminal.py",
     "tests/driver/cli/test_live_terminal.py::test_a_run_shows_its_progress_and_then_its_verdict",
     "tests/driver/testing/test_sandboxed.py",
