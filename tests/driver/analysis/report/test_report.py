@@ -44,7 +44,7 @@ def whole_run(folder):
     results = {
         "valid": "valid",
         "checkers": {"availability": served.as_json(), "register": Result(Valid.YES, "register", "fine").as_json()},
-        "faults": [fault, {"name": "never", "start_ns": None, "stop_ns": None, "did": None}],
+        "faults": [fault, {"name": "never", "start_ns": None, "stop_ns": None, "did": None, "unavailable": "no disk"}],
         "operations": {"write": {"ok": 250, "fail": 0, "info": 50, "latency_ms": {"p50": 3.0, "p99": 3.0, "max": 3.0}}},
         "began_ns": 0,
         "reasons": [],
@@ -68,6 +68,7 @@ def test_everything_the_folder_tells_is_on_the_page(tmp_path):
     for words in (
         "consistent and unavailable where cut",
         "<td>partition</td>",
+        "<td>never</td><td>not done: no disk</td>",
         "cut n1 &lt;b&gt;off&lt;/b&gt;",
         "<td>MsgApp</td><td>2</td><td>30</td><td>1</td>",
         "<td>4242</td>",

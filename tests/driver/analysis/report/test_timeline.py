@@ -6,6 +6,7 @@ import pytest
 from raftmon.driver.analysis.report import message_list, timeline
 from raftmon.driver.analysis.report.event_story import build_fault_bars
 from raftmon.driver.analysis.report.inspection import build_inspection
+from raftmon.driver.analysis.report.report import outage_sentences
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.monitor.raft.database.store import MessageStore
 from tests.driver.analysis.report.failover import record_failover, unpack_column
@@ -38,6 +39,16 @@ def test_a_small_run_is_shown_whole_with_seconds_from_its_first_operation(tmp_pa
     assert unpack_column(found["messages"]["messages"], "microseconds") == list(range(1000, 51_000, 1000))
     assert (found["faults"][0]["start"], found["faults"][0]["stop"]) == (1.0, 2.0)
     assert len(found["faults"]) == 1  # the one that never started has no place on the axis
+
+
+@pytest.mark.parametrize(("unavailable", "is_shown"), [("no leader was found", False), (None, True)])
+def test_a_fault_that_waited_in_vain_has_no_bar_and_explains_no_outage(tmp_path, unavailable, is_shown):
+    whole_run(tmp_path)
+    kill = {"name": "kill-leader", "start_ns": 2100 * MS, "stop_ns": None, "did": None, "unavailable": unavailable}
+    story = build_story(tmp_path, {"began_ns": 0, "faults": [kill], "outages": [{"start_s": 2.2, "ms": 700}]})
+
+    assert bool(story["faults"]) == is_shown
+    assert ("during kill-leader" in outage_sentences(story)[0]) == is_shown
 
 
 def test_what_is_too_much_is_thinned_and_said_and_undelivered_messages_stay(tmp_path, monkeypatch):
