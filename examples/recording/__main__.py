@@ -30,7 +30,7 @@ def copy_to_store() -> RunFolder:
     check_store(STORE)
     new_folders = [] if STORE.exists() else [STORE]
     path = unpack(ARCHIVE, STORE).path
-    write_report(path)
+    write_report(path, caption="This is a recording that comes with raftmon. No cluster ran on this machine.")
 
     run = RunFolder(path, [*new_folders, path.parent])
     run.make_latest()

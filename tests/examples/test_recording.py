@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.cli import main
 
 
@@ -28,6 +29,8 @@ def test_the_recording_shows_an_election_and_its_suggestions_work(tmp_path, monk
         assert main(command[1:]) == 0
         assert expected in capsys.readouterr().out
     assert "<code>raftmon test raft</code>" in Path(report).read_text()
+    assert "This is a recording" in Path(report).read_text()
+    assert "This is a recording" not in render_report(Path(report).parent)
 
 
 def test_a_store_that_cannot_be_written_is_bad_input(tmp_path, monkeypatch, capsys):
