@@ -34,7 +34,7 @@ from raftmon.driver.search.engine.report import check_scenario_file, written_if_
 from raftmon.driver.search.faults.config import FaultSearchConfig, trial_config
 from raftmon.driver.search.faults.runner import search_faults
 from raftmon.driver.search.messages.systems import SEARCHED
-from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, InputError
+from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_VALID, InputError
 
 _MAX_JOBS = 64
 _API = "api"
@@ -123,6 +123,8 @@ def main(arguments: argparse.Namespace) -> int:
             _fill_output(arguments.output, reports)
     if arguments.json and reports:
         print_json(_merge_json(reports))
+    elif len(reports) > 1:
+        print(_sum_up(reports))
 
     statuses = [report.status for report in reports.values()]
     if room.full:
@@ -185,6 +187,13 @@ _SEARCHES: Mapping[str, Callable[[argparse.Namespace], SearchReport]] = {
     _FAULTS: _search_with_faults,
 }
 _NAMES = {_API: "API programs", _ORDERS: "message orders", _FAULTS: "fault timings"}
+_OUTCOMES = {EXIT_VALID: "found nothing", EXIT_INVALID: "found something"}
+
+
+def _sum_up(reports: Mapping[str, SearchReport]) -> str:
+    """Return a line about all ways, because the last way's own result would read as that of the whole search."""
+    outcomes = (f"{_NAMES[way]} {_OUTCOMES.get(report.status, 'gave no answer')}" for way, report in reports.items())
+    return f"in all: {'; '.join(outcomes)}"
 
 
 def _choose_ways(arguments: argparse.Namespace) -> list[str]:

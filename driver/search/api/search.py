@@ -10,6 +10,7 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.api_spec import Api
+from raftmon.driver.quantities import counted
 from raftmon.driver.scenarios.loader import scenarios
 from raftmon.driver.search.api.causes import Cause, Recurrence, avoiding, cause_of, is_private
 from raftmon.driver.search.api.config import ApiSearchConfig
@@ -134,7 +135,7 @@ class ApiSearch(Search[ProgramCase, ProgramResult]):
 
     def describe_progress(self, result: SearchResult[ProgramCase, ProgramResult]) -> str:
         """Return the number of programs and their rate."""
-        return f"{result.trials} programs, {result.trials / result.seconds * 60:.0f} per minute"
+        return f"{counted(result.trials, 'program')}, {result.trials / result.seconds * 60:.0f} per minute"
 
     def describe(self, finding: ProgramFinding, search_began_at: float = 0.0) -> FoundProgram:
         """Return a finding of the engine as users get it."""

@@ -58,6 +58,19 @@ def test_a_way_that_takes_longer_leaves_less_for_the_others(api_takes, others_ge
     assert given == [2, others_get, others_get]
 
 
+def test_the_last_line_sums_up_several_ways(monkeypatch, capsys):
+    statuses = {"api": EXIT_INVALID, "orders": EXIT_UNKNOWN, "faults": EXIT_VALID}
+    reports = {way: SearchReport({}, status, partial(print, way)) for way, status in statuses.items()}
+    monkeypatch.setattr(search, "_SEARCHES", {way: lambda _, report=report: report for way, report in reports.items()})
+
+    assert main(["search"]) == EXIT_INVALID
+    assert capsys.readouterr().out.splitlines()[-1] == (
+        "in all: API programs found something; message orders gave no answer; fault timings found nothing"
+    )
+    assert main(["search", "--only", "api"]) == EXIT_INVALID
+    assert capsys.readouterr().out == "api\n"
+
+
 def test_json_has_the_fields_of_orders_and_the_others_by_name(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
