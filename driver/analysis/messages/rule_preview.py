@@ -32,6 +32,7 @@ class RulePreview:
         self._message_actions: defaultdict[int | None, list[str]] = defaultdict(list)  # by id
         self._packet_actions: defaultdict[tuple[str, str], list[tuple[int, str]]] = defaultdict(list)  # by both ends
         self._hits: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by rule, then "packet" or "message"
+        self._unlisted_packets: set[int] = set()  # a rule would act on them, and they carry no message
 
         codecs = codecs_of_run(source.folder, config.codecs) if source.folder else all_codecs(config.codecs)
         self._traffic = RecordedTraffic(source.connection, source.capture, codecs)
@@ -79,6 +80,7 @@ class RulePreview:
 
         view = PacketView(result.sample.data)
         number = result.sample.number or 0
+        self._unlisted_packets.add(number)
         if view.payload_size:
             ends = (f"{view.source_address}:{view.source_port}", f"{view.target_address}:{view.target_port}")
             self._packet_actions[ends].append(
@@ -99,6 +101,7 @@ class RulePreview:
             stop = bisect_right(actions, row["last_packet"], key=itemgetter(0))
             if start < stop:
                 self._message_actions[row["id"]] += [text for _, text in actions[start:stop]]
+                self._unlisted_packets.difference_update(number for number, _ in actions[start:stop])
 
     def get_actions(self, message_id: int) -> list[str]:
         """Return a text for each action that a rule would take on the message or on its packets."""
@@ -121,6 +124,8 @@ class RulePreview:
             if counts and counts.get("resized"):
                 yield f"rule {name} {RESIZED_ADVICE}"
 
+        if self._unlisted_packets:
+            yield f"not listed: {counted(len(self._unlisted_packets), 'packet')} without a Raft message"
         yield from self._dry_run.get_warnings()
         for description, count in self._traffic.gaps.items():
             yield f"{description}: {count:,}"

@@ -1,5 +1,6 @@
 """``raftmon messages --rule`` and ``--rules`` show what rules would do to a recording."""
 
+import re
 import shutil
 import sqlite3
 from contextlib import closing
@@ -40,6 +41,17 @@ def test_a_packet_rule_is_shown_at_the_messages_in_its_packets(capsys):
     assert write["id"] in [row["id"] for row in changed]
     assert {row["to"] for row in changed} == {write["to"]}
     assert "changed the length of TCP segments" in notes
+
+
+def test_packets_without_a_message_are_counted_because_the_list_lacks_them(capsys):
+    listed, notes = run(capsys, "--rule", "payload = 0 drop")
+    acted = re.search(r"would act on ([\d,]+) packets", notes)[1]
+    assert listed == []
+    assert f"not listed: {acted} packets without a Raft message" in notes
+
+    listed, notes = run(capsys, "--rule", 'rewrite "L0_000003" to "L0_000004"')
+    assert listed
+    assert "not listed" not in notes
 
 
 def test_a_file_gets_its_options_and_does_not_print_into_the_json(capsys, tmp_path):
