@@ -460,12 +460,13 @@ def _select_run(given: str | None, store: Path) -> RunFolder:
     path = Path(given)
     if path.is_dir():
         return RunFolder(path.resolve())
+    missing = "folder" if path.exists() else "file or folder"  # some commands also read files
     if path.is_absolute() or given.startswith("."):
-        raise InputError(f"there is no folder {given}: name a run's folder, or a part of its time stamp")
+        raise InputError(f"there is no {missing} {given}: check the path, or give a part of a run's time stamp")
 
     matches = _match_runs(given, list(list_runs(store)))
     if not matches:
-        raise InputError(f"there is no folder {given!r}, and no run in {store} has that name: name a run's folder")
+        raise InputError(f"there is no {missing} {given!r}, and no run in {store} has that name: check its spelling")
     if len(matches) > 1:
         examples = ", ".join(run.title for run in matches[:5])
         raise InputError(

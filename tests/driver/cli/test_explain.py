@@ -1,6 +1,10 @@
 """``raftmon explain`` on folders of runs: what is printed, what results and report have of it."""
 
 import json
+import re
+import shlex
+import shutil
+from pathlib import Path
 
 import pytest
 from markupsafe import escape
@@ -94,3 +98,25 @@ def test_a_torn_or_odd_record_of_events_does_not_matter(tmp_path, capsys):
     (folder.path / "messages.sqlite").write_text(EVIL.encode("utf-8", "replace").decode())
     assert main(["explain", str(folder.path), "--json"]) == 1
     assert json.loads(capsys.readouterr().out)[0]["wire"] == ["no Raft message was decoded"]
+
+
+def test_a_missing_capture_is_not_called_a_folder(tmp_path, capsys):
+    assert main(["explain", "peers.pcap", "--store", str(tmp_path)]) == 64
+    assert "there is no file or folder 'peers.pcap'" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["'runs/my run/1'", "'runs/my run/1/packets.pcapng'", "--store runs --findings"])
+def test_an_advised_command_reads_the_recording_that_was_explained(source, tmp_path, monkeypatch, capsys):
+    findings = Path(__file__).parents[1] / "analysis" / "findings"
+    monkeypatch.chdir(tmp_path)
+    shutil.unpack_archive(findings / "runs" / "pause-beside-rules.tar.xz", "runs/my run/1")
+    Path("runs/my run/1/history.jsonl").touch()
+    Path("runs/latest").symlink_to("my run/1")
+
+    assert main(["explain", *shlex.split(source)]) == 0
+    advised = re.findall(r"`raftmon ((?:messages|timeline)[^`]*)`", capsys.readouterr().out)
+    assert advised
+    for command in advised:
+        assert main(shlex.split(command)) == 0
+        assert re.search("MsgApp|paused", capsys.readouterr().out)
