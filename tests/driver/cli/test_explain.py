@@ -9,12 +9,15 @@ from pathlib import Path
 import pytest
 from markupsafe import escape
 
+from raftmon.driver.analysis.diagnosis.explain import Explanation
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.cli import main
+from raftmon.driver.cli.console import NeutralConsole
+from raftmon.driver.cli.explain import _make_panel
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.driver.cli.test_output import EVIL
 
@@ -120,3 +123,12 @@ def test_an_advised_command_reads_the_recording_that_was_explained(source, tmp_p
     for command in advised:
         assert main(shlex.split(command)) == 0
         assert re.search("MsgApp|paused", capsys.readouterr().out)
+
+
+@pytest.mark.parametrize("width", [80, 160])
+def test_a_panel_has_no_heading_without_evidence(width, capsys):
+    explanation = Explanation("holders", "two holders", "no fencing", ("c1 acted",), (), (), finding="two holders")
+    NeutralConsole(width=width).print(_make_panel(explanation, width))
+    shown = capsys.readouterr().out
+    assert "results of clients" in shown
+    assert "nodes and disks" not in shown
