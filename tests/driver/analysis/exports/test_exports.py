@@ -201,7 +201,7 @@ def test_load_gives_data_frames(folder: RunFolder) -> None:
     run = raftmon.load(folder.path)
     assert (run.verdict, len(run.operations), len(run.messages), len(run.events)) == ("valid", 2, 2, 1)
     assert list(run.messages.columns) == list(TABLES["messages"])
-    with pytest.raises(InputError, match="no folder"):
+    with pytest.raises(InputError, match="no file or folder 'no-such'"):
         raftmon.load("no-such", store=folder.path.parent.parent)
 
 
