@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from typing import Any
 
 from raftmon.adapters.capabilities import Authentication
@@ -28,6 +29,8 @@ _FLAGS = (
 )
 _SLOW_BATCHES = "--experimental-compaction-sleep-interval=300ms"
 
+_MISSING_KEY = base64.b64encode(b"missing").decode()
+
 
 def _choose_options(adapter: Any) -> dict[str, Any]:
     flags = [*_FLAGS, _SLOW_BATCHES] if adapter.has_flag(_SLOW_BATCHES) else list(_FLAGS)
@@ -36,8 +39,13 @@ def _choose_options(adapter: Any) -> dict[str, Any]:
 
 def _pad(cluster: TestCluster, node: Host, count: int) -> None:
     adapter: Any = cluster.inner.adapter
+    timeout_s = scale_limit_s(cluster, REQUEST_S)
     with sending_once(cluster, f"a write through {node.name} failed"):
-        adapter.pad_log(node, count, scale_limit_s(cluster, REQUEST_S))
+        if count == 1:
+            # pad_log logs in first, which waits for the leader's current sync. The gateway logs in only if it must.
+            adapter.gateway(node)("kv/deleterange", {"key": _MISSING_KEY}, timeout_s)
+        else:
+            adapter.pad_log(node, count, timeout_s)
 
 
 def _read_version(cluster: TestCluster, node: Host) -> str:
