@@ -10,6 +10,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, fields
 from typing import Any, Protocol
 
+from raftmon.adapters.secret_options import hide_secrets
+
 CRASH = "crash"
 CRASH_OF_MOST = "crash-of-most"
 POWER_CUT = "power-cut"
@@ -92,6 +94,9 @@ class AdapterHooks:
         the names of the flags with which a node rewrites its log, against Raft's rules
     ``list_alarms(node, timeout_s)``
         the names of the alarms that a node reports
+    ``secret_options``
+        an attribute of the class: the names of the options that are never recorded or printed, such as ``("token",)``;
+        ``"user:password"`` stands for an option ``user`` in which only the part after the colon is secret
     """
 
     nodes_needed: bool = True
@@ -118,6 +123,7 @@ class AdapterHooks:
     node_flags_option: str = "server_flags"
     forcing_flags: Collection[str] = ()
     list_alarms: Any = lambda _node, _timeout_s: ()
+    secret_options: Collection[str] = ()
 
 
 def hooks(adapter: object) -> AdapterHooks:
@@ -129,7 +135,7 @@ def hooks(adapter: object) -> AdapterHooks:
 def record_options(adapter: object, options: Mapping[str, Any]) -> dict[str, Any]:
     """Return an adapter's options as a run records them: without secrets, and complete enough for a replay."""
     settings = hooks(adapter).server_settings
-    return {**options, **settings.record()} if settings else dict(options)
+    return hide_secrets(adapter, {**options, **settings.record()} if settings else options)
 
 
 def nodes_needed(adapter: object) -> bool:

@@ -7,17 +7,20 @@ from __future__ import annotations
 
 import inspect
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from raftmon.adapters.base import Adapter
 from raftmon.adapters.declarations import SystemKind
+from raftmon.adapters.options import system_option
+from raftmon.adapters.secret_options import hide_secrets, reveal_secrets
 from raftmon.adapters.user_programs import locate_server
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name, declared, of_system, plain_spec, servers_of
 from raftmon.setup.plugins.registry import kinds_of
 from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.util.shell_commands import find_option_values
 
 DEFAULT_SYSTEM = "etcd"
 
@@ -57,7 +60,40 @@ def system_kind(name_or_path: str) -> SystemKind:
 def system(name_or_path: str, options: Mapping[str, Any] | None = None) -> Adapter:
     """Return the adapter of a system, by name or path. Raises InputError with the available names."""
     kind = system_kind(name_or_path)
-    return _validate_adapter(_create_adapter(kind.load(), options, kind.fixed, name_or_path))
+    factory = kind.load()
+    if options:
+        options = reveal_secrets(factory, options)
+    return _validate_adapter(_create_adapter(factory, options, kind.fixed, name_or_path))
+
+
+def hide_options(system: str, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return ``hide_secrets`` for a system's name or path. An unknown system is left for ``system`` to refuse."""
+    if not options:
+        return {}
+    try:
+        adapter = system_kind(system).load()
+    except InputError:
+        adapter = SYSTEMS[DEFAULT_SYSTEM].load()
+    return hide_secrets(adapter, options)
+
+
+def hide_option(system: str, text: str) -> str:
+    """Return ``NAME=VALUE`` with a reference in place of its secret. Any other text stays as it is."""
+    if text.find("=") < 1:
+        return text
+    name, value = system_option(text)
+    hidden = hide_options(system, {name: value})[name]
+    return text if hidden == value else f"{name}={hidden}"
+
+
+def hide_in_command(words: Sequence[str], system: str = DEFAULT_SYSTEM) -> list[str]:
+    """Return the arguments of raftmon or pytest without secrets. ``system`` applies unless they name one."""
+    for _, _, value in find_option_values(words, "system"):
+        system = value
+    hidden = list(words)
+    for index, before, value in find_option_values(words, "system-option"):
+        hidden[index] = before + hide_option(system, value)
+    return hidden
 
 
 def system_meant(system: str, spec: str | None) -> str:

@@ -114,6 +114,10 @@ class CommandParser(argparse.ArgumentParser):
         """Parse the arguments. If wanted, also list the options that the user wrote, in ``given_options``."""
         if args is not None and not self._takes_command_line:
             args = translate_options(args, self._option_string_actions)
+            if any(word.startswith("--system-option") for word in args):
+                from raftmon.adapters.registry import hide_in_command  # most commands need no system
+
+                args = hide_in_command(args)
         arguments, rest = super().parse_known_args(args, namespace)
         correct_values(arguments)
         self._fill_run_argument(arguments)

@@ -6,6 +6,7 @@ A host is one of Dask's worker processes. It can hold several of our workers, be
 from __future__ import annotations
 
 import contextlib
+import os
 import secrets
 import shutil
 import threading
@@ -19,6 +20,7 @@ from pathlib import Path
 from typing import Any, Generic
 
 from raftmon.driver.trials.worker import Request, Response, Say, Worker, WorkerLost, WorkerSite, say_nothing
+from raftmon.setup.util.secret_variables import list_secrets
 
 _CHECK_HOST_S = 2.0  # interval between checks that a host still exists
 _NO_HOST_S = 300.0  # time limit for a scheduler without hosts to get one
@@ -66,6 +68,18 @@ class DaskPlacement(Generic[Request, Response]):
             return True
 
 
+@dataclass(frozen=True)
+class _StartWithSecrets(Generic[Request, Response]):
+    """Starts a worker on a host, which does not inherit the secrets. Dask logs a failed task's ``repr``."""
+
+    start: Callable[[WorkerSite], Worker[Request, Response]]
+    variables: dict[str, str] = field(repr=False)
+
+    def __call__(self, site: WorkerSite) -> Worker[Request, Response]:
+        os.environ.update(self.variables)
+        return self.start(site)
+
+
 class _WorkerProxy(Worker[Request, Response]):
     """Forwards requests to a worker on a host."""
 
@@ -80,8 +94,9 @@ class _WorkerProxy(Worker[Request, Response]):
     def execute(self, request: Request, say: Say) -> Response:
         """Execute a request as a Dask task on this worker's host, and return the response."""
         self._wait_for_host()
+        start = _StartWithSecrets(self._placement.start_on_host, list_secrets())
         # Dask would rebuild the dataclasses and containers among a task's arguments. It leaves a partial as it is.
-        task = partial(_execute_on_host, self._name, self._placement.start_on_host, self._site, request)
+        task = partial(_execute_on_host, self._name, start, self._site, request)
         future = self._submit(task)
         self._wait_for_task(future)
 

@@ -17,6 +17,7 @@ from typing import Any
 
 import orjson
 
+from raftmon.adapters.registry import hide_in_command, hide_option
 from raftmon.driver.quantities import parts_of, toml_table
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import FILE_SUFFIXES
@@ -58,6 +59,14 @@ def asked_system(text: str) -> AskedSystem:
     if "@" in spec and not spec.endswith(FILE_SUFFIXES):
         return AskedSystem(name=spec.partition("@")[0], server=spec, settings=settings)
     return AskedSystem(name=spec, settings=settings)
+
+
+def _hide_settings(text: str) -> str:
+    """Return an entry of a list of systems without the secrets among its settings."""
+    asked = asked_system(text)
+    for setting in asked.settings:
+        text = text.replace(setting, hide_option(asked.name, setting))
+    return text
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,8 +116,10 @@ class Matrix:
                     f"the sweep's list of {field} has an entry twice: use --repeat for more runs of a cell"
                 )
 
+        # The class is frozen, so plain assignments would fail.
+        object.__setattr__(self, "systems", tuple(map(_hide_settings, self.systems)))
         for system in self.systems:
-            asked_system(system)
+            object.__setattr__(self, "options", tuple(hide_in_command(self.options, asked_system(system).name)))
 
         if self.repeat < 1:
             raise InputError(f"--repeat is {self.repeat}: give 1 or more")

@@ -3,15 +3,32 @@
 from __future__ import annotations
 
 import shlex
+from collections.abc import Iterator, Sequence
+
+from raftmon.setup.util.secret_variables import refer_to_secret
 
 
 def format_command(*words: object) -> str:
     """Return one line that a shell splits into exactly these words, and in which it expands nothing.
 
     In a sentence, put the result between backticks, or at the end after a colon. ``raftmon.driver.wrapping`` then
-    breaks it so that it still runs.
+    breaks it so that it still runs. A secret in a system's option is replaced by its reference, which raftmon resolves.
     """
-    return " ".join(_quote(str(word)) for word in words)
+    texts = [str(word) for word in words]
+    for index, before, option in find_option_values(texts, "system-option"):
+        texts[index] = before + refer_to_secret(option)
+    return " ".join(map(_quote, texts))
+
+
+def find_option_values(words: Sequence[str], name: str) -> Iterator[tuple[int, str, str]]:
+    """Yield (index of the word, its text before the value, value) for each ``--NAME`` and ``--raftmon-NAME``."""
+    flags = (f"--{name}", f"--raftmon-{name}")
+    for index, word in enumerate(words):
+        flag, equals, value = word.partition("=")
+        if index and words[index - 1] in flags:
+            yield index, "", word
+        elif equals and flag in flags:
+            yield index, flag + equals, value
 
 
 def _quote(word: str) -> str:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from raftmon.adapters.registry import hide_options
 from raftmon.setup.plugins.registry import is_file
 
 
@@ -18,6 +19,9 @@ class Subject:
     server: str | None = None
     options: Mapping[str, Any] = field(default_factory=dict)
     codecs: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "options", hide_options(self.system, self.options))  # the class is frozen
 
     @property
     def name(self) -> str:

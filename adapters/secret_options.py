@@ -1,0 +1,76 @@
+"""Keeps the options that an adapter declares in ``secret_options`` out of files, screens and commands.
+
+Where options enter raftmon, ``hide_secrets`` moves each secret into the environment, and leaves a reference:
+``user=root:$RAFTMON_PASSWORD``. Such options can be recorded, printed and passed on like any others. Only the
+adapter gets the secrets back, from ``reveal_secrets``.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import getpass
+import os
+import re
+import sys
+from collections.abc import Mapping
+from typing import Any
+
+import orjson
+
+from raftmon.adapters.options import system_option
+from raftmon.setup.errors import InputError
+from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE, SECRET_PREFIX, keep_secret, split_reference
+
+_LOGIN_SUFFIX = ":password"
+
+
+def hide_secrets(adapter: object, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options with references in place of their secrets. ``adapter`` may be its class."""
+    hidden = dict(options)
+    for declaration in getattr(adapter, "secret_options", ()):
+        name = declaration.removesuffix(_LOGIN_SUFFIX)
+        value = options.get(name)
+        is_example = f"{name}={value}" == getattr(adapter, "login_option", None)  # raftmon's own tests create that user
+        if value is None or is_example or split_reference(value):
+            continue
+        try:
+            hidden[name] = _hide_value(name, value) if name == declaration else _hide_password(value)
+        except (TypeError, ValueError):
+            raise InputError(f"the option {name} is secret, so it must be a text without a NUL character") from None
+    return hidden
+
+
+def _hide_password(login: str) -> str:
+    user, colon, password = str.partition(login, ":")
+    if not colon:
+        return f"{user}:${PASSWORD_VARIABLE}"
+    return f"{user}:{keep_secret(password, PASSWORD_VARIABLE)}"
+
+
+def _hide_value(name: str, value: Any) -> str:
+    """Keep a value as it is written on the command line, so that it comes back with its type."""
+    is_plain_text = isinstance(value, str) and system_option(f"{name}={value}") == (name, value)
+    text = value if is_plain_text else orjson.dumps(value).decode()
+    return keep_secret(text, SECRET_PREFIX + re.sub(r"[^A-Z0-9]", "_", name.upper()))
+
+
+def reveal_secrets(adapter: object, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the options with their secrets. On a terminal, a missing one is asked for. Raises InputError."""
+    revealed = hide_secrets(adapter, options)  # a user without a password gets a reference
+    for name, value in revealed.items():
+        if (reference := split_reference(value)) is None:
+            continue
+        before, variable = reference
+        if variable not in os.environ:
+            what = f"the password of {before.removesuffix(':')!r}" if before else f"the secret option {name!r}"
+            os.environ[variable] = _ask_for(what, variable)
+        secret = os.environ[variable]
+        revealed[name] = before + secret if before else system_option(f"{name}={secret}")[1]
+    return revealed
+
+
+def _ask_for(what: str, variable: str) -> str:
+    if all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stderr)):
+        with contextlib.suppress(EOFError):
+            return getpass.getpass(f"Enter {what}: ")
+    raise InputError(f"{what} is needed, and raftmon never records it: set the environment variable {variable}")
