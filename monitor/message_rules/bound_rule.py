@@ -69,6 +69,7 @@ class BoundRule:
     test: Callable[[MessageHead], bool]
     held: deque[KeptMessage] = field(default_factory=deque)
     waits_since_ns: int = 0  # for an occasion to forge its message
+    last_due_ns: int = 0  # of the messages that it has delayed in order
 
 
 _MAX_REPLAYS = 100  # the number of different replays that functions may return

@@ -66,10 +66,19 @@ def carry_out(
         case Delay() | Duplicate() if transport.waiting >= MAX_WAITING:
             return transport.pass_instead(bound, message, "too many messages were waiting for their delivery")
         case Delay():
-            return transport.delay(message, departure_ns + draw_delay_ns(action, bound.gate.rng, bound.gate.drawn))
+            return transport.delay(message, _draw_due_ns(bound, action, departure_ns))
         case Duplicate():
             times_ns = [departure_ns + int(number * action.gap_ms * 1e6) for number in range(1, action.copies + 1)]
             return transport.duplicate(bound, message, times_ns)
         case _:
             name = type(action).__name__.lower()
             return transport.pass_instead(bound, message, f"the monitor cannot {name} a message")
+
+
+def _draw_due_ns(bound: BoundRule, delay: Delay, departure_ns: int) -> int:
+    """Return when a delayed message is due. Transports deliver messages with equal times in their order."""
+    due_ns = departure_ns + draw_delay_ns(delay, bound.gate.rng, bound.gate.drawn)
+    if delay.keep_order:
+        due_ns = max(due_ns, bound.last_due_ns)
+        bound.last_due_ns = due_ns
+    return due_ns

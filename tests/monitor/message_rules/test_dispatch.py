@@ -38,7 +38,7 @@ def test_each_fate_calls_its_own_method():
     assert {type(action) for action in METHODS} == set(typing.get_args(FATES))
     for action, method in METHODS.items():
         transport = Mock(waiting=0)
-        dispatch.carry_out(transport, Mock(held=[]), action, Mock(), 0)
+        dispatch.carry_out(transport, Mock(held=[], last_due_ns=0), action, Mock(), 0)
         assert [name for name, _, _ in transport.method_calls] == [method]
 
 
@@ -67,3 +67,13 @@ def test_a_messages_delay_counts_from_the_end_of_its_packets_delay():
     bench = Bench("n1->n2 delay 200ms", "n1->n2 MsgVote delay 100ms").stream()
     bench.play(raftpb(5))
     assert [due_ns - bench.now_ns for _, _, due_ns in bench.agent.posted] == [300_000_000]
+
+
+@pytest.mark.parametrize(("words", "is_ordered"), [("", True), ("pareto", True), ("unordered", False)])
+def test_jitter_keeps_the_order_of_messages_unless_it_is_unordered(words, is_ordered):
+    bench = Bench(f"n1->n2 MsgVote delay 100ms ±50ms {words}").stream()
+    for _ in range(30):
+        bench.play(raftpb(5))
+    times_ns = [due_ns for _, _, due_ns in bench.agent.posted]
+    assert len(set(times_ns)) > 1
+    assert (times_ns == sorted(times_ns)) is is_ordered
