@@ -173,6 +173,11 @@ class Treatment:
         return min((step.effect for step in self.steps), key=_RANK.__getitem__, default=None)
 
     @property
+    def delay_ms(self) -> float:
+        """For how long packet rules and the topology delayed the packet after it was recorded."""
+        return sum(step.delay_ms for step in self.steps)
+
+    @property
     def text(self) -> str:
         """The steps as people read them. A user's comment replaces those on the packet."""
         if not self.user_comment:

@@ -1,6 +1,7 @@
-"""Looks up whether a message that did not pass at once was lost, or arrived later.
+"""Looks up whether and when a message reached its receiver. Its ``time_ns`` is only when the monitor saw it.
 
-The recorder stores that. For a database before format 3, it is worked out from the acknowledgements in the capture.
+The recorder stores the fate of a message that was stopped. For a database before format 3, it is worked out from the
+acknowledgements in the capture. Any other message arrives after the delays of packet rules and of the topology.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.query import read_meta
-from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Effect, Fate
+from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Effect, Fate, parse_treatment
 
 _FIRST_FORMAT_WITH_FATES = 3
 _FATES = frozenset(Fate)
@@ -105,6 +106,44 @@ class Arrivals:
         if self._first_dropped is not None and packet >= self._first_dropped and packet in self._fates_by_packet:
             return self._fates_by_packet[packet]
         return None if message["delivered"] else Arrival(Fate.UNKNOWN)
+
+    def find_time_ns(self, message: sqlite3.Row) -> int | None:
+        """Return when a row of ``messages`` reached its receiver, or None if it is not known to have arrived."""
+        seen_ns: int = message["time_ns"]
+        arrival = self.find(message)
+        if arrival is None:
+            return self._delayed_until_ns.get(message["id"], seen_ns)
+        return seen_ns + arrival.late_ns if arrival.fate is Fate.LATE else None
+
+    @cached_property
+    def _delayed_until_ns(self) -> dict[int, int]:
+        """When the messages in delayed packets arrived, by id. No message overtakes an earlier one of its stream."""
+        rows = self._connection.execute(
+            "SELECT id, time_ns, channel, last_packet, verdict, action FROM messages WHERE channel IN "
+            "(SELECT channel FROM messages WHERE action NOT IN (?, ?)) ORDER BY id",
+            (Effect.DROP_PACKET, Effect.OTHER),
+        )
+        arrivals_ns = {}
+        stream_free_ns: dict[int, int] = {}
+        for ident, seen_ns, channel, packet, verdict, action in rows:
+            due_ns = seen_ns
+            if verdict is not None:
+                due_ns += round(self._find_delay_ms(packet, verdict, action) * 1e6)
+            stream_free_ns[channel] = due_ns = max(due_ns, stream_free_ns.get(channel, 0))
+            if due_ns > seen_ns:
+                arrivals_ns[ident] = due_ns
+        return arrivals_ns
+
+    def _find_delay_ms(self, packet: int, verdict: str, action: str | None) -> float:
+        treatment = parse_treatment(verdict)
+        if action == Effect.DELAY_PACKET and not treatment.has(Effect.DELAY_PACKET):
+            return self._captured_delays_ms.get(packet, 0.0)  # the database has only the comment of a user's verdict
+        return treatment.delay_ms
+
+    @cached_property
+    def _captured_delays_ms(self) -> dict[int, float]:
+        packets = () if self._capture is None else read_capture(self._capture)
+        return {packet.number: parse_treatment(packet.comment).delay_ms for packet in packets if packet.comment}
 
     @cached_property
     def _dropped(self) -> frozenset[int]:

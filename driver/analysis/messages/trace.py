@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.monitor.raft.database.query import Filter, select_messages
-from raftmon.monitor.raft.treatment import Fate
 
 if TYPE_CHECKING:
     from raftmon.driver.analysis.messages.writes import LoggedWrite
@@ -101,7 +100,7 @@ class WriteTrace:
         index = self.write.index
         leader = self._find_node(message["source"])
         follower = self._find_node(message["target"])
-        arrived_ns = self._find_arrival_time(message)
+        arrived_ns = self._arrivals.find_time_ns(message)
         meanings = []
 
         if message["id"] == self.write.message:
@@ -158,13 +157,6 @@ class WriteTrace:
 
     def _carries_index(self, message: sqlite3.Row) -> bool:
         return bool(message["entries"] and message["first_index"] <= self.write.index <= message["last_index"])
-
-    def _find_arrival_time(self, message: sqlite3.Row) -> int | None:
-        """Return when a message reached its receiver, or None if it is not known to have arrived."""
-        arrival = self._arrivals.find(message)
-        if arrival is None:
-            return int(message["time_ns"])
-        return message["time_ns"] + arrival.late_ns if arrival.fate is Fate.LATE else None
 
     def _is_in_leaders_log(self, term: int) -> bool:
         """Whether the appends of a term's leader show that its log has the entry."""

@@ -267,7 +267,7 @@ def _heartbeat_intervals(connection: sqlite3.Connection) -> dict[str, Any]:
 
 def _read_delay_ms(verdict: str | None) -> float:
     """Return for how long rules delayed a message's packet after it was recorded."""
-    return sum(step.delay_ms for step in parse_treatment(verdict).steps) if verdict else 0.0
+    return parse_treatment(verdict).delay_ms if verdict else 0.0
 
 
 def _append_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:

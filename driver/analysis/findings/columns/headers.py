@@ -232,4 +232,4 @@ def _measure_hold_s(treatment: Treatment) -> float:
     """Return ``Headers.held_s``. A rejection keeps no sender waiting."""
     if treatment.has(Effect.DROP_PACKET):
         return 0.0 if _is_rejected(treatment) else np.inf
-    return sum(step.delay_ms for step in treatment.steps) / 1000
+    return treatment.delay_ms / 1000

@@ -13,14 +13,19 @@ MILLISECOND_NS = 1_000_000
 
 
 def record(
-    folder: Path, *messages: RaftMessage, dropped: tuple[int, ...] = (), step_ms: int = 1, **meta: str
+    folder: Path,
+    *messages: RaftMessage,
+    dropped: tuple[int, ...] = (),
+    comments: dict[int, str] | None = None,
+    step_ms: int = 1,
+    **meta: str,
 ) -> sqlite3.Connection:
     """Store message number N, from 1, at N steps. A message rule has dropped those with the numbers in ``dropped``."""
     store = MessageStore(folder / "messages.sqlite", {"finished": True, **meta})
     for number, sent in enumerate(messages, start=1):
         sent.time_ns = number * step_ms * MILLISECOND_NS
         verdict = f"drop {sent.kind} term {sent.term} index {sent.index}" if number in dropped else None
-        store.add(sent, verdict, number not in dropped)
+        store.add(sent, (comments or {}).get(number, verdict), number not in dropped)
     store.finish((), {}, [sent.channel for sent in messages])
     return open_store(store.path)
 
