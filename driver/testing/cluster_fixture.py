@@ -9,7 +9,7 @@ import itertools
 import shlex
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import Random
 from signal import SIGKILL, SIGTERM
@@ -39,7 +39,7 @@ from raftmon.driver.run.faults.base import (
     receipt_of,
     started,
 )
-from raftmon.driver.run.faults.grudges import between, in_words
+from raftmon.driver.run.faults.grudges import between
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.nodes import STOP_GRACE_S, NodeFault
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
@@ -127,7 +127,7 @@ class TestCluster:
         self._paused_as: dict[str, list[str]] = {}
         self._injector = FaultInjector(cluster)
         self._cut_numbers = itertools.count(1)
-        self._cuts: dict[str, tuple[Effect, Place | None]] = {}
+        self._cuts: dict[str, tuple[FaultRecord, Place | None]] = {}
         self._faults_in_force: list[tuple[Fault, FaultRecord]] = []
         self._events: EventWriter | None = None
         self._processes = itertools.count(FIRST_PROCESS)
@@ -498,9 +498,11 @@ class TestCluster:
             raise InputError(f"{call} would cut no link, because it leaves no host on one of the sides")
 
         name = f"cut-{next(self._cut_numbers)}"
-        self._injector.begin("cut", name, links=links, how=how)
-        effect = Effect(f"cut {in_words(links)}", tuple(dict.fromkeys(hosts)), links)
-        self._cuts[name] = effect, find_caller()
+        record = FaultRecord(PlannedFault(name, 0.0, 0.0), time.monotonic_ns())
+        effect = self._injector.begin("cut", name, links=links, how=how)
+        effect = replace(effect, nodes=tuple(dict.fromkeys(hosts)))
+        self._record_start(record, effect)
+        self._cuts[name] = record, find_caller()
         return ActiveFault(effect, functools.partial(self._heal_cut, name))
 
     def heal(self) -> None:
@@ -510,10 +512,15 @@ class TestCluster:
 
     def _heal_cut(self, name: str) -> None:
         if (receipt := self._injector.heal("cut", name)) is not None:
+            record, _ = self._cuts[name]
+            record.stop_ns = time.monotonic_ns()
+            self.inner.log.record(record.to_heal_event(receipt))
             self._check_cut(name, receipt)
 
     def _check_cut(self, name: str, receipt: Receipt) -> None:
-        effect, place = self._cuts.pop(name)
+        record, place = self._cuts.pop(name)
+        effect = record.effect
+        assert effect is not None
         self.activity.warnings.check_fault(effect.sentence, effect, receipt, place, self.inner.topology)
 
     @block("cluster.fault")
@@ -537,14 +544,17 @@ class TestCluster:
         self._faults_in_force.append((fault, record))
         try:
             effect = started(fault, self.inner, self.make_random() if seed is None else Random(seed))
-            record.effect = effect
-            record.in_force_ns = effect.began_ns or time.monotonic_ns()
-            self.activity.faults.append(record)
-            self.inner.log.record(record.to_start_event())
+            self._record_start(record, effect)
             yield effect
         finally:
             self._faults_in_force.remove((fault, record))
             self._heal_fault(fault, record, place)
+
+    def _record_start(self, record: FaultRecord, effect: Effect) -> None:
+        record.effect = effect
+        record.in_force_ns = effect.began_ns or time.monotonic_ns()
+        self.activity.faults.append(record)
+        self.inner.log.record(record.to_start_event())
 
     def _heal_fault(self, fault: Fault, record: FaultRecord, place: Place | None) -> None:
         """Heal a fault, and log its receipt. Only a receipt that the test has requested counts for the verdict."""

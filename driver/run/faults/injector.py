@@ -8,7 +8,7 @@ from __future__ import annotations
 from random import Random
 from typing import Any
 
-from raftmon.driver.run.faults.base import Fault, Receipt, Target, receipt_of, started
+from raftmon.driver.run.faults.base import Effect, Fault, Receipt, Target, receipt_of, started
 from raftmon.driver.run.faults.registry import STEP_FAULTS
 from raftmon.setup.util.events import StepReceipt
 
@@ -26,12 +26,13 @@ class FaultInjector:
 
     def inject(self, word: str, subject: str, **options: Any) -> Receipt:
         """Inject a fault that is complete at once, such as ``kill``, and return its receipt. Raises Unavailable."""
-        fault = self._start(word, subject, options)
+        fault, _ = self._start(word, subject, options)
         return self._log_receipt(fault, subject)
 
-    def begin(self, word: str, subject: str, **options: Any) -> None:
-        """Inject a fault that lasts until ``heal``, such as ``pause``. Raises Unavailable."""
-        self._in_force[word, subject] = self._start(word, subject, options)
+    def begin(self, word: str, subject: str, **options: Any) -> Effect:
+        """Inject a fault that lasts until ``heal``, such as ``pause``, and return its effect. Raises Unavailable."""
+        self._in_force[word, subject], effect = self._start(word, subject, options)
+        return effect
 
     def heal(self, word: str, subject: str) -> Receipt | None:
         """End a fault, and return its receipt. Return None if the fault is not in force."""
@@ -47,10 +48,9 @@ class FaultInjector:
         """Return the subjects on which this fault is in force, the oldest first."""
         return [subject for fault_word, subject in list(self._in_force) if fault_word == word]
 
-    def _start(self, word: str, subject: str, options: dict[str, Any]) -> Fault:
+    def _start(self, word: str, subject: str, options: dict[str, Any]) -> tuple[Fault, Effect]:
         fault = STEP_FAULTS[word](word, subject, **options)
-        started(fault, self._cluster, self._random)
-        return fault
+        return fault, started(fault, self._cluster, self._random)
 
     def _log_receipt(self, fault: Fault, subject: str) -> Receipt:
         receipt = receipt_of(fault, self._cluster)

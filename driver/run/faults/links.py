@@ -170,7 +170,7 @@ class Partition(_RulesOnLinks):
         if how not in ("drop", "reject"):
             raise InputError(f"--fault {name}: how={how} is not known: use drop or reject")
         self._how = how
-        self.mechanisms = (Mechanism.LOSS if how == "drop" else Mechanism.REJECT,)
+        self.mechanisms: tuple[Mechanism, ...] = (Mechanism.LOSS if how == "drop" else Mechanism.REJECT,)
         self._grudge = grudge or {**PARTITIONS, **_INTERMITTENT}[name]
 
     def start(self, target: Target, random: Random) -> Effect:
