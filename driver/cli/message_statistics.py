@@ -28,7 +28,8 @@ _KAFKA_INVARIANTS = ("named_leader", "in_sync_leader", "in_sync_complete", "no_c
 def print_statistics(stats: dict[str, Any], *, verbose: bool = False) -> None:
     """Print round trips, lag, losses and a line each about elections and Raft's rules. ``verbose`` adds all details."""
     rate = f", {stats['per_second']:,.0f}/s" if stats["per_second"] else ""
-    print(f"{counted(stats['messages'], 'message')}, {stats['bytes']:,} B in {stats['seconds']:.3f} s{rate}")
+    print(f"{counted(stats['messages'], 'message')} in {stats['seconds']:.3f} s{rate}")
+    print(f"{stats['bytes']:,} B in messages, without packet headers, TCP's ACKs and other traffic")
     if not stats["finished"]:
         print("the record is still being written, or its run broke off")
 

@@ -280,8 +280,8 @@ def stutter(name: str, node: str, least: str, most: str, pause: str) -> Fault:
 
 
 FAULTS: dict[str, FaultKind] = {
-    "mute": partition("drops what the leader sends: it receives from all nodes and reaches none", leader=True),
-    "deaf": partition("drops what the leader is sent: it reaches all nodes and receives nothing", leader=True),
+    "mute": partition("drops all packets from the leader, so TCP soon stalls the messages to it too", leader=True),
+    "deaf": partition("drops all packets to the leader, so TCP soon stalls its own messages too", leader=True),
     "star": partition("every node reaches only the leader", least_nodes=3, leader=True),
     "chain": partition(
         "every node reaches only its neighbors in a chain; the leader is at one end", least_nodes=3, leader=True
