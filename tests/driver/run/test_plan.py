@@ -83,3 +83,11 @@ def test_triggers_are_looked_at_before_anything_starts():
         plan(faults="kill-leader@when(term > 5)..3s", record=False)
     spliced = plan(system="pysyncobj", server=None, faults="kill-leader@when(term > 5)..3s")
     assert [fault.when for fault in spliced.faults] == ["term > 5"]
+
+
+def test_any_node_of_a_topology_can_lead(tmp_path):
+    sites = tmp_path / "sites.toml"
+    sites.write_text('[[site]]\nname = "paris"\nnodes = 5\nclients = 1\n')
+    assert plan(topology=str(sites), leader="n5").cluster_options.leader == "n5"
+    with pytest.raises(InputError, match="available: n1, n2, n3, n4, n5"):
+        plan(topology=str(sites), leader="n6")
