@@ -71,6 +71,45 @@ class NodeActRow(TypedDict):
     done_ns: int
 
 
+class RuleWork(StrEnum):
+    """What takes a rule's time: its code, reading messages or their headers, a regular expression, or queueing."""
+
+    CODE = "code"
+    MESSAGES = "messages"
+    HEADERS = "headers"
+    PATTERN = "pattern"
+    PACKETS = "packets"
+
+
+class CostlyRule(TypedDict):
+    """A rule that kept the monitor busy. ``call_ms`` is the mean time of its code, if that is the cause."""
+
+    name: str
+    work: RuleWork
+    call_ms: NotRequired[float]
+
+
+class Bottleneck(TypedDict):
+    """The time in which the monitor limited the cluster, and the shares in which it worked or waited for a CPU."""
+
+    seconds: float
+    first_ns: int
+    last_ns: int
+    busy: float
+    starved: float
+    wait_ms: dict[str, float]
+    rules: list[CostlyRule]
+
+
+class LoadCounts(TypedDict):
+    """The wait in the queue, and the share of the last and of the busiest second in which the loop worked."""
+
+    wait_ms: dict[str, float]
+    busy: float
+    busy_most: float
+    bottleneck: NotRequired[Bottleneck]
+
+
 class StoredCounters(TypedDict, total=False):
     """All counters of a monitor. The last four exist only after its end."""
 
@@ -107,6 +146,7 @@ class StoredCounters(TypedDict, total=False):
     queue_length_most: int | None
     queue_kernel_dropped: int | None
     queue_user_dropped: int | None
+    load: LoadCounts
 
     # The processes and the traffic.
     stalls_ms: dict[str, float]

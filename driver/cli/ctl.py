@@ -171,6 +171,9 @@ def _format_stats(stats: Mapping[str, Any]) -> list[str]:
         f"hold lateness p99 {lateness['p99']} ms; record lost {stats['recorder_lost_packets']} packets"
         + ("; PAUSED" if stats["paused"] else ""),
     ]
+    if load := stats.get("load"):
+        wait_ms = load["wait_ms"]
+        lines.append(f"{load['busy']:.0%} busy; wait in the queue p50 {wait_ms['p50']} ms, p99 {wait_ms['p99']} ms")
     lines += [f"  {link}: {count}" for link, count in stats["links"].items() if count]
     lines += [
         f"  rule {name}: {rule['hits']} of {rule['packets']}" + (", removed" if rule.get("removed") else "")

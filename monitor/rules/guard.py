@@ -6,6 +6,7 @@ strict run, which ends.
 
 from __future__ import annotations
 
+import time
 import traceback
 from collections.abc import Callable
 from pathlib import Path
@@ -31,12 +32,13 @@ class UserCodeError(RaftmonError):
 
 
 class RuleFailures(Protocol):
-    """The failures of one rule on all its links. ``RuleCounters`` implements it."""
+    """The failures of one rule's code on all its links, and its time. ``RuleCounters`` implements it."""
 
     name: str
     errors: int
     first_error: str
     is_hung: bool
+    code_ns: int
 
 
 class Guard:
@@ -65,6 +67,7 @@ class Guard:
 
     def call(self, rule: RuleFailures, function: Callable[[Any], _T], argument: object) -> _T | None:
         """Return ``function(argument)``, or None if it fails. For the loop's thread."""
+        began_ns = time.monotonic_ns()
         try:
             return self.watchdog.call(function, argument)
         except KeyboardInterrupt:
@@ -77,6 +80,8 @@ class Guard:
             self._report(rule.name, f"it did not return within {limit}, so it was interrupted and removed")
         except BaseException as error:
             self.count_error(rule, error)
+        finally:
+            rule.code_ns += time.monotonic_ns() - began_ns
         return None
 
     def count_error(self, rule: RuleFailures, error: BaseException, origin: str = "") -> None:

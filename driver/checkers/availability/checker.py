@@ -212,7 +212,7 @@ def only_reads(operation: Operation) -> bool:
     return all(isinstance(micro, (list, tuple)) and micro[:1] in (["r"], ("r",)) for micro in value)
 
 
-DISTURBED = "(disturbed: this machine was too busy, so clients waited for the monitor too)"
+DISTURBED = "(disturbed: clients waited for the monitor too)"
 """Ends messages on availability, outages and latencies if the monitor disturbed the times."""
 
 SERVED_SHARE = 0.8  # of what the node answered without faults

@@ -81,7 +81,7 @@ def judge_with_names(folder, names):
         "verdicts": {checker: row["valid"] for checker, row in results["checkers"].items()},
         "lifted": f"{names[0]}0" in results["lifted_rules"],
         "raised": [f"rule {name} raised" in json.dumps(experiment) for name in names],
-        "warned": [f"rule {name}1 matched nothing, so it had no effect" in results["warnings"] for name in names],
+        "warned": [f"rule {name}1 matched nothing" in str(results["warnings"]) for name in names],
         "in the summary": [f"{name}1" in summary for name in names],
     }
 

@@ -29,7 +29,8 @@ def shown(results: dict[str, Any] = RESULTS, **monitor: Any) -> str:
 
 def test_the_monitors_line_uses_the_words_of_the_field():
     text = shown()
-    assert "5 dropped by rules; 3 dropped by the kernel queue, 3 truncated" in text
+    assert "queued, 5 dropped" in text
+    assert "3 dropped by the kernel queue, 3 truncated" in text
     assert "processing time per packet 5 µs (p50), 90 µs (p99)" in text
 
 

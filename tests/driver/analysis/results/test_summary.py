@@ -54,7 +54,8 @@ def test_a_valid_run_fits_on_one_screen_and_ends_with_the_report_and_one_command
     assert "latency 2.0 ms (p50), 9.0 ms (p99)" in text
     assert "report   store/etcd-register/1/report.html" in text
     assert "next     raftmon timeline store/etcd-register/1" in text
-    for word in ("monitor", "confirmed", "judged", "valid:"):
+    assert "monitor  9,000 packets seen, 0 recorded, 9,000 queued, 0 dropped " in text
+    for word in ("standstill", "confirmed", "judged", "valid:"):
         assert word not in text
 
 

@@ -1,0 +1,63 @@
+"""Says in words that the monitor limited the cluster, which rules caused that, and what is cheaper."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from raftmon.monitor.stored_counters import Bottleneck, CostlyRule, RuleOwner, RuleWork
+
+_LESS_TRAFFIC = "send fewer or smaller requests (in a run: --rate)"
+_NEEDS = {
+    RuleWork.CODE: "takes {call_ms:.3g} ms per call",
+    RuleWork.MESSAGES: "needs whole messages",
+    RuleWork.HEADERS: "needs the header of each message",
+    RuleWork.PATTERN: "searches each payload",
+    RuleWork.PACKETS: "needs each packet of its links",
+}
+_CHEAPER = {
+    RuleWork.CODE: "make its code faster (to wait, return delay(ms)), narrow it with match",
+    RuleWork.MESSAGES: "name fewer links and kinds in its condition or match (n1->n2 MsgVote), use a packet rule",
+    RuleWork.HEADERS: "name fewer links and kinds in it (n1->n2 MsgVote)",
+    RuleWork.PATTERN: "use payload has instead of a regular expression, name fewer links (n1->n2)",
+    RuleWork.PACKETS: "name fewer links in its condition or match (n1->n2)",
+}
+_OWNERS = {RuleOwner.USER: "rule", RuleOwner.FAULT: "a fault's rule", RuleOwner.SETUP: "the topology's rule"}
+
+
+class BottleneckWords(NamedTuple):
+    """``sentence`` has the measurement and its cause."""
+
+    sentence: str
+    advice: str
+
+
+def get_bottleneck(counters: Mapping[str, Any]) -> Bottleneck | None:
+    """Return the record of the time in which the monitor limited the cluster, or None if it never did."""
+    bottleneck: Bottleneck | None = (counters.get("load") or {}).get("bottleneck")
+    return bottleneck
+
+
+def describe_bottleneck(bottleneck: Bottleneck, owners: Mapping[str, str]) -> BottleneckWords:
+    """Describe a bottleneck. ``owners`` is the counter ``rule_owners``."""
+    wait_ms = bottleneck["wait_ms"]
+    sentence = (
+        f"the monitor limited the cluster for {bottleneck['seconds']:.0f} s: it was {bottleneck['busy']:.0%} busy, "
+        f"and packets waited {wait_ms['p50']:,.1f} ms for it (p50; at most {wait_ms['max']:,.0f} ms)"
+    )
+    rules = bottleneck["rules"]
+    causes = [_describe_cost(rule, owners) for rule in rules]
+    remedies = [_CHEAPER[rule["work"]] for rule in rules if rule["name"] not in owners][:1]
+    if bottleneck["starved"] > bottleneck["busy"]:
+        causes.insert(0, f"it had no CPU for {bottleneck['starved']:.0%} of that time")
+        remedies.insert(0, "run less on this machine")
+
+    if causes:
+        sentence += f", because {' and '.join(causes)}"
+    advice = f"{', '.join(remedies)}, or {_LESS_TRAFFIC}" if remedies else _LESS_TRAFFIC
+    return BottleneckWords(sentence, advice)
+
+
+def _describe_cost(rule: CostlyRule, owners: Mapping[str, str]) -> str:
+    owner = RuleOwner(owners.get(rule["name"], RuleOwner.USER))
+    return f"{_OWNERS[owner]} {rule['name']} {_NEEDS[rule['work']].format_map(rule)}"

@@ -1,0 +1,139 @@
+"""The monitor says when it limits the cluster, and which rule costs the time. All times are simulated."""
+
+import time
+
+import pytest
+
+from raftmon.driver.analysis.results.rule_outcomes import describe_idle_rules
+from raftmon.driver.testing.run_warnings import RunWarnings
+from raftmon.monitor.fidelity import Spoils, find_disturbances
+from raftmon.monitor.queue.load import LoadMeter, ThreadTimes
+from raftmon.monitor.rules.actions.kinds import Call, MessageCall
+from raftmon.monitor.rules.conditions import ALWAYS
+from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.language import parse_rule
+from raftmon.monitor.rules.rule import Rule, RuleSet
+from raftmon.setup.topology import Link
+from tests.monitor.queue.bench import PEER, Packet
+from tests.monitor.queue.simulated_loop import MS, SimulatedLoop
+
+SECOND = 1000 * MS
+BUSY_LINK, QUIET_LINK = Link("n1", "n2"), Link("n2", "n3")
+SLOW = Rule("slow", ALWAYS, Call(lambda _view: time.sleep(0.001)))
+READER = Rule("reader", ALWAYS, MessageCall(lambda _view: None))
+
+
+def load(*rules):
+    engine = Engine([BUSY_LINK, QUIET_LINK], "seed", 0)
+    engine.load(RuleSet().with_rules(parse_rule(rule) if isinstance(rule, str) else rule for rule in rules), 0)
+    return engine
+
+
+def measure(*rules, seconds=3, cpu=0.0, handling=None, starved=0.0, code=0.0, wait_ms=1):
+    """Return the counters of a loop that spent these shares of each second."""
+    engine = load(*rules)
+    now_ns = 0
+    meter = LoadMeter(
+        engine,
+        enqueue=lambda marker: meter.receive_marker(marker, now_ns + wait_ms * MS),
+        clock_ns=lambda: now_ns,
+        read_times=lambda: ThreadTimes(int(cpu * now_ns), int(starved * now_ns)),
+    )
+    for now_ns in range(0, seconds * SECOND + 1, 100 * MS):
+        meter.send_marker()
+        if code:
+            engine.tallies["slow"].code_ns = int(code * now_ns)
+            engine.tallies["slow"].packets = int(code * now_ns) // (2 * MS)
+        if now_ns % SECOND == 0:
+            meter.end_period(int((handling or cpu) * now_ns), {BUSY_LINK: now_ns // MS, QUIET_LINK: now_ns // SECOND})
+    return {"finished": True, "load": meter.as_dict(), "rules": engine.stats(), "rule_owners": {}}
+
+
+def describe(counters):
+    (disturbance,) = find_disturbances(counters)
+    assert disturbance.spoils is Spoils.TIMES
+    return disturbance.sentence
+
+
+@pytest.mark.parametrize(
+    "shares",
+    [
+        pytest.param({"cpu": 0.4}, id="spare time"),
+        pytest.param({"cpu": 1, "wait_ms": 300, "seconds": 1}, id="a burst"),
+        pytest.param({"cpu": 0.8, "handling": 0.01}, id="copies"),
+        pytest.param({"cpu": 0.2, "handling": 0.8, "starved": 0.6, "wait_ms": 8}, id="a shared machine"),
+    ],
+)
+def test_an_ordinary_load_is_no_disturbance(shares):
+    assert find_disturbances(measure("loss 1%", **shares)) == []
+
+
+def test_code_that_sleeps_is_named_with_its_time():
+    sentence = describe(measure("loss 1%", READER, SLOW, cpu=0.05, handling=0.95, code=0.9))
+    assert "for 3 s: it was 95% busy" in sentence
+    assert "because rule slow takes 2 ms per call. To avoid that, make its code faster" in sentence
+
+
+@pytest.mark.parametrize(
+    ("rules", "cause"),
+    [
+        (["loss 1%", "MsgVote drop", "MsgApp key = absent drop"], "rule r3 needs whole messages"),
+        (["loss 1%", READER], "rule reader needs whole messages"),
+        (["n2->n3 MsgApp key = absent drop", "n1->n2 loss 1%"], "rule r2 needs each packet of its links"),
+        (["loss 1%", "payload ~ /a.*b/ drop"], "rule r2 searches each payload"),
+    ],
+)
+def test_only_the_costly_rule_is_named(rules, cause):
+    assert f"because {cause}. To avoid that" in describe(measure(*rules, cpu=0.8))
+
+
+def test_long_waits_count_although_the_loop_has_pauses():
+    assert "waited 200.0 ms" in describe(measure("loss 1%", cpu=0.4, wait_ms=200))
+
+
+def test_a_loop_without_a_cpu_blames_the_machine():
+    assert "run less on this machine" in describe(measure("loss 1%", cpu=0.1, starved=0.8, wait_ms=50))
+
+
+@pytest.mark.parametrize(
+    ("cpu", "absorbed", "words"),
+    [
+        (0.02, 0, "so it had no effect"),
+        (0.02, 9, "may have delayed messages"),
+        (0.4, 0, "may have slowed the cluster: the monitor was up to 40% busy"),
+        (0.8, 0, "evaluating it slowed the cluster"),
+    ],
+)
+def test_no_effect_is_said_only_of_a_rule_that_cost_nothing(cpu, absorbed, words):
+    counters = measure("MsgApp key = absent drop", cpu=cpu) | {"absorbed": absorbed, "message_rules": ["r1"]}
+    assert words in describe_idle_rules(counters)["r1"]
+
+
+def test_a_test_is_warned_of_an_idle_rule_once_although_the_load_changes():
+    warnings = RunWarnings()
+    warnings.check_rules(measure("loss 1%", cpu=0.02), (), is_final=True)
+    warnings.add_missing(describe_idle_rules(measure("loss 1%", cpu=0.4)).values())
+    assert len(warnings.take()) == 1
+
+
+def test_the_time_of_code_is_counted_for_its_rule():
+    engine = load(SLOW)
+    engine.chain(0)(PEER, 0)
+    assert engine.tallies["slow"].code_ns >= MS
+
+
+def test_a_marker_waits_as_long_as_the_packet_before_it_and_is_no_packet():
+    simulation = SimulatedLoop()
+    simulation.engine.load(RuleSet((Rule("slow", ALWAYS, Call(lambda _view: simulation.spend(2))),)), 0)
+    simulation.handler.refresh()
+    queued = simulation.queue.packets
+    meter = LoadMeter(simulation.engine, lambda data: queued.append(Packet(data, 0)), lambda: simulation.now_ns)
+    simulation.loop.on_traffic = meter.send_marker
+    simulation.handler.on_marker = meter.receive_marker
+    for _ in range(51):
+        simulation.arrive(10)
+
+    simulation.run(stop_ms=300)
+
+    assert meter.as_dict()["wait_ms"]["max"] == 100
+    assert (simulation.counters.packets, simulation.counters.malformed) == (51, 0)
