@@ -44,6 +44,16 @@ class TlsIdentity:
     @functools.cached_property
     def context(self) -> ssl.SSLContext:
         """The context for connections to nodes. Raises OSError if a file is missing."""
+        return self._make_context()
+
+    @functools.cached_property
+    def http2_context(self) -> ssl.SSLContext:
+        """The same for connections that speak HTTP/2."""
+        context = self._make_context()
+        context.set_alpn_protocols(["h2"])
+        return context
+
+    def _make_context(self) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=self.authority)
         context.load_cert_chain(self.certificate, self.key)
         return context

@@ -15,11 +15,14 @@ import re
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from functools import partial
+from typing import Any, NamedTuple, TypeVar
 
 import grpc
 from etcd3.etcdrpc import kv_pb2, rpc_pb2, rpc_pb2_grpc
 
+from raftmon.adapters.etcd.endpoint import Endpoint, LoginFailed, Metadata, make_metadata, needs_login
+from raftmon.adapters.etcd.plain_grpc import CallFailed
 from raftmon.adapters.tls_identity import NODE_NAME, TlsIdentity
 from raftmon.setup.errors import RaftmonError
 
@@ -27,6 +30,7 @@ from raftmon.setup.errors import RaftmonError
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
 
+T = TypeVar("T")
 
 CHANNEL_OPTIONS = (
     ("grpc.enable_retries", 0),  # no retry policy, and none of gRPC's "transparent" retries
@@ -100,6 +104,8 @@ def _translate_errors() -> Iterator[None]:
         yield
     except grpc.RpcError as error:
         raise EtcdRefused(error) from error
+    except LoginFailed as error:
+        raise EtcdRefused(CallFailed(grpc.StatusCode.UNAUTHENTICATED, str(error))) from error
 
 
 _ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
@@ -132,22 +138,22 @@ class Watched(NamedTuple):
 class EtcdApi:
     """The API of one node at ``target`` (``IP:port``). Raises EtcdRefused if etcd returns an error.
 
-    ``channel`` opens another kind of channel to the target than that of ``grpcio``.
+    ``channel`` opens another kind of channel to the target than that of ``grpcio``. If ``target`` is the
+    adapter's ``endpoint(node)``, requests have its TLS and its user.
     """
 
     def __init__(
         self,
-        target: str,
+        target: str | Endpoint,
         timeout_s: float = 5.0,
         channel: Callable[[str], Any] | None = None,
         *,
         tls: TlsIdentity | None = None,
     ) -> None:
-        self.target = target
-        self._tls = tls
-        self._channel = channel(target) if channel else open_channel(target, tls)
+        self._endpoint = target if isinstance(target, Endpoint) else Endpoint(target, tls=tls)
+        self.target = self._endpoint.target
+        self._channel = channel(self.target) if channel else open_channel(self.target, self._endpoint.tls)
         self._timeout_s = timeout_s
-        self._token: tuple[tuple[str, str], ...] = ()
         self._kv = rpc_pb2_grpc.KVStub(self._channel)
         self._lease = rpc_pb2_grpc.LeaseStub(self._channel)
         self._maintenance = rpc_pb2_grpc.MaintenanceStub(self._channel)
@@ -156,15 +162,41 @@ class EtcdApi:
         """Close the channel."""
         self._channel.close()
 
-    def _call(self, stub: Any, request: Any, timeout_s: float | None = None) -> Any:
+    def _send(self, send: Callable[[Metadata], T]) -> T:
+        """Return the result of ``send`` with the metadata of the endpoint's user."""
+
+        def send_with_token(token: str) -> T:
+            with _translate_errors():
+                return send(make_metadata(token))
+
         with _translate_errors():
-            return stub(request, timeout=self._timeout_s if timeout_s is None else timeout_s, metadata=self._token)
+            return self._endpoint.send_as_user(send_with_token, self._timeout_s)
+
+    def _call(self, stub: Any, request: Any, timeout_s: float | None = None) -> Any:
+        limit_s = self._timeout_s if timeout_s is None else timeout_s
+        return self._send(lambda metadata: stub(request, timeout=limit_s, metadata=metadata))
+
+    def _stream(self, stub: Any, make_request: Callable[[], Any], timeout_s: float) -> Generator[Any, None, None]:
+        """Yield the responses of a call. The first one shows whether etcd accepts the user."""
+        with contextlib.ExitStack() as cleanup, _translate_errors():
+
+            def begin(metadata: Metadata) -> Iterable[Any]:
+                call = stub(make_request(), timeout=timeout_s, metadata=metadata)
+                cleanup.callback(call.cancel)
+                first = next(call, None)
+                reason = getattr(first, "cancel_reason", "")  # a watch is refused by a response
+                if self._endpoint.user and needs_login(reason):
+                    raise CallFailed(grpc.StatusCode.PERMISSION_DENIED, reason)
+                return () if first is None else itertools.chain([first], call)
+
+            yield from self._send(begin)
 
     def log_in(self, user: str, password: str) -> None:
         """Send later requests as this user, if authentication is enabled."""
         request = rpc_pb2.AuthenticateRequest(name=user, password=password)
         response = self._call(rpc_pb2_grpc.AuthStub(self._channel).Authenticate, request)
-        self._token = (("token", response.token),)
+        self._endpoint = Endpoint(self.target, tls=self._endpoint.tls)  # other clients share the previous one
+        self._endpoint.token = response.token
 
     def put(self, key: str, value: str, lease: int = 0) -> int:
         """Write a key, and return the revision."""
@@ -182,10 +214,11 @@ class EtcdApi:
 
     def _repeat(self, stub: Any, request: Any, count: int, at_once: int) -> int:
         pending: collections.deque[Any] = collections.deque()
-        revision = 0
+        revision = int(self._call(stub, request).header.revision) if count > 0 else 0  # this one may log in
+        metadata = make_metadata(self._endpoint.token)
         with _translate_errors():
-            for _ in range(count):
-                pending.append(stub.future(request, timeout=self._timeout_s, metadata=self._token))
+            for _ in range(count - 1):
+                pending.append(stub.future(request, timeout=self._timeout_s, metadata=metadata))
                 if len(pending) == at_once:
                     oldest = pending.popleft()
                     revision = max(revision, int(oldest.result().header.revision))
@@ -283,18 +316,11 @@ class EtcdApi:
             for key, end, revision in watches
         ]
         stub = rpc_pb2_grpc.WatchStub(channel or self._channel)
-        call = stub.Watch(
-            watch_requests(create_requests, stopped, progress_s, at_once=progress),
-            timeout=timeout_s,
-            metadata=self._token,
-        )
-
+        make_requests = partial(watch_requests, create_requests, stopped, progress_s, at_once=progress)
         try:
-            with _translate_errors():
-                yield from call
+            yield from self._stream(stub.Watch, make_requests, timeout_s)
         finally:
             stopped.set()
-            call.cancel()
 
     def grant(self, ttl_s: int, lease: int = 0) -> int:
         """Create a lease, and return its id. etcd chooses the id unless ``lease`` is given."""
@@ -302,10 +328,10 @@ class EtcdApi:
 
     def keep_alive(self, lease: int) -> int:
         """Renew a lease once. Return its new time to live in seconds, or 0 if it does not exist."""
-        requests = iter((rpc_pb2.LeaseKeepAliveRequest(ID=lease),))
-        with _translate_errors():
-            call = self._lease.LeaseKeepAlive(requests, timeout=self._timeout_s, metadata=self._token)
-            return int(next(iter(call)).TTL)
+        requests = [rpc_pb2.LeaseKeepAliveRequest(ID=lease)]
+        responses = self._stream(self._lease.LeaseKeepAlive, lambda: iter(requests), self._timeout_s)
+        with contextlib.closing(responses):
+            return int(next(responses).TTL)
 
     def revoke(self, lease: int) -> None:
         """End a lease. Its keys are deleted."""
@@ -344,18 +370,13 @@ class EtcdApi:
     def snapshot_parts(self, timeout_s: float = 60.0) -> Generator[bytes, None, None]:
         """Yield a snapshot of the node's database. etcd keeps its read transaction open while the caller pauses."""
         with self._open_small_buffer_channel() as channel:
-            stream = rpc_pb2_grpc.MaintenanceStub(channel).Snapshot(
-                rpc_pb2.SnapshotRequest(), timeout=timeout_s, metadata=self._token
-            )
-            try:
-                with _translate_errors():
-                    yield from (part.blob for part in stream)
-            finally:
-                stream.cancel()
+            stub = rpc_pb2_grpc.MaintenanceStub(channel).Snapshot
+            with contextlib.closing(self._stream(stub, rpc_pb2.SnapshotRequest, timeout_s)) as parts:
+                yield from (part.blob for part in parts)
 
     def _open_small_buffer_channel(self) -> grpc.Channel:
         """Return a separate connection that buffers at most 64 kB. The rest stays on the server until it is read."""
-        return open_channel(self.target, self._tls, ("grpc.http2.bdp_probe", 0))
+        return open_channel(self.target, self._endpoint.tls, ("grpc.http2.bdp_probe", 0))
 
     def move_leader(self, member: int) -> None:
         """Transfer the leadership to the member with this id. This node must be the leader."""

@@ -24,7 +24,7 @@ from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.capabilities import Granted
 from raftmon.adapters.etcd.api import CHANNEL_OPTIONS as CHANNEL_OPTIONS  # earlier releases had it in this module
 from raftmon.adapters.etcd.api import open_channel, range_end, watch_requests
-from raftmon.adapters.etcd.http import EtcdLogin, wants_user
+from raftmon.adapters.etcd.endpoint import Endpoint, Metadata, make_metadata, needs_login
 from raftmon.adapters.etcd.outcomes import BROKEN, ETCD, UNREACHABLE
 from raftmon.adapters.outcomes import judge, raise_outcome
 from raftmon.adapters.tls_identity import TlsIdentity
@@ -132,14 +132,14 @@ def value_of(response: Any) -> Any:
     return orjson.loads(response.kvs[0].value) if response.kvs else None
 
 
-def hash_kv(target: str, revision: int, timeout_s: float, login: EtcdLogin | None = None) -> tuple[int, int]:
+def hash_kv(target: str, revision: int, timeout_s: float, login: Endpoint | None = None) -> tuple[int, int]:
     """Return the hash of a node's keys up to a revision (0: its newest), and that revision.
 
     Raises Definite if the node has not reached the revision, or does not respond.
     """
     if login is not None:
         login.renew(timeout_s)
-    metadata = [("token", login.token)] if login is not None and login.token else []
+    metadata = make_metadata(login.token if login else "")
     request = rpc_pb2.HashKVRequest(revision=revision)
     with open_channel(target, tls=None) as channel:
         try:
@@ -153,8 +153,8 @@ class EtcdClient:
     """A connection to one node.
 
     ``revision`` is the store's revision in the header of the last response (0 before the first), and ``term`` its Raft
-    term. With a ``login``, requests are sent as that user. If one is refused because the user is not logged in, the
-    client logs in before the next one.
+    term. Requests are sent as the user of ``login``, or else of ``target``. One that is refused for its token fails,
+    and the client logs in before the next one.
     """
 
     revision = term = 0  # of the class, which is checked for them before there is a client
@@ -163,37 +163,40 @@ class EtcdClient:
 
     def __init__(
         self,
-        target: str,
+        target: str | Endpoint,
         timeout_s: float,
         *,
         serializable: bool = False,
-        login: EtcdLogin | None = None,
+        login: Endpoint | None = None,
         tls: TlsIdentity | None = None,
     ) -> None:
         self._held_locks: dict[tuple[str, int], tuple[str, int]] = {}  # the locks: (name, token) -> key, lease
-        self._target = target
+        self._endpoint = target if isinstance(target, Endpoint) else Endpoint(target, tls=tls)
         self._timeout_s = timeout_s
         self._serializable = serializable
         self._is_broken = False
-        self._login = login
-        self._tls = tls
+        self._login = login or self._endpoint
         self._open()
 
     def _open(self) -> None:
         """Log in if there is a user, and open a new channel."""
-        if self._login is not None:
-            self._login.renew(self._timeout_s)
-        self._channel = open_channel(self._target, self._tls)
-        self._metadata = [("token", self._login.token)] if self._login is not None and self._login.token else []
+        self._is_logged_in = self._login.renew(self._timeout_s)
+        self._channel = open_channel(self._endpoint.target, self._endpoint.tls)
         self._kv = rpc_pb2_grpc.KVStub(self._channel)
         self._lease = rpc_pb2_grpc.LeaseStub(self._channel)
 
+    @property
+    def _metadata(self) -> Metadata:
+        return make_metadata(self._login.token)
+
     def _reconnect_if_broken(self) -> None:
-        """Connect again if the last connection broke."""
+        """Connect again if the last connection broke, and log in if the last login or its token failed."""
         if self._is_broken:
             self._is_broken = False
             self._channel.close()
             self._open()
+        elif not self._is_logged_in:
+            self._is_logged_in = self._login.renew(self._timeout_s)
 
     def _raise_outcome(self, error: grpc.RpcError, *, read: bool) -> NoReturn:
         """Raise Definite or Indefinite for a failed call, and note whether the next call needs a new connection."""
@@ -204,7 +207,9 @@ class EtcdClient:
         # works immediately.
         row = judge(ETCD, code, message)
         connection_broke = row is BROKEN
-        self._is_broken = code == "DEADLINE_EXCEEDED" or connection_broke or wants_user(message)
+        self._is_broken = code == "DEADLINE_EXCEEDED" or connection_broke
+        if row is UNREACHABLE or needs_login(message):  # a member forgets its tokens when it restarts
+            self._is_logged_in = False
         if row is UNREACHABLE or (read and connection_broke):
             raise NoConnection(f"{code}: {message}") from error
         raise_outcome(ETCD, code, message, read=read, cause=error)
@@ -479,6 +484,8 @@ class EtcdClient:
                 response = _take_response(buffer, idle_s)
                 if not isinstance(response, rpc_pb2.WatchResponse):  # an error, or None at the end or a timeout
                     break
+                if needs_login(response.cancel_reason):
+                    self._is_logged_in = False
                 _raise_if_cancelled(response)
                 only_confirms_creation = response.created and not response.events
                 if not only_confirms_creation:

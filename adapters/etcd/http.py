@@ -1,8 +1,4 @@
-"""The JSON gateway to etcd's gRPC services, on the client port (``/v3/…``).
-
-The driver uses it for its own requests (leader, members, contents), so that its process needs no gRPC threads.
-Clients use it to log in. This is possible only once authentication is enabled, which may happen while the cluster runs.
-"""
+"""The JSON gateway to etcd's gRPC services, on the client port (``/v3/…``). ``Endpoint`` adds the login."""
 
 from __future__ import annotations
 
@@ -16,7 +12,7 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.etcd.outcomes import ETCD, code_name
 from raftmon.adapters.outcomes import raise_outcome
 from raftmon.adapters.tls_identity import TlsIdentity, open_http
-from raftmon.setup.errors import InputError
+from raftmon.setup.plugins.names import by_name
 
 _GRPC_UNKNOWN = 2
 _LOGIN_ERRORS = ("user name is empty", "invalid auth token", "revision of auth store is old")
@@ -50,31 +46,8 @@ def wants_user(message: str) -> bool:
     return any(words in message for words in _LOGIN_ERRORS)
 
 
-class EtcdLogin:
-    """One member's gateway, with the token of ``name:password`` there. Raises InputError without a password."""
-
-    def __init__(self, target: str, user: str | None, tls: TlsIdentity | None = None) -> None:
-        self._tls = tls
-        self._target = target
-        self.name, colon, self.password = (user or "").partition(":")
-        if user is not None and not colon:
-            raise InputError(f"system etcd: the option user={user!r} has no password: give it as name:password")
-        self.token = ""
-
-    def renew(self, timeout_s: float) -> None:
-        """Log in. The token is empty if authentication is disabled, or the member does not answer."""
-        body = {"name": self.name, "password": self.password}
-        try:
-            self.token = str(call(self._target, "auth/authenticate", body, timeout_s, tls=self._tls).get("token", ""))
-        except (Definite, Indefinite):
-            self.token = ""
-
-    def call(self, method: str, body: Mapping[str, Any], timeout_s: float) -> dict[str, Any]:
-        """Return ``call``. If etcd refuses because of the user, log in and send the request again."""
-        try:
-            return call(self._target, method, body, timeout_s, self.token, self._tls)
-        except (Definite, Indefinite) as error:
-            if not self.name or not wants_user(str(error)):
-                raise
-        self.renew(timeout_s)
-        return call(self._target, method, body, timeout_s, self.token, self._tls)
+def __getattr__(name: str) -> Any:
+    """Return ``Endpoint`` under the name with which programs for earlier releases make a client's ``login``."""
+    if name != "EtcdLogin":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return by_name("raftmon.adapters.etcd.endpoint:Endpoint")

@@ -11,14 +11,14 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from etcd3.etcdrpc import rpc_pb2
 
-from raftmon.adapters.etcd.adapter import CLIENT_PORT
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, range_end
+from raftmon.adapters.etcd.endpoint import Endpoint, make_metadata, needs_login
 from raftmon.adapters.etcd.plain_grpc import CallFailed, PlainChannel
-from raftmon.setup.topology import Host
 
 ASK_S = 3.0
 """Time limit of the search's own calls."""
@@ -28,9 +28,9 @@ _CATCH_UP_S = 10.0
 _WATCH = "/etcdserverpb.Watch/Watch"
 
 
-def member_api(host: Host, timeout_s: float = ASK_S) -> contextlib.closing[EtcdApi]:
+def member_api(member: Endpoint, timeout_s: float = ASK_S) -> contextlib.closing[EtcdApi]:
     """Return a member's API for the search's own calls. It has no streams."""
-    return contextlib.closing(EtcdApi(f"{host.address}:{CLIENT_PORT}", timeout_s, PlainChannel))
+    return contextlib.closing(EtcdApi(member, timeout_s, partial(PlainChannel, tls=member.tls)))
 
 
 class Change(NamedTuple):
@@ -55,7 +55,7 @@ class MemberWatch:
 
     def __init__(
         self,
-        host: Host,
+        member: Endpoint,
         prefix: str,
         first: int,
         name: str,
@@ -71,7 +71,7 @@ class MemberWatch:
         self.connections = 0
         self._key = prefix + key if key else ""
         self._only_deletes = only_deletes
-        self.host = host
+        self.member = member
         self.name = name
         self.events: defaultdict[int, list[str]] = defaultdict(list)
         self.skipped: list[range] = []
@@ -81,8 +81,8 @@ class MemberWatch:
         self._prefix = prefix.encode()
         self.began = threading.Event()
         self._closed = threading.Event()
-        self._channel = PlainChannel(f"{host.address}:{CLIENT_PORT}")
-        self._thread = threading.Thread(target=self._watch, name=f"watch-{host.name}", daemon=True)
+        self._channel = PlainChannel(member.target, member.tls)
+        self._thread = threading.Thread(target=self._watch, name=f"watch-{member.name}", daemon=True)
         self._thread.start()
 
     def close(self) -> None:
@@ -103,10 +103,14 @@ class MemberWatch:
         while not self._closed.is_set():
             create = rpc_pb2.WatchCreateRequest(key=start, range_end=end, start_revision=self.next, **options)
             request = rpc_pb2.WatchRequest(create_request=create).SerializeToString()
-            with contextlib.suppress(CallFailed), contextlib.closing(self._channel):
-                for response in map(rpc_pb2.WatchResponse.FromString, self._channel.responses(_WATCH, request)):
+            responses = self._channel.responses(_WATCH, request, metadata=make_metadata(self.member.token))
+            with contextlib.suppress(CallFailed), contextlib.closing(self._channel), contextlib.closing(responses):
+                for response in map(rpc_pb2.WatchResponse.FromString, responses):
                     if self._closed.is_set():  # it was closed while it connected
                         return
+                    if self.member.user and needs_login(response.cancel_reason):
+                        self.member.renew(ASK_S)
+                        break
                     self.connections += response.created
                     self.began.set()
                     if response.canceled:
@@ -129,7 +133,7 @@ class MemberWatch:
             lowest_allowed = following if index == 0 else following - 1
             if revision < lowest_allowed:
                 self.wrong.append(
-                    f"{self.host.name} sent an event of revision {revision} to a watch that had got one of revision "
+                    f"{self.member.name} sent an event of revision {revision} to a watch that had got one of revision "
                     f"{following - 1}"
                 )
             pair = event.kv
@@ -145,10 +149,10 @@ class MemberWatch:
 class EtcdObserver:
     """A watch at every member, for the keys with a prefix, and at the end a second one from the same revision on."""
 
-    def __init__(self, hosts: Sequence[Host], prefix: str, first: int) -> None:
+    def __init__(self, members: Sequence[Endpoint], prefix: str, first: int) -> None:
         self._prefix = prefix
         self._first = first
-        self._watches = [MemberWatch(host, prefix, first, host.name) for host in hosts]
+        self._watches = [MemberWatch(member, prefix, first, member.name) for member in members]
         for watch in self._watches:  # on a busy machine, a short program could end before
             watch.began.wait(_CATCH_UP_S)
 
@@ -159,15 +163,15 @@ class EtcdObserver:
 
     def wrong(self) -> list[str]:
         """Return what is wrong with the events, once all watches have the one of a last write, or after a timeout."""
-        hosts = [watch.host for watch in self._watches]
+        members = [watch.member for watch in self._watches]
         try:
-            with member_api(hosts[0]) as member:
-                last_revision = member.put(f"{self._prefix}0/~", "")
+            with member_api(members[0]) as api:
+                last_revision = api.put(f"{self._prefix}0/~", "")
         except EtcdRefused:  # without a last event, none is certainly missing
             return []
 
         # A second watch at each member reads the same events from its history.
-        self._watches += [MemberWatch(host, self._prefix, self._first, f"{host.name} later") for host in hosts]
+        self._watches += [MemberWatch(member, self._prefix, self._first, f"{member.name} later") for member in members]
         deadline = time.monotonic() + _CATCH_UP_S
         while min(watch.next for watch in self._watches) <= last_revision and time.monotonic() < deadline:
             time.sleep(_POLL_S)

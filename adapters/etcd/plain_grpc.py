@@ -13,12 +13,15 @@ import contextlib
 import socket
 import struct
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from typing import Any
 from urllib.parse import unquote
 
 import grpc
 import hpack
+
+from raftmon.adapters.etcd.endpoint import Metadata
+from raftmon.adapters.tls_identity import NODE_NAME, TlsIdentity
 
 _PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
@@ -44,6 +47,7 @@ _LARGEST_WINDOW = 2**31 - 1
 _LARGEST_FRAME = 16384
 _PREFIX_BYTES = 5  # of each message: whether it is compressed, and its length
 _CONNECT_S = 0.5
+_HANDSHAKE_S = 5.0
 _CODES = {str(code.value[0]): code for code in grpc.StatusCode}
 
 
@@ -59,7 +63,7 @@ def _encode_frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> b
     return _FRAME_HEADER.pack(0, len(payload), kind, flags, stream) + payload
 
 
-def _encode_headers(method: str, timeout_s: float | None) -> bytes:
+def _encode_headers(method: str, timeout_s: float | None, metadata: Metadata) -> bytes:
     """Return the HTTP/2 header block of a gRPC call."""
     fields = {
         ":method": "POST",
@@ -71,15 +75,21 @@ def _encode_headers(method: str, timeout_s: float | None) -> bytes:
         **({"grpc-timeout": f"{timeout_s * 1000:.0f}m"} if timeout_s else {}),
     }
     # In HPACK, a zero byte begins a literal field that is not indexed. Its name and its value follow their lengths.
-    return "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in fields.items()).encode()
+    block = "".join(f"\0{len(name):c}{name}{len(value):c}{value}" for name, value in fields.items()).encode()
+    if metadata:  # the length of a token may need more than one byte
+        block += hpack.Encoder().encode([hpack.NeverIndexedHeaderTuple(*field) for field in metadata], huffman=False)
+    return block
 
 
 class _Connection:
     """HTTP/2 with one stream at a time. The server may send 2 GB. Raises OSError."""
 
-    def __init__(self, address: tuple[str, int]) -> None:
+    def __init__(self, address: tuple[str, int], tls: TlsIdentity | None, timeout_s: float | None) -> None:
         self.socket = socket.create_connection(address, _CONNECT_S)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self.socket.settimeout(timeout_s or _HANDSHAKE_S)
+            self.socket = tls.http2_context.wrap_socket(self.socket, server_hostname=NODE_NAME)
         self.ending = False
         """Whether the server has announced its end."""
         self._header_decoder = hpack.Decoder()
@@ -177,7 +187,8 @@ class PlainChannel:
     that stops waits for each connection.
     """
 
-    def __init__(self, target: str) -> None:
+    def __init__(self, target: str, tls: TlsIdentity | None = None) -> None:
+        self._tls = tls
         address, _, port = target.rpartition(":")
         self._address = (address, int(port))
         self._connection: _Connection | None = None
@@ -188,16 +199,19 @@ class PlainChannel:
         self._connection = None
         if connection is not None:
             with contextlib.suppress(OSError), connection.socket:
-                connection.socket.shutdown(socket.SHUT_RDWR)
+                # A TLS socket's own method would take its session away from a thread that reads.
+                socket.socket.shutdown(connection.socket, socket.SHUT_RDWR)
 
-    def responses(self, method: str, request: bytes, timeout_s: float | None = None) -> Iterator[bytes]:
+    def responses(
+        self, method: str, request: bytes, timeout_s: float | None = None, metadata: Metadata = ()
+    ) -> Generator[bytes, None, None]:
         """Yield the responses to a request. Raises CallFailed.
 
         A call without a timeout lasts until the server announces its end.
         """
         deadline = None if timeout_s is None else time.monotonic() + timeout_s
         try:
-            connection = self._connection = self._connection or _Connection(self._address)
+            connection = self._connection = self._connection or _Connection(self._address, self._tls, timeout_s)
         except OSError as error:
             raise CallFailed(grpc.StatusCode.UNAVAILABLE, f"failed to connect: {error}") from error
 
@@ -205,7 +219,7 @@ class PlainChannel:
         buffer = bytearray()
         trailers = None
         try:
-            for part in connection.exchange(_encode_headers(method, timeout_s), body, deadline):
+            for part in connection.exchange(_encode_headers(method, timeout_s, metadata), body, deadline):
                 if isinstance(part, dict):
                     trailers = part
                     break
@@ -233,10 +247,10 @@ class PlainChannel:
         response_deserializer: Callable[[bytes], Any],
         **_: Any,
     ) -> Callable[..., Any]:
-        """Return the function of a stub's method. It sends no metadata."""
+        """Return the function of a stub's method."""
 
-        def call(request: Any, timeout: float, **_: Any) -> Any:
-            (response,) = self.responses(method, request_serializer(request), timeout)
+        def call(request: Any, timeout: float, metadata: Metadata = ()) -> Any:
+            (response,) = self.responses(method, request_serializer(request), timeout, metadata)
             return response_deserializer(response)
 
         return call

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
-import grpc
 from etcd3.etcdrpc import rpc_pb2
 
-from raftmon.adapters.etcd.adapter import CLIENT_PORT
-from raftmon.adapters.etcd.api import CHANNEL_OPTIONS, EtcdApi, EtcdRefused, range_end, watch_slowly
+from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused, open_channel, range_end, watch_slowly
+from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.plain_grpc import PlainChannel
 from raftmon.adapters.etcd.semantics import TO_THE_END
 from raftmon.search import NotDone
-from raftmon.setup.topology import Host
 
 _CONNECT_S = 1.0
 _REFUSED = ("INVALID_ARGUMENT", "NOT_FOUND", "OUT_OF_RANGE", "FAILED_PRECONDITION", "ALREADY_EXISTS")
@@ -54,8 +53,8 @@ class EtcdRequests(EtcdApi):
     Only the ``last`` object may delete up to the end of all keys. For others, a range ends with their own last key.
     """
 
-    def __init__(self, host: Host, name: str, timeout_s: float, *, last: bool = False) -> None:
-        super().__init__(f"{host.address}:{CLIENT_PORT}", timeout_s, PlainChannel)
+    def __init__(self, member: Endpoint, name: str, timeout_s: float, *, last: bool = False) -> None:
+        super().__init__(member, timeout_s, partial(PlainChannel, tls=member.tls))
         self._end = TO_THE_END.encode() if last else None
         self._prefix = f"{name}/".encode()
         self._calls = {
@@ -72,7 +71,7 @@ class EtcdRequests(EtcdApi):
             self._call(self._maintenance.Status, rpc_pb2.StatusRequest(), _CONNECT_S)
         except EtcdRefused as error:
             self.close()
-            raise NotDone(f"{host.name} takes no connection") from error
+            raise NotDone(f"{member.name} takes no connection") from error
 
     def rest(self) -> None:
         """Close the connection until the next request, so that a member that stops does not wait for it."""
@@ -96,6 +95,8 @@ class EtcdRequests(EtcdApi):
             response = self._call(self._calls[request], self._build_request(request, arguments))
             return [response.header.revision, self._parse_result(request, response)]
         except EtcdRefused as error:
+            if error.code == "UNAUTHENTICATED":
+                raise NotDone(error.details) from error
             if error.code in _REFUSED:
                 return ["no", error.details.rpartition(": ")[2]]
             if any(word in error.details for word in _UNSENT):
@@ -108,7 +109,7 @@ class EtcdRequests(EtcdApi):
         Returns ``[revision, "done"]`` for the writes, and ``[0, description of lost events or None]`` for the watch.
         """
         key = _UNMODELLED_PREFIX + self._prefix.decode()
-        with contextlib.closing(EtcdApi(self.target, _SLOW_S)) as api:
+        with contextlib.closing(EtcdApi(self._endpoint, _SLOW_S)) as api:
             if request == "write_many":
                 return [api.put_many(key, "", arguments["count"]), "done"]
             try:
@@ -222,7 +223,7 @@ class EtcdRequests(EtcdApi):
         name = self._prefix.decode()
         watch = [(f"{name}a", f"{name}z".encode(), revision)]
         with (
-            grpc.insecure_channel(self.target, options=CHANNEL_OPTIONS) as channel,
+            open_channel(self.target, self._endpoint.tls) as channel,
             contextlib.closing(
                 self._stream_watches(watch, WATCH_S, channel, progress=at_once, progress_s=_PROGRESS_S)
             ) as responses,

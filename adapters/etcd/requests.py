@@ -17,6 +17,7 @@ from typing import Any
 
 from raftmon.adapters.api_spec import ApiScript
 from raftmon.adapters.clients.script_text import escape_braces
+from raftmon.adapters.etcd.endpoint import Endpoint, find_endpoint
 from raftmon.adapters.etcd.observer import ASK_S, EtcdObserver, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
 from raftmon.adapters.etcd.semantics import MOST_EVENTS, ORDERS, TO_THE_END, apply_request, end_lease
@@ -249,16 +250,19 @@ class EtcdDeclaration(Api):
         flags = [*_FASTER, *(f"--{name}={value}" for name, value in settings.items())]
         return {"heartbeat_ms": 100, "election_ms": 500, "server_flags": flags, "known_flags": True}
 
+    def _endpoint(self, host: Host) -> Endpoint:
+        return find_endpoint(self.adapter, host)
+
     def connect(self, host: Host, target: ApiObject) -> EtcdRequests:
         """Return a client that sends each request once."""
-        return EtcdRequests(host, target.name, _REQUEST_S, last=target.last)
+        return EtcdRequests(self._endpoint(host), target.name, _REQUEST_S, last=target.last)
 
     def operate(self, operation: str, host: Host, hosts: Sequence[Host]) -> None:
         """Compact at the newest revision, rewrite one member's database, or let the members lead in turn."""
         if operation == "rotate":
-            _rotate(hosts)
+            _rotate(list(map(self._endpoint, hosts)))
             return
-        with member_api(host) as member:
+        with member_api(self._endpoint(host)) as member:
             if operation == "compact":
                 member.compact(member.revision(), physical=False)
             else:
@@ -266,27 +270,18 @@ class EtcdDeclaration(Api):
 
     def alarms(self, host: Host) -> Iterable[str]:
         """Return the active alarms of etcd, such as CORRUPT."""
-        with member_api(host) as member:
+        with member_api(self._endpoint(host)) as member:
             return member.alarms()
 
     def observe(self, hosts: Sequence[Host], prefix: str) -> EtcdObserver:
         """Watch the keys of all objects at each member."""
-        with member_api(hosts[0]) as member:
-            return EtcdObserver(hosts, prefix, member.revision() + 1)
+        endpoints = list(map(self._endpoint, hosts))
+        with member_api(endpoints[0]) as member:
+            return EtcdObserver(endpoints, prefix, member.revision() + 1)
 
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
-        """Return the keys and the revision of one member, without asking the others.
-
-        The result maps each object's keys to ([value, create revision, mod revision, version], lease).
-        """
-        objects = {}
-        with contextlib.closing(EtcdRequests(host, "", ASK_S)) as client:
-            for name in names:
-                client.turn_to(name)
-                revision, pairs = client.own(_EVERYTHING)
-                cells: dict[str, tuple[Any, Any]] = {key: (fields, lease) for key, *fields, lease in pairs}
-                objects[name] = {**cells, "revision": (revision, None)}
-        return objects
+        """See ``read_contents``."""
+        return read_contents(self._endpoint(host), names)
 
     def begin(self, shape: Mapping[str, Any]) -> dict[str, Any]:
         """Return the state of an empty prefix. ``sure`` is whether the revisions of all events are known."""
@@ -449,13 +444,28 @@ def _named_leases(arguments: Mapping[str, Any]) -> Iterator[int]:
             yield from _named_leases(inner_arguments)
 
 
-def _rotate(hosts: Sequence[Host]) -> None:
+def read_contents(member: Endpoint, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
+    """Return the keys and the revision of one member, without asking the others.
+
+    The result maps each object's keys to ([value, create revision, mod revision, version], lease).
+    """
+    objects = {}
+    with contextlib.closing(EtcdRequests(member, "", ASK_S)) as client:
+        for name in names:
+            client.turn_to(name)
+            revision, pairs = client.own(_EVERYTHING)
+            cells: dict[str, tuple[Any, Any]] = {key: (fields, lease) for key, *fields, lease in pairs}
+            objects[name] = {**cells, "revision": (revision, None)}
+    return objects
+
+
+def _rotate(endpoints: Sequence[Endpoint]) -> None:
     """Let each member lead in turn, three times. A new leader is not yet right for a moment.
 
     ``EtcdAdapter.move_leader`` opens connections for each change, so clients would rarely meet that moment.
     """
     with contextlib.ExitStack() as stack:
-        members = [stack.enter_context(member_api(host)) for host in hosts]
+        members = [stack.enter_context(member_api(endpoint)) for endpoint in endpoints]
         for member in members * 3:
             status = member.status()
             if status["leader"] != status["member"]:

@@ -12,10 +12,10 @@ from typing import Any
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Authentication
-from raftmon.adapters.etcd.adapter import CLIENT_PORT
+from raftmon.adapters.etcd.endpoint import find_endpoint
 from raftmon.adapters.etcd.features.keyspace import check_hashes
 from raftmon.adapters.etcd.features.streams import WatchStream
-from raftmon.adapters.etcd.http import call, wants_user
+from raftmon.adapters.etcd.http import wants_user
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import REQUEST_S, Feature, Occurrence, await_response, await_result, sending_once
@@ -96,7 +96,7 @@ class Permissions(Feature):
 
         def send() -> dict[str, Any]:
             try:
-                return call(f"{node.address}:{CLIENT_PORT}", method, body, REQUEST_S, token)
+                return find_endpoint(self._adapter, node).post(method, body, REQUEST_S, token)
             except (Definite, Indefinite) as error:
                 if wants_user(str(error)) or any(words in str(error) for words in _REFUSALS):
                     return {"refused": str(error).rpartition(": ")[2]}

@@ -9,17 +9,17 @@ import time
 from functools import partial
 
 from raftmon.adapters.etcd.api import EtcdRefused
+from raftmon.adapters.etcd.endpoint import Endpoint, find_endpoint
 from raftmon.adapters.etcd.features.keyspace import await_current
 from raftmon.adapters.etcd.features.watchers import Watchers
 from raftmon.adapters.etcd.features.wording import name_keys
 from raftmon.adapters.etcd.observer import ASK_S, member_api
 from raftmon.adapters.etcd.request_client import EtcdRequests
-from raftmon.adapters.etcd.requests import API
+from raftmon.adapters.etcd.requests import read_contents
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import REQUEST_S, await_response
 from raftmon.search import NotDone
-from raftmon.setup.topology import Host
 
 _TTL_S = 3600
 """So long that no lease expires in a test."""
@@ -34,7 +34,7 @@ class WatchersAndLeases:
 
     def __init__(self, cluster: TestCluster) -> None:
         self._cluster = cluster
-        self._nodes = cluster.inner.topology.nodes
+        self._nodes = [find_endpoint(cluster.inner.adapter, node) for node in cluster.inner.topology.nodes]
         self._ids = itertools.count(time.time_ns())
         self._name = f"leased-{next(self._ids)}"
         self._held: list[int] = []
@@ -51,7 +51,7 @@ class WatchersAndLeases:
         """Whether a lease has keys."""
         return bool(self._held)
 
-    def _ask(self, node: Host, request: str, **arguments: object) -> list[object]:
+    def _ask(self, node: Endpoint, request: str, **arguments: object) -> list[object]:
         with contextlib.closing(EtcdRequests(node, self._name, _REQUEST_S)) as client:
             return list(client.ask(request, arguments))
 
@@ -73,7 +73,7 @@ class WatchersAndLeases:
             if self._anomalies or self._stopped.wait(_PAUSE_S if number >= len(self._nodes) else 0):
                 return
 
-    def _grant(self, node: Host) -> None:
+    def _grant(self, node: Endpoint) -> None:
         lease = next(self._ids)
         self._ask(node, "grant", lease=lease, ttl_s=_TTL_S)
         puts = [["put", {"key": key, "value": "", "size": 0, "lease": lease}] for key in _keys_of(lease)]
@@ -82,7 +82,7 @@ class WatchersAndLeases:
             self._anomalies.append(Anomaly("lease lost", f"{node.name} refused a lease that it had just granted"))
         self._held.append(lease)
 
-    def _revoke(self, node: Host, lease: int) -> bool:
+    def _revoke(self, node: Endpoint, lease: int) -> bool:
         """Revoke a lease, whose keys must then be gone. It may have ended by an earlier request without a response."""
         self._ask(node, "revoke", lease=lease)
         self._revoked.append(lease)
@@ -105,9 +105,11 @@ class WatchersAndLeases:
         """Check each node's own keys, and return a revision that all have."""
         revisions = []
         for node in self._nodes:
-            revisions.append(await_current(self._cluster, node))
+            revisions.append(await_current(self._cluster, self._cluster.inner.topology.host(node.name)))
             missing = f"{node.name} did not return its keys"
-            cells = await_response(self._cluster, partial(API.contents, node, [self._name]), missing, ASK_S)[self._name]
+            cells = await_response(self._cluster, partial(read_contents, node, [self._name]), missing, ASK_S)[
+                self._name
+            ]
             if kept := [key for lease in self._revoked for key in _keys_of(lease) if key in cells]:
                 raise Anomaly("orphans", f"{node.name} keeps {name_keys(kept)}, whose lease has ended")
             if lost := [key for lease in self._held for key in _keys_of(lease) if cells.get(key, (0, 0))[1] != lease]:
@@ -124,6 +126,6 @@ def _keys_of(lease: int) -> list[str]:
     return [f"k{lease % 10_000}-{number}" for number in range(_KEYS_PER_LEASE)]
 
 
-def _read_revision(node: Host) -> int:
+def _read_revision(node: Endpoint) -> int:
     with member_api(node, REQUEST_S) as member:
         return member.local_revision()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 from typing import Any
 
 from raftmon.adapters.capabilities import Authentication
@@ -29,8 +28,6 @@ _FLAGS = (
 )
 _SLOW_BATCHES = "--experimental-compaction-sleep-interval=300ms"
 
-_MISSING_KEY = base64.b64encode(b"missing").decode()
-
 
 def _choose_options(adapter: Any) -> dict[str, Any]:
     flags = [*_FLAGS, _SLOW_BATCHES] if adapter.has_flag(_SLOW_BATCHES) else list(_FLAGS)
@@ -41,19 +38,11 @@ def _pad(cluster: TestCluster, node: Host, count: int) -> None:
     adapter: Any = cluster.inner.adapter
     timeout_s = scale_limit_s(cluster, REQUEST_S)
     with sending_once(cluster, f"a write through {node.name} failed"):
-        if count == 1:
-            # pad_log logs in first, which waits for the leader's current sync. The gateway logs in only if it must.
-            adapter.gateway(node)("kv/deleterange", {"key": _MISSING_KEY}, timeout_s)
-        else:
-            adapter.pad_log(node, count, timeout_s)
+        adapter.pad_log(node, count, timeout_s)
 
 
 def _read_version(cluster: TestCluster, node: Host) -> str:
     return str(cluster.inner.capability(Authentication).gateway(node)("maintenance/status", {}, REQUEST_S)["version"])
-
-
-def _find_obstacle(adapter: Any) -> str | None:
-    return "the clients of etcd's features do not use TLS" if adapter.clients_use_tls else None
 
 
 FEATURES = FeatureSet(
@@ -70,7 +59,6 @@ FEATURES = FeatureSet(
     traffic=WatchersAndLeases,
     version=_read_version,
     known_bugs=KNOWN_BUGS,
-    unless=_find_obstacle,
     log_files=LOG_FILES,
     kept_entries=lambda adapter: adapter.kept_entries,
     left_out="mixed versions, proxies, and large stores",

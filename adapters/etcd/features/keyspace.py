@@ -8,12 +8,11 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from raftmon.adapters.capabilities import Hash
-from raftmon.adapters.etcd.adapter import CLIENT_PORT
+from raftmon.adapters.etcd.endpoint import find_endpoint
 from raftmon.adapters.etcd.features.wording import compare_properties, describe_response, name_keys
-from raftmon.adapters.etcd.http import call
 from raftmon.adapters.etcd.observer import ASK_S, member_api
 from raftmon.adapters.etcd.request_client import WATCH_S, EtcdRequests
-from raftmon.adapters.etcd.requests import API
+from raftmon.adapters.etcd.requests import API, read_contents
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.search.api.model import PossibleStates
 from raftmon.driver.testing.anomalies import Anomaly
@@ -34,9 +33,9 @@ _SETTLE_S = 5.0
 
 def ask_gateway(cluster: TestCluster, node: Host, method: str, body: Mapping[str, Any]) -> dict[str, Any]:
     """Return the response to a request that changes nothing."""
-    target = f"{node.address}:{CLIENT_PORT}"
+    endpoint = find_endpoint(cluster.inner.adapter, node)
     return await_response(
-        cluster, lambda: call(target, method, body, REQUEST_S), f"{node.name} did not answer {method}"
+        cluster, lambda: endpoint.call(method, body, REQUEST_S), f"{node.name} did not answer {method}"
     )
 
 
@@ -44,7 +43,7 @@ def await_current(cluster: TestCluster, node: Host) -> int:
     """Wait until a node has applied all acknowledged writes, and return its revision."""
 
     def read_revision() -> int:
-        with member_api(node, REQUEST_S) as member:
+        with member_api(find_endpoint(cluster.inner.adapter, node), REQUEST_S) as member:
             return member.revision()
 
     return await_response(cluster, read_revision, f"{node.name} did not answer a read")
@@ -103,7 +102,8 @@ class Keyspace:
         """Return the response to a filled request, without the model. Raises NotSetUp if a write gets none."""
 
         def send_once() -> Any:
-            with contextlib.closing(EtcdRequests(node, self.name, REQUEST_S)) as client:
+            member = find_endpoint(self._cluster.inner.adapter, node)
+            with contextlib.closing(EtcdRequests(member, self.name, REQUEST_S)) as client:
                 if API.requests[request].reads:
                     return client.ask(request, arguments)
                 with sending_once(self._cluster, f"a {request} through {node.name} got no response"):
@@ -161,7 +161,8 @@ class Keyspace:
     def _read_store(self, node: Host) -> dict[str, tuple[Any, Any]]:
         """Return a node's own keys as (value and revisions, lease), and its revision under ``revision``."""
         missing = f"{node.name} did not return its keys"
-        return await_response(self._cluster, lambda: dict(API.contents(node, [self.name])[self.name]), missing, ASK_S)
+        member = find_endpoint(self._cluster.inner.adapter, node)
+        return await_response(self._cluster, lambda: read_contents(member, [self.name])[self.name], missing, ASK_S)
 
     def _find_difference(self, node: Host) -> Anomaly | None:
         cells = self._read_store(node)

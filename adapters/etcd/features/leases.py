@@ -6,8 +6,8 @@ import base64
 import contextlib
 import time
 
-from raftmon.adapters.etcd.adapter import CLIENT_PORT
 from raftmon.adapters.etcd.api import EtcdApi
+from raftmon.adapters.etcd.endpoint import find_endpoint
 from raftmon.adapters.etcd.features.key_features import KeyFeature
 from raftmon.adapters.etcd.features.keyspace import ask_gateway, await_current
 from raftmon.adapters.etcd.features.wording import name_keys
@@ -37,7 +37,7 @@ def renew(cluster: TestCluster, node: Host, lease: int) -> int:
     """Renew a lease through a node. Return its new time to live, or 0 if it does not exist."""
 
     def send() -> int:
-        with contextlib.closing(EtcdApi(f"{node.address}:{CLIENT_PORT}", REQUEST_S)) as api:
+        with contextlib.closing(EtcdApi(find_endpoint(cluster.inner.adapter, node), REQUEST_S)) as api:
             return api.keep_alive(lease)
 
     return await_response(cluster, send, f"{node.name} did not answer the renewal of a lease")

@@ -12,8 +12,8 @@ from typing import Any
 import grpc
 from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
-from raftmon.adapters.etcd.adapter import CLIENT_PORT
 from raftmon.adapters.etcd.api import open_channel
+from raftmon.adapters.etcd.endpoint import find_endpoint, make_metadata
 from raftmon.adapters.etcd.features.keyspace import Keyspace
 from raftmon.adapters.etcd.features.wording import name_revisions
 from raftmon.driver.testing.anomalies import Anomaly
@@ -46,10 +46,11 @@ class WatchStream:
         self._heard_s = time.monotonic()
         self._is_half_closed = False
         self._requests: queue.SimpleQueue[Any] = queue.SimpleQueue()
+        endpoint = find_endpoint(cluster.inner.adapter, node)
         # Without the probe, the connection buffers at most 64 kB.
-        self._channel = open_channel(f"{node.address}:{CLIENT_PORT}", None, ("grpc.http2.bdp_probe", 0))
+        self._channel = open_channel(endpoint.target, endpoint.tls, ("grpc.http2.bdp_probe", 0))
         self._responses: Iterator[Any] = rpc_pb2_grpc.WatchStub(self._channel).Watch(
-            iter(self._requests.get, None), timeout=self._limit_s, metadata=[("token", token)] if token else []
+            iter(self._requests.get, None), timeout=self._limit_s, metadata=make_metadata(token)
         )
 
     def create(self, key: str, end: bytes = b"", first: int = 0) -> None:

@@ -9,6 +9,7 @@ from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any
 
+from raftmon.adapters.etcd.endpoint import find_endpoint
 from raftmon.adapters.etcd.features.wording import compare_properties, name_revisions
 from raftmon.adapters.etcd.observer import Change, MemberWatch
 from raftmon.driver.search.api.findings import short
@@ -91,7 +92,8 @@ class Watchers:
         self._connections = {watch: watch.connections for watch in self._whole}
 
     def _open(self, kind: str, first: int, **options: Any) -> list[MemberWatch]:
-        nodes = self._cluster.inner.topology.nodes
+        inner = self._cluster.inner
+        nodes = [find_endpoint(inner.adapter, node) for node in inner.topology.nodes]
         watches = [MemberWatch(node, self._prefix, first, f"{node.name}'s {kind}", **options) for node in nodes]
         try:
             for watch in watches:
@@ -120,7 +122,7 @@ class Watchers:
         """Raise NotSetUp unless the watchers of nodes that kept running have had one stream during the event."""
         for watch in self._whole:
             connections = self._connections[watch]
-            if watch.host.name in occurrence.restarted:
+            if watch.member.name in occurrence.restarted:
                 await_result(self._cluster, partial(_has_resumed, watch, connections), f"{watch.name} did not resume")
             elif watch.connections != connections and not watch.skipped:
                 raise NotSetUp(f"{watch.name} lost its stream, so it did not meet the event")
@@ -134,7 +136,7 @@ class Watchers:
         ``events`` are those that the model knows. ``covered`` has the revisions that a snapshot brought, by node.
         """
         self._whole = self._check_each(
-            self._whole, lambda watch: self._check_whole(watch, last, events, covered.get(watch.host.name, ()))
+            self._whole, lambda watch: self._check_whole(watch, last, events, covered.get(watch.member.name, ()))
         )
         reference = self._compare(self._whole, last)
         if self._whole:
@@ -176,7 +178,7 @@ class Watchers:
         if has_passed(revision, _OVERTAKEN_S):
             return
         if not _is_at_compaction(watch, revision):
-            with contextlib.closing(MemberWatch(watch.host, self._prefix, revision, "a control")) as control:
+            with contextlib.closing(MemberWatch(watch.member, self._prefix, revision, "a control")) as control:
                 if until(lambda: control.next > revision, limit_s, 0.02):
                     has_passed(revision, _OVERTAKEN_S)
                     return
@@ -184,7 +186,7 @@ class Watchers:
         self._probe()
         has_missed = has_passed(revision, limit_s) and revision not in watch.events
         if not (has_missed or watch.wrong or (_is_at_compaction(watch, revision) and watch.next > revision)):
-            raise Undecided(f"{watch.host.name} sent revision {revision} to no watcher within {limit_s:.0f} s")
+            raise Undecided(f"{watch.member.name} sent revision {revision} to no watcher within {limit_s:.0f} s")
 
     def _check_whole(
         self, watch: MemberWatch, last: int, events: Sequence[Sequence[Any]], covered: Collection[int] = ()

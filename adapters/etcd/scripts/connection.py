@@ -14,11 +14,11 @@ import grpc
 from google.protobuf import json_format
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.etcd import http
 from raftmon.adapters.etcd.api import open_channel
+from raftmon.adapters.etcd.endpoint import Endpoint, make_metadata
 from raftmon.adapters.etcd.model.call import Behaviour, Call
 from raftmon.adapters.etcd.services import Method
-from raftmon.adapters.tls_identity import TlsIdentity, open_http
+from raftmon.adapters.tls_identity import open_http
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import until
 
@@ -85,18 +85,17 @@ class Stream:
 
 
 def _list_metadata(call: Call, token: str) -> Sequence[tuple[str, str]]:
-    metadata = [("token", token)] if token else []
+    metadata = make_metadata(token)
     return [*metadata, ("hasleader", "true")] if call.behaviour is Behaviour.REQUIRES_LEADER else metadata
 
 
 class Connection:
-    """A connection to the member at ``target`` (``IP:port``). Its methods raise CallError."""
+    """A connection to a member. The caller gives each token, because logins are under test. Raises CallError."""
 
-    def __init__(self, target: str, methods: Mapping[str, Method], tls: TlsIdentity | None = None) -> None:
-        self.target = target
+    def __init__(self, endpoint: Endpoint, methods: Mapping[str, Method]) -> None:
+        self.endpoint = endpoint
         self._methods = methods
-        self._tls = tls
-        self._channel = open_channel(target, tls)
+        self._channel = open_channel(endpoint.target, endpoint.tls)
 
     def close(self) -> None:
         """End the connection and its streams."""
@@ -113,7 +112,7 @@ class Connection:
         with _translate_errors():
             if call.behaviour is Behaviour.USES_GATEWAY and method.gateway_path:
                 body = json_format.MessageToDict(call.request, preserving_proto_field_name=True)
-                content = http.call(self.target, method.gateway_path, body, timeout_s, token, self._tls)
+                content = self.endpoint.post(method.gateway_path, body, timeout_s, token)
                 response = json_format.ParseDict(content, method.response_class(), ignore_unknown_fields=True)
             else:
                 stub = self._make_stub(
@@ -137,7 +136,8 @@ class Connection:
 
     def fetch(self, path: str, timeout_s: float) -> tuple[int, str]:
         """Return the status and the text of an HTTP page."""
-        with _translate_errors(), contextlib.closing(open_http(self.target, timeout_s, self._tls)) as connection:
+        connection = open_http(self.endpoint.target, timeout_s, self.endpoint.tls)
+        with _translate_errors(), contextlib.closing(connection):
             connection.request("GET", path)
             response = connection.getresponse()
             return response.status, response.read().decode()

@@ -53,7 +53,7 @@ def _stall(session: Session, node: str) -> Iterator[None]:
     limit_s = 10 * session.timeout_s
     session.await_applied()
     with (
-        contextlib.closing(EtcdApi(session.connect(node).target, limit_s, tls=session.identity)) as api,
+        contextlib.closing(EtcdApi(session.connect(node).endpoint, limit_s)) as api,
         ThreadPoolExecutor(1) as pool,
         contextlib.closing(api.snapshot_parts(limit_s)) as backup,
     ):

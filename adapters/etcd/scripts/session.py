@@ -11,7 +11,8 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any, NoReturn, TypeVar, cast
 
-from raftmon.adapters.etcd.adapter import CLIENT_PORT, EtcdAdapter
+from raftmon.adapters.etcd.adapter import EtcdAdapter
+from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.model.accounts import ROOT
 from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, Behaviour, Call, Route
 from raftmon.adapters.etcd.model.membership import Member
@@ -108,8 +109,8 @@ class Session:
     def connect(self, node: str) -> Connection:
         """Return the connection to a node."""
         if node not in self._connections:
-            target = f"{self.cluster.inner.topology.host(node).address}:{CLIENT_PORT}"
-            self._connections[node] = Connection(target, self.methods, self.identity)
+            endpoint = Endpoint.of_node(self.cluster.inner.topology.host(node), tls=self.identity)
+            self._connections[node] = Connection(endpoint, self.methods)
         return self._connections[node]
 
     def close(self) -> None:
@@ -281,8 +282,10 @@ class Session:
     def without_waiting(self) -> Iterator[None]:
         """Send the requests of a block at once, because the test keeps a node from applying them."""
         self._waits = False
-        yield
-        self._waits = True
+        try:
+            yield
+        finally:
+            self._waits = True
 
     @contextlib.contextmanager
     def naming_crash(self, node: str, last_word: str, symptom: str) -> Iterator[None]:

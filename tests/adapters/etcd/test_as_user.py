@@ -7,7 +7,7 @@ import pytest
 from raftmon.adapters.base import Definite
 from raftmon.adapters.etcd import http as etcd_http
 from raftmon.adapters.etcd.adapter import CLIENT_PORT, EtcdAdapter
-from raftmon.adapters.etcd.http import EtcdLogin
+from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.waiting import eventually
@@ -55,7 +55,7 @@ def test_a_refused_request_is_made_again_with_a_new_token(monkeypatch):
         return {"raftTerm": "2"}
 
     monkeypatch.setattr(etcd_http, "call", call)
-    login = EtcdLogin("10.77.1.2:2379", "root:secret")
+    login = Endpoint("10.77.1.2:2379", "root:secret")
     with pytest.raises(Definite, match="invalid auth token"):  # once more, not for ever
         login.call("maintenance/status", {}, 1.0)
     assert login.call("maintenance/status", {}, 1.0) == {"raftTerm": "2"}

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import pytest
 from etcd3.etcdrpc import kv_pb2
 
+from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.features import keyspace, watchers
 from raftmon.adapters.etcd.features.authentication import Permissions
 from raftmon.adapters.etcd.features.keyspace import Keyspace
@@ -142,7 +143,7 @@ def test_a_watcher_whose_stream_broke_has_not_met_an_event_without_a_restart(wat
 
 def test_a_watcher_advances_only_when_it_has_all_events_of_a_revision(monkeypatch):
     monkeypatch.setattr(MemberWatch, "_watch", lambda _self: None)
-    watch = MemberWatch(NODES[0], "w/", 5, "n1's watcher")
+    watch = MemberWatch(Endpoint.of_node(NODES[0]), "w/", 5, "n1's watcher")
     seen_by_other_threads = []
 
     def receive_events():
@@ -175,7 +176,7 @@ def test_a_store_is_compared_with_the_model(monkeypatch, revision, cells, senten
     monkeypatch.setattr(keyspace, "await_current", lambda _cluster, _node: 1)
     monkeypatch.setattr(Keyspace, "send", lambda *_: [2, []])
     stores = {"n2": {**cells, "revision": (revision, None)}}
-    monkeypatch.setattr(keyspace.API, "contents", lambda node, _: {"k": stores.get(node.name, {"a": PAIR})})
+    monkeypatch.setattr(keyspace, "read_contents", lambda node, _: {"k": stores.get(node.name, {"a": PAIR})})
     keys = Keyspace(CLUSTER, "k")
     keys.put(NODES[0], "a")
 
@@ -186,7 +187,7 @@ def test_a_store_is_compared_with_the_model(monkeypatch, revision, cells, senten
 @pytest.mark.parametrize(("others", "symptom"), [(2, "revision ahead"), (3, None)])
 def test_the_other_nodes_tell_whether_an_expiry_explains_a_revision(monkeypatch, others, symptom):
     monkeypatch.setattr(keyspace, "await_current", lambda _cluster, _node: others)
-    monkeypatch.setattr(keyspace.API, "contents", lambda *_: {"k": {"revision": (3, None)}})
+    monkeypatch.setattr(keyspace, "read_contents", lambda *_: {"k": {"revision": (3, None)}})
     keys = Keyspace(CLUSTER, "k")
     keys.revision, keys.may_expire = 2, True
     assert getattr(keys._find_difference(NODES[1]), "symptom", None) == symptom

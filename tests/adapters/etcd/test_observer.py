@@ -2,17 +2,17 @@
 
 import threading
 from concurrent import futures
-from types import SimpleNamespace
 
 import grpc
 import pytest
 from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
 from raftmon.adapters.etcd import observer
+from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.observer import EtcdObserver, MemberWatch
 from raftmon.setup.util.waiting import eventually
 
-N1, N2 = (SimpleNamespace(name=f"n{number}", address=f"127.0.0.{number}") for number in (1, 2))
+N1, N2 = (Endpoint(f"127.0.0.{number}:0", name=f"n{number}") for number in (1, 2))
 LAST = 7
 
 
@@ -45,7 +45,7 @@ def member(monkeypatch):
     member.server = grpc.server(futures.ThreadPoolExecutor(8))
     rpc_pb2_grpc.add_KVServicer_to_server(member, member.server)
     rpc_pb2_grpc.add_WatchServicer_to_server(member, member.server)
-    monkeypatch.setattr(observer, "CLIENT_PORT", member.server.add_insecure_port(f"{N1.address}:0"))
+    monkeypatch.setattr(N1, "target", f"127.0.0.1:{member.server.add_insecure_port(N1.target)}")
     member.server.start()
     yield member
     member.server.stop(None).wait()

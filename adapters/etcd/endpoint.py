@@ -1,0 +1,108 @@
+"""How raftmon reaches one member of etcd: its address, its TLS, and the login.
+
+Clients take these from ``EtcdAdapter.endpoint``, whether they use gRPC or the JSON gateway. This module does not import
+gRPC, so that the driver can ask members without gRPC's threads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, TypeVar
+
+from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.etcd import http
+from raftmon.adapters.etcd.settings import CLIENT_PORT
+from raftmon.adapters.tls_identity import TlsIdentity
+from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.topology import Host
+
+T = TypeVar("T")
+
+Metadata = tuple[tuple[str, str], ...]
+
+# What a watch gets without a valid token, and any request whose certificate names no user.
+_DENIALS = ("permission denied", "user name not found", "user not found")
+
+
+class LoginFailed(Definite):
+    """A member refused a login, or did not answer it. The request that needed it had no effect."""
+
+
+def needs_login(message: str) -> bool:
+    """Whether etcd has refused a request, without any effect, in a way that a login can remedy."""
+    return http.wants_user(message) or any(words in message for words in _DENIALS)
+
+
+def make_metadata(token: str) -> Metadata:
+    """Return the metadata of a gRPC call with a user's token, which may be empty."""
+    return (("token", token),) if token else ()
+
+
+class Endpoint:
+    """The client port of the member ``name`` at ``target`` (``IP:port``). Threads may share it.
+
+    ``user`` is ``name:password``, and ``token`` is that of the last login. Raises InputError without a password.
+    """
+
+    def __init__(self, target: str, user: str | None = None, tls: TlsIdentity | None = None, name: str = "") -> None:
+        self.target = target
+        self.tls = tls
+        self.name = name or target
+        self.user, colon, self._password = (user or "").partition(":")
+        if user is not None and not colon:
+            raise InputError(f"system etcd: the option user={user!r} has no password: give it as name:password")
+        self.token = ""
+
+    @classmethod
+    def of_node(cls, node: Host, user: str | None = None, tls: TlsIdentity | None = None) -> Endpoint:
+        """Return the endpoint of a node of raftmon's cluster."""
+        return cls(f"{node.address}:{CLIENT_PORT}", user, tls, node.name)
+
+    def log_in(self, timeout_s: float) -> None:
+        """Get a new token, which is empty if authentication is disabled. Raises LoginFailed, and keeps the old one."""
+        if not self.user:
+            return
+        try:
+            response = self.post("auth/authenticate", {"name": self.user, "password": self._password}, timeout_s)
+        except (Definite, Indefinite) as error:
+            if "authentication is not enabled" not in str(error):
+                raise LoginFailed(f"{self.user} could not log in at {self.name}: {error}") from error
+            response = {}
+        self.token = str(response.get("token", ""))
+
+    def renew(self, timeout_s: float) -> bool:
+        """Try ``log_in``, and return whether it succeeded."""
+        try:
+            self.log_in(timeout_s)
+        except LoginFailed:
+            return False
+        return True
+
+    def send_as_user(self, send: Callable[[str], T], timeout_s: float) -> T:
+        """Return ``send(token)``. Only if etcd refuses the token, log in and call it once more. Raises LoginFailed.
+
+        A login in advance would need a quorum, and wait for the leader's disk, which changes what a test observes.
+        The operations of a history do not come this way, because they are sent once in any case.
+        """
+        try:
+            return send(self.token)
+        except (Definite, Indefinite, RaftmonError) as error:
+            if not self.user or not needs_login(str(error)):
+                raise
+        self.log_in(timeout_s)
+        return send(self.token)
+
+    def post(self, method: str, body: Mapping[str, Any], timeout_s: float, token: str = "") -> dict[str, Any]:
+        """Call the JSON gateway once, with exactly this token. Raises Definite or Indefinite."""
+        return http.call(self.target, method, body, timeout_s, token, self.tls)
+
+    def call(self, method: str, body: Mapping[str, Any], timeout_s: float) -> dict[str, Any]:
+        """Call the JSON gateway as the user. Raises Definite or Indefinite."""
+        return self.send_as_user(partial(self.post, method, body, timeout_s), timeout_s)
+
+
+def find_endpoint(adapter: object, node: Host) -> Endpoint:
+    """Return a node's endpoint. It has neither TLS nor a user if the adapter does not derive from etcd's."""
+    endpoint: Endpoint = getattr(adapter, "endpoint", Endpoint.of_node)(node)
+    return endpoint
