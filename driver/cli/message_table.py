@@ -69,7 +69,10 @@ class _Layout:
         return self._join([column.heading for column in self._columns])
 
     def format_row(self, message: _Message) -> str:
-        return self._join([column.format_cell(message) for column in self._columns])
+        cells = [column.format_cell(message) for column in self._columns]
+        if "operation" in message:  # a client's call or response has no packet, and no place in the log
+            cells = ["" if cell == "0" else cell for cell in cells]
+        return self._join(cells)
 
     def _join(self, cells: Sequence[str]) -> str:
         """Return the aligned cells, and the gap before the details."""

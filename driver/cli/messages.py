@@ -5,6 +5,7 @@
 raftmon messages --where 'kind = "MsgVote" and term > 3'
 raftmon messages --rule 'n1->n2 MsgApp key = k1 drop every 5'
 raftmon messages --trace k1=23
+raftmon messages --trace op:slowest
 raftmon messages --lost --format mermaid
 raftmon messages capture.pcap.gz --stats --format json
 """
@@ -25,12 +26,12 @@ import orjson
 from raftmon.driver.analysis.messages.formatting import format_detail, format_operations
 from raftmon.driver.analysis.messages.mermaid import format_diagram
 from raftmon.driver.analysis.messages.query import MessageQuery, PreviewConfig
-from raftmon.driver.analysis.messages.selection import compute_statistics, list_messages, trace_write
+from raftmon.driver.analysis.messages.selection import compute_statistics, list_messages, trace_operation, trace_write
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.message_source import add_message_source, message_source, print_omissions, print_zero
 from raftmon.driver.cli.message_table import print_table
-from raftmon.driver.cli.message_trace import print_outcome
+from raftmon.driver.cli.message_trace import print_latency, print_outcome
 from raftmon.driver.cli.output import keep_lines_whole
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.standard_input import is_stream
@@ -130,9 +131,10 @@ def parser(options: CommandParser) -> None:
     options.add("--around OP", "only messages sent during this operation of the history", int)
     options.add("--lost", "only messages that were dropped and that TCP did not deliver later")
     options.add(
-        "--trace WRITE",
-        "follow one write from its proposal to its commit on each node: KEY, KEY=VALUE, index:N of the log, or op:N of "
-        "the history; the first one within --since, --until and --term",
+        "--trace WHAT",
+        "follow one operation from its call to its response, and split its latency: op:N of the history, op:slowest, "
+        "or op:slowest-read and so on. Or follow the first such write to its commit on each node: KEY, KEY=VALUE, or "
+        "index:N of the log. --since, --until and (for a write) --term limit the choice",
     )
     options.add(
         "--rule RULE", "dry run: only messages on which this rule would act, with its action; repeatable", many=True
@@ -147,7 +149,7 @@ def parser(options: CommandParser) -> None:
 
 
 def main(arguments: argparse.Namespace) -> int:
-    """Print the messages, their statistics, or the trace of a write."""
+    """Print the messages, their statistics, or a trace."""
     _check_options(arguments)
     if arguments.format != "table":
         keep_lines_whole()
@@ -209,6 +211,14 @@ def _print_statistics(source: MessageSource, arguments: argparse.Namespace) -> N
 
 def _print_trace(source: MessageSource, arguments: argparse.Namespace) -> None:
     print_omissions("messages", source)  # they may be why the write is not found
+    if operation := trace_operation(source, arguments.trace, _make_query(arguments), _print_note):
+        trace, messages = operation
+        print_zero("messages", source)
+        _PRINTERS[arguments.format](messages, arguments)
+        if arguments.format == "table":
+            print_latency(trace)
+        return
+
     traced = trace_write(source, arguments.trace, _make_query(arguments), _print_note)
     print_zero("messages", source)
     _PRINTERS[arguments.format](traced.messages, arguments)

@@ -41,6 +41,10 @@ class Period:
         """Whether the period had begun and not yet ended at a time."""
         return self.start_ns <= time_ns and (self.stop_ns is None or time_ns < self.stop_ns)
 
+    def overlaps(self, since_ns: int, until_ns: int) -> bool:
+        """Whether any part of the period lies between two times."""
+        return self.start_ns <= until_ns and (self.stop_ns is None or since_ns < self.stop_ns)
+
 
 @dataclass(kw_only=True)
 class Halt(Period):

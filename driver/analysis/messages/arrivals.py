@@ -7,6 +7,8 @@ acknowledgements in the capture. Any other message arrives after the delays of p
 from __future__ import annotations
 
 import sqlite3
+import sys
+from bisect import bisect_left
 from collections import defaultdict, deque
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
@@ -16,12 +18,14 @@ from typing import NamedTuple
 
 import orjson
 
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Effect, Fate, parse_treatment
+from raftmon.setup.util.events import PacketsFlushed, UserRulesLifted
 
 _FIRST_FORMAT_WITH_FATES = 3
 _FATES = frozenset(Fate)
@@ -123,16 +127,26 @@ class Arrivals:
             "(SELECT channel FROM messages WHERE action NOT IN (?, ?)) ORDER BY id",
             (Effect.DROP_PACKET, Effect.OTHER),
         )
+        releases_ns = self._list_releases_ns()
         arrivals_ns = {}
         stream_free_ns: dict[int, int] = {}
         for ident, seen_ns, channel, packet, verdict, action in rows:
             due_ns = seen_ns
             if verdict is not None:
                 due_ns += round(self._find_delay_ms(packet, verdict, action) * 1e6)
+                due_ns = min(due_ns, releases_ns[bisect_left(releases_ns, seen_ns)])
             stream_free_ns[channel] = due_ns = max(due_ns, stream_free_ns.get(channel, 0))
             if due_ns > seen_ns:
                 arrivals_ns[ident] = due_ns
         return arrivals_ns
+
+    def _list_releases_ns(self) -> list[int]:
+        """Return when the monitor let all delayed packets go before their time. The last item is later than all."""
+        if self._capture is None:
+            return [sys.maxsize]
+        events = RunFolder(self._capture.parent).read_log().events
+        releases_ns = [event.time_ns for event in events if isinstance(event, PacketsFlushed | UserRulesLifted)]
+        return [*releases_ns, sys.maxsize]
 
     def _find_delay_ms(self, packet: int, verdict: str, action: str | None) -> float:
         treatment = parse_treatment(verdict)

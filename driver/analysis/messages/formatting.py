@@ -37,6 +37,8 @@ def format_operation(operation: dict[str, Any]) -> str:
     detail = operation["detail"] or ""
     if operation["op"] == "conf_change":
         return f"conf_change {detail} {operation['member'] or ''}".strip()
+    if operation["op"] == "read_id" and operation.get("request"):  # heartbeats have the same id as their context
+        return f"read_id {format_context(operation['request'].zfill(16))}"
 
     parts = parse_detail(detail)
     words = [*parts.branches, operation["op"]]
@@ -100,7 +102,7 @@ def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
         parts.append(f"rejected, hint {message['reject_hint']}")
     if message["snapshot_index"]:
         parts.append(format_snapshot(message["snapshot_index"], message["snapshot"]))
-    if message["context"]:
+    if message["context"] and (complete or "step" not in message):
         parts.append("context " + format_context(message["context"]))
     if message["group"]:
         parts.append(message["group"])

@@ -1,4 +1,4 @@
-"""Selects recorded messages for ``raftmon messages``: a list, the trace of one write, or statistics."""
+"""Selects recorded messages for ``raftmon messages``: a list, a trace, or statistics."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ from raftmon.monitor.raft.treatment import Fate
 from raftmon.setup.errors import InputError
 
 if TYPE_CHECKING:
+    from raftmon.driver.analysis.messages.operations.record import OperationTrace
     from raftmon.driver.analysis.messages.rule_preview import RulePreview
 
 _AROUND_NS = 5_000_000
@@ -89,7 +90,7 @@ def list_messages(
 def trace_write(source: MessageSource, name: str, query: MessageQuery, note: Callable[[str], None]) -> TracedWrite:
     """Follow the first write with this name within the query's times and term. Raises InputError if there is none.
 
-    ``name`` is KEY, KEY=VALUE, index:N of the log, or op:N of the history.
+    ``name`` is KEY, KEY=VALUE, or index:N of the log.
     """
     from raftmon.driver.analysis.messages.lookup import find_write  # imports numpy
 
@@ -98,8 +99,26 @@ def trace_write(source: MessageSource, name: str, query: MessageQuery, note: Cal
     write = find_write(source, name, wanted, note)
 
     trace = WriteTrace(source.connection, write, reader.arrivals)
-    messages = [reader.read(step.message) | {"step": step.meaning} for step in trace.steps]
+    trace.add_proposals()
+    messages = [reader.read_step(*step) for step in trace.steps]
     return TracedWrite(trace, messages, reader.read_operations(write.message, write.position))
+
+
+def trace_operation(
+    source: MessageSource, name: str, query: MessageQuery, note: Callable[[str], None]
+) -> tuple[OperationTrace, list[dict[str, Any]]] | None:
+    """Return the trace of an operation such as ``op:17``, and its messages with the client's call and response.
+
+    Return None if ``name`` does not have the form of an operation. Raises InputError if there is no such operation.
+    """
+    from raftmon.driver.analysis.messages.operations import calls, listing, tracer  # imports numpy
+
+    call = calls.find_call(source, name, _validate_query(query, source, note), note)
+    if call is None:
+        return None
+    reader = _make_reader(query, source)
+    trace = tracer.OperationTracer(source, reader.arrivals, to_all_nodes=True).trace(call)
+    return trace, listing.list_steps(trace, reader)
 
 
 def compute_statistics(source: MessageSource) -> dict[str, Any]:
@@ -152,11 +171,11 @@ def _make_filter(query: MessageQuery, source: MessageSource) -> Filter:
     since_ns = None if query.since_s is None else source.zero_ns + int(query.since_s * 1e9)
     until_ns = None if query.until_s is None else source.zero_ns + int(query.until_s * 1e9)
     if query.around is not None:
-        from raftmon.driver.analysis.messages.lookup import read_operation  # imports numpy
+        from raftmon.driver.analysis.messages.operations.calls import read_call  # imports numpy
 
-        operation, end_ns = read_operation(source, query.around, "--around")
-        since_ns = max(operation.call_ns - _AROUND_NS, since_ns or 0)
-        until_ns = min(end_ns + _AROUND_NS, until_ns if until_ns is not None else end_ns + _AROUND_NS)
+        call = read_call(source, query.around, "--around")
+        since_ns = max(call.call_ns - _AROUND_NS, since_ns or 0)
+        until_ns = min(call.end_ns + _AROUND_NS, until_ns if until_ns is not None else call.end_ns + _AROUND_NS)
     kinds = kinds_asked(query.kinds)
     names_by_id = read_meta(source.connection).get("names", {})
     sender, receiver = (names_by_id.get(node, node) for node in (query.sender, query.receiver))

@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import sqlite3
-from dataclasses import dataclass
+import sys
+from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftmon.driver.analysis.messages.arrivals import Arrivals
-from raftmon.monitor.raft.database.query import Filter, select_messages
+from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS
 
 if TYPE_CHECKING:
     from raftmon.driver.analysis.messages.writes import LoggedWrite
 
-_REPLICATION = ("MsgApp", "MsgAppResp", "MsgHeartbeat", "MsgSnap")
+_MESSAGES = f"SELECT {MESSAGE_COLUMNS} FROM messages m CROSS JOIN channels c ON c.id = m.channel"
+_REPLICATION = f"""
+    {_MESSAGES} WHERE m.id >= ? AND m.grp = ? AND +m.kind IN ('MsgApp', 'MsgAppResp', 'MsgHeartbeat', 'MsgSnap')
+    ORDER BY m.id
+"""
 _SHOWN_ATTEMPTS = 3
-"""Appends per follower that are listed although they did not arrive. A leader may repeat one thousands of times."""
+"""Appends per follower that are listed besides the first to arrive. A leader may repeat one thousands of times."""
 _PROPOSALS = """
     SELECT DISTINCT proposed.message FROM entries logged
     JOIN entries proposed ON proposed.log_index = 0 AND proposed.request_id = logged.request_id
@@ -32,23 +38,46 @@ class TraceStep(NamedTuple):
 
 @dataclass(slots=True)
 class NodeProgress:
-    """When a node received the entry, acknowledged it, and learned of its commit. None if that was not recorded."""
+    """When a node received the entry, acknowledged it, and learned of its commit. None if that was not recorded.
+
+    ``append``, ``acknowledgement`` and ``announcement`` are the first messages that arrived with these three facts.
+    """
 
     received_ns: int | None = None
     acknowledged_ns: int | None = None
     committed_ns: int | None = None
     is_author: bool = False
     failed_attempts: int = 0
+    attempts: int = field(default=0, compare=False)
+    append: sqlite3.Row | None = field(default=None, compare=False)
+    acknowledgement: sqlite3.Row | None = field(default=None, compare=False)
+    announcement: sqlite3.Row | None = field(default=None, compare=False)
+
+
+def list_members(connection: sqlite3.Connection) -> dict[str, set[str]]:
+    """Return the nodes that ever sent or were sent an append, by group."""
+    members: dict[str, set[str]] = {}
+    for group, *nodes in connection.execute("SELECT DISTINCT grp, source, target FROM messages WHERE kind = 'MsgApp'"):
+        members.setdefault(group, set()).update(filter(None, nodes))
+    return members
 
 
 class WriteTrace:
     """The messages that moved an entry (``steps``), and how far it came on each of the ``nodes``.
 
     ``committed_by`` is the first message that announced its commit. ``replaced_by`` is the first append of a later
-    leader with another entry at its index.
+    leader with another entry at its index. After ``until_ns``, messages are only read until one of these two is found.
     """
 
-    def __init__(self, connection: sqlite3.Connection, write: LoggedWrite, arrivals: Arrivals) -> None:
+    def __init__(
+        self,
+        connection: sqlite3.Connection,
+        write: LoggedWrite,
+        arrivals: Arrivals,
+        *,
+        members: Iterable[str] | None = None,
+        until_ns: int = sys.maxsize,
+    ) -> None:
         self.write = write
         self.steps: list[TraceStep] = []
         self.nodes: dict[str, NodeProgress] = {}
@@ -60,26 +89,22 @@ class WriteTrace:
         # By (sender, receiver): whether the newest message on the link came from a leader whose log has the entry.
         self._leader_had_entry: dict[tuple[str, str], bool] = {}
 
-        self._add_proposals()
         if write.index:
-            self._follow_replication()
+            members = list_members(connection)[write.group] if members is None else members
+            self.nodes = {name: NodeProgress() for name in sorted(members)}
+            self._follow_replication(until_ns)
 
-    def _add_proposals(self) -> None:
-        for (ident,) in self._connection.execute(_PROPOSALS, (self.write.message, self.write.position)).fetchall():
-            message = next(select_messages(self._connection, Filter(after_id=ident - 1), limit=1))
-            self.steps.append(TraceStep(message, "forwards the proposal"))
+    def add_proposals(self) -> None:
+        """Begin the steps with the messages that forwarded the write to its leader."""
+        query = f"{_MESSAGES} WHERE m.id IN ({_PROPOSALS}) ORDER BY m.id"
+        proposals = self._connection.execute(query, (self.write.message, self.write.position))
+        self.steps[:0] = [TraceStep(message, "forwards the proposal") for message in proposals]
 
-    def _follow_replication(self) -> None:
+    def _follow_replication(self, until_ns: int) -> None:
         """Go through the group's messages from the entry's first append, until all nodes know of its commit."""
-        members = self._connection.execute(
-            "SELECT DISTINCT target FROM messages WHERE kind = 'MsgApp' AND grp = ? AND target IS NOT NULL",
-            (self.write.group,),
-        )
-        self.nodes = {name: NodeProgress() for (name,) in members}
-
-        for message in select_messages(self._connection, Filter(kinds=_REPLICATION, after_id=self.write.message - 1)):
-            if message["grp"] != self.write.group:
-                continue
+        for message in self._connection.execute(_REPLICATION, (self.write.message, self.write.group)):
+            if message["time_ns"] > until_ns and (self.committed_by or self.replaced_by):
+                return
             if message["kind"] == "MsgAppResp":
                 self._add_response(message)
                 continue
@@ -100,6 +125,9 @@ class WriteTrace:
         index = self.write.index
         leader = self._find_node(message["source"])
         follower = self._find_node(message["target"])
+        knows_commit = follower.committed_ns is not None and follower.committed_ns <= message["time_ns"]
+        if knows_commit and follower.acknowledged_ns and leader.committed_ns:
+            return
         arrived_ns = self._arrivals.find_time_ns(message)
         meanings = []
 
@@ -114,7 +142,9 @@ class WriteTrace:
                 follower.failed_attempts += 1
             elif follower.received_ns is None or arrived_ns < follower.received_ns:
                 follower.received_ns = arrived_ns
-            if arrived_ns is not None or follower.failed_attempts <= _SHOWN_ATTEMPTS:
+                follower.append = message
+            follower.attempts += 1
+            if follower.append is message or follower.attempts <= _SHOWN_ATTEMPTS:
                 meanings.append(f"sends entry {index}" + (" in a snapshot" if in_snapshot else ""))
 
         # It may also announce that the entry is committed. A snapshot contains only committed entries.
@@ -123,14 +153,14 @@ class WriteTrace:
             if is_first:
                 self.committed_by = message
             leader.committed_ns = leader.committed_ns or message["time_ns"]
-            if self._learn_commit(follower, arrived_ns) or is_first:
+            if self._learn_commit(follower, message, arrived_ns) or is_first:
                 meanings.append("announces the commit")
 
         if meanings:
             self.steps.append(TraceStep(message, " and ".join(meanings)))
 
     @staticmethod
-    def _learn_commit(follower: NodeProgress, arrived_ns: int | None) -> bool:
+    def _learn_commit(follower: NodeProgress, message: sqlite3.Row, arrived_ns: int | None) -> bool:
         """Record an announcement of the commit, and return whether it is the first one that the follower can use."""
         has_entry_ns = follower.received_ns or follower.acknowledged_ns
         if arrived_ns is None or has_entry_ns is None or arrived_ns < has_entry_ns:
@@ -138,22 +168,32 @@ class WriteTrace:
         if follower.committed_ns is not None and follower.committed_ns <= arrived_ns:
             return False
         follower.committed_ns = arrived_ns
+        follower.announcement = message
         return True
 
     def _add_response(self, message: sqlite3.Row) -> None:
-        """Record the response if it is a follower's first acknowledgement of the entry."""
+        """Record the response if it is a follower's first acknowledgement of the entry, or the first to arrive."""
         follower = self._find_node(message["source"])
         if message["reject"] or message["log_index"] < self.write.index:
             return
-        if follower.is_author or follower.acknowledged_ns is not None:
+        if follower.is_author or follower.acknowledgement is not None:
             return
         # The link decides, because the responses of some systems have no term.
-        if self._leader_had_entry.get((message["target"], message["source"])):
-            follower.acknowledged_ns = message["time_ns"]
-            self.steps.append(TraceStep(message, f"acknowledges entry {self.write.index}"))
+        if not self._leader_had_entry.get((message["target"], message["source"])):
+            return
+
+        if self._arrivals.find_time_ns(message) is not None:
+            follower.acknowledgement = message
+        elif follower.acknowledged_ns is not None:
+            return
+        follower.acknowledged_ns = follower.acknowledged_ns or message["time_ns"]
+        self.steps.append(TraceStep(message, f"acknowledges entry {self.write.index}"))
 
     def _find_node(self, name: str | None) -> NodeProgress:
-        return self.nodes.setdefault(name or "?", NodeProgress())
+        name = name or "?"
+        if name not in self.nodes:
+            self.nodes[name] = NodeProgress()
+        return self.nodes[name]
 
     def _carries_index(self, message: sqlite3.Row) -> bool:
         return bool(message["entries"] and message["first_index"] <= self.write.index <= message["last_index"])

@@ -1,4 +1,4 @@
-"""Finds the log entries of a write that a user names by key and value, by index, or as an operation of the history."""
+"""Finds the log entries of a write that a user names by key and value, or by index."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import sqlite3
 from dataclasses import dataclass
 
 from raftmon.driver.analysis.diagnosis.collect import RecordedGroup
-from raftmon.driver.histories.operation import Operation
 from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
 
 _READS = ("range", "txn_range", "read", "get")
@@ -31,7 +30,7 @@ def find_by_index(connection: sqlite3.Connection, index: int) -> list[LoggedWrit
     """Return the entries with this index, of all terms and groups, in the order in which they were sent."""
     query = """
         SELECT MIN(m.id), e.position, m.time_ns, m.grp, e.log_index, e.term
-        FROM entries e JOIN messages m ON m.id = e.message
+        FROM entries e CROSS JOIN messages m ON m.id = e.message
         WHERE e.log_index = ? AND m.kind = 'MsgApp' GROUP BY m.grp, e.term ORDER BY 1
     """
     return [LoggedWrite(*row) for row in connection.execute(query, (index,))]
@@ -46,17 +45,6 @@ def find_by_key(connection: sqlite3.Connection, key: str, value: str | None) -> 
         if row["operation"] not in _READS and _has_value(row, value)
     }
     return sorted(writes)
-
-
-def find_by_operation(connection: sqlite3.Connection, operation: Operation) -> list[LoggedWrite]:
-    """Return the entries with the value that an operation wrote. Its times are on the recording's clock."""
-    return sorted(
-        write
-        for group in _list_groups(connection)
-        for entry in group.witnessed(operation).entries
-        for write in find_by_index(connection, entry.index)
-        if (write.group, write.term) == (group.name, entry.term)
-    )
 
 
 def find_proposals(connection: sqlite3.Connection, key: str, value: str | None) -> list[LoggedWrite]:

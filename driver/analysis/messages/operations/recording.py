@@ -1,0 +1,94 @@
+"""What the traces of reads and of writes both look up in a run's messages."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable
+from functools import cached_property
+
+from raftmon.driver.analysis.messages.arrivals import Arrivals
+from raftmon.driver.analysis.messages.milestones import select_new_entries
+from raftmon.driver.analysis.messages.operations.calls import ClientCall
+from raftmon.driver.analysis.messages.operations.record import Hop
+from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.analysis.messages.trace import list_members
+from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS, read_meta
+from raftmon.monitor.raft.treatment import Fate
+
+_ACKNOWLEDGEMENT_NS = 40_000_000  # the arrival of a late message is dated by an ACK, which Linux may delay this long
+
+
+class Recording:
+    """A run's messages, with their arrivals and the voters of each group."""
+
+    def __init__(self, source: MessageSource, arrivals: Arrivals) -> None:
+        self.connection = source.connection
+        self.arrivals = arrivals
+        self.members = list_members(source.connection)
+        self._zero_ns = source.zero_ns
+
+    def select(self, condition: str, *parameters: object) -> sqlite3.Cursor:
+        """Return the messages ``m`` that meet a condition in SQL."""
+        query = f"SELECT {MESSAGE_COLUMNS} FROM messages m CROSS JOIN channels c ON c.id = m.channel WHERE {condition}"
+        return self.connection.execute(query, parameters)
+
+    def read(self, ident: int) -> sqlite3.Row:
+        """Return the message with this id."""
+        message: sqlite3.Row = self.select("m.id = ?", ident).fetchone()
+        return message
+
+    def find_hop(self, message: sqlite3.Row | None, call: ClientCall) -> Hop | None:
+        """Return a message with its arrival, if it arrived while the client waited."""
+        if message is None or message["time_ns"] > call.end_ns:
+            return None
+        arrived_ns = self.arrivals.find_time_ns(message)
+        if arrived_ns is None:
+            return None
+        if arrived_ns <= call.end_ns:
+            return Hop(message, arrived_ns)
+        if call.is_answered and message["arrival"] == Fate.LATE and arrived_ns - call.end_ns <= _ACKNOWLEDGEMENT_NS:
+            return Hop(message, call.end_ns)
+        return None
+
+    def find_majority(self, request: sqlite3.Row, responses: Iterable[Hop]) -> Hop | None:
+        """Return the response that gave the sender of ``request`` a majority. There is at most one per follower."""
+        voters = self._list_voters(request)
+        needed = len(voters) // 2 + 1 - (request["source"] in voters)
+        counted = sorted((hop for hop in responses if hop.message["source"] in voters), key=lambda hop: hop.arrived_ns)
+        return counted[needed - 1] if 0 < needed <= len(counted) else None
+
+    def format_time(self, time_ns: int) -> str:
+        """Return a time as all commands count it."""
+        return f"{(time_ns - self._zero_ns) / 1e9:.3f} s"
+
+    def describe_arrival(self, message: sqlite3.Row, call: ClientCall) -> str:
+        """Return what became of a message, such as ``was lost on its way to n2``."""
+        target = message["target"]
+        arrived_ns = self.arrivals.find_time_ns(message)
+        if arrived_ns is not None:
+            when = "at" if arrived_ns <= call.end_ns else "too late, at"
+            return f"reached {target} {when} {self.format_time(arrived_ns)}"
+        arrival = self.arrivals.find(message)
+        is_lost = arrival is not None and arrival.fate is Fate.LOST
+        return f"was lost on its way to {target}" if is_lost else f"is not known to have reached {target}"
+
+    def _list_voters(self, message: sqlite3.Row) -> set[str]:
+        """Return the voters of a message's group at its time."""
+        votes_by_node: dict[str, bool] = {}
+        for node, change in self._member_changes:
+            if change["grp"] != message["grp"]:
+                continue
+            if change["time_ns"] < message["time_ns"]:
+                votes_by_node[node] = change["detail"] == "add_node"
+            else:
+                votes_by_node.setdefault(node, change["detail"] == "remove_node")
+        return {node for node in self.members.get(message["grp"], ()) if votes_by_node.get(node, True)}
+
+    @cached_property
+    def _member_changes(self) -> list[tuple[str, sqlite3.Row]]:
+        names = read_meta(self.connection).get("names", {})
+        return [
+            (names.get(entry["key"], entry["key"]), entry)
+            for entry in select_new_entries(self.connection, "conf_change")
+            if entry["detail"] in ("add_node", "add_learner", "remove_node")
+        ]

@@ -1,0 +1,90 @@
+"""Makes the trace of an operation, from its call to its response."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import cached_property
+
+from raftmon.driver.analysis.messages.arrivals import Arrivals
+from raftmon.driver.analysis.messages.operations.calls import ClientCall
+from raftmon.driver.analysis.messages.operations.log_path import LogPath, list_transaction_writes
+from raftmon.driver.analysis.messages.operations.read_path import ReadPath
+from raftmon.driver.analysis.messages.operations.record import OperationTrace, Stage
+from raftmon.driver.analysis.messages.operations.recording import Recording
+from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.run_folder import RunFolder
+
+_READS = ("read", "read-at", "list", "get")
+_SILENCE_NS = 300_000_000  # several heartbeats
+_OF_LEADER = """
+    m.time_ns <= ?1 AND +m.kind IN ('MsgApp', 'MsgHeartbeat') AND ?2 IN (m.source, m.target) ORDER BY m.time_ns DESC
+"""
+
+
+class OperationTracer:
+    """Traces a run's operations. With ``to_all_nodes``, an entry is followed until every node has committed it."""
+
+    def __init__(self, source: MessageSource, arrivals: Arrivals, *, to_all_nodes: bool = False) -> None:
+        assert source.folder is not None
+        self._recording = Recording(source, arrivals)
+        self._log_path = LogPath(self._recording, to_all_nodes=to_all_nodes)
+        self._log = RunFolder(source.folder).read_log(source.run_offset_ns)
+
+    @cached_property
+    def _read_path(self) -> ReadPath:
+        return ReadPath(self._recording)
+
+    def trace(self, call: ClientCall) -> OperationTrace:
+        """Return the trace of an operation."""
+        trace = OperationTrace(call)
+        has_messages = (_is_read(call) and self._read_path.follow(trace)) or self._log_path.follow(trace)
+        by_id = {step.message["id"]: step for step in trace.steps}
+        trace.steps = [by_id[ident] for ident in sorted(by_id)]
+        if not has_messages:
+            trace.remarks.append("No recorded message can be attributed to this operation.")
+        elif call.function == "txn":
+            trace.remarks.append("If the client sent several requests for it, the first part has the earlier ones.")
+        if not call.is_answered or call.wait_ns > _SILENCE_NS:
+            trace.remarks += self._describe_obstacles(trace)
+
+        if call.is_answered:
+            stage = Stage.RESPONSE if trace.parts else Stage.WAITING
+            trace.add_part(stage, call.end_ns, f"{call.client} has the response")
+        else:
+            until = "the history ends" if call.outcome is None else f"{call.client} has an error or gives up"
+            trace.add_part(Stage.WAITING, call.end_ns, until)
+        return trace
+
+    def _describe_obstacles(self, trace: OperationTrace) -> Iterator[str]:
+        """Yield what is known about the nodes and links that a slow or failed operation depended on."""
+        call = trace.call
+        nodes = {call.node, *(step.message["target"] for step in trace.steps)}
+        is_down = any(halt.node == call.node and halt.contains(call.call_ns) for halt in self._log.downtimes)
+        if not is_down and (contact := self._find_lost_leader(call)):
+            leader, heard_ns = contact
+            nodes.add(leader)
+            heard = self._recording.format_time(heard_ns)
+            yield f"Before the call, {call.node} last heard from a leader ({leader}) at {heard}."
+
+        for halt in (*self._log.downtimes, *self._log.pauses):
+            if halt.node in nodes and halt.overlaps(call.call_ns, call.end_ns):
+                yield f"At {self._recording.format_time(halt.start_ns)}, {halt.node} {halt.predicate}."
+        for fault in self._log.faults:
+            if fault.overlaps(call.call_ns, call.end_ns):
+                yield f"The fault {fault.started.fault} was in force: {fault.started.effect}."
+
+    def _find_lost_leader(self, call: ClientCall) -> tuple[str, int] | None:
+        """Return the last leader of the call's node and when it was last heard, if that was long before."""
+        for message in self._recording.select(_OF_LEADER, call.call_ns, call.node):
+            if message["source"] == call.node:
+                return None
+            heard_ns = self._recording.arrivals.find_time_ns(message)
+            if heard_ns is not None and heard_ns <= call.call_ns:
+                return (message["source"], heard_ns) if call.call_ns - heard_ns > _SILENCE_NS else None
+        return None
+
+
+def _is_read(call: ClientCall) -> bool:
+    if call.function == "txn":
+        return not any(list_transaction_writes(call.value))
+    return call.function in _READS
