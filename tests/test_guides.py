@@ -77,6 +77,7 @@ EXPECTATIONS = {
         Expectation("tcpdump", replaced_by="cp store/latest/packets.pcapng peers.pcap"),
         Expectation("explain peers.pcap", "cause: .* next: .* examined: .* of n1, n2 and n3"),
         Expectation("--trace k0", r"sends entry .* Committed by n\d"),
+        Expectation("op:slowest-read", "call .* part ms .* total"),
         Expectation("--stats", "round trips .* follower lag .* no violation"),
     ],
     "custom-rules": [

@@ -16,6 +16,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 
 _READS = ("read", "read-at", "list", "get")
 _SILENCE_NS = 300_000_000  # several heartbeats
+_LOGGING_NS = 100_000_000  # a client may notice the end of a node before the run logs it
 _OF_LEADER = """
     m.time_ns <= ?1 AND +m.kind IN ('MsgApp', 'MsgHeartbeat') AND ?2 IN (m.source, m.target) ORDER BY m.time_ns DESC
 """
@@ -67,7 +68,7 @@ class OperationTracer:
             yield f"Before the call, {call.node} last heard from a leader ({leader}) at {heard}."
 
         for halt in (*self._log.downtimes, *self._log.pauses):
-            if halt.node in nodes and halt.overlaps(call.call_ns, call.end_ns):
+            if halt.node in nodes and halt.overlaps(call.call_ns, call.end_ns + _LOGGING_NS):
                 yield f"At {self._recording.format_time(halt.start_ns)}, {halt.node} {halt.predicate}."
         for fault in self._log.faults:
             if fault.overlaps(call.call_ns, call.end_ns):

@@ -120,5 +120,7 @@ def test_a_write_is_followed_to_the_node_that_missed_it(ask):
 def test_an_operation_of_the_history_is_the_write_of_its_key_and_value(played, ask):
     events = map(json.loads, Path(played["runs"][-1], "history.jsonl").read_text().splitlines())
     index = next(event["index"] for event in events if event.get("key") == "last" and event["value"] == 3)
-    assert ask("messages", "--trace", f"op:{index}") == ask("messages", "--trace", "last=3")
+    of_operation = json.loads(ask("messages", "--trace", f"op:{index}", "--format", "json"))
+    of_write = json.loads(ask("messages", "--trace", "last=3", "--format", "json"))
+    assert {step["id"] for step in of_operation if "operation" not in step} == {step["id"] for step in of_write}
     assert "forwards the proposal" in ask("messages", "--trace", "colour=blue")
