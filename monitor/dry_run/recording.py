@@ -102,7 +102,7 @@ class RecordedTraffic:
 
     def _decode(self, decoder: Decoder, packet: CapturedPacket) -> None:
         """Decode a packet, and keep the complete log entries of its messages until their rows are read."""
-        for message in decoder.packet(packet.number, packet.time_ns, packet.data):
+        for message in decoder.add_captured(packet):
             if message.entries:
                 self._decoded.setdefault(message.last_packet, []).append(message.entries)
         while len(self._decoded) > _MOST_DECODED:

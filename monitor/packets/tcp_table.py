@@ -94,6 +94,7 @@ class HalfStream:
         "acked_to",
         "budget",
         "duplicate_bytes",
+        "is_edited",
         "limit",
         "next_seq",
         "pending",
@@ -110,6 +111,7 @@ class HalfStream:
         self.pending: list[tuple[int, bytes, int]] = []
         self.pending_bytes = 0
         self.acked_to: int | None = None  # the receiver's last acknowledgement beyond ``next_seq``
+        self.is_edited = False  # its receiver acknowledges other bytes than were sent
         self.stray_end: int | None = None  # where the last segment far beyond the window ended
         self.strays = 0  # the number of such segments
         self.duplicate_bytes = 0
@@ -150,7 +152,7 @@ class HalfStream:
 
         The receiver has these bytes, so the capture missed them, and they will not be sent again.
         """
-        if self.next_seq is None or self._ahead(ack) <= 0:
+        if self.is_edited or self.next_seq is None or self._ahead(ack) <= 0:
             return []
         self.acked_to = ack
         items: list[Item] = []
@@ -418,6 +420,15 @@ class StreamTable:
 
         if bits & (_FIN | _RST):
             self._close(key, half, (seq + len(payload)) & _MASK, bits)
+
+    def mark_edited(self, packet: bytes) -> None:
+        """Give up no hole in this packet's connection for an acknowledgement, because its numbers are translated."""
+        segment = read_segment(packet)
+        half = None if segment is None else self._halves.get(segment.key)
+        if half is not None:
+            for direction in (half, half.peer):
+                direction.is_edited = True
+                direction.acked_to = None
 
     def find_next_seq(self, key: bytes) -> int | None:
         """Return the sequence number of a direction's first byte that was not seen yet, or None if it is unknown."""

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.tcp_table import Budget, Consumer, Flow, StreamTable
 from raftmon.monitor.packets.tls_share import begins_tls_record
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, PairTaps, TapCounters, guess
@@ -14,6 +15,7 @@ from raftmon.monitor.raft.codecs.own_entries import OwnEntries
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.message import Channel, RaftMessage
+from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.setup.plugins.user_code import short_place
 from raftmon.setup.speedups.loader import twin
 
@@ -147,6 +149,12 @@ class Decoder:
             self.messages += len(messages)
             return messages
         return ()
+
+    def add_captured(self, packet: CapturedPacket) -> Sequence[RaftMessage]:
+        """Like ``packet``, for a packet of a capture, whose comment may say that the monitor edited its stream."""
+        if packet.comment and parse_treatment(packet.comment).may_lengthen_stream:
+            self.streams.mark_edited(packet.data)
+        return self.packet(packet.number, packet.time_ns, packet.data)
 
     def locate_messages(self, number: int, time_ns: int, data: bytes) -> list[tuple[RaftMessage, int]]:
         """Like ``packet``, but return each message with the number of bytes behind its frame in its last packet."""

@@ -71,6 +71,7 @@ REMOVALS = frozenset({Effect.DROP, Effect.HOLD, Effect.DELAY})
 MESSAGE_EFFECTS = frozenset({*REMOVALS, Effect.REWRITE, Effect.DUPLICATE, Effect.FORGE, Effect.REPLAY, Effect.WAIT})
 """The effects of message rules. All others are those on a whole packet."""
 
+_INSERTIONS = frozenset({Effect.REWRITE, Effect.DUPLICATE, Effect.FORGE, Effect.REPLAY})
 _MAX_STEPS_CHARS = 48 << 10  # a comment has 64 KiB, and may get reports of deliveries too
 _RANK = {effect: rank for rank, effect in enumerate(Effect)}
 _POSITION = r"(?P<source_port>\d{1,5})>(?P<target_port>\d{1,5}):(?P<seq>\d{1,10})(?:\+(?P<number>\d{1,9}))?"
@@ -166,6 +167,11 @@ class Treatment:
     def has(self, effect: Effect) -> bool:
         """Whether one of the steps has this effect."""
         return any(step.effect is effect for step in self.steps)
+
+    @property
+    def may_lengthen_stream(self) -> bool:
+        """Whether a receiver on the packet's connection may acknowledge more bytes than their sender wrote."""
+        return any(step.splices or step.effect in _INSERTIONS or step.text == BEHIND_GAP for step in self.steps)
 
     @property
     def action(self) -> Effect | None:

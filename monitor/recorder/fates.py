@@ -58,6 +58,8 @@ class FateLog:
         of_packet = self._older_edits.note(number, recorded, data)
         if recorded.has(Effect.HOLD_PACKET):
             delivered = True  # the packet is sent with a later segment
+        if recorded.may_lengthen_stream:
+            self._decoder.streams.mark_edited(data)
 
         segment = read_segment(data)
         stream = None if segment is None else self._find_stream(segment, recorded, time_ns)

@@ -232,7 +232,7 @@ def _decode_candidates(capture: Path, row: sqlite3.Row, codecs: Sequence[Codec])
             return
         if ends is not None and not _may_be_between(packet.data, ends):
             continue
-        for message in decoder.packet(packet.number, packet.time_ns, packet.data):
+        for message in decoder.add_captured(packet):
             has_same_packets = (message.first_packet, message.last_packet) == (row["first_packet"], row["last_packet"])
             if has_same_packets and message.channel.source_address == row["source_address"]:
                 yield message
