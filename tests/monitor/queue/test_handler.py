@@ -9,7 +9,7 @@ from raftmon.monitor.recorder.pipe import NO_LINK
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.verdict import Copy, Verdict
-from tests.monitor.queue.bench import NAMES, PEER, PRESENTED, STRANGER, Bench, FakeDialers, FakeKernelPath, tcp
+from tests.monitor.queue.bench import NAMES, PEER, PRESENTED, STRANGER, Bench, FakeDialers, FakeKernelPath, Packet, tcp
 
 
 def test_a_peer_packet_leaves_in_presented_addresses_and_is_kept_as_it_came():
@@ -91,7 +91,7 @@ def test_a_node_reaches_itself_under_the_address_that_its_peers_know():
 
 
 def test_a_packet_cut_by_the_queue_is_counted_and_left_alone():
-    bench = Bench("n1->n2 drop")
+    bench = Bench()
     packet = bench.feed(PEER[:-2])
     assert (packet.verdict, packet.data) == ("accept", PEER[:-2])
     assert bench.counters.truncated == 1
@@ -327,3 +327,22 @@ def test_a_plain_packet_needs_no_search_of_the_address_book(monkeypatch):
     bench.feed(STRANGER)
 
     assert searched == [STRANGER]
+
+
+@pytest.mark.parametrize(
+    ("rule", "verdict"),
+    [
+        ("n1->n2 drop", "drop"),
+        (f"tcp size = {len(PEER)} drop", "drop"),
+        ("delay 1s", None),
+        ("udp drop", "accept"),
+        ("corrupt", "accept"),
+        ("duplicate", "accept"),
+    ],
+)
+def test_rules_drop_and_delay_a_truncated_packet_but_never_replace_it(rule, verdict):
+    bench = Bench(rule)
+    packet = Packet(PEER[:-2], 1)
+    bench.callback(packet)
+    assert (packet.verdict, packet.data, bench.sent_raw) == (verdict, PEER[:-2], [])
+    assert (bench.counters.truncated, bench.counters.own_errors) == (1, 0)
