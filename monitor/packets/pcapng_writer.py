@@ -9,6 +9,8 @@ import struct
 from collections.abc import Iterable
 
 LINKTYPE_RAW = 101  # packets begin with an IPv4 or IPv6 header
+# libpcap 1.10.3 reads no file with several interfaces of that type, so those with one version of IP say which.
+_LINKTYPES = {4: 228, 6: 229}
 _SECTION = 0x0A0D0D0A
 _INTERFACE = 1
 _PACKET = 6
@@ -35,19 +37,23 @@ def _block(kind: int, body: bytes) -> bytes:
 
 
 class PcapngWriter:
-    """Creates the blocks of one pcapng section. Times plus ``wall_offset_ns`` are nanoseconds since 1970."""
+    """Creates the blocks of one pcapng section. Times plus ``wall_offset_ns`` are nanoseconds since 1970.
 
-    def __init__(self, interfaces: Iterable[str], wall_offset_ns: int, application: str) -> None:
+    ``ip_version`` is that of all packets of an interface, or 0 if they may have either.
+    """
+
+    def __init__(self, interfaces: Iterable[str], wall_offset_ns: int, application: str, ip_version: int = 0) -> None:
         self.wall_offset_ns = wall_offset_ns
         self._names: list[str] = []
         section = struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, -1)  # version 1.0, unknown length
         section += _option(_OPT_USERAPPL, application.encode()) + _option(_OPT_END, b"")
-        self.header = _block(_SECTION, section) + b"".join(self.interface(name) for name in interfaces)
+        self.header = _block(_SECTION, section) + b"".join(self.interface(name, ip_version) for name in interfaces)
 
-    def interface(self, name: str) -> bytes:
+    def interface(self, name: str, ip_version: int = 0) -> bytes:
         """Return the block that describes another interface. Interfaces are numbered from 0 in order of creation."""
         self._names.append(name)
-        body = struct.pack("<HHI", LINKTYPE_RAW, 0, 0)  # a snap length of 0: packets are complete
+        link_type = _LINKTYPES.get(ip_version, LINKTYPE_RAW)
+        body = struct.pack("<HHI", link_type, 0, 0)  # a snap length of 0: packets are complete
         # The time resolution 9 means nanoseconds.
         body += _option(_OPT_IF_NAME, name.encode()) + _option(_OPT_IF_TSRESOL, b"\x09") + _option(_OPT_END, b"")
         return _block(_INTERFACE, body)

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import os
 import time
 from collections import deque
@@ -41,7 +42,9 @@ class PcapngFile:
 
     def __init__(self, config: MonitorConfig) -> None:
         path = Path(config.folder) / "packets.pcapng"
-        self.writer = PcapngWriter(map(str, (*config.links(), NOBODY)), config.wall_offset_ns, "raftmon")
+        versions = {ipaddress.ip_address(host.address).version for host in config.hosts}
+        ip_version = versions.pop() if len(versions) == 1 else 0
+        self.writer = PcapngWriter(map(str, (*config.links(), NOBODY)), config.wall_offset_ns, "raftmon", ip_version)
         try:
             self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
         except OSError as error:

@@ -47,3 +47,11 @@ def test_an_overlong_comment_is_cut_to_what_an_option_holds(tmp_path):
     path = tmp_path / "a.pcapng"
     path.write_bytes(writer.header + writer.packet(0, 1, PING, "y" * 70_000) + writer.packet(0, 2, PING))
     assert len(fields(path, "frame.number")) == 2
+
+
+@pytest.mark.programs("tcpdump")
+def test_tcpdump_reads_the_packets_of_several_links():
+    writer = PcapngWriter(["n1->n2", "n2->n1"], 0, "raftmon", ip_version=4)
+    capture = writer.header + writer.packet(0, 1, PING) + writer.packet(1, 2, PING, "drop")
+    listing = subprocess.run(["tcpdump", "-nr", "-"], input=capture, capture_output=True, check=True)
+    assert listing.stdout.count(b"10.77.1.2 > 10.77.2.2") == 2
