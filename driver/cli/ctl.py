@@ -15,6 +15,7 @@ import argparse
 import contextlib
 import getpass
 import os
+import sys
 import time
 from collections.abc import Mapping
 from pathlib import Path
@@ -31,6 +32,7 @@ from raftmon.driver.storage.run_folder import find_run, live_socket
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.message_rules.triggers import split_waiting, triggers_help
 from raftmon.monitor.rules.language import vocabulary_help
+from raftmon.monitor.rules.language.doubts import describe_doubts
 from raftmon.setup.errors import InputError
 
 _WITH_ARGUMENT = {
@@ -104,6 +106,8 @@ def main(arguments: argparse.Namespace) -> int:
             argument = _parse_number(argument, "the id of a recorded message")
         result = method() if argument is None else method(argument, *extra)
 
+    for warning in describe_doubts(argument):
+        print(f"raftmon ctl: warning: {warning}", file=sys.stderr)
     if arguments.json:
         print(orjson.dumps(result).decode())
     else:

@@ -39,6 +39,7 @@ ROLES = frozenset({"leader", "follower"})
 _ORDERINGS = ("<", "<=", ">", ">=")
 _SEARCHES = ("~", "!~", "has")
 _OPERATORS = ("=", "!=", *_ORDERINGS, *_SEARCHES, "in", "between", "not")
+_NAME_THE_HOST = "; if Mininet's prompt has replaced a name by its address, write a link without spaces, such as n1->*"
 _LARGEST = (1 << 63) - 1  # SQLite's largest integer
 
 
@@ -132,7 +133,8 @@ class FilterParser(ExpressionReader[T]):
         names = []
         while True:
             if not self._starts_host():
-                self.fail(f"expected a host's name or *, not {self.here}")
+                advice = _NAME_THE_HOST if self.here.kind == "address" else ""
+                self.fail(f"expected a host's name or *, not {self.here}{advice}")
             self._check_host(self.here)
             names.append(self.take().text)
             if not self.accept(","):

@@ -47,7 +47,7 @@ _TIME_MS = {"us": Decimal("0.001"), "µs": Decimal("0.001"), "ms": Decimal(1), "
 _KBIT = {"bit": Decimal("0.001"), "kbit": Decimal(1), "Mbit": Decimal(1000), "Gbit": Decimal(1_000_000)}
 # Also accepted, in any case: the units of tc(8). Its kb are 1024 bytes, its bps are bytes per second.
 _TC_TIMES = {"usec": "0.001", "usecs": "0.001", "msec": "1", "msecs": "1", "sec": "1000", "secs": "1000"}
-_TC_RATES = {
+TC_RATES = {
     f"{prefix}{unit}": Decimal(factor) * bits / 1000
     for unit, bits in (("bit", 1), ("bps", 8))
     for prefix, factor in (
@@ -105,7 +105,7 @@ class Cursor(FilterParser[Match]):
 
     def kbit_s(self) -> float:
         """Parse a bit rate such as ``10Mbit``, and return it in kbit/s."""
-        return float(self._parse_quantity(_KBIT, "a rate", "512kbit or 10Mbit", _TC_RATES))
+        return float(self._parse_quantity(_KBIT, "a rate", "512kbit or 10Mbit", TC_RATES))
 
     def share(self) -> float:
         """Parse a percentage, and return it as a number from 0 to 1."""

@@ -19,6 +19,7 @@ from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.scripts import Scripts
+from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Link
 from raftmon.testing import eventually
@@ -44,7 +45,7 @@ class Served:
         self.log = MemoryLog()
         self.messages = MessageRules(why_not="they are compressed") if bench is None else bench.stage
         self.engine = Engine(LINKS, "seed", 0, message_stage=self.messages) if bench is None else bench.engine
-        self.engine.load(self.scripts.apply(ruleset_from_items([], NAMES)), 0)
+        self.engine.load(self.scripts.apply_ready(ruleset_from_items([], NAMES)), 0)
         self.paused = False
         self.stopped = threading.Event()
         self.refreshed = 0
@@ -426,3 +427,38 @@ def test_cuts_of_the_same_name_are_leaky_independently(served, client):
 
     windows = served.engine.windows(time.monotonic_ns())
     assert [window.get("leaky", False) for window in windows] == [False, True, False]
+
+
+def test_healing_keeps_the_topology(client):
+    client.add_all(["far: delay 40ms"], RuleOwner.SETUP)
+    client.add_all(["cut: n1->n2 drop"], RuleOwner.FAULT)
+    client.add("n2->n1 drop")
+    assert client.heal() == 2
+    assert [rule["name"] for rule in client.rules()] == ["far"]
+
+
+@pytest.mark.parametrize(("rate", "warnings"), [("10Mbps", 1), ("10000kbps", 1), ("10MBps", 0), ("80Mbit", 0)])
+def test_a_rate_in_bps_counts_bytes_with_a_warning(served, client, rate, warnings):
+    client.add(f"rate {rate}")
+    assert served.engine.ruleset.rules[0].action.kbit_s == 80_000
+    assert sum("counts bytes, as in tc, so it is 80" in text for text in served.engine.guard.warnings) == warnings
+
+
+def test_a_files_roles_wait_for_a_leader_and_stay_with_it_until_the_file_changes(tmp_path):
+    path = tmp_path / "mine.py"
+    path.write_text("match = 'leader->follower MsgApp'\ndef message(view): pass\n")
+    served = Served(tmp_path / "monitor.sock", [path], Bench())
+
+    def list_ruled_links():
+        return [str(link) for link in LINKS if served.engine.ruleset.for_link(link)]
+
+    try:
+        assert list_ruled_links() == []
+        served.leaders = SimpleNamespace(now=lambda: ("n2", ["n1"]))
+        eventually(lambda: list_ruled_links() == ["n2->n1"], "the leader's link")
+        served.leaders = SimpleNamespace(now=lambda: ("n1", ["n2"]))
+        assert served.scripts.list_waiting() == []
+        path.write_text(path.read_text() + "\n")
+        eventually(lambda: list_ruled_links() == ["n1->n2"], "the new leader's link")
+    finally:
+        served.server.close()

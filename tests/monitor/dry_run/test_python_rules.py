@@ -87,7 +87,6 @@ def test_an_impossible_result_raises(write_rules, body, advice):
         ("def packet(view): view.ttl = 7", "change view.scapy() and return it"),
         ("def message(view): print(view.kind in {'RequestVote'})", "write 'MsgVote'"),
         ("match = ['n1->n2']\ndef packet(view): pass", "join alternatives with or"),
-        ("match = 'leader->*'\ndef message(view): pass", "view.source == view.leader"),
     ],
 )
 def test_code_without_effect_is_refused_at_load(write_rules, text, advice):
