@@ -258,7 +258,7 @@ class CallConnection:
         client_port, self.server_port = ports
         self.directions = (
             CallDirection(owner, self, link, forth=True),
-            CallDirection(owner, self, Link(link.target, link.source), forth=False),
+            CallDirection(owner, self, link.reverse, forth=False),
         )
         self.splicer = Splicer(*self.directions)
         self.splicer.delays_end = self._has_waiting

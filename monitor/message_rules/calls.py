@@ -134,7 +134,7 @@ class CallRules(SplicingRules):
         ended = (key for key, connection in self._connections.items() if connection.directions[0].ended)
         least_recent = next(iter(self._connections))
         connection = self._connections.pop(next(ended, least_recent))
-        connection.splicer.closed = True
+        connection.splicer.close()
         connection.close()
 
     # Decisions.

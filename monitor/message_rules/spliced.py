@@ -8,6 +8,7 @@ others. If the messages of a protocol cannot be edited, each rule on them is ref
 
 from __future__ import annotations
 
+import itertools
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
@@ -33,7 +34,7 @@ from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
 from raftmon.monitor.raft.treatment import Effect
-from raftmon.monitor.rules.actions.decision import ActionEffect
+from raftmon.monitor.rules.actions.decision import ActionEffect, Decision
 from raftmon.monitor.rules.actions.kinds import Accept, Forge, RewriteMessage
 from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.rule import RuleSet
@@ -172,6 +173,11 @@ class SplicedRules(SplicingRules):
     def _splicers(self) -> Iterable[Splicer]:
         return (connection.splicer for connection in self._connections.values())
 
+    def _splice(self, splicer: Splicer, forth: bool, decision: Decision) -> bool:
+        changed = super()._splice(splicer, forth, decision)
+        self._inserter.note_timer(splicer)
+        return changed
+
     def _effect(self, link: Link) -> ActionEffect | None:
         """Return the same effect for all links, as splicing needs both directions, or None if none is needed."""
         return self._apply if self._is_needed or self._connections else None
@@ -192,13 +198,15 @@ class SplicedRules(SplicingRules):
                 self._connections.move_to_end(key)
                 return connection
 
-        reverse_link = Link(link.target, link.source)
-        is_wanted = self._rules.get(link) or self._rules.get(reverse_link) or self.watch.waiting or self.table.open
+        is_wanted = self._rules.get(link) or self._rules.get(link.reverse) or self.watch.waiting or self.table.open
         if not is_wanted and connection is None:  # an earlier connection's splicer must be replaced in any case
             return None
 
+        if connection is not None:
+            connection.splicer.close()
         if len(self._connections) >= _MAX_CONNECTIONS:
-            self._connections.popitem(last=False)
+            _, oldest = self._connections.popitem(last=False)
+            oldest.splicer.close()
         ports = view.source_port or 0, view.target_port or 0
         connection = self._observer.hand_over(key)
         if connection is None or opens:
@@ -232,7 +240,8 @@ class SplicedRules(SplicingRules):
         passing = fate.instead if fate.lost else unit
         if not fate.lost or passing:
             self._note_waiting()
-            self._inserter.enqueue(direction, QueuedUnit(passing, heads=self._heads))
+            for _ in range(1 + fate.copies):
+                self._inserter.enqueue(direction, QueuedUnit(passing, heads=self._heads))
         return UnitFate(lost=True)
 
     def _evaluate_rules(self, direction: EditedDirection, unit: bytes) -> UnitFate:
@@ -312,14 +321,15 @@ class SplicedRules(SplicingRules):
 
     def duplicate(self, bound: BoundRule, message: KeptMessage, times_ns: Sequence[int]) -> UnitFate:
         """Let a unit pass. Copies without a gap follow it directly."""
-        self._share_fate(Effect.DUPLICATE, message.head)
-        if max(times_ns) <= self._packet.departure_ns:
-            for time_ns in times_ns:
-                message.head.report_delivery(time_ns, has_arrived=True)
-            return UnitFate(copies=len(times_ns))
         direction, unit = message.item
+        heads = [message.head, *self._note_others(Effect.DUPLICATE, message.head)]
+        if max(times_ns) <= self._packet.departure_ns:
+            if not direction.queue:  # else they wait with the unit, and are reported when they leave
+                for head, time_ns in itertools.product(heads, times_ns):
+                    head.report_delivery(time_ns, has_arrived=True)
+            return UnitFate(copies=len(times_ns))
         for due_ns in times_ns:
-            self._inserter.postpone(due_ns, PendingUnit(direction, unit, [message.head]))
+            self._inserter.postpone(due_ns, PendingUnit(direction, unit, heads))
         return UnitFate()
 
     def drop(self, bound: BoundRule, message: KeptMessage) -> UnitFate:

@@ -104,6 +104,8 @@ class EditedDirection:
         self.bytes_to_end = 0  # from the start of the unit that is being decided to the end of its last segment
         self.dropped = False  # whether the last unit was removed permanently
         self.unread = 0  # bytes that passed without being decoded
+        self.greets: bool | None = None  # whether the first unit had no message; None before it
+        self.postponed = 0  # units that will be put back at a known time
 
     @property
     def ended(self) -> bool:
@@ -315,6 +317,8 @@ class EditedDirection:
         if len(unit) <= _MAX_TEMPLATE_BYTES:
             self.last_unit = unit
         messages = self.connection.read(self, unit)
+        if self.greets is None:
+            self.greets = not messages
         self.carries = self.carries or bool(messages)
         return messages
 
@@ -324,9 +328,9 @@ class SplicedConnection:
 
     def __init__(self, owner: UnitStage, link: Link, ports: tuple[int, int], *, joined: bool) -> None:
         self.directions: tuple[EditedDirection, ...] = ()
-        for directed_link in (link, Link(link.target, link.source)):
+        for directed_link in (link, link.reverse):
             self.directions += (EditedDirection(owner, directed_link, self, joined=joined),)
-        self.splicer = Splicer(self.directions[0], self.directions[1])
+        self.renew_splicer()
 
         first_port, second_port = ports
         flow = Flow(link.source, first_port, link.target, second_port, opener=True, from_start=not joined)
@@ -338,6 +342,11 @@ class SplicedConnection:
     def renew_splicer(self) -> None:
         """Replace a splicer that has nothing left to do by one that can join the connection later."""
         self.splicer = Splicer(self.directions[0], self.directions[1])
+        self.splicer.delays_end = self._has_postponed
+
+    def _has_postponed(self, forth: bool) -> bool:
+        direction = self.directions[not forth]
+        return direction.postponed > 0 and direction.between_messages
 
     def begin_with(self, data: bytes, *, by_opener: bool) -> None:
         """Check the first bytes of the connection. If the protocol is foreign, pass everything until a unit begins."""
@@ -430,7 +439,8 @@ class UnitInserter:
         self._watch = watch or InsertionWatch()
         self._may_change_connection = moves
         # Inserted units, with the stream offset at which each ends, until their receiver acknowledges them.
-        self._unacknowledged: deque[tuple[PendingUnit, int]] = deque(maxlen=MAX_WAITING)
+        self._unacknowledged: dict[EditedDirection, deque[tuple[PendingUnit, int]]] = {}
+        self._timed: dict[Splicer, int] = {}  # the splicers that need a tick, with its time
         # Units whose connection has ended, with the deadline for finding another one.
         self._orphans: deque[tuple[int, PendingUnit]] = deque(maxlen=MAX_WAITING)
         self._next_check_ns = 0  # when to check their connections
@@ -453,17 +463,21 @@ class UnitInserter:
         """Put a message back at the next tick. Can be called on any thread."""
         self._released.append(message)
 
+    def note_timer(self, splicer: Splicer) -> None:
+        """Note when a splicer needs its next tick. Call it after each use of the splicer."""
+        due_ns = splicer.due_ns
+        if due_ns is None:
+            self._timed.pop(splicer, None)
+        else:
+            self._timed[splicer] = due_ns
+
     @property
     def due_ns(self) -> int | None:
         """The time for the next call of ``tick``, or None."""
-        times = [
-            connection.splicer.due_ns
-            for connection in self._connections.values()
-            if connection.splicer.due_ns is not None
-        ]
+        times = list(self._timed.values())
         if self._scheduled:
             times.append(self._scheduled[0][0])  # the earliest time in the heap
-        if self._orphans or any(sent.direction.connection.splicer.closed for sent, _ in self._unacknowledged):
+        if self._orphans or any(direction.connection.splicer.closed for direction in self._unacknowledged):
             times.append(self._next_check_ns)  # to move units to another connection
         return 0 if self._released else min(times, default=None)
 
@@ -481,10 +495,17 @@ class UnitInserter:
                 self.put(pending, now_ns)
             else:
                 self.drain(pending.direction, now_ns)
+            self._end_postponement(pending.direction, now_ns)
 
-        for connection in self._connections.values():
-            if connection.splicer.due_ns is not None and connection.splicer.due_ns <= now_ns:
-                self._deliver(connection.splicer.tick(now_ns))
+        for splicer, due_ns in list(self._timed.items()):
+            if due_ns <= now_ns:
+                self._deliver(splicer, splicer.tick(now_ns))
+
+    def _end_postponement(self, direction: EditedDirection, now_ns: int) -> None:
+        """Count a unit whose time has come, and deliver a FIN that has waited only for this one."""
+        direction.postponed -= 1
+        splicer = direction.connection.splicer
+        self._deliver(splicer, splicer.resume_end(direction.forth, now_ns))
 
     def flush(self) -> None:
         """Make all delayed units due, in the order of their times."""
@@ -492,6 +513,8 @@ class UnitInserter:
         for direction in {pending.direction for _, _, pending in self._scheduled}:
             for queued in direction.queue:
                 queued.due_ns = 0
+        for splicer in list(self._timed):
+            self.note_timer(splicer)
 
     def _put_back(self, message: KeptMessage, now_ns: int) -> None:
         """Put a released message into its stream, or into a newer stream of its link if its own has ended."""
@@ -525,27 +548,24 @@ class UnitInserter:
         if packets is None:
             self.undeliverable += 1
         else:
-            self._deliver(packets)
+            self._deliver(splicer, packets)
             if self._may_change_connection:
                 # Keep it until it is acknowledged, in case this connection breaks first.
                 end_offset = splicer.through(direction.forth)[0]
-                self._unacknowledged.append((pending, end_offset))
+                self._unacknowledged.setdefault(direction, deque(maxlen=MAX_WAITING)).append((pending, end_offset))
         return True
 
     def _reroute_orphans(self, now_ns: int) -> None:
         """Move messages from broken connections to the link's next connection."""
         # An inserted unit becomes an orphan if its connection closes before the receiver has acknowledged it.
-        for _ in range(len(self._unacknowledged)):
-            pending, end_offset = self._unacknowledged.popleft()
-            direction = pending.direction
+        for direction, inserted in list(self._unacknowledged.items()):
             splicer = direction.connection.splicer
-            acknowledged = splicer.through(direction.forth)[1]
-            if acknowledged >= end_offset:
-                continue
-            if splicer.closed:
-                self._orphans.append((now_ns + _ORPHAN_TIMEOUT_NS, pending))
-            else:
-                self._unacknowledged.append((pending, end_offset))
+            _, acknowledged = splicer.through(direction.forth)
+            while inserted and inserted[0][1] <= acknowledged:
+                inserted.popleft()
+            if splicer.closed or not inserted:
+                self._orphans.extend((now_ns + _ORPHAN_TIMEOUT_NS, pending) for pending, _ in inserted)
+                del self._unacknowledged[direction]
 
         # Each orphan goes into a newer stream, or waits for one until its deadline.
         for _ in range(len(self._orphans)):
@@ -566,6 +586,7 @@ class UnitInserter:
         if len(self._scheduled) >= MAX_WAITING:
             self.undeliverable += 1
         else:
+            pending.direction.postponed += 1
             heapq.heappush(self._scheduled, (due_ns, next(self._order), pending))
 
     def enqueue(self, direction: EditedDirection, queued: QueuedUnit) -> None:
@@ -596,12 +617,14 @@ class UnitInserter:
             for direction in connection.directions
             if direction.link == ended.link and direction.forth == ended.forth and not direction.ended
         ]
-        if len(same_dialler) == 1:
-            return same_dialler[0]
+        stream = same_dialler[0] if len(same_dialler) == 1 else self.open_stream(ended.link)
+        if stream is None:
+            return None
+        if ended.greets and stream.greets is None and stream.forth == ended.forth:
+            return None  # nothing may precede its greeting
 
         # A silent stream that the other node dialled may never be read, so the message waits for a better one.
-        stream = self.open_stream(ended.link)
-        return stream if stream is not None and (same_dialler or stream.carries or waited_ns > _REDIAL_NS) else None
+        return stream if same_dialler or stream.carries or waited_ns > _REDIAL_NS else None
 
     def open_stream(self, link: Link) -> EditedDirection | None:
         """Return the newest open stream of a link, preferably one on which messages arrived. None if there is none.
@@ -618,6 +641,7 @@ class UnitInserter:
                     silent = silent or direction
         return silent
 
-    def _deliver(self, packets: Sequence[bytes]) -> None:
+    def _deliver(self, splicer: Splicer, packets: Sequence[bytes]) -> None:
+        self.note_timer(splicer)
         for packet in packets:
             self._send(packet)

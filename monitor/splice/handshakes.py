@@ -29,7 +29,7 @@ class HandshakeTable:
         assert view.link is not None
         ports = ports_of(view)
         own = parse(self._syns.get((view.link, ports), b""))
-        other = parse(self._syns.get((Link(view.link.target, view.link.source), reverse_ports(ports)), b""))
+        other = parse(self._syns.get((view.link.reverse, reverse_ports(ports)), b""))
         if own is not None and other is not None:
             splicer.learn_options(forth, own)
             splicer.learn_options(not forth, other)

@@ -319,3 +319,41 @@ def test_at_the_bound_the_connection_that_was_silent_longest_loses_its_decoder(m
 
     assert transmit(*active, VOTE) == b""
     assert transmit(*silent, VOTE) == VOTE
+
+
+@pytest.mark.parametrize("codec", [STREAMS, ORDERED_STREAMS], ids=["any order", "in order"])
+def test_a_delayed_message_stays_on_a_connection_that_its_sender_closes(codec):
+    network = Network(codec, "MsgVote delay 50ms")
+    caller, server = network.connect()
+    caller.send(GROUP + VOTE)
+    caller.close()
+
+    network.wait(49)
+    assert (server.read(), server.got_fin) == (GROUP, False)
+    network.wait(1)
+    assert (server.read(), server.got_fin) == (VOTE, True)
+
+
+def test_a_message_of_a_broken_connection_follows_the_greeting_of_the_next():
+    network = Network(STREAMS, "MsgVote delay 50ms")
+    caller, server = network.connect()
+    caller.send(GROUP + VOTE)
+    server.reset()
+
+    caller, server = network.connect()
+    network.wait(1000)
+    caller.send(GROUP)
+    network.wait(10)
+
+    assert server.read() == GROUP + VOTE
+
+
+def test_copies_wait_with_their_message_behind_a_delayed_one():
+    network = Network(ORDERED_STREAMS, "MsgVote delay 50ms", "MsgApp duplicate")
+    caller, server = network.connect()
+
+    assert transmit(caller, server, VOTE, APPEND) == b""
+    network.wait(50)
+
+    assert server.read() == VOTE + APPEND + APPEND
+    assert [arrival_ms for _, _, arrival_ms in network.take_reports()] == [50, 50, 50]

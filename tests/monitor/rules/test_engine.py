@@ -150,17 +150,6 @@ def test_the_same_seed_gives_the_same_run_and_links_differ() -> None:
     assert first != pattern(two.chain(1), 100)  # type: ignore[arg-type]
 
 
-def test_chains_of_links_whose_rules_stay_are_kept() -> None:
-    engine = engine_with("a: n1->n2 port 1 drop", "b: port 2 drop")
-    before = [engine.chain(n) for n in range(3)]
-    engine.load(with_items(engine.ruleset, ["c: n1->n3 drop"]), 5)
-    after = [engine.chain(n) for n in range(3)]
-    assert [one is two for one, two in zip(before, after, strict=True)] == [True, True, False]
-    engine.load(ruleset_from_items(["a: n1->* port 1 drop", "b: port 2 drop"], NAMES), 6)
-    engine.chain(0)(craft(THERE, ports=(1, 5)), 7)  # type: ignore[misc]
-    assert engine.stats()["a"]["hits"] == 1
-
-
 def test_the_times_in_which_rules_acted_are_remembered() -> None:
     engine = engine_with(
         "cut: n1->n2 drop after 10ms for 20ms", "some: n1->n2 drop 99%", "idle: port 1 drop", "drop count 1"

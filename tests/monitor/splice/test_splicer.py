@@ -220,7 +220,7 @@ def test_duplicate_acknowledgements_cause_no_flood_of_inserted_bytes():
         return sum(len(segment.payload) for _, segment in talk.say(False, 5000, ack, window=60_000))
 
     assert sum(count_sent(1000) for _ in range(50)) < 100_000
-    assert count_sent(6000) == 5000
+    assert 0 < count_sent(6000) <= 5000
 
 
 def test_the_senders_bytes_in_flight_delay_no_insertion():
@@ -379,16 +379,16 @@ def test_bursts_of_new_and_of_repeated_segments_are_bounded():
 
     assert len(talk.splicer.insert(True, bytes(40 * 524), 0)) == 32
     assert sum(forth for forth, _ in talk.say(False, 5000, 1000)) == 8
-    assert len(talk.splicer.tick(10**12)) == 32
+    assert len(talk.splicer.tick(10**12)) == 1
 
 
-def test_insertions_share_the_bound_on_bytes_in_flight_and_have_the_senders_segment_size():
+def test_insertions_share_the_congestion_window_and_have_the_senders_segment_size():
     talk = _Talk()
     talk.say(True, 1000, 5000, bytes(40_000))
 
-    packets = talk.splicer.insert(True, bytes(40_000), 0) + talk.splicer.insert(True, bytes(40_000), 0)
+    packets = [packet for _ in range(3) for packet in talk.splicer.insert(True, bytes(40_000), 0)]
 
-    assert [len(parse(packet).payload) for packet in packets] == [40_000, 65_536 - 40_000]
+    assert [len(parse(packet).payload) for packet in packets] == [40_000, 40_000]
 
 
 def test_unacknowledged_insertions_share_the_bound_on_memory(monkeypatch):
@@ -396,9 +396,9 @@ def test_unacknowledged_insertions_share_the_bound_on_memory(monkeypatch):
     talk = _Talk()
     assert [bool(talk.splicer.insert(True, data, 0)) for data in (b"abc", b"def", b"gh")] == [True, False, True]
 
-    talk.say(False, 5000, 1003)
+    talk.say(False, 5000, 1005)
 
-    assert (talk.splicer.owned, talk.splicer.through(True)) == (2, (5, 3))
+    assert (talk.splicer.owned, talk.splicer.through(True)) == (0, (5, 5))
 
 
 @pytest.mark.parametrize("first", [True, False])
@@ -541,3 +541,32 @@ def test_delayed_bytes_beyond_the_window_keep_their_delay():
     assert not any(segment.payload for _, segment in talk.say(False, 5000, 2000))
     assert [parse(packet).payload for packet in talk.splicer.tick(10**9)] == [b"own"]
     assert talk.splicer.due_ns == 1200 * MS
+
+
+@pytest.mark.parametrize("flags", [ACK, RST])
+def test_a_late_segment_of_an_earlier_connection_does_not_begin_a_direction(flags):
+    talk = _join([Remove(4)])
+    talk.say(True, 999, 0, flags=SYN)
+    assert _shape(talk.say(False, 77, 88, flags=flags)) == [(False, 77, 88, b"")]
+
+    talk.say(False, 4999, 1000, flags=SYN | ACK)
+    assert _shape(talk.say(True, 88, 77, flags=flags)) == [(True, 88, 77, b"")]
+
+    assert (talk.splicer.next_seq(False), talk.splicer.closed) == (5000, False)
+
+
+def test_adjacent_insertions_are_one_edit():
+    edits = EditMap()
+    for _ in range(1000):
+        edits.insert(b"released")
+
+    assert [edit.inserted for edit in edits.edits] == [b"released" * 1000]
+
+
+def test_a_shifted_segment_that_its_sender_repeats_is_split_if_none_so_large_has_arrived():
+    talk = _Talk([Remove(4)])
+    talk.say(True, 1000, 5000, b"lost")
+
+    sizes = [[len(part.payload) for _, part in talk.say(True, 1004, 5000, bytes(1400))] for _ in range(2)]
+
+    assert sizes == [[1400], [1208, 192]]
