@@ -124,6 +124,11 @@ def _snapshot_size(data: bytes | bytearray) -> int:
     return int.from_bytes(data[offset : offset + 8], "little")
 
 
+def _list_kinds_begun(start: bytes) -> tuple[str, ...] | None:
+    """See ``Codec.kinds_begun``. Only appends and snapshots are large."""
+    return {_APPEND: ("MsgApp", "MsgHeartbeat"), _SNAPSHOT: ("MsgSnap",)}.get(start[0])
+
+
 def _unit(data: bytes | bytearray) -> int | None:
     """Return the size of the handshake, or the message with its payload, that ``data`` begins with.
 
@@ -372,6 +377,7 @@ CODEC = Codec(
     systems=("dqlite",),
     why_not="its messages are cut out of their streams, not changed in place",
     unit=_unit,
+    kinds_begun=_list_kinds_begun,
     rewriter=UnitRewriter(_WRITABLE, _write_fields),
     unit_begins=_begins_message,
     forge=_forge,

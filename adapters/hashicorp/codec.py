@@ -79,6 +79,14 @@ def unit_at(data: bytes | bytearray, progress: UnitProgress) -> int | None:
     return None if end < 0 else end
 
 
+def _list_kinds_begun(start: bytes) -> tuple[str, ...] | None:
+    """See ``Codec.kinds_begun``. Only appends and snapshots are large."""
+    prefix_size = protocol_prefix_size(start, 0) if _is_request(start) else None
+    if prefix_size is None:
+        return None
+    return {APPEND: ("MsgApp", "MsgHeartbeat"), SNAPSHOT: ("MsgSnap",)}.get(start[prefix_size])
+
+
 _REFUSALS = {b"Term": b"\x00", b"Granted": b"\xc2", b"Success": b"\xc2"}
 _LOST = b"\xa4lost"  # the error of a response, in MessagePack
 
@@ -397,6 +405,7 @@ CODEC = Codec(
     systems=("hashicorp-raft",),
     why_not="its messages are cut out of their streams, not changed in place",
     unit=unit_at,
+    kinds_begun=_list_kinds_begun,
     rewriter=UnitRewriter(_WRITABLE, _write_fields),
     unit_begins=lambda segment: _START.match(segment) is not None or _RESPONSE_START.match(segment) is not None,
     in_order=True,

@@ -96,6 +96,11 @@ _APPEND = re.compile(rb"RMSG ((?:\$SYS )?)\$NRG\.AE\.(\S+) (\$NRG\.R\.\S+) \d+\r
 _APPEND_RESPONSE = re.compile(rb"RMSG ((?:\$SYS )?\$NRG\.R\.\S+)(?: \S+)? 25\r\n").match
 
 
+def _list_kinds_begun(start: bytes) -> tuple[str, ...] | None:
+    """See ``Codec.kinds_begun``. The subject of an inbox shows no kind."""
+    return ("MsgApp", "MsgHeartbeat") if _APPEND(start) else None
+
+
 def forged_after(kind: str, unit: bytes) -> bool:
     """Whether a message of this kind can be made after ``unit``: appends name the group, answers their inbox."""
     return (_APPEND_RESPONSE if kind == "MsgAppResp" else _APPEND)(unit) is not None
@@ -491,6 +496,7 @@ CODEC = Codec(
     signature=rb"\ACONNECT \{",
     why_not="nats-server's messages are cut out of their streams, not changed in place",
     unit=unit,
+    kinds_begun=_list_kinds_begun,
     rewriter=UnitRewriter(_WRITABLE, _write_fields),
     forge=forge,
     forges=frozenset(FORGED),

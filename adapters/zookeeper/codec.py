@@ -193,6 +193,14 @@ def _unit(data: bytes | bytearray, progress: UnitProgress) -> int | None:
     return None if marker_offset < 0 else marker_offset + len(_SNAPSHOT_END)
 
 
+_LARGE_KINDS = {_REQUEST: ("MsgProp", "MsgPropResp"), _PROPOSAL: ("MsgApp",), _INFORM: ("MsgApp",), _SNAP: ("MsgSnap",)}
+
+
+def _list_kinds_begun(start: bytes) -> tuple[str, ...] | None:
+    """See ``Codec.kinds_begun``."""
+    return _LARGE_KINDS.get(int.from_bytes(start[:_INT_BYTES], "big"))
+
+
 _FIFO = "Zab relies on FIFO channels, so one message that is {} is not a fault that it claims to survive"
 
 
@@ -366,6 +374,7 @@ QUORUM = Codec(
     systems=("zookeeper",),
     why_not=WHY_NOT,
     unit=_unit,
+    kinds_begun=_list_kinds_begun,
     unit_begins=_unit_begins,
     in_order=True,
     refuses={

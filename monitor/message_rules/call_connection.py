@@ -97,6 +97,11 @@ class CallDirection:
         return self._is_editing or not self._buffer
 
     @property
+    def withheld(self) -> int:
+        """See ``EditPolicy``."""
+        return len(self._buffer) if self._is_editing else 0
+
+    @property
     def may_never_end(self) -> bool:
         """Whether the withheld bytes may be a greeting that awaits a response, or a body that is an endless stream."""
         if not self._is_editing or not self._buffer or self.carries:

@@ -117,6 +117,7 @@ class CallRules(SplicingRules):
         if connection is not None and opens:
             is_from_opener = link == connection.directions[0].link
             if connection.splicer.followed_by(is_from_opener, view.seq or 0):
+                connection.splicer.close()
                 connection = None  # a new connection uses the same ports
 
         if connection is None:

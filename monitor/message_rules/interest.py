@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS, expand_values
-from raftmon.monitor.raft.message import ALL_KINDS
+from raftmon.monitor.raft.message import ALL_KINDS, MessageHead
 from raftmon.monitor.rules.actions.kinds import Forge, MessageCall, RewriteMessage
 from raftmon.monitor.rules.conditions import AllOf, AnyOf, Match, Not
-from raftmon.monitor.rules.conditions.messages import KindIs, TextField, fields_read
+from raftmon.monitor.rules.conditions.messages import KindIs, TextField, fields_read, head_test
 from raftmon.monitor.rules.rule import Rule
 
 KINDS_WITH_WRITES = frozenset({"MsgApp", "MsgProp"})
 _KINDS = frozenset(ALL_KINDS)
 _ANY_KEY = frozenset({b""})
-_FIRST_FIELDS = frozenset({"term", "log_term", "index"})
+FIRST_FIELDS = frozenset({"term", "log_term", "index"})
 
 
 def kinds_matched(match: Match) -> frozenset[str]:
@@ -35,6 +36,34 @@ def _kinds_resulting_in(result: bool, match: Match) -> frozenset[str]:
         needs_all_parts = isinstance(match, AllOf) == result
         return _KINDS.intersection(*of_parts) if needs_all_parts else frozenset().union(*of_parts)
     return _KINDS
+
+
+class Beginning(NamedTuple):
+    """The header of an incomplete message. The rest cannot change its kind, nor the ``final`` filter fields."""
+
+    head: MessageHead
+    final: frozenset[str]
+
+
+def compile_exclusion(match: Match) -> Callable[[Beginning], bool] | None:
+    """Return a test of whether a condition is false however a message goes on. None if it asks only for the kind."""
+    return _compile_certainty(False, match) if fields_read(match) else None
+
+
+def _compile_certainty(result: bool, match: Match) -> Callable[[Beginning], bool]:
+    """Return a test of whether a condition is certain to evaluate to ``result``."""
+    if isinstance(match, Not):
+        return _compile_certainty(not result, match.part)
+    if isinstance(match, AllOf | AnyOf):
+        parts = [_compile_certainty(result, part) for part in match.parts]
+        combine = all if isinstance(match, AllOf) == result else any
+        return lambda beginning: combine(part(beginning) for part in parts)
+
+    fields = fields_read(match)
+    if not fields and not isinstance(match, KindIs):
+        return lambda _beginning: False
+    test = head_test(match)
+    return lambda beginning: fields <= beginning.final and test(beginning.head) == result
 
 
 def _required_key_parts(match: Match) -> frozenset[bytes]:
@@ -86,6 +115,6 @@ class RuleInterest:
 
             if isinstance(rule.action, MessageCall | RewriteMessage):  # a user's function may rewrite, too
                 complete |= kinds
-            elif fields_read(rule.match) - _FIRST_FIELDS:  # it needs more than term, log term and index
+            elif fields_read(rule.match) - FIRST_FIELDS:  # it needs more than term, log term and index
                 complete |= kinds & KINDS_WITH_WRITES  # the others are small
         return cls(frozenset(matched), frozenset(complete), frozenset(matched - with_any_key), frozenset(key_parts))

@@ -1,7 +1,7 @@
 """Selects how rules act on single messages, by the codec of the nodes' protocol.
 
 For codecs with a ``unit``, messages are removed from their TCP stream. While any rule applies to messages, the
-connections of its links go through a ``Splicer``. The beginning of a message is withheld until the message is complete.
+connections of its links go through a ``Splicer``. A message that a rule may match waits until it is complete.
 Then the rules are evaluated. A delayed, held or duplicated message goes back into its own stream later, between two
 others. If the messages of a protocol cannot be edited, each rule on them is refused, with the reason.
 """
@@ -152,6 +152,21 @@ class SplicedRules(SplicingRules):
     def is_wanted(self, link: Link) -> bool:
         """See ``UnitStage``."""
         return bool(self._list_open_rules(link) or self.watch.waiting or self.table.open or not self._inserter.is_idle)
+
+    def passes_early(self, link: Link, start: bytes) -> bool:
+        """See ``UnitStage``. Nothing could be inserted while it passes."""
+        needs_every_unit = self.watch.waiting or self.table.open or self._to_forge or not self._inserter.is_idle
+        if self.codec.kinds_begun is None or needs_every_unit:
+            return False
+        try:
+            kinds = self.codec.kinds_begun(start)
+        except Exception as error:  # a user's codec may raise anything, and the stream must stay complete
+            self.failed(error)
+            return False
+        if kinds is None or any(kinds_matched(rule.match).intersection(kinds) for rule in self._list_open_rules(link)):
+            return False
+        self.reach[link].read += 1
+        return True
 
     def settle(self, now_ns: int) -> bool:
         """Forget the connections that have ended. Without rules, give those to the observer that need no splicer."""

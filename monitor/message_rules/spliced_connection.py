@@ -30,6 +30,7 @@ from raftmon.setup.topology import Link
 _MAX_UNIT = 64 << 20
 _MAX_SEARCHED_AGAIN = 256 << 10  # for a ``unit`` that searches from the first byte with each segment
 _MAX_TEMPLATE_BYTES = 64 << 10
+_BEGINNING_BYTES = 256
 _MIN_PREFIX_BYTES = 8  # bytes that a codec needs for recognition (``Codec.begins``)
 
 
@@ -74,6 +75,9 @@ class UnitStage(Protocol):
     def is_wanted(self, link: Link) -> bool:
         """Whether anything may act on the messages of a link, or put some into its streams."""
 
+    def passes_early(self, link: Link, start: bytes) -> bool:
+        """Whether the first bytes of a unit show that nothing will act on it. If so, it counts as read."""
+
     def decide(self, direction: EditedDirection, unit: bytes) -> UnitFate:
         """Evaluate the rules for the messages of a unit."""
 
@@ -93,7 +97,7 @@ class EditedDirection:
         self._buffer = bytearray()
         self._progress = UnitProgress()
         self._max_searched = _MAX_UNIT if isinstance(owner.unit, ResumableUnit) else _MAX_SEARCHED_AGAIN
-        self._withheld = 0  # bytes at the beginning of the buffer that were already removed
+        self.withheld = 0  # bytes at the beginning of the buffer that were already removed
         self._has_passed = False  # whether the buffer's bytes were only observed, so that the receiver has them
         self._is_joining = joined  # whether bytes may have passed unseen, until the first ones are fed
         self._oversized_remaining = 0  # remaining bytes of a message that is too large to buffer
@@ -120,7 +124,7 @@ class EditedDirection:
     @property
     def is_at_rest(self) -> bool:
         """Whether no byte is withheld."""
-        return not self._withheld and not self.queue
+        return not self.withheld and not self.queue
 
     @property
     def _is_readable(self) -> bool:
@@ -212,14 +216,21 @@ class EditedDirection:
         while self._buffer and (size := self._find_next_cut()) is not None:
             edits += self._take_unit(bytes(self._buffer[:size]), readable=self._is_readable)
 
-        if self.is_at_rest and not self._owner.is_wanted(self.link):
-            self._has_passed = bool(self._buffer)
+        if not self._buffer:
+            return edits
+        if self.is_at_rest and not self._needs_whole_unit():
+            self._has_passed = True
+            self.dropped = False
             return [*edits, Keep(len(self._buffer))]
 
         # The receiver gets no part of a unit until it is complete and the rules have decided.
-        edits.append(Remove(len(self._buffer) - self._withheld))
-        self._withheld = len(self._buffer)
+        edits.append(Remove(len(self._buffer) - self.withheld))
+        self.withheld = len(self._buffer)
         return edits
+
+    def _needs_whole_unit(self) -> bool:
+        start = bytes(self._buffer[:_BEGINNING_BYTES])
+        return self._owner.is_wanted(self.link) and not self._owner.passes_early(self.link, start)
 
     def _begins_with_unit(self, segment: bytes) -> bool:
         codec = self._owner.codec
@@ -273,13 +284,13 @@ class EditedDirection:
         """See ``EditPolicy.finish``. It inserts the beginning of a message that never became complete."""
         rest = b"" if self._has_passed else bytes(self._buffer)
         self._buffer = bytearray()
-        self._withheld = 0
+        self.withheld = 0
         return [Insert(rest)] if rest else []
 
     def _take_unit(self, unit: bytes, *, readable: bool) -> list[Edit]:
         """Remove a unit from the buffer, and return its edits. The rules see it only if it is ``readable``."""
-        withheld = min(self._withheld, len(unit))  # its bytes that were removed from earlier segments
-        self._withheld -= withheld
+        withheld = min(self.withheld, len(unit))  # its bytes that were removed from earlier segments
+        self.withheld -= withheld
         self.bytes_to_end = len(self._buffer)
         del self._buffer[: len(unit)]
         self._progress.resume = None

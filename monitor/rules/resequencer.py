@@ -145,6 +145,7 @@ class Resequencer:
         passed_seq = self.passed_until.get(ports_of(view)) if self.passed_until else None
         if passed_seq is not None and abs(distance(passed_seq, view.seq or 0)) < _MAX_IN_FLIGHT:  # else it is outdated
             decision.join_seq = passed_seq
+        decision.may_wait = not (self.is_needed and self._has_gap(ports_of(view)))
         acted = self.effect(decision)
         if view.flags is None or (decision.missing_seq is None and not self.is_needed):
             return acted
@@ -164,6 +165,9 @@ class Resequencer:
         if view.flags & ACK and not decision.lost and opposite in self.reverse.gaps:
             acted |= self.reverse._acknowledge(opposite, decision)
         return acted
+
+    def _has_gap(self, ports: bytes) -> bool:
+        return ports in self.gaps or reverse_ports(ports) in self.reverse.gaps
 
     def expire(self, now_ns: int) -> None:
         """Forget old losses, and the gaps of connections that have ended without a packet that showed it."""

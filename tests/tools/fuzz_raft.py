@@ -73,7 +73,7 @@ def _edit(editors: dict[bytes, StreamEditor], data: bytes, rng: random.Random) -
             frame.wanted = (id,) if rng.random() < 0.2 else ()
             return rng.random() < 0.3
 
-        editors[segment.key] = StreamEditor(decide, segment.seq, joined=True, needs_whole=lambda _: rng.random() < 0.2)
+        editors[segment.key] = StreamEditor(decide, segment.seq, joined=True, needs_whole=lambda *_: rng.random() < 0.2)
     editor = editors[segment.key]
     if distance(segment.seq, editor.next_seq) > 0:
         editor.finish()

@@ -24,6 +24,7 @@ from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, FULL_MESSAGE, LINK_HEARTBEAT, MAX_FRAME
 from raftmon.adapters.etcd.editing.rewriting import NESTED_REQUESTS
 from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
+from raftmon.monitor.message_rules.interest import FIRST_FIELDS, Beginning
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, read_varint, write_fields, write_varint
 from raftmon.monitor.raft.message import KINDS, LoggedOperation, MessageHead
 
@@ -57,6 +58,11 @@ Span = tuple[int, int]
 """(stream offset, size)."""
 Patch = tuple[int, bytes]
 """(stream offset, the new bytes at this offset)."""
+NeedsWhole = Callable[[str, Callable[[], Beginning]], bool]
+"""Whether all of an incomplete message is needed, given its kind and a function that decodes its beginning."""
+
+_FINAL_IN_APPEND = FIRST_FIELDS | {"entries", "first_index", "last_index"}
+_FINAL_IN_SINGLE_PUT = _FINAL_IN_APPEND | {"size", "op", "key"}
 
 _ENTRY_DATA = re.compile(
     rb"(?:\x08([\x00-\x02]))?(?:\x10" + VARINT + rb")?(?:\x18" + VARINT + rb")?\x22" + VARINT, re.DOTALL
@@ -69,7 +75,7 @@ class MessageScanner:
     """Scans one body. ``carrier`` is ``message``, ``msgapp``, ``pipeline`` (with ``size``) or ``snapshot``.
 
     It is empty for a stream that is ``message`` or ``msgapp``, which the first bytes show. ``decide`` is called once
-    per message, and returns whether to remove it. If ``needs_whole(kind)``, it is called only at the message's end.
+    per message, and returns whether to remove it. If ``needs_whole``, it is called only at the message's end.
     """
 
     def __init__(
@@ -80,7 +86,7 @@ class MessageScanner:
         size: int = 0,
         state: tuple[int, int] | None = None,
         ends: tuple[int | None, int | None] = (None, None),
-        needs_whole: Callable[[str], bool] = lambda _kind: False,
+        needs_whole: NeedsWhole = lambda _kind, _read_beginning: False,
     ) -> None:
         self.carrier = carrier
         self.state = state  # for msgapp: (term, index) before the next frame
@@ -90,6 +96,7 @@ class MessageScanner:
         self.database: SnapshotDatabase | None = None  # set by ``decide`` if it wants a snapshot
         self.frame_type = FULL_MESSAGE  # of the frame that is being decided
         self.frame_spans: list[Span] = []  # where that frame is in the stream, if it is complete and a rule wants it
+        self.missing = 0  # fewer further bytes than these change nothing
         self._snapshot: MessageHead | None = None  # once its database has begun
         self._decide = decide
         self._needs_whole = needs_whole
@@ -118,6 +125,7 @@ class MessageScanner:
     def feed(self, data: bytes, place: int) -> list[Patch]:
         """Return the edits for the next bytes of the body, which are at stream offset ``place``. Raises Malformed."""
         self._patches = []
+        self.missing = 0
         self._buffer_spans.append((place, len(data)))
         self._buffer += data
         next(self._steps, None)  # until it needs more bytes
@@ -151,6 +159,7 @@ class MessageScanner:
     def _wait(self, size: int) -> Iterator[None]:
         """Wait until the buffer has this number of bytes."""
         while len(self._buffer) < size:
+            self.missing = size - len(self._buffer) if self._buffer else 0
             yield
 
     def _pass(self, size: int) -> Iterator[None]:
@@ -172,6 +181,7 @@ class MessageScanner:
                 passing -= min(passing, length)
             if not size:
                 return
+            self.missing = size
             yield
 
     def _patch(self, start: int, new: bytes) -> None:
@@ -267,7 +277,8 @@ class MessageScanner:
         tag, type_number = self._buffer[framing : framing + 2]
         if tag != _TYPE_TAG:
             raise Malformed("a message does not begin with its type")
-        if type_number < len(KINDS) and self._needs_whole(KINDS[type_number]):
+        is_incomplete = len(self._buffer) < framing + size and type_number < len(KINDS)
+        if is_incomplete and self._needs_whole(KINDS[type_number], partial(self._read_beginning, framing)):
             yield from self._wait(framing + size)
 
         data = bytes(self._buffer[framing : framing + size])
@@ -286,6 +297,20 @@ class MessageScanner:
 
         yield from self._pass(framing + size)
         self._finish_message(head, lambda frame: frame[framing:])
+
+    def _read_beginning(self, framing: int) -> Beginning:
+        """Decode the first fields of the raftpb.Message that follows ``framing`` bytes."""
+        head = peek(bytes(self._buffer[framing : framing + PEEK]), self.carrier, whole=False)
+        # A msgapp stream takes its position from the last entry, so such a message is never decided early.
+        is_known = head.index is not None and self.carrier != "msgapp"
+        return Beginning(head, FIRST_FIELDS if is_known else frozenset())
+
+    def _read_beginning_of_entries(self, head: MessageHead) -> Beginning:
+        """Add the key of AppEntries to its header if it has only one."""
+        if head.entries == 1:
+            self._add_buffered_entries(head, 1)
+        is_single_put = head.operations == ["put"] and head.keys
+        return Beginning(head, _FINAL_IN_SINGLE_PUT if is_single_put else _FINAL_IN_APPEND)
 
     def _neutralize_message(self, message: bytes, start: int) -> None:
         """Edit the message at offset ``start`` of the buffer so that its receiver ignores it. Its length stays."""
@@ -343,9 +368,11 @@ class MessageScanner:
         head.term = head.log_term = term
         # The sizes of further entries are not known yet.
         head.size = _FIRST_ENTRY_OFFSET + size + _U64_BYTES if count == 1 else None
-        if self._needs_whole(head.kind):
+        if self._needs_whole(head.kind, partial(self._read_beginning_of_entries, head)):
             yield from self._wait_for_entries(count)
-        self._add_buffered_entries(head, count)
+            head.logged, head.operations, head.keys = [], [], []
+        if not head.logged:
+            self._add_buffered_entries(head, count)
 
         self.cutting = self._should_remove(head)
         if self.cutting:

@@ -1,7 +1,8 @@
 """Recognizes packets that no rule on messages concerns, at a fraction of the cost of editing them.
 
-These are acknowledgements, a snapshot's database, a msgapp stream while no rule may match an append, and segments of
-complete messages on which no rule acts. The kernel is asked to forward the first three, if there are many.
+These are acknowledgements, a snapshot's database, a msgapp stream while no rule may match an append, segments of
+complete messages on which no rule acts, and those from the middle of a large message.
+The kernel is asked to forward the first three, if there are many.
 """
 
 from __future__ import annotations
@@ -14,12 +15,14 @@ from typing import Any
 
 from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, split_chunk
 from raftmon.adapters.etcd.editing.scanner import MessageScanner
+from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
 from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
 from raftmon.monitor.message_rules.reach import Reach
 from raftmon.monitor.packets.view import FIN, RST, SYN, TCP
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints
 from raftmon.monitor.raft.message import KINDS, MessageHead
+from raftmon.monitor.rules.verdict import ACCEPT, Verdict
 from raftmon.monitor.splice.segments import reverse_ports
 from raftmon.setup.network.nftables import HTTP_STARTS
 
@@ -27,7 +30,7 @@ PACKETS_BEFORE_BYPASS = 64
 """Short exchanges are not worth a change of the kernel's table."""
 _PACKETS_BEFORE_RETRY = 1024  # the table is emptied whenever rules change
 
-_HEADERS = struct.Struct(">B5xHxB2x8s4sI4xBB")  # the fields of IPv4 and TCP that ``passes`` names
+_HEADERS = struct.Struct(">B5xHxB2x8s4sI4xBB")  # the fields of IPv4 and TCP that ``skim`` names
 _IPV4_WITHOUT_OPTIONS = 0x45
 _IP_HEADER_BYTES = 20
 _FRAGMENT_BITS = 0x3FFF
@@ -78,6 +81,10 @@ class _SkimmedHead(MessageHead):
         return False
 
 
+def _stay_queued(_addresses: bytes, _ports: bytes | None) -> None:
+    """Leave nothing to the kernel."""
+
+
 class Skimmer:
     """Skims the packets of one link, until its rules change.
 
@@ -91,11 +98,12 @@ class Skimmer:
         interest: RuleInterest,
         preview: Callable[[Sequence[MessageHead | None], int], bool],
         reach: Reach,
-        bypass: Callable[[bytes, bytes | None], None],
-        bypass_acknowledgements: Callable[[bytes, bytes], None],
+        bypass: Callable[[bytes, bytes | None], None] = _stay_queued,
+        bypass_acknowledgements: Callable[[bytes, bytes], None] = _stay_queued,
     ) -> None:
         self._editors = streams.editors
         self._splices = streams.splices
+        self._gatherings = streams.gatherings
         self._reverse_splices = streams.reverse.splices
         self._bypass_acknowledgements = bypass_acknowledgements
         self._matched = interest.matched
@@ -107,39 +115,59 @@ class Skimmer:
         self._keyed = interest.keyed
         self._find_key_part = _compile_key_search(interest.key_parts).search
 
-    def passes(self, packet: bytes, now_ns: int) -> bool:
-        """Whether an IP packet passes unchanged. If not, the link's editor must get it."""
+    def skim(self, packet: bytes, now_ns: int) -> Verdict | None:
+        """Return the verdict on an IP packet that stays unchanged, or None if the link's editor must get it."""
         if len(packet) < _HEADERS.size:
-            return False
+            return None
         version, fragment, protocol, addresses, ports, seq, words, flags = _HEADERS.unpack_from(packet)
         if version != _IPV4_WITHOUT_OPTIONS or protocol != TCP or fragment & _FRAGMENT_BITS or flags & _CONTROL:
-            return False
+            return None
 
         if ports in self._splices or (self._reverse_splices and reverse_ports(ports) in self._reverse_splices):
-            return False
+            return None
 
         start = _IP_HEADER_BYTES + (words >> 4) * 4  # of the payload; TCP counts its header in words of four bytes
         if start == len(packet):  # a bare acknowledgement
             self._acknowledgements += 1
             if not self._acknowledgements % PACKETS_BEFORE_BYPASS:
                 self._bypass_acknowledgements(addresses, ports)
-            return True
+            return ACCEPT
 
         stream = self._editors.get(ports)
         if stream is None:
-            return False
+            return None
         # No rule concerns these streams. They pass unread, and the kernel is asked now and then to forward them.
         if stream.may_skip(self._matched) and stream.is_at_rest and not packet.startswith(HTTP_STARTS, start):
             stream.skipped += 1
             if stream.skipped % _PACKETS_BEFORE_RETRY == PACKETS_BEFORE_BYPASS:
                 self._bypass(addresses, ports)
-            return True
+            return ACCEPT
 
         scanner = stream.scanner
+        if scanner is not None and len(packet) - start < scanner.missing and seq == stream.next_seq:
+            return self._skim_middle(stream, ports, packet, start, now_ns)
         if scanner is None or not stream.is_between_frames(seq) or not self._skim_chunk(scanner, packet, start, now_ns):
-            return False
+            return None
         stream.advance(len(packet) - start)
-        return True
+        return ACCEPT
+
+    def _skim_middle(
+        self, stream: StreamEditor, ports: bytes, packet: bytes, start: int, now_ns: int
+    ) -> Verdict | None:
+        """Let a segment that completes nothing pass or wait, like the one before it."""
+        payload = packet[start:]
+        if stream.skipped:
+            return None
+        if not stream.withheld:
+            stream.defer(payload)
+            return ACCEPT
+
+        gathering = self._gatherings[ports]
+        if gathering.room.free <= 0:
+            return None
+        stream.defer(payload)
+        gathering.add(packet, payload, now_ns)
+        return Verdict(ACCEPT.copies, waits=gathering.attach)
 
     def _skim_chunk(self, scanner: MessageScanner, packet: bytes, start: int, now_ns: int) -> bool:
         """Whether the payload is one chunk of complete messages on which no rule acts. If so, they count as read."""

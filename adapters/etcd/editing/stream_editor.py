@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from raftmon.adapters.etcd.codec import find_frames
 from raftmon.adapters.etcd.editing import frames
-from raftmon.adapters.etcd.editing.scanner import MessageScanner, Patch
+from raftmon.adapters.etcd.editing.scanner import MessageScanner, NeedsWhole, Patch
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.http import IGNORED, Body, HttpTap, Request, Response
@@ -139,7 +139,7 @@ class StreamEditor:
         seq: int,
         *,
         joined: bool = False,
-        needs_whole: Callable[[str], bool] = lambda _kind: False,
+        needs_whole: NeedsWhole = lambda _kind, _read_beginning: False,
     ) -> None:
         self.decide = decide
         self.needs_whole = needs_whole
@@ -156,11 +156,17 @@ class StreamEditor:
         self._resizes: list[_Resize] = []
         self._withheld = bytearray()  # the last bytes before ``_next_offset``, as their sender wrote them
         self._chunk_ends: list[int] = []  # the offsets at which the chunks of undecided bytes end
+        self._unscanned: list[bytes] = []  # the last payloads, which have completed nothing
 
     @property
     def unread(self) -> int:
         """The number of bytes that passed without being decoded, so that no rule was evaluated for them."""
         return self._counters.unparsed + self._counters.skipped
+
+    @property
+    def withheld(self) -> int:
+        """See ``EditPolicy``."""
+        return len(self._withheld)
 
     @property
     def is_busy(self) -> bool:
@@ -206,6 +212,7 @@ class StreamEditor:
     def skip_to(self, seq: int) -> None:
         """Join the stream again at ``seq``, because the bytes before it have passed unread."""
         self.advance((seq - self.next_seq) & MASK)
+        self._unscanned.clear()
         self.tap.lose()
         self.scanner = None
         self.skipped = 0
@@ -226,12 +233,23 @@ class StreamEditor:
         fresh = payload[-distance(seq, self.next_seq) :]
         self.edits = []
         if fresh:
-            self.tap.data(fresh, self._next_offset)
+            earlier = b"".join(self._unscanned)
+            self._unscanned.clear()
+            self.tap.data(earlier + fresh, self._next_offset - len(earlier))
             if self.tap.lost:
                 self.scanner = None
             self.edits = self._pass_decided(fresh)
             self.advance(len(fresh))
         return self.repeat_edits(seq, payload)
+
+    def defer(self, payload: bytes) -> None:
+        """Take the next segment, which is smaller than ``scanner.missing``. It is withheld if the previous one is."""
+        assert self.scanner is not None
+        self.scanner.missing -= len(payload)
+        self._unscanned.append(payload)
+        if self._withheld:
+            self._withheld += payload
+        self.advance(len(payload))
 
     def scan(self, scanner: MessageScanner, data: bytes, offset: int) -> None:
         """Read a part of a body, which is at this offset of the stream."""

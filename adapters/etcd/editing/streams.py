@@ -1,27 +1,30 @@
 """The editors of one link's connections, and the splicers that some of them need for a while.
 
-Editing in place is cheap, and needs only the segments with a payload. A splicer joins while an editor withholds
-undecided bytes. It leaves again unless a rewrite has changed the length of the stream.
+Editing in place is cheap, and needs only the segments with a payload. Those with undecided bytes wait in a gathering.
+A splicer joins if that is impossible, or if a rule acts on them. It leaves as soon as both ends agree on every byte.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
 from raftmon.monitor.packets.view import ACK, RST, PacketView
 from raftmon.monitor.splice.direction import Edit, Keep
+from raftmon.monitor.splice.flight import PathEstimate
+from raftmon.monitor.splice.gathering import Gathering
 from raftmon.monitor.splice.segments import build, distance, parse
 from raftmon.monitor.splice.splicer import Splicer
 
 _MAX_EDITORS = 1024
-_SPLICER_LINGER_NS = 1_000_000_000  # large messages come in rows, and answers to its probes may be under way
 _SILENCE_NS = 1_000_000_000_000  # Linux gives a connection up after about 925 s without an acknowledgement
 
 
 class _Unedited:
     """The edit policy of the direction that has no messages."""
+
+    withheld = 0
 
     def feed(self, data: bytes) -> list[Edit]:
         return [Keep(len(data))]
@@ -30,21 +33,15 @@ class _Unedited:
         return []
 
 
-@dataclass(slots=True)
-class Splice:
-    """A splicer whose first direction is that of an editor, which last needed it at ``needed_ns``."""
-
-    splicer: Splicer
-    needed_ns: int = 0
-
-
 class LinkStreams:
-    """``editors`` and ``splices`` are by the ports of their flow. ``reverse`` has those of the opposite link."""
+    """Has what belongs to each flow by its ports. ``reverse`` is that of the opposite link."""
 
     def __init__(self, create_editor: Callable[..., StreamEditor]) -> None:
         self.reverse = self
         self.editors: dict[bytes, StreamEditor] = {}
-        self.splices: dict[bytes, Splice] = {}
+        self.splices: dict[bytes, Splicer] = {}  # the first direction of each is that of its editor
+        self.gatherings: dict[bytes, Gathering] = {}
+        self._path = PathEstimate()
         self._create_editor = create_editor
         self._last_packets: dict[bytes, PacketView] = {}
 
@@ -65,6 +62,8 @@ class LinkStreams:
 
     def close(self, ports: bytes) -> None:
         """Forget a flow."""
+        if ports in self.gatherings:
+            self.gatherings.pop(ports).release(self._last_packet_ns(ports))
         self.editors.pop(ports, None)
         self.splices.pop(ports, None)
         self._last_packets.pop(ports, None)
@@ -73,37 +72,35 @@ class LinkStreams:
         """Remember the latest packet that an editor has read."""
         self._last_packets[ports] = view
 
-    def begin_splice(self, ports: bytes, seq: int) -> Splice:
+    def begin_splice(self, ports: bytes, seq: int) -> Splicer:
         """Pass a flow through a splicer from the byte ``seq`` on."""
-        splice = self.splices[ports] = Splice(Splicer(self.editors[ports], _Unedited()))
-        splice.splicer.join_at(forth=True, seq=seq)
-        return splice
+        splicer = self.splices[ports] = Splicer(self.editors[ports], _Unedited(), self._path)
+        splicer.join_at(forth=True, seq=seq)
+        return splicer
 
     def skip_received(self, ports: bytes, seq: int) -> None:
         """Let an editor not wait for the bytes before ``seq``, because the receiver has them."""
         editor = self.editors[ports]
-        splice = self.splices.get(ports)
-        if distance(seq, editor.next_seq) > 0 and (splice is None or splice.splicer.skip_to(True, seq)):
+        splicer = self.splices.get(ports)
+        if distance(seq, editor.next_seq) > 0 and (splicer is None or splicer.skip_to(True, seq)):
             editor.skip_to(seq)
 
     def settle(self, now_ns: int, *, is_wanted: bool) -> None:
-        """Forget the splicers that have nothing left to do. Unless the link ``is_wanted``, forget such editors too."""
+        """Forget spliced flows that have ended. Unless the link ``is_wanted``, forget the editors at rest too."""
         for ports, editor in list(self.editors.items()):
             silent_ns = now_ns - self._last_packet_ns(ports)
-            splice = self.splices.get(ports)
-            if splice is None:
+            splicer = self.splices.get(ports)
+            if splicer is None:
                 if not is_wanted and (editor.is_at_rest or silent_ns > _SILENCE_NS):
                     self.close(ports)
-            elif splice.splicer.is_finished or silent_ns > _SILENCE_NS:
+            elif splicer.is_finished or silent_ns > _SILENCE_NS:
                 self.close(ports)
-            elif splice.splicer.is_neutral and now_ns - splice.needed_ns > _SPLICER_LINGER_NS:
-                del self.splices[ports]
 
     def reset_half_edited(self) -> Iterator[bytes]:
         """Yield a reset for each receiver that has got only the first part of a message's edits."""
         for ports, view in self._last_packets.items():
             editor = self.editors[ports]
             segment = parse(view.data)
-            has_reset = ports in self.splices and self.splices[ports].splicer.closed
+            has_reset = ports in self.splices and self.splices[ports].closed
             if editor.scanner is not None and editor.scanner.cutting and segment is not None and not has_reset:
                 yield build(view.data, replace(segment, seq=editor.next_seq, flags=RST | ACK, payload=b""))

@@ -6,7 +6,7 @@ A codec sees no packets and no ports, does no I/O and has no clock. It gets the 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Literal, Protocol
@@ -140,6 +140,8 @@ class Codec:
     to remove or repeat a unit without an effect on the others, unless these fields restrict it:
 
     - ``unit_begins(segment)``: whether a segment from the middle begins with a unit (default: ``begins``)
+    - ``kinds_begun(start)``: the kinds that the messages of a unit can have, given up to 256 of its first bytes, or
+      None if it cannot tell. If no rule matches these kinds, a large unit passes as it comes
     - ``refuses``: why an action on messages is impossible, by the action's keyword, as the second half of a sentence
     - ``in_order``: units cannot overtake each other. A delayed or held unit holds back all units after it
     - ``instead_of(unit)``: returns a replacement for a dropped unit, for protocols in which the receiver must get
@@ -189,6 +191,7 @@ class Codec:
     calls: Callable[[], ChooseEditor] | None = None
     without_pre_vote: str = ""
     signature: bytes = b""
+    kinds_begun: Callable[[bytes], Collection[str] | None] | None = None
 
     @property
     def takes_rules(self) -> bool:

@@ -68,6 +68,8 @@ class Decision:
     """
 
     absorbed = False
+    may_wait = False  # whether the packet is in the queue, and may stay there until its message is complete
+    waits: Callable[[Callable[[bool, int], None]], None] | None = None  # see ``Verdict``
 
     # For the ``Resequencer``. All three are sequence numbers of the packet's flow.
     join_seq: int | None = None  # where message rules have to begin, if they do not follow the flow yet
@@ -174,7 +176,8 @@ class Decision:
         copies: tuple[Copy, ...] = () if self.lost else (Copy(due_ns, self.data),)
         if copies and self.duplicates:
             copies += tuple(self._make_duplicates(due_ns))
-        verdict = Verdict(copies, "+".join(self.rules), ", ".join(self.comments), self.inject, self.record)
+        comment = ", ".join(self.comments)
+        verdict = Verdict(copies, "+".join(self.rules), comment, self.inject, self.record, waits=self.waits)
 
         if self.verdict is not None:
             verdict = self._complete_users_verdict(self.verdict, verdict)
@@ -202,7 +205,16 @@ class Decision:
         rule = own.rule or computed.rule
         comment = own.comment or "user verdict"
         record = computed.record if own.record is None else own.record
-        return replace(own, copies=copies, rule=rule, comment=comment, record=record, steps=computed.comment, later=())
+        return replace(
+            own,
+            copies=copies,
+            rule=rule,
+            comment=comment,
+            record=record,
+            steps=computed.comment,
+            later=(),
+            waits=self.waits,
+        )
 
     def _add_spliced(self, verdict: Verdict, due_ns: int) -> Verdict:
         """Add the packets that the message rules made. They are delayed and duplicated like the packet itself."""

@@ -41,6 +41,7 @@ class Network:
     mss: int = 1448
     window: int = 1 << 17
     scale: int = 3
+    room: int = 100  # for packets that wait in the monitor for the rest of their message
 
 
 class Transfer:
@@ -49,6 +50,9 @@ class Transfer:
     def __init__(self, create_stage, network, seed, *rules):
         self.network, self.seed, self.rng = network, seed, random.Random(seed)
         self.stage = create_stage(lambda packet: self._leave(packet, self.now_ns))
+        self.stage.room.free = network.room
+        self.left = []  # all packets that have left the monitor
+        self.arrived = []  # and all that came to it
         self.errors = []
         self.engine = Engine(LINKS, str(seed), 0, message_stage=self.stage, on_error=lambda *e: self.errors.append(e))
         self.now_ns = MS
@@ -60,7 +64,7 @@ class Transfer:
         self._events = []
         self._serial = itertools.count()
         self._first_seq = self.rng.choice([self.rng.getrandbits(32), MASK - 3000])
-        self._in_flight = self.rng.randint(1, 12)  # the congestion window, in segments
+        self.in_flight = self.rng.randint(1, 12)  # the congestion window, in segments
         self._data = b""
         self._unsent = []  # segments as (start, end)
         self._sent = {}  # the unacknowledged ones, with the serial number of their last transmission
@@ -135,17 +139,28 @@ class Transfer:
         return Drop() if is_lost else None
 
     def _monitor(self, packet):
+        self.arrived.append(packet)
         chain = self.engine.chain(PacketView(packet).source_port - 1)
         if chain is None:
             self._leave(packet, 0)
             return
         verdict = chain(packet, self.now_ns)
-        for copy in (*verdict.copies, *verdict.later):
-            self._leave(copy.data or packet, copy.due_ns)
+
+        def finish(passes, _now_ns):
+            for copy in verdict.copies if passes else ():
+                self._leave(copy.data or packet, copy.due_ns)
+
+        if verdict.waits:
+            verdict.waits(finish)
+        else:
+            finish(True, self.now_ns)
+        for copy in verdict.later:
+            self._leave(copy.data, copy.due_ns)
         for injected in verdict.inject:
             self._leave(injected, 0)
 
     def _leave(self, packet, due_ns):
+        self.left.append(packet)
         view = PacketView(packet)
         assert view.payload_size <= self.network.mss
         if self.rng.random() >= self.network.loss_behind and transport_sum_is_valid(packet) and not view.syn:
@@ -180,7 +195,7 @@ class Transfer:
             self._later(self.now_ns + 9 * MS, self._monitor, packet)
 
     def _send_new(self):
-        while self._unsent and len(self._sent.keys() - self._sacked) < self._in_flight:
+        while self._unsent and len(self._sent.keys() - self._sacked) < self.in_flight:
             if self._unsent[0][1] > self._window_edge:
                 return
             self._transmit(self._unsent.pop(0))

@@ -46,7 +46,7 @@ class Stage:
     def load(self, rules: object, now_ns: int) -> None:
         self.loads = getattr(self, "loads", 0) + 1
 
-    def skimmer(self, link: Link) -> Any:
+    def skimmer(self, link: Link, **_options) -> Any:
         return None
 
     def bind(self, link: Link, gates: Any) -> Any:
@@ -111,7 +111,7 @@ def test_message_rules_see_what_was_accepted_but_not_what_was_lost() -> None:
 def test_packets_without_payload_are_left_out_where_the_stage_says_so(reads: bool) -> None:
     stage = Stage()
     if not reads:
-        stage.skimmer = lambda _link: Skimmer(LinkStreams(None), RuleInterest(), None, Reach(), None, None).passes
+        stage.skimmer = lambda _link, **_: Skimmer(LinkStreams(None), RuleInterest(), None, Reach(), None, None).skim
     chain = chain_with(LETTERS, message_stage=stage)
     for flags in (ACK, ACK | PSH):
         assert chain(craft(THERE, flags=flags, payload=b""), 0) is ACCEPT

@@ -19,7 +19,7 @@ UP_TO_SECOND_ENTRY = b"\1" + (2).to_bytes(8, "big") + frame(SMALL)
 def scan(carrier, data, *, whole=False):
     """Return the headers that rules get if the bytes come one by one."""
     heads = []
-    scanner = MessageScanner(carrier, heads.append, needs_whole=lambda _kind: whole)
+    scanner = MessageScanner(carrier, heads.append, needs_whole=lambda *_: whole)
     for offset in range(len(data)):
         scanner.feed(data[offset : offset + 1], offset)
     return heads

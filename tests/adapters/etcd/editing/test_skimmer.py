@@ -87,7 +87,8 @@ def open_stream(rule, carrier="message"):
     """Return a bench whose editor has read the first frame of a stream, and the skimmer of its link."""
     bench = Bench(rule).stream()
     bench.send(chunk(FIRST_FRAMES[carrier]))
-    return bench, bench.stage.skimmer(LINKS[0])
+    skim = bench.stage.skimmer(LINKS[0])
+    return bench, lambda packet, now_ns: skim(packet, now_ns) is not None
 
 
 @pytest.mark.parametrize(

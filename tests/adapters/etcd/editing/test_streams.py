@@ -55,15 +55,11 @@ def test_edits_are_kept_until_their_sender_has_given_up(streams, is_wanted, sile
     assert (FLOW in streams.editors) == is_kept
 
 
-@pytest.mark.parametrize(
-    ("inserted", "silent_s", "editors", "splices"),
-    [(b"", 1, 1, 1), (b"", 2, 1, 0), (b"x", 900, 1, 1), (b"x", 1001, 0, 0)],
-)
-def test_a_splicer_leaves_after_a_second_unless_the_length_has_changed(streams, inserted, silent_s, editors, splices):
-    splice = streams.begin_splice(FLOW, 100)
-    splice.needed_ns = START_NS
-    splice.splicer.packet(True, PACKET, START_NS)
-    splice.splicer.insert(True, inserted, START_NS)
+@pytest.mark.parametrize(("silent_s", "editors", "splices"), [(900, 1, 1), (1001, 0, 0)])
+def test_a_lengthened_flow_is_kept_until_its_sender_must_have_given_up(streams, silent_s, editors, splices):
+    splicer = streams.begin_splice(FLOW, 100)
+    splicer.packet(True, PACKET, START_NS)
+    splicer.insert(True, b"x", START_NS)
 
     streams.settle(START_NS + silent_s * S, is_wanted=True)
 
@@ -71,7 +67,7 @@ def test_a_splicer_leaves_after_a_second_unless_the_length_has_changed(streams, 
 
 
 def test_a_spliced_flow_is_forgotten_after_its_reset(streams):
-    streams.begin_splice(FLOW, 100).splicer.reset()
+    streams.begin_splice(FLOW, 100).reset()
 
     streams.settle(START_NS, is_wanted=True)
 
@@ -80,7 +76,7 @@ def test_a_spliced_flow_is_forgotten_after_its_reset(streams):
 
 @pytest.mark.parametrize(("received", "expected"), [(99, 100), (101, 101)])
 def test_editor_and_splicer_skip_together_and_only_forwards(streams, received, expected):
-    splicer = streams.begin_splice(FLOW, 100).splicer
+    splicer = streams.begin_splice(FLOW, 100)
 
     streams.skip_received(FLOW, received)
 

@@ -1,0 +1,142 @@
+"""A message on which no rule acts travels in its sender's own packets, unless its sender cannot go on."""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from raftmon.monitor.message_rules.spliced import message_rules
+from raftmon.monitor.splice.segments import parse
+from tests.monitor.message_rules import toy_protocol
+from tests.monitor.message_rules.lossy_link import MS, Network, Transfer
+from tests.monitor.message_rules.test_transparency import SYSTEMS, Etcd, connect
+
+IDLE = "commit = 99 drop"
+FULL = [1448] * 100
+LARGE = [(1, random.Random(1).randbytes(5000)), (2, random.Random(2).randbytes(5000))]
+every_system = pytest.mark.parametrize("system", SYSTEMS.values(), ids=SYSTEMS)
+
+
+def begin(system, *rules, window=20, room=100):
+    transfer = connect(system, Network(room=room), 1, *rules)
+    transfer.in_flight, transfer.left, transfer.arrived = window, [], []
+    return transfer, system.encode(LARGE, random.Random(1))
+
+
+@every_system
+@pytest.mark.parametrize("packet_rules", [[], ["port 9 drop"], ["tcp delay 30ms"]], ids=str)
+def test_the_packets_that_leave_are_those_that_came(system, packet_rules):
+    transfer, data = begin(system, IDLE, *packet_rules)
+
+    transfer.write(data, FULL).run()
+
+    assert transfer.left == transfer.arrived
+    assert system.decode(transfer.received) == LARGE
+    assert (transfer.stage.stats()["gathered"], transfer.stage.room.free) == ((len(data) - 1) // 1448, 100)
+
+
+def test_the_packets_of_a_call_leave_as_they_came():
+    def create_stage(send):
+        return message_rules(toy_protocol.CALLS, present=bytes, send=send)
+
+    transfer = Transfer(create_stage, Network(), 1, IDLE)
+    transfer.in_flight = 20
+    transfer.write(b"MsgApp term=1" + b" " * 5000 + b"\n", FULL).run()
+
+    assert (transfer.left, transfer.stage.stats()["gathered"]) == (transfer.arrived, 3)
+
+
+@every_system
+@pytest.mark.parametrize("limit", [{"window": 2}, {"room": 2}, {"room": 0}], ids=str)
+def test_a_message_is_spliced_if_its_segments_cannot_all_wait(system, limit):
+    transfer, data = begin(system, IDLE, **limit)
+
+    transfer.write(data, FULL).run(40)
+
+    assert (transfer.received, transfer.retransmissions) == (system.greeting + data, 0)
+    assert transfer.stage.room.free == transfer.network.room
+
+
+@every_system
+def test_after_a_spliced_message_the_next_travels_unchanged(system):
+    transfer, data = begin(system, IDLE, window=2)
+    transfer.write(data, FULL).run()
+    transfer.in_flight, transfer.left, transfer.arrived = 20, [], []
+
+    transfer.write(data, FULL).run()
+
+    assert transfer.left == transfer.arrived
+    assert not isinstance(system, Etcd) or not list(transfer.stage._splicers())
+
+
+@every_system
+@pytest.mark.parametrize("dropped", [1, 2])
+def test_a_rule_acts_on_a_message_that_shares_a_waiting_segment_with_another(system, dropped):
+    transfer, data = begin(system, f"commit = {dropped} drop")
+
+    transfer.write(data, FULL).run(20)
+
+    assert (system.decode(transfer.received), transfer.retransmissions) == ([LARGE[2 - dropped]], 0)
+
+
+@every_system
+def test_a_monitor_with_unread_packets_waits_longer_but_not_for_ever(system):
+    transfer, data = begin(system, IDLE)
+    transfer.stage.room.has_backlog = lambda: True
+    transfer.write(data[:2000], FULL)
+
+    assert [transfer.run(30).stage.stats()["gathered_in_vain"] for _ in range(2)] == [0, 2]
+
+
+@every_system
+def test_waiting_segments_pass_when_the_monitor_leaves(system):
+    transfer, data = begin(system, IDLE)
+    transfer.write(data[:2000], FULL).run(2)
+    assert transfer.left != transfer.arrived
+
+    assert transfer.stage.list_resets() == []
+    assert transfer.left == transfer.arrived
+
+
+@every_system
+def test_a_lifted_delay_does_not_hold_back_waiting_segments(system):
+    transfer, data = begin(system, IDLE)
+    transfer.load(IDLE, "n1->n2 delay 300s")
+    transfer.write(data[:2000], FULL).run(2)
+
+    transfer.stage.flush()
+
+    assert transfer.stage.due_ns < transfer.now_ns + 10 * MS
+
+
+@pytest.mark.parametrize(
+    ("carrier", "condition", "waits"),
+    [
+        ("msgapp", "key = other", False),
+        ("msgapp", "not (key = k or commit = 5)", False),
+        ("msgapp", "key = k and commit = 99", True),
+        ("msgapp", "key = other or commit = 99", True),
+        ("msgapp", "value has other", True),
+        ("message", "term > 99 and value has other", False),
+        ("message", "key = other", True),
+    ],
+)
+def test_a_message_of_etcd_passes_as_it_comes_if_its_beginning_excludes_every_rule(carrier, condition, waits):
+    transfer, data = begin(Etcd(carrier, ""), f"MsgApp and ({condition}) drop")
+
+    transfer.write(data[:4000], FULL).run(2)
+
+    assert (transfer.left != transfer.arrived) == waits
+
+
+@pytest.mark.parametrize(("rule", "passing"), [("MsgVote drop", b"MsgApp term"), ("MsgApp drop", b"")])
+def test_a_unit_passes_as_it_comes_if_its_codec_tells_a_kind_that_no_rule_matches(rule, passing):
+    codec = replace(toy_protocol.STREAMS, kinds_begun=lambda start: [start.split()[0].decode()])
+    transfer = Transfer(lambda send: message_rules(codec, present=bytes, send=send), Network(), 1, rule)
+
+    transfer.write(b"MsgApp term", FULL).run(2)
+    assert b"".join(parse(packet).payload for packet in transfer.left) == passing
+
+    transfer.write(b"=1\n" + toy_protocol.VOTE, FULL).run()
+    assert transfer.received == (toy_protocol.APPEND if passing else toy_protocol.VOTE)
+    assert transfer.stage.stats()["links"]["n1->n2"]["read"] == 2
