@@ -17,7 +17,7 @@ from raftmon.monitor.message_rules.deliveries import InsertionWatch, report_lost
 from raftmon.monitor.message_rules.dispatch import MAX_WAITING
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.packets.view import Connection
-from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, guess
+from raftmon.monitor.raft.codecs.base import BEGINNING_BYTES, MAX_SNIFFED, Codec, guess
 from raftmon.monitor.raft.codecs.framings import ResumableUnit, UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.decoder import Decoder
@@ -30,7 +30,6 @@ from raftmon.setup.topology import Link
 _MAX_UNIT = 64 << 20
 _MAX_SEARCHED_AGAIN = 256 << 10  # for a ``unit`` that searches from the first byte with each segment
 _MAX_TEMPLATE_BYTES = 64 << 10
-_BEGINNING_BYTES = 256
 _MIN_PREFIX_BYTES = 8  # bytes that a codec needs for recognition (``Codec.begins``)
 
 
@@ -229,7 +228,7 @@ class EditedDirection:
         return edits
 
     def _needs_whole_unit(self) -> bool:
-        start = bytes(self._buffer[:_BEGINNING_BYTES])
+        start = bytes(self._buffer[:BEGINNING_BYTES])
         return self._owner.is_wanted(self.link) and not self._owner.passes_early(self.link, start)
 
     def _begins_with_unit(self, segment: bytes) -> bool:

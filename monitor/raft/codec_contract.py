@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
-from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
+from raftmon.monitor.raft.codecs.base import BEGINNING_BYTES, Codec, Output, PairTaps
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import CONDITIONAL, EFFECTS, WRITE, RaftMessage, effect_of, merge_effect
@@ -101,6 +101,21 @@ def _decode_parts(codec: Codec, parts: tuple[list[bytes], list[bytes]], client: 
     return list(decoder.finish())
 
 
+def _find_wrong_kind(codec: Codec, units: tuple[list[bytes], list[bytes]], client: Flow) -> str | None:
+    """Describe the first message of a connection whose kind ``codec.kinds_begun`` has excluded."""
+    if codec.kinds_begun is None:
+        return None
+    decoder = Decoder(codecs=(codec,))
+    for tap, side in zip(decoder.taps_for(codec, client, client.reverse), units, strict=True):
+        for unit in side:
+            tap.data(unit, 0)
+            kinds = codec.kinds_begun(unit[:BEGINNING_BYTES])
+            for message in decoder.finish():
+                if kinds is not None and message.kind not in kinds:
+                    return f"kinds_begun leaves out {message.kind} for a unit that has one: rules would miss it"
+    return None
+
+
 def units_read_the_same(codec: Codec, capture: Path) -> tuple[bool, str]:
     """Return whether ``codec.unit`` splits the capture's streams between messages, and a description of the result.
 
@@ -118,6 +133,9 @@ def units_read_the_same(codec: Codec, capture: Path) -> tuple[bool, str]:
         actual = _decode_parts(codec, (client_units, server_units), client.flow)
         if [message.raw for message in actual] != [message.raw for message in expected]:
             return False, f"{len(actual):,} messages in single units, {len(expected):,} in the whole stream"
+
+        if mistake := _find_wrong_kind(codec, (client_units, server_units), client.flow):
+            return False, mistake
 
         unit_count = len(client_units) + len(server_units)
         if len(expected) > unit_count * _MAX_MESSAGES_PER_UNIT:

@@ -25,6 +25,8 @@ MIN_SNIFFED = 8
 """The number of first bytes of a direction that a codec gets at least."""
 MAX_SNIFFED = 4 << 10
 """A codec must accept or reject a connection within this many bytes from the start of one direction."""
+BEGINNING_BYTES = 256
+"""The most bytes that ``Codec.kinds_begun`` gets."""
 _MAX_REASON_CHARS = 200
 _HTTP2_PREFACE = b"PRI * HTTP/2.0"
 
