@@ -281,7 +281,7 @@ def test_a_database_is_left_to_the_kernel_and_the_next_request_is_read() -> None
 
 
 def test_acknowledgements_come_back_from_the_kernel_when_bytes_are_withheld() -> None:
-    connection = OpenConnection("MsgApp key = absent drop")
+    connection = OpenConnection("MsgApp value = absent drop")
     table: list[bytes | None] = []
     connection.stage.bypass = lambda _addresses, ports: table.append(ports)
     connection.stage.end_bypasses = table.clear
