@@ -27,7 +27,6 @@ COPY setup setup
 ENV RAFTMON_CACHE=/raftmon/.cache/raftmon
 RUN .venv/bin/pip install --no-cache-dir --no-deps -q . \
  && .venv/bin/python -m raftmon.setup.speedups.compiler \
- && rm -rf .cache/raftmon/toolchains \
  && .venv/bin/raftmon servers install etcd@3.5.30 etcd@3.4.23
 
 FROM debian:bookworm-slim

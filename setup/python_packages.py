@@ -9,14 +9,14 @@ from __future__ import annotations
 import configparser
 import contextlib
 import os
-import re
+import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
 LOCK_FILE = "setup/constraints.txt"
 """The exact versions to install, which ``make lock`` writes. Commands run in the checkout, so the path is relative."""
-COMPILED = ("netfilterqueue", "python-iptables")
-"""Packages that need a C compiler. Raftmon works without them, a little slower."""
+COMPILED = {"NetfilterQueue": "netfilterqueue", "python-iptables": "iptc"}
+"""The packages that need a C compiler, with their modules. raftmon works without them, a little slower."""
 _UNPACK_PIP_SCRIPT = """
 import ensurepip, glob, os, sys, sysconfig, zipfile
 folders = (sysconfig.get_config_var("WHEEL_PKG_DIR"), os.path.join(os.path.dirname(ensurepip.__file__), "_bundled"),
@@ -36,21 +36,20 @@ _UV_VARIABLE_BY_PIP_SETTING = {  # pip's settings, and uv's variables for the sa
 
 
 Runs = Callable[..., tuple[int, str]]
-"""``Machine.run`` of raftmon.setup.install: runs a command, and returns its exit status and its output."""
+"""``Machine.run`` of raftmon.setup.host: runs a command, and returns its exit status and its output."""
 
 
-def requirements(setup_cfg: Path, *, compiled: bool) -> list[str]:
-    """Return raftmon's dependencies in setup.cfg: those that must be compiled, or all others."""
+def list_unbuilt(venv: Path) -> list[str]:
+    """Return the packages of ``COMPILED`` that a virtual environment lacks."""
+    return [name for name, module in COMPILED.items() if not any(venv.glob(f"lib*/python*/site-packages/{module}"))]
+
+
+def _list_prebuilt(setup_cfg: Path) -> list[str]:
+    """Return those of raftmon's dependencies that need no compiler."""
     parser = configparser.ConfigParser()
     parser.read(setup_cfg)
-    lines = parser.get("options", "install_requires", fallback="").split("\n")
-
-    selected = []
-    for requirement in filter(None, map(str.strip, lines)):
-        name = re.split(r"[^\w.-]", requirement, maxsplit=1)[0].lower()  # "orjson" of "orjson>=3.9"
-        if (name in COMPILED) == compiled:
-            selected.append(requirement)
-    return selected
+    lines = parser.get("options", "install_requires", fallback="").splitlines()
+    return [line for line in lines if line and not line.startswith(tuple(COMPILED))]
 
 
 def list_test_tools(setup_cfg: Path) -> list[str]:
@@ -112,8 +111,10 @@ class Installer:
         pip = str(self._folder / "pip-to-begin-with")
         if self._run([self._python, "-I", "-c", _UNPACK_PIP_SCRIPT, pip])[0] != 0:
             return None
-        words = ["install", "-q", "--no-compile", "--disable-pip-version-check", "-c", LOCK_FILE, "uv"]
+        words = ["install", "-q", "--no-compile", "--no-cache-dir", "--disable-pip-version-check"]
+        words += ["-c", LOCK_FILE, "uv"]
         status, _ = self._run([self._venv_python, "-m", "pip", *words], environment={"PYTHONPATH": pip})
+        shutil.rmtree(pip, ignore_errors=True)
         return str(self._folder / "bin" / "uv") if status == 0 else None
 
     def without_compiler(self, *tools: str, quiet: bool) -> tuple[int, str]:
@@ -128,7 +129,7 @@ class Installer:
             if status == 0:
                 return status, output
 
-        dependencies = requirements(self._folder.parent / "setup.cfg", compiled=False)
+        dependencies = _list_prebuilt(self._folder.parent / "setup.cfg")
         status, output = self._by_pip(*dependencies, *tools, quiet=quiet)
         if status != 0:
             return status, output
@@ -141,11 +142,9 @@ class Installer:
         return self._by_pip(*words, quiet=quiet)
 
     def _by_uv(self, *words: str, quiet: bool, environment: Mapping[str, str] | None = None) -> tuple[int, str]:
-        """Run ``uv pip install WORDS``. If the user's cache cannot be written, uv gets one in the checkout."""
+        """Run ``uv pip install WORDS``. uv's cache is in the checkout, where ``make clean`` removes it."""
         settings = uv_settings(os.environ) | dict(environment or {})
-        cache = Path(os.environ.get("XDG_CACHE_HOME") or Path("~/.cache").expanduser())
-        existing_ancestor = next(folder for folder in (cache, *cache.parents) if folder.exists())
-        if "UV_CACHE_DIR" not in os.environ and not os.access(existing_ancestor, os.W_OK):
+        if "UV_CACHE_DIR" not in os.environ:
             settings["UV_CACHE_DIR"] = str(self._folder.parent / ".cache" / "uv")
 
         command = [str(self._uv), "pip", "install", "-c", LOCK_FILE, "--python", self._venv_python, *words]
@@ -158,4 +157,5 @@ class Installer:
         if self._run([self._venv_python, "-m", "pip", "--version"])[0] != 0:
             self._run([self._venv_python, "-m", "ensurepip"])
         command = [self._venv_python, "-m", "pip", "install", "--disable-pip-version-check", "-c", LOCK_FILE, *words]
-        return self._run(command, quiet=quiet)
+        cache = os.environ.get("PIP_CACHE_DIR", str(self._folder.parent / ".cache" / "pip"))
+        return self._run(command, quiet=quiet, environment={"PIP_CACHE_DIR": cache})

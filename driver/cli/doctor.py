@@ -18,7 +18,7 @@ from raftmon.monitor.attach.chains import find_stale
 from raftmon.setup.errors import EXIT_INTERNAL
 from raftmon.setup.preflight import ProbeReport, examine, fit
 from raftmon.setup.speedups import loader
-from raftmon.setup.speedups.compiler import last_failure
+from raftmon.setup.speedups.compiler import find_obstacle
 
 _MARKS = {"ok": "ok", "warning": "WARN", "failed": "FAIL", "skipped": "-"}
 
@@ -55,16 +55,19 @@ def _check_compiled_modules() -> ProbeReport:
     if not loader.wanted():
         return ProbeReport(name, "warning", f"RAFTMON_INTERPRETED is set: {slower}")
     uncompiled = loader.missing()
-    if not uncompiled and not loader.sources_left():
+    if not uncompiled:
         return ProbeReport(name, "ok", "decoding, reading histories and searching are compiled")
-    if why := last_failure():
+    if why := find_obstacle():
         return ProbeReport(
-            name, "warning", f"could not be compiled: {slower}", f"{why}; raftmon retries in the background of each run"
+            name,
+            "warning",
+            f"could not be compiled: {slower}",
+            f"{why}; then run python -m raftmon.setup.speedups.compiler",
         )
-    missing = f"{len(uncompiled)} of {len(loader.TWINS)}" if uncompiled else "the packet queue"
+    missing = f"{len(uncompiled)} of {len(loader.TWINS)}"
     return ProbeReport(
         name,
         "warning",
         f"not compiled yet ({missing}): {slower}",
-        "raftmon compiles them in the background of the next run",
+        "raftmon compiles them in the background after the next run",
     )

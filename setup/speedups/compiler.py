@@ -1,9 +1,10 @@
 """Compiles modules to C (``loader.py`` loads them), on request or in the background after the first long command.
 
-    python -m raftmon.setup.speedups.compiler                 now, with one line of progress per module
-    python -m raftmon.setup.speedups.compiler --after PID     after that process, if it ran for 5 s; lowest priority
+    python -m raftmon.setup.speedups.compiler                now, with one line of progress per module
+    python -m raftmon.setup.speedups.compiler --background   the process that ``compile_afterwards`` starts
 
-raftmon also works without compiled modules, so a failure ends no command. ``raftmon doctor`` reports it.
+It downloads nothing, and writes only into the cache. raftmon also works without compiled modules, so a failure ends no
+command. ``raftmon doctor`` reports it.
 """
 
 from __future__ import annotations
@@ -11,19 +12,16 @@ from __future__ import annotations
 import argparse
 import contextlib
 import fcntl
-import importlib.util
 import os
-import select
 import shlex
 import shutil
 import subprocess
 import sys
 import sysconfig
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from raftmon.setup.binaries.unpack import library
 from raftmon.setup.distributions import suggest_command
 from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
 from raftmon.setup.plugins.names import by_name
@@ -31,8 +29,7 @@ from raftmon.setup.process import ownership, sandbox
 from raftmon.setup.process.commands import step
 from raftmon.setup.process.python_child import module_command
 from raftmon.setup.speedups import loader
-from raftmon.setup.util import syscalls
-from raftmon.setup.util.cache import CHECKOUT, cache_home, ensure_entry, file_lock
+from raftmon.setup.util.cache import cache_home
 from raftmon.setup.util.notices import announce
 from raftmon.setup.util.temporary_folder import temporary_folder
 
@@ -41,62 +38,87 @@ _LASTED_S = 5.0
 _FLAGS = ("-O2", "-g0", "-w", "-fPIC", "-fwrapv", "-DNDEBUG", "-shared")
 
 
-def compile_behind() -> None:
-    """Start a process that compiles the missing modules after this process has ended, and return at once.
+@contextlib.contextmanager
+def compile_afterwards() -> Iterator[None]:
+    """If the block takes long, announce at its end that the missing modules are compiled in the background.
 
-    Does nothing in a sandbox, which ends with its processes, or if another process already waits or compiles.
+    The block may move into a sandbox, which no process outlives. So the compiler starts first, and waits for an order.
     """
-    if sandbox.inside():
+    began_s = time.monotonic()
+    orders = _start_in_background()
+    if orders is None:
+        yield
         return
-    with contextlib.suppress(OSError):
+    try:
+        yield
+        if time.monotonic() - began_s >= _LASTED_S:
+            with contextlib.suppress(BrokenPipeError):
+                os.write(orders, b"compile")
+                announce("compiling faster modules into its cache, once, in the background")
+    finally:
+        os.close(orders)
+
+
+def _start_in_background() -> int | None:
+    """Return the pipe to a new compiler, or None if one is running, has failed before, or cannot work here."""
+    if sandbox.inside() or find_obstacle():
+        return None
+    reader, writer = os.pipe()
+    try:
         loader.folder().mkdir(parents=True, exist_ok=True)
         with (loader.folder() / ".behind").open("a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             subprocess.Popen(
-                module_command("raftmon.setup.speedups.compiler", "--after", str(os.getpid())),
-                stdin=subprocess.DEVNULL,
+                module_command("raftmon.setup.speedups.compiler", "--background"),
+                stdin=reader,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
                 start_new_session=True,
                 cwd="/",
-                env=_make_background_environment(),
+                env=os.environ | {"RAFTMON_CACHE": str(cache_home()), "PYTHONDONTWRITEBYTECODE": "1"},
                 pass_fds=(lock.fileno(),),  # locked for as long as that process lives
             )
-
-
-def _make_background_environment() -> dict[str, str]:
-    """Return the environment for a process that starts in another folder, and may outlive a command under sudo."""
-    environment = dict(os.environ)
-    if environment.get("RAFTMON_CACHE"):
-        environment["RAFTMON_CACHE"] = str(cache_home())
-    if ownership.find_caller() is not None:
-        environment["PYTHONDONTWRITEBYTECODE"] = "1"
-    return environment
+    except OSError:
+        os.close(writer)
+        return None
+    finally:
+        os.close(reader)
+    return writer
 
 
 def compile_missing(say: Callable[[str], None] = announce) -> None:
-    """Compile all modules that have no compiled version yet. Raises RaftmonError with the reason if that fails."""
-    if not loader.missing():
+    """Compile all modules that have no compiled version yet. Raises RaftmonError with the reason if that fails.
+
+    Each module appears by a rename, so this needs no lock, and never waits for a compiler in the background.
+    """
+    names = loader.missing()
+    if not names:
         return
     compiler = _compiler()
     folder = loader.folder()
     try:
-        with file_lock(folder / ".lock", "compiling modules"):
-            names = loader.missing()
-            cython_path = _cython() if names else ""
+        folder.mkdir(parents=True, exist_ok=True)
+        with temporary_folder(".new-", folder) as scratch:
+            # The tools' temporary files and Cython's bytecode stay in the cache too.
+            environment = os.environ | {"TMPDIR": str(scratch), "PYTHONPYCACHEPREFIX": str(scratch)}
+            environment.pop("PYTHONDONTWRITEBYTECODE", None)
             for number, name in enumerate(names, 1):
-                say(f"compiling {name} ({number} of {len(names)})")
-                _compile(name, folder, compiler, cython_path)
-            (folder / "failure").unlink(missing_ok=True)
+                if name in loader.missing():
+                    say(f"compiling {name} ({number} of {len(names)})")
+                    _compile(name, folder, compiler, environment)
+        (folder / "failure").unlink(missing_ok=True)
     except OSError as error:
         raise RaftmonError(f"cannot write {folder}: {error.strerror}") from error
     sandbox.own_to_caller(folder)
 
 
-def last_failure() -> str:
-    """Return why the last compilation in the background failed, or an empty text."""
+def find_obstacle() -> str:
+    """Return which tool is missing, or why the last compilation in the background failed, or an empty text."""
     try:
+        _compiler()
         return (loader.folder() / "failure").read_text()
+    except RaftmonError as error:
+        return str(error)
     except OSError:
         return ""
 
@@ -118,25 +140,7 @@ def _suggest_packages(*debian_packages: str) -> str:
     return command or f"apt install {' '.join(debian_packages)}"
 
 
-def _cython() -> str:
-    """Return the folder to add to PYTHONPATH for Cython, which is fetched if necessary. Empty if it is installed."""
-    if importlib.util.find_spec("Cython") is not None:
-        return ""
-    tools = cache_home() / "toolchains"
-    version = _read_cython_pin()
-    module = ensure_entry(
-        tools, f"cython-{version}", "Cython/__init__.py", lambda new: library(new, f"Cython=={version}")
-    )
-    return str(module.parents[1])
-
-
-def _read_cython_pin() -> str:
-    """Return the version of Cython in setup/constraints.txt, which wheels have too."""
-    pins = (Path(__file__).parents[1] / "constraints.txt").read_text().split()
-    return next(pin.removeprefix("cython==") for pin in pins if pin.startswith("cython=="))
-
-
-def _compile(name: str, folder: Path, compiler: Sequence[str], cython_path: str) -> None:
+def _compile(name: str, folder: Path, compiler: Sequence[str], environment: dict[str, str]) -> None:
     """Translate a module to C, compile it in a temporary folder, and replace its older versions in ``folder``."""
     top = Path(sys.modules["raftmon"].__path__[0]).parent
     with temporary_folder(".new-", folder) as scratch:
@@ -156,12 +160,11 @@ def _compile(name: str, folder: Path, compiler: Sequence[str], cython_path: str)
             "-o",
             str(c_file),
         )
-        environment = os.environ | ({"PYTHONPATH": cython_path} if cython_path else {})
         cython = [sys.executable, "-m", "cython", *options, str(loader.source(name))]
         step(cython, f"translate {name} to C", scratch, environment)
 
         include = f"-I{sysconfig.get_path('include')}"
-        step([*compiler, *_FLAGS, include, str(c_file), "-o", str(module)], f"compile {name}", scratch)
+        step([*compiler, *_FLAGS, include, str(c_file), "-o", str(module)], f"compile {name}", scratch, environment)
 
         target = folder / loader.file_name(name)
         # Remove the builds of older sources for this Python. The names are MODULE-DIGEST.PYTHON_TAG.so.
@@ -211,51 +214,35 @@ cdef extern from *:
 """
 
 
-def _wait_for(pid: int) -> None:
-    try:
-        descriptor = syscalls.pidfd_open(pid)
-    except OSError:  # it has ended
-        return
-    select.select([descriptor], [], [])
-    os.close(descriptor)
-
-
 def _lower_priority() -> None:
     """Run only when no other process needs the CPU."""
     os.nice(19)
     with contextlib.suppress(OSError):
         os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+        Path("/proc/self/autogroup").write_text("19")  # otherwise each session gets an equal share (sched(7))
 
 
-def _behind(pid: int) -> None:
-    """Wait for the end of process ``pid``, then compile if it ran long enough. A failure is recorded in a file."""
-    _lower_priority()
-    began = time.monotonic()
-    _wait_for(pid)
-    if time.monotonic() - began < _LASTED_S:
+def _compile_if_ordered() -> None:
+    """Compile if anything arrives on standard input before its end. A failure is recorded in a file."""
+    if not sys.stdin.read():
         return
-
+    _lower_priority()
+    sandbox.own_to_caller(loader.folder())
+    ownership.become_caller()
     try:
-        # The first setup postpones the packages that need a compiler.
-        try:
-            if loader.sources_left() and CHECKOUT is not None:
-                step([sys.executable, str(CHECKOUT / "setup" / "install.py"), "--rest"], "install the rest", Path("/"))
-        finally:
-            ownership.become_caller()
         compile_missing(lambda _words: None)
     except RaftmonError as error:
         with contextlib.suppress(OSError):
-            loader.folder().mkdir(parents=True, exist_ok=True)
             (loader.folder() / "failure").write_text(str(error))
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Compile, and return the exit status: 0, or 70 if that failed."""
     parser = argparse.ArgumentParser(prog="python -m raftmon.setup.speedups.compiler", description=__doc__)
-    parser.add_argument("--after", type=int, metavar="PID")
+    parser.add_argument("--background", action="store_true")
     arguments = parser.parse_args(argv)
-    if arguments.after is not None:
-        _behind(arguments.after)
+    if arguments.background:
+        _compile_if_ordered()
         return 0
     try:
         compile_missing()

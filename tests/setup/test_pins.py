@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 
 from raftmon.setup.python_packages import LOCK_FILE, Installer
-from raftmon.setup.speedups import compiler
 
 ROOT = Path(__file__).parents[2]
 PINS = (ROOT / LOCK_FILE).read_text().split()
@@ -31,12 +30,3 @@ def test_uv_is_fetched_in_its_pinned_version(tmp_path):
     Installer(run, "python3", str(tmp_path / "bin/python"), print)
     assert commands[-1].endswith(f" -c {LOCK_FILE} uv")
     assert any(pin.startswith("uv==") for pin in PINS)
-
-
-def test_cython_is_fetched_in_its_pinned_version(tmp_path, monkeypatch):
-    requirements = []
-    monkeypatch.setenv("RAFTMON_CACHE", str(tmp_path))
-    monkeypatch.setattr(compiler.importlib.util, "find_spec", lambda _name: None)
-    monkeypatch.setattr(compiler, "library", lambda _folder, requirement: requirements.append(requirement.lower()))
-    compiler._cython()
-    assert requirements == [pin for pin in PINS if pin.startswith("cython==")]

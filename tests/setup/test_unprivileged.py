@@ -77,6 +77,9 @@ def test_make_run_works_from_a_fresh_clone_without_root(user):
     run = as_user(user, "make", "run", "ARGS=--duration 5")
     assert run.returncode == 0, run.stdout + run.stderr
     assert "VALID" in run.stdout
+    assert "compiling faster modules into its cache" in run.stderr
+    assert as_user(user, ".venv/bin/python", "-c", "import netfilterqueue").returncode == 0
+    assert not Path(entry.pw_dir, ".cache").exists()
     files = [path for folder in ("store", ".venv", ".cache") for path in (clone / folder).rglob("*")]
     assert files
     assert {path.lstat().st_uid for path in files} == {entry.pw_uid}

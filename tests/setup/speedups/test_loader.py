@@ -1,10 +1,12 @@
 """Compiled twins: taken where they were made of this very source, and made by one builder at a time."""
 
 import importlib
+import io
 import os
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -18,7 +20,6 @@ NAME = "raftmon.monitor.packets._small"
 @pytest.fixture
 def small(tmp_path, monkeypatch):
     """One small twin, and a cache of its own."""
-    pytest.importorskip("Cython")
     source = tmp_path / "_small.pyx"
     source.write_text("def answer():\n    cdef int one = 41\n    return one + 1\n")
     monkeypatch.setenv("RAFTMON_CACHE", str(tmp_path / "cache"))
@@ -59,18 +60,14 @@ def test_what_was_compiled_is_taken_until_its_source_changes(small, monkeypatch)
 
 
 @pytest.mark.slow
-def test_two_builders_compile_once_and_what_an_interrupted_one_left_goes(small):
+def test_two_builders_do_not_wait_for_each_other_and_what_an_interrupted_one_left_goes(small):
     left = loader.folder() / ".new-interrupted"
     left.mkdir(parents=True)
     os.utime(left, (0, 0))
-    said = []
-    builders = [threading.Thread(target=compiler.compile_missing, args=(said.append,)) for _ in range(2)]
-    for builder in builders:
-        builder.start()
-    for builder in builders:
-        builder.join()
-    assert len(said) == 1
-    assert not left.exists()
+    both_compile = threading.Barrier(2, timeout=60)
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(compiler.compile_missing, [lambda _words: both_compile.wait()] * 2))
+    assert [path.name for path in loader.folder().iterdir()] == [loader.file_name(NAME)]
 
 
 @pytest.mark.slow
@@ -81,7 +78,7 @@ def test_a_source_that_does_not_compile_is_told_with_its_place(small):
     assert loader.missing() == [NAME]
 
 
-@pytest.mark.extended  # needs Cython
+@pytest.mark.extended  # needs a compiler
 def test_without_a_compiler_that_is_said(small, monkeypatch):
     monkeypatch.setenv("PATH", "/nowhere")
     monkeypatch.setenv("CC", "/nowhere/cc")
@@ -90,45 +87,58 @@ def test_without_a_compiler_that_is_said(small, monkeypatch):
 
 
 @pytest.mark.slow
-def test_behind_a_command_that_lasted_it_is_done_and_a_failure_is_kept(small, monkeypatch):
+def test_the_background_compiles_only_on_order_and_keeps_its_failure(small, monkeypatch):
     monkeypatch.setattr(compiler, "_lower_priority", lambda: None)
-    monkeypatch.setattr(loader, "sources_left", bool)
-    quick = subprocess.Popen([sys.executable, "-c", ""])
-    quick.wait()
-    compiler._behind(quick.pid)
+    monkeypatch.delenv("SUDO_UID", raising=False)
+
+    def run_with(order):
+        monkeypatch.setattr(sys, "stdin", io.StringIO(order))
+        compiler.main(["--background"])
+
+    run_with("")
     assert loader.missing() == [NAME]
-    monkeypatch.setattr(compiler, "_LASTED_S", 0.0)
     monkeypatch.setenv("CC", "false")
-    compiler._behind(quick.pid)
-    assert "false ended with 1" in compiler.last_failure()
+    run_with("compile")
+    assert "false ended with 1" in compiler.find_obstacle()
     monkeypatch.delenv("CC")
-    compiler._behind(quick.pid)
+    run_with("compile")
     assert loader.missing() == []
-    assert compiler.last_failure() == ""
+    assert compiler.find_obstacle() == ""
 
 
-@pytest.mark.extended  # needs Cython
-def test_only_one_process_waits_for_the_end_of_a_command(small, monkeypatch):
-    began = []
-    monkeypatch.setattr(compiler.sandbox, "inside", bool)
-    command = [sys.executable, "-c", "import sys; sys.stdin.read()"]
-    reader, writer = os.pipe()
+@pytest.fixture
+def background(tmp_path, monkeypatch):
+    """The processes that were started as compilers. Each prints its cache and its order."""
+    started = []
     popen = subprocess.Popen
 
     def start(_command, **options):
-        began.append(popen(command, **(options | {"stdin": reader})))
-        return began[-1]
+        options |= {"stdout": subprocess.PIPE, "text": True}
+        started.append(popen(["sh", "-c", 'echo "$RAFTMON_CACHE"; cat'], **options))
 
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RAFTMON_CACHE", "relative")
+    monkeypatch.setattr(compiler, "_compiler", list)
     monkeypatch.setattr(compiler.subprocess, "Popen", start)
-    compiler.compile_behind()
-    compiler.compile_behind()
-    assert len(began) == 1
-    os.close(writer)
-    began[0].wait()
-    compiler.compile_behind()
-    assert len(began) == 2
-    began[1].wait()
-    os.close(reader)
+    return started
+
+
+@pytest.mark.parametrize(("long_s", "order", "lines"), [(0, "compile", 1), (3600, "", 0)])
+def test_one_compiler_works_after_a_long_command_and_is_announced(
+    background, monkeypatch, capsys, long_s, order, lines
+):
+    monkeypatch.setattr(compiler, "_LASTED_S", long_s)
+    with compiler.compile_afterwards(), compiler.compile_afterwards():
+        (process,) = background
+    assert process.communicate()[0] == f"{os.getcwd()}/relative\n{order}"
+    assert capsys.readouterr().err.count("in the background") == lines
+
+
+def test_a_compilation_that_has_failed_is_not_repeated_after_each_command(background):
+    loader.folder().mkdir(parents=True)
+    (loader.folder() / "failure").write_text("cc ended with 1")
+    with compiler.compile_afterwards():
+        assert background == []
 
 
 @needs_compiler
@@ -140,13 +150,3 @@ def test_each_module_is_compiled_and_loads(name):
     importlib.import_module("raftmon.adapters.etcd.codec.head_scan")
 
     assert loader.twin(name) is not None, "run python -m raftmon.setup.speedups.compiler"
-
-
-def test_the_compiler_in_the_background_gets_a_relative_cache_as_an_absolute_path(tmp_path, monkeypatch):
-    started = []
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("RAFTMON_CACHE", "relative")
-    monkeypatch.setattr(compiler.sandbox, "inside", lambda: False)
-    monkeypatch.setattr(compiler.subprocess, "Popen", lambda _command, **options: started.append(options))
-    compiler.compile_behind()
-    assert [options["env"]["RAFTMON_CACHE"] for options in started] == [str(tmp_path / "relative")]
