@@ -34,9 +34,12 @@ class StoreRoom:
 
     Whatever the full disk raises inside ends the block without an exception, and ``full`` is true: the command then
     reports what it has, and ``sentence``. Raises RaftmonError if the disk is full from the start.
+
+    A thread watches the disk, unless the room ``is_polled``: then the block must call ``poll``.
     """
 
-    def __init__(self, store: Path) -> None:
+    def __init__(self, store: Path, *, is_polled: bool = False) -> None:
+        self._is_polled = is_polled
         self.full = False
         self.sentence = (
             f"the disk that holds {store} is full, and the command ended there: make room, or give --store a folder on "
@@ -52,8 +55,9 @@ class StoreRoom:
             raise RaftmonError(self.sentence)
         if threading.current_thread() is threading.main_thread():
             end_as_by_ctrl_c()
-            self._watcher = threading.Thread(target=self._watch, args=(threading.get_ident(),), daemon=True)
-            self._watcher.start()
+            if not self._is_polled:
+                self._watcher = threading.Thread(target=self._watch, args=(threading.get_ident(),), daemon=True)
+                self._watcher.start()
         return self
 
     def __exit__(
@@ -77,6 +81,12 @@ class StoreRoom:
         if error is None or not self.full:
             return False
         return is_full(error) or isinstance(error, KeyboardInterrupt | RaftmonError | OSError)
+
+    def poll(self) -> None:
+        """Raise KeyboardInterrupt if the disk is full."""
+        if self._free_bytes() < _FULL_BYTES:
+            self.full = True
+            raise KeyboardInterrupt
 
     def check(self) -> None:
         """After a run that failed: raise RaftmonError if the disk has so little room that this may be the reason."""

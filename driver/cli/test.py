@@ -165,8 +165,8 @@ def _check_codec(arguments: argparse.Namespace) -> int:
 def _run_scripts(config: ScriptConfig) -> int:
     """Run the scripts, and return the exit status. A server that has no room for its data is not at fault."""
     check_store(config.store)
-    with StoreRoom(config.store) as room:
-        status = run_scripts(config, _say)
+    with StoreRoom(config.store, is_polled=True) as room:  # a process with a thread could not fork the tests
+        status = run_scripts(config, _say, room.poll)
         if status in (EXIT_INVALID, EXIT_UNKNOWN):
             room.check()
         if not room.full:

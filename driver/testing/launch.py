@@ -18,14 +18,15 @@ import orjson
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.options import system_option
 from raftmon.adapters.raft_traits import traits_of
-from raftmon.adapters.registry import system_meant, with_server
+from raftmon.adapters.registry import SYSTEMS, system_meant, with_server
 from raftmon.driver.quantities import plain_number
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing import scripts
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, EXIT_USAGE, EXIT_VALID, InputError
 from raftmon.setup.process import sandbox
-from raftmon.setup.process.limits import START_S, free_memory, has_cpu_quota
-from raftmon.setup.process.python_child import end_with_parent, module_command
+from raftmon.setup.process.forking import preload, start_program
+from raftmon.setup.process.limits import START_S, free_memory, has_cpu_quota, uncollected
+from raftmon.setup.process.python_child import end_with_parent, wait_until_ended
 from raftmon.setup.util.notices import notify_once
 
 if TYPE_CHECKING:
@@ -48,6 +49,8 @@ _BYTES_PER_JOB = 1 << 30
 _FOLDER = Path(scripts.__file__).parent
 _ISOLATION = ("-p", "no:cacheprovider", "--import-mode=importlib", f"--confcutdir={_FOLDER}", "-o", "addopts=")
 """Options of pytest. The scripts' folder may be read-only, or inside a project with its own configuration of pytest."""
+_SESSION = "raftmon.driver.testing.script_session"
+_POLL_S = 1.0
 _INTERRUPTED_S = 6.0
 _NO_TESTS = 5  # pytest's exit status if no test was selected
 
@@ -111,11 +114,18 @@ class ContractResult:
     corrections: list[str] = field(default_factory=list)
 
 
-def run_scripts(config: ScriptConfig, say: Callable[[str], None]) -> int:
+def run_scripts(config: ScriptConfig, say: Callable[[str], None], poll: Callable[[], None] | None = None) -> int:
     """Run test scripts in a child process, which prints their results, and return raftmon's exit status.
 
-    ``say`` announces each of several rounds. Raises InputError if the configuration is invalid or selects no test.
+    ``say`` announces each of several rounds. ``poll`` is called every second, and may raise KeyboardInterrupt.
+    Raises InputError if the configuration is invalid or selects no test.
     """
+    # A fork spares the child its imports. It must inherit neither a user's code nor another session of pytest.
+    has_user_code = config.system not in SYSTEMS or config.rule_files or config.codecs
+    if not has_user_code and "pytest" not in sys.modules:
+        with uncollected():
+            preload(_SESSION)
+
     # These import pytest and the checkers, which --help does not need.
     from raftmon.driver.testing.deadlines import script_timeout_s
     from raftmon.driver.testing.kept_runs import open_invocation
@@ -126,13 +136,15 @@ def run_scripts(config: ScriptConfig, say: Callable[[str], None]) -> int:
     election_timeout_s = traits_of(adapter).election_timeout_s[1]
 
     # A refused sandbox prints its cause and the remedies. Every test would repeat them.
-    if not sandbox.inside() and (status := _run_child(sandbox.sandboxed([sys.executable, "-S", "-c", ""]))):
-        return status
+    if not sandbox.inside():
+        probe = subprocess.Popen(sandbox.sandboxed([sys.executable, "-S", "-c", ""]), preexec_fn=end_with_parent)
+        if status := _await_status(probe):
+            return status
 
     if config.test_timeout_s is None:
         config = replace(config, test_timeout_s=script_timeout_s(config.start_timeout_s, election_timeout_s))
     with open_invocation(config.store) as invocation:
-        return _run_rounds(_build_command(config, invocation), config.rounds, say, config.junit)
+        return _run_rounds(_build_command(config, invocation), config.rounds, say, config.junit, poll)
 
 
 def list_tests(config: ScriptConfig) -> int:
@@ -142,7 +154,7 @@ def list_tests(config: ScriptConfig) -> int:
 
 def _build_command(config: ScriptConfig, invocation: str) -> list[str]:
     names = list(SCRIPTS) if config.script == "all" else [config.script]
-    command = [*module_command("raftmon.driver.testing.script_session"), str(config.jobs or _choose_jobs())]
+    command = [_SESSION, str(config.jobs or _choose_jobs())]
     command += [invocation, *(str(_FOLDER / SCRIPTS[name]) for name in names)]
     command += [*_ISOLATION, *_format_plugin_options(config)]
     if config.name_filter is not None:
@@ -181,12 +193,12 @@ def _run_contract_parts(config: ContractConfig, json_lines: Path, say: Callable[
     arguments = [config.system, "--nodes", str(config.nodes), "--start-timeout", f"{config.start_timeout_s:g}"]
     arguments += ["--options", orjson.dumps(options).decode(), f"--append-json={json_lines}"]
 
-    monitored = [*module_command("raftmon.driver.testing.monitored_contract"), *arguments]
+    monitored = ["raftmon.driver.testing.monitored_contract", *arguments]
     is_described = config.system.endswith(".toml")
     if is_described and (status := _run_child([*monitored, "--list"])) != EXIT_VALID:
         return status
 
-    status = _run_rounds([*module_command("raftmon.adapters.contract"), *arguments], config.rounds, say)
+    status = _run_rounds(["raftmon.adapters.contract", *arguments], config.rounds, say)
     return _run_child(monitored) if status == EXIT_VALID else status
 
 
@@ -247,7 +259,13 @@ def _format_plugin_options(config: ScriptConfig) -> Iterator[str]:
             yield f"--raftmon-{option}={value}"
 
 
-def _run_rounds(command: list[str], rounds: int, say: Callable[[str], None], junit: Path | None = None) -> int:
+def _run_rounds(
+    command: list[str],
+    rounds: int,
+    say: Callable[[str], None],
+    junit: Path | None = None,
+    poll: Callable[[], None] | None = None,
+) -> int:
     """Run a command ``rounds`` times or until it fails, and return the exit status. Each round has its JUnit file."""
     for number in range(1, rounds + 1):
         if rounds > 1:
@@ -258,7 +276,7 @@ def _run_rounds(command: list[str], rounds: int, say: Callable[[str], None], jun
             path = junit.with_stem(f"{junit.stem}-{number}") if rounds > 1 else junit
             junit_options = [f"--junit-xml={path}"]
 
-        status = _run_child([*command, *junit_options])
+        status = _run_child([*command, *junit_options], poll)
         if status != EXIT_VALID:
             return status
     return EXIT_VALID
@@ -274,11 +292,21 @@ def _await_interrupted(child: subprocess.Popen[bytes]) -> None:
         child.kill()
 
 
-def _run_child(command: list[str]) -> int:
-    """Run a command, and translate its exit status into one of raftmon."""
-    with subprocess.Popen(command, preexec_fn=end_with_parent) as child:
+def _run_child(command: list[str], poll: Callable[[], None] | None = None) -> int:
+    """Run a command, which is a module of raftmon and its arguments, and return raftmon's exit status."""
+    program, *arguments = command
+    return _await_status(start_program(program, arguments, preexec_fn=end_with_parent), poll)
+
+
+def _await_status(child: subprocess.Popen[bytes], poll: Callable[[], None] | None = None) -> int:
+    """Wait for the end of a child, and translate its exit status into one of raftmon."""
+    with child:
         try:
-            status = child.wait()
+            while (status := child.poll()) is None:
+                if poll is not None:
+                    poll()
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    wait_until_ended(child, _POLL_S)
         except KeyboardInterrupt:
             _await_interrupted(child)
             raise

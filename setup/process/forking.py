@@ -1,8 +1,9 @@
 """Starts a program of raftmon as a fork of this process, which spares it an interpreter's start and its imports.
 
-A program is a package whose ``__main__`` has ``main(arguments) -> status``. It is forked only after ``preload``, and
-only while this process has a single thread, because a lock of another thread would stay locked in the fork. Otherwise
-it runs in a new interpreter. Both ways give the same parent, namespaces, descriptors and signal handlers.
+A program is a module, or a package's ``__main__``, with ``main(arguments) -> status``. It is forked only after
+``preload``, and only while this process has a single thread, because a lock of another thread would stay locked in the
+fork. Otherwise it runs in a new interpreter. Both ways give the same parent, namespaces, descriptors and signal
+handlers.
 
 A fork shares the state of all imported modules, and ends without Python's finalization. So do not preload a program
 that will run a user's code, or in a process that runs it.
@@ -35,16 +36,20 @@ _main_by_program: dict[str, Callable[[list[str]], int]] = {}
 
 def preload(program: str) -> None:
     """Import a program, and let this process and its forks start it by forking."""
-    _main_by_program[program] = import_module(f"{program}.__main__").main
+    module = import_module(program)
+    if hasattr(module, "__path__"):
+        module = import_module(f"{program}.__main__")
+    _main_by_program[program] = module.main
 
 
 def start_program(
     program: str, arguments: Sequence[str], *, pass_fds: Collection[int] = (), **options: Any
 ) -> subprocess.Popen[bytes]:
-    """Start ``python -m program``. ``options`` are Popen's standard streams and ``start_new_session``."""
+    """Start ``python -m program``. ``options`` are Popen's streams, ``preexec_fn`` and ``start_new_session``."""
     if program in _main_by_program and _has_single_thread():
+        sys.stdout.flush()  # or the fork would write the buffered text again
         # Popen forks and connects the streams. The function never returns, so the command is not executed.
-        options["preexec_fn"] = partial(_run_in_fork, program, arguments, pass_fds)
+        options["preexec_fn"] = partial(_run_in_fork, program, arguments, pass_fds, options.get("preexec_fn"))
     return subprocess.Popen(module_command(program, *arguments), pass_fds=pass_fds, **options)
 
 
@@ -55,13 +60,17 @@ def _has_single_thread() -> bool:
         return False
 
 
-def _run_in_fork(program: str, arguments: Sequence[str], pass_fds: Collection[int]) -> NoReturn:
+def _run_in_fork(
+    program: str, arguments: Sequence[str], pass_fds: Collection[int], prepare: Callable[[], object] | None
+) -> NoReturn:
     status = 1
     try:
         gc.freeze()  # the parent's garbage would close descriptors whose numbers are in use again
         gc.enable()
         _reset_output()
         _reset_signals()
+        if prepare is not None:
+            prepare()
         _set_command_line(module_command(program, *arguments))
         _close_descriptors(keep={0, 1, 2, *pass_fds})  # Popen returns in the parent when its pipe is closed here
         status = _main_by_program[program](list(arguments))
