@@ -1,4 +1,6 @@
 # Prints `make help`: the headings (##@) and the described targets (##) of a Makefile, wrapped for 80 columns.
+# With -v sections=N, it stops after N headings.
+/^##@ / && sections && headings == sections { exit }
 /^##@ / { printf "%s%s\n", (headings++ ? "\n" : ""), substr($0, 5) }
 
 /^[a-z-]+:.*## / {

@@ -18,12 +18,22 @@ from tests.bench.diagnosis.incidents.cases import Incident
 from tests.bench.diagnosis.incidents.certificates import Authority
 from tests.bench.diagnosis.incidents.member import Member, RequestFailed
 from tests.bench.diagnosis.incidents.network import create_hosts
-from tests.bench.diagnosis.lab import require
 
 T = TypeVar("T")
 
 FILTER = "tcp port 2380 or icmp or icmp6"
 """As in docs/messages.md."""
+
+
+class NoEffect(Exception):
+    """The servers do not show what the case is meant to show, so its captures are discarded."""
+
+
+def require(holds: bool, observation: str) -> str:
+    """Return the observation. Raises NoEffect with it unless the condition holds."""
+    if not holds:
+        raise NoEffect(observation)
+    return observation
 
 
 def retry(request: Callable[[], T]) -> T:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import statistics
 import time
 
-from tests.bench.diagnosis.incidents.lab import Lab
+from tests.bench.diagnosis.incidents.lab import Lab, require
 from tests.bench.diagnosis.incidents.member import TIMEOUT_S, Member, RequestFailed
-from tests.bench.diagnosis.lab import require
 
 
 def verify_log(member: Member, pattern: str, least: int = 1) -> str:

@@ -21,9 +21,8 @@ from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.process import sandbox
 from tests.bench.diagnosis.incidents import steps
 from tests.bench.diagnosis.incidents.cases import HALVES, Incident, load_incidents
-from tests.bench.diagnosis.incidents.lab import Lab
+from tests.bench.diagnosis.incidents.lab import Lab, NoEffect
 from tests.bench.diagnosis.incidents.proofs import verify_quorum
-from tests.bench.diagnosis.lab import NoEffect
 
 CAPTURE_S = 30.0
 _NICE = -15

@@ -19,7 +19,8 @@ from raftmon.driver.wrapping import print_columns
 from tests.bench.diagnosis.incidents.cases import HALVES, HEALTHY, Incident, load_incidents
 from tests.bench.diagnosis.incidents.record import Recording
 from tests.bench.diagnosis.incidents.scoring import Outcome, judge
-from tests.bench.diagnosis.score import GOAL
+
+GOAL = 0.9
 
 
 @dataclass(frozen=True)

@@ -11,16 +11,17 @@ import shutil
 import signal
 import socket
 import time
+from collections.abc import Iterator
 
 from raftmon.setup.disks.disk import Behaviour
 from raftmon.setup.process.clocks import ShiftedClocks
 from tests.bench.diagnosis.incidents.certificates import Authority
-from tests.bench.diagnosis.incidents.lab import Lab, retry
+from tests.bench.diagnosis.incidents.lab import Lab, require, retry
 from tests.bench.diagnosis.incidents.member import Member, RequestFailed
 from tests.bench.diagnosis.incidents.network import run
 from tests.bench.diagnosis.incidents.proofs import verify_healthy, verify_log, verify_retransmissions, verify_slow
-from tests.bench.diagnosis.lab import require
-from tests.bench.diagnosis.troubles import Steps
+
+Steps = Iterator[str | None]
 
 _RESTART_S = 5.0
 """The pause of a service manager before it starts a process again."""

@@ -1,9 +1,4 @@
-"""A node whose votes are lost wins no election, and no connection breaks: ``make votes``, on etcd and other systems.
-
-    pytest tests/tools/vote_cases.py --system ovsdb
-
-Not part of ``make test``: five elections take up to a minute where election timeouts are long.
-"""
+"""A node whose votes are lost wins no election, and no connection breaks."""
 
 from __future__ import annotations
 
@@ -17,6 +12,7 @@ from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.view import RST, PacketView
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.util.waiting import eventually
+from tests.tools.message_effects import on_systems
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 ELECTIONS = 5
@@ -31,7 +27,8 @@ def asked(cluster, sql, *values):
     return []
 
 
-def test_a_node_whose_votes_are_lost_wins_none_of_five_elections(cluster, monitor):
+@on_systems("etcd", "nats", "pysyncobj", "ovsdb", "hashicorp-raft", "dqlite")
+def test_a_node_whose_votes_are_lost_wins_none_of_five_elections(cluster, monitor, system):
     leader = cluster.leader(60.0)
     loser, other = cluster.others(leader)
     since_ns = time.monotonic_ns()
@@ -71,7 +68,7 @@ def test_a_node_whose_votes_are_lost_wins_none_of_five_elections(cluster, monito
     cluster.resume(leader)
     eventually(cluster.inner.leader, "a leader again", 60.0)
     resets = connection_resets(cluster, {loser, other}, since_ns, until_ns)
-    print(f"{cluster.inner.system}: {elections()} elections, {hits} votes lost, 0 won, {len(resets)} resets")
+    print(f"{system}: {elections()} elections, {hits} votes lost, 0 won, {len(resets)} resets")
     assert resets == [], f"connections between {loser} and {other} were reset"
 
 

@@ -1,6 +1,6 @@
-"""Every action on every system whose messages can be edited, judged at the receiver: ``make message-effects``.
+"""Every action on every system whose messages can be edited, judged at the receiver.
 
-    pytest tests/tools/message_effects.py -k 'nats and hold'
+    make message-effects ARGS="-k 'nats and hold'"
 
 Each action runs in four settings, in which each pair of mode, time and size occurs. Not part of ``make test``.
 """

@@ -1,6 +1,4 @@
-"""Every action on messages that a system's codec offers, live: ``make message-actions``, or for one system
-
-    pytest tests/tools/message_actions.py --system nats
+"""Every action that a system's codec offers, on heartbeats.
 
 A follower answers each heartbeat once. So one message lost, doubled, held, replayed, delivered again or forged changes
 by one how many answers it owes, in its own words on the wire. Not part of ``make test``.
@@ -17,6 +15,7 @@ import pytest
 from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.util.waiting import eventually
+from tests.tools.message_effects import on_systems
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 DELAY_MS = 70  # shorter than any heartbeat interval
@@ -105,8 +104,8 @@ class Heartbeats:
         return [ms for (ms,) in self.rows(sql, self.back, self.leader, self.follower, self.since) if ms is not None]
 
 
-def test_every_action_is_seen_in_the_followers_answers(cluster, monitor):
-    system = cluster.inner.system
+@on_systems("etcd", "nats", "pysyncobj", "ovsdb", "hashicorp-raft", "dqlite", "zookeeper")
+def test_every_action_is_seen_in_the_followers_answers(cluster, monitor, system):
     codec = codec_of(system, all_codecs(()))
     cluster.leader(60.0)
     beats = Heartbeats(cluster)
