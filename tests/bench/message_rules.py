@@ -1,8 +1,6 @@
-"""What rules on messages cost etcd if they match nothing: ``python -m tests.bench.message_rules [--only snapshot]``.
+"""What rules on messages cost a snapshot if they match nothing: ``python -m tests.bench.message_rules``.
 
-- ``throughput``: puts per second of 8 clients with a rule on every link, over those behind the C loop that accepts.
-- ``snapshot``: the time in which a member receives a snapshot with such a rule, over the time without it.
-
+It divides the time in which a member receives a snapshot with such a rule by the time without it.
 Each ratio is taken within one round, and the median over the rounds is printed.
 """
 
@@ -25,23 +23,14 @@ from raftmon.adapters.registry import system, with_server
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.setup.network.namespaces import Network
 from raftmon.setup.process import sandbox
 from raftmon.setup.topology import Topology
 from raftmon.testing import eventually
-from tests.bench import cost, measure
-from tests.bench.__main__ import build
-from tests.bench.variants import PRESENTED, TRANSPARENT, Variant, between
 
 RULES = (
     "MsgTimeoutNow delay 1ms",  # appends need not be read
-    "term > 1000000 drop",  # the header of every message is read
     'MsgApp key has "absent" drop',  # the entries of every append are decoded
 )
-C_LOOP = Variant("c_loop", "C accept loop", "accept_loop", TRANSPARENT)
-MEMORY = Path("/dev/shm")
-CLIENTS = 8
-WARM_UP_MS = 500
 PATIENCE_S = 300
 ENTRIES_UNTIL_SNAPSHOT = 6000  # a leader keeps 5,000 for slow followers
 COMPACTION_PAUSE_S = 31  # a leader does not compact its log for 30 s after it has sent a snapshot
@@ -50,40 +39,6 @@ _RECEIVE_SECONDS = re.compile(r"^etcd_network_snapshot_receive_total_duration_se
 
 def summarize(ratios: Sequence[float]) -> str:
     return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
-
-
-def count_puts(variant: Variant, network: Network, folder: Path, milliseconds: int) -> int:
-    """Return the number of puts to a fresh cluster, and print the CPU time of the queue's program per put."""
-    with (
-        between(variant, folder, folder) as program,
-        measure.etcd_members(network, variant.topology, MEMORY) as members,
-    ):
-        leader = measure.find_leader(*members)
-        put = [str(folder / "traffic"), "put", leader.address, str(CLIENT_PORT), str(CLIENTS)]
-        measure.run(network, "c1", *put, str(WARM_UP_MS))
-
-        pids = cost.processes(program["pid"])
-        before_ns = {name: cost.spent_ns(pid) for name, pid in pids.items()}
-        puts = len(measure.run(network, "c1", *put, str(milliseconds)).split())
-        costs = [f"{name} {(cost.spent_ns(pid) - before_ns[name]) / 1e3 / puts:.0f}" for name, pid in pids.items()]
-
-    print(f"  {variant.words}: {puts * 1000 // milliseconds} puts/s; CPU per put: {', '.join(costs)}", flush=True)
-    return puts
-
-
-def compare_throughput(rounds: int, milliseconds: int) -> None:
-    ratios: defaultdict[str, list[float]] = defaultdict(list)
-    with tempfile.TemporaryDirectory(prefix="raftmon-bench-", dir=MEMORY) as name, Network(PRESENTED) as network:
-        folder = Path(name)
-        build(folder)
-        for _ in range(rounds):
-            baseline = count_puts(C_LOOP, network, folder, milliseconds)
-            for rule in RULES:
-                variant = Variant("rule", rule, "raftmon", PRESENTED, (rule,), decode="etcd")
-                ratios[rule].append(count_puts(variant, network, folder, milliseconds) / baseline)
-
-    for rule in RULES:
-        print(f"throughput with `{rule}` over the C loop's: {summarize(ratios[rule])}")
 
 
 def client_address(cluster: Cluster, node: str) -> str:
@@ -136,7 +91,7 @@ def compare_snapshots(rounds: int, megabytes: int) -> None:
             if number:
                 time.sleep(COMPACTION_PAUSE_S)
             baseline = time_snapshot(cluster, leader, behind, ())
-            for rule in (RULES[0], RULES[-1]):
+            for rule in RULES:
                 time.sleep(COMPACTION_PAUSE_S)
                 ratios[rule].append(time_snapshot(cluster, leader, behind, (rule,)) / baseline)
 
@@ -147,17 +102,12 @@ def compare_snapshots(rounds: int, megabytes: int) -> None:
 def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(prog="python -m tests.bench.message_rules", description=__doc__)
-    parser.add_argument("--only", choices=("throughput", "snapshot"))
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--etcd-ms", type=int, default=2000, help="how long puts are counted")
     parser.add_argument("--megabytes", type=int, default=300, help="of the snapshot")
     options = parser.parse_args()
 
     sandbox.enter()
-    if options.only != "snapshot":
-        compare_throughput(options.rounds, options.etcd_ms)
-    if options.only != "throughput":
-        compare_snapshots(options.rounds, options.megabytes)
+    compare_snapshots(options.rounds, options.megabytes)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,5 @@
 """What a user waits for in the three jobs: ``python -m tests.bench.waits [--only PART,PART]``, on a quiet machine.
 
-rules    etcd's operations under Python rules that do nothing, relative to those without a rule
 run      the default run, and questions about it, relative to the same questions about a tiny run
 long     the same for a run that is ten times as long
 first    the default run without compiled modules, as in a new checkout
@@ -12,7 +11,6 @@ from __future__ import annotations
 
 import argparse
 import os
-import statistics
 import struct
 import subprocess
 import sys
@@ -86,19 +84,6 @@ class Benchmark:
         self._options = options
         self._folder = folder
 
-    def measure_rules(self) -> None:
-        shares: dict[str, list[float]] = {"packet": [], "message": []}
-        for _ in range(self._options.rounds):
-            without = self._count_operations()
-            for function, values in shares.items():
-                rules = self._folder / f"idle_{function}.py"
-                rules.write_text(f"def {function}(view):\n    return None\n")
-                values.append(self._count_operations("--rules", rules) / without)
-
-        for function, values in shares.items():
-            spread = f"{min(values):.2f} to {max(values):.2f}"
-            print(f"operations with an idle {function}(view): {statistics.median(values):.2f} ({spread})")
-
     def measure_run(self) -> None:
         self._ask_questions(self._default_run)
 
@@ -151,11 +136,6 @@ class Benchmark:
         count = run.counters()["recorder"]["sinks"]["messages"]["messages"]
         print(f"  listing all {count:,} messages: {self._call('messages', run.path)}")
 
-    def _count_operations(self, *options: object) -> int:
-        load_s = max(1, self._options.seconds // 5)
-        self._call("run", "--fault", "none", "--duration", load_s, "--store", "rules", *options)
-        return sum(event.get("type") == "ok" for event in json_lines(self._folder / "rules/latest/history.jsonl"))
-
     def _call(self, *arguments: object, interpreted: bool = False) -> Cost:
         """Run a command of raftmon. End the benchmark if it fails."""
         command = [str(self._options.raftmon.absolute()), *map(str, arguments)]
@@ -182,7 +162,6 @@ def _format_size(path: Path) -> str:
 
 
 _PARTS = {
-    "rules": Benchmark.measure_rules,
     "run": Benchmark.measure_run,
     "long": Benchmark.measure_long,
     "first": Benchmark.measure_first,
@@ -195,7 +174,7 @@ def main() -> None:
     """Measure and print."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", default=",".join(_PARTS), metavar="PART,PART")
-    parser.add_argument("--rounds", type=int, default=3, help="of the rules and of each question")
+    parser.add_argument("--rounds", type=int, default=3, help="of each question")
     parser.add_argument("--seconds", type=int, default=20, help="of the default run's load")
     parser.add_argument("--copies", type=int, default=20, help="of its packets in the large capture")
     parser.add_argument("--appends", type=int, default=_APPENDS)
