@@ -4,14 +4,32 @@ from __future__ import annotations
 
 import shutil
 import textwrap
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from raftmon.adapters import environment
 from raftmon.adapters.etcd.backups import check_backup
-from raftmon.adapters.etcd.flags import ENVIRONMENT_PREFIX, Setting, find_unknown, parse_flags, parse_variable
-from raftmon.adapters.etcd.settings import WITHHELD, index_settings, sort_settings, writes_outside
+from raftmon.adapters.etcd.flags import (
+    ENVIRONMENT_PREFIX,
+    Setting,
+    find_unknown,
+    parse_flags,
+    parse_variable,
+    split_gates,
+    translate_flags,
+    version_numbers,
+)
+from raftmon.adapters.etcd.settings import (
+    NOT_READ,
+    RELEASE,
+    REMARKS,
+    WITHHELD,
+    anchor_paths,
+    index_settings,
+    sort_settings,
+    writes_outside,
+)
 from raftmon.adapters.etcd.tls import MODES
 from raftmon.adapters.options import Options
 from raftmon.setup.errors import InputError
@@ -58,7 +76,9 @@ class EtcdConfiguration:
         self, given: Options, options: Mapping[str, Any], *, pre_vote: bool | None, keeps_addresses: bool
     ) -> None:
         self._options = options
-        self._file = _read_file(given, options)
+        of_file = _read_file(given, options)
+        self._file = [setting for setting in of_file if setting.flag not in REMARKS]
+        self._remarks = [setting for setting in of_file if setting.flag in REMARKS]
         given.words(environment.OPTION)  # marks the option as known; the next line uses it
         self._variables = list(map(parse_variable, environment.choose_variables(ENVIRONMENT_PREFIX, options)))
         self._flags = parse_flags(given.words("server_flags"))
@@ -75,6 +95,7 @@ class EtcdConfiguration:
         )
         self.tls = settings.tls
         self._set_aside = settings.set_aside
+        self._unresolved = settings.unresolved
 
         of_node = parse_flags(given.words("node_flags"))
         for setting in of_node:
@@ -98,9 +119,12 @@ class EtcdConfiguration:
             raise InputError(f"{place}: {name} is {setting.text!r}: give a whole number of milliseconds")
         return int(setting.text)
 
+    def _find_binary(self) -> str | None:
+        return shutil.which(self._options.get("server") or "etcd")
+
     def _find_unknown(self, binary: str | None = None) -> list[Setting]:
         """Return the settings that a binary lacks, and that etcd would ignore where the user has put them."""
-        binary = binary or shutil.which(self._options.get("server") or "etcd")
+        binary = binary or self._find_binary()
         optional = [
             setting
             for setting in self.used.values()
@@ -113,7 +137,9 @@ class EtcdConfiguration:
         flags = index_settings(parse_flags(own_flags))
         variables = []
         unknown = self._find_unknown(binary)
-        for name, setting in self.used.items():
+        node_folder = Path(flags["data-dir"].text).parent
+        for name, given in self.used.items():
+            setting = anchor_paths(given, node_folder)
             if setting.variable and not (setting.place or setting.depends_on_version or name in flags):
                 variables.append(f"{setting.variable}={setting.text}")  # some have no flag
             elif setting not in unknown:
@@ -140,17 +166,53 @@ class EtcdConfiguration:
             return ""
         unknown = self._find_unknown()
         used = [setting for setting in self.used.values() if setting not in unknown]
+        binary = self._find_binary()
+        version = version_numbers(binary) if binary and self._file else ()
         parts = {
+            "in effect": self._describe_effect(version) if self._file else "",
             "used": ", ".join(f"{setting.name}={setting.text}" for setting in used),
             "with raftmon's certificates": "" if self.tls == "off" else f"tls={self.tls}",
             "set aside": _list_names(self._set_aside.values()),
+            "renamed for this release": ", ".join(self._list_renamed(used, version)),
             "unknown to this release": _list_names(unknown),
+            "warning, another release": self._describe_other_release(version),
+            "warning, not read": "; ".join(self._list_unread()),
         }
         wrapper = textwrap.TextWrapper(
             shutil.get_terminal_size().columns, "  ", "    ", break_long_words=False, break_on_hyphens=False
         )
         rows = [wrapper.fill(f"{label}: {text}") for label, text in parts.items() if text]
         return "\n".join(["your settings of etcd", *rows])
+
+    def _describe_effect(self, version: tuple[int, ...]) -> str:
+        parts = [f"etcd {'.'.join(map(str, version))}"] if version else []
+        for name, words, value_ms in (
+            ("heartbeat-interval", "heartbeat", self.heartbeat_ms),
+            ("election-timeout", "election timeout", self.election_ms),
+        ):
+            parts.append(f"{words} {value_ms} ms" + ("" if name in self.used else " (default)"))
+        return ", ".join(parts)
+
+    def _list_renamed(self, used: Collection[Setting], version: tuple[int, ...]) -> Iterator[str]:
+        """Yield the settings of the file that the nodes get under another name."""
+        for written in self._file:
+            for setting in split_gates([written]):
+                if setting in used and setting.depends_on_version and version:
+                    (spelled,) = parse_flags(translate_flags([setting.as_flag()], version))
+                    if spelled.flag != written.flag:
+                        yield f"{written.flag} to {spelled.flag}"
+
+    def _describe_other_release(self, version: tuple[int, ...]) -> str:
+        running = ".".join(map(str, version))
+        for remark in self._remarks:
+            if remark.flag == RELEASE and version and not f"{running}.".startswith(f"{remark.text}."):
+                return f"the file names etcd {remark.text}, whose defaults may differ: choose the release with --server"
+        return ""
+
+    def _list_unread(self) -> Iterator[str]:
+        yield from (remark.text for remark in self._remarks if remark.flag == NOT_READ)
+        if self._unresolved:
+            yield f"the variables that set {_list_names(self._unresolved.values())}"
 
     def record(self) -> dict[str, Any]:
         """Return options with the same effect in any folder and shell, without the values that were set aside.
@@ -165,7 +227,7 @@ class EtcdConfiguration:
 
         options: dict[str, Any] = {}
         if self._file:
-            options["config"] = [setting.as_flag() for setting in withhold(self._file)]
+            options["config"] = [setting.as_flag() for setting in (*withhold(self._file), *self._remarks)]
         if self._variables:
             options[environment.OPTION] = [f"{one.variable}={one.text}" for one in withhold(self._variables)]
         if (flags := withhold(self._flags)) != self._flags:

@@ -10,6 +10,7 @@ import os
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from pathlib import Path
 
 from raftmon.adapters.etcd.flags import Setting, parse_flags, split_gates
 from raftmon.adapters.etcd.tls import EtcdTls
@@ -21,11 +22,20 @@ PEER_PORT = 2380
 WITHHELD = "(set aside)"
 """What a run records in place of the value of a setting that it has set aside."""
 
+NOT_READ = "not-read"
+RELEASE = "for-release"
+REMARKS = (NOT_READ, RELEASE)
+"""What else is known of a file. They have the form of settings, so that a run records them with those."""
+
 _FOLDERS = ("data-dir", "wal-dir")
 _OF_OTHER_CLUSTER = re.compile(
-    r"name|initial-cluster.*|.*advertise-.*|listen-client-http-urls|host-whitelist|discovery.*|proxy.*|force-new-cluster"
-    r"|.*cert-allowed-.*|.*crl-file|environment-file"
+    r"name|initial-cluster.*|.*advertise-.*|listen-client-http-urls|discovery.*|proxy.*|force-new-cluster"
+    r"|environment-file"
 )
+_RESTRICTION = re.compile(r"host-whitelist|.*cert-allowed-.*|.*crl-file")
+_IDENTITY = re.compile(r"name|initial-cluster|.*advertise-.*")
+_UNEXPANDED = re.compile(r"\$[\w{(]|`")
+_LOG_STREAMS = ("", "default", "stderr", "stdout", "systemd/journal")
 _SECRET = re.compile(r"password|passwd|passphrase|secret|credential|(?<!^auth)-token$|-key$")
 _CERTIFICATE = re.compile(r"(peer-)?(auto-tls|(client-)?(cert|key)-file|(trusted-)?ca-file)")
 _TLS_TUNING = ("cipher-suites", "tls-min-version", "tls-max-version")
@@ -38,10 +48,14 @@ SettingsByName = Mapping[str, Setting]
 
 @dataclass(frozen=True, slots=True)
 class SortedSettings:
-    """The settings that the nodes get, those that they do not, and the cluster's mode of TLS."""
+    """The settings that the nodes get, those that they do not, and the cluster's mode of TLS.
+
+    The values of the ``unresolved`` ones come from variables that their file does not define.
+    """
 
     used: SettingsByName
     set_aside: SettingsByName
+    unresolved: SettingsByName
     tls: str
 
 
@@ -69,8 +83,10 @@ def sort_settings(given: Iterable[Setting], tls: str | None, *, keeps_addresses:
             f"{file.place or file.variable or 'the server flags'}: config-file makes etcd ignore all flags, also those "
             f"that form the cluster: give --system-option config={file.text} instead"
         )
-    used = {name: setting for name, setting in settings.items() if name not in set_aside}
-    return SortedSettings(used, set_aside, tls)
+    wanted = {name: setting for name, setting in settings.items() if name not in set_aside}
+    unresolved = {name: each for name, each in wanted.items() if each.place and _UNEXPANDED.search(each.as_flag())}
+    used = {name: setting for name, setting in wanted.items() if name not in unresolved}
+    return SortedSettings(used, set_aside, unresolved, tls)
 
 
 def keep_tuning(flags: Iterable[str]) -> list[str]:
@@ -85,6 +101,16 @@ def writes_outside(setting: Setting) -> bool:
     if setting.name == "log-outputs":
         return any(":" in output or leaves_node_folder(output) for output in setting.text.split(","))
     return setting.name in _FOLDERS and leaves_node_folder(setting.text)
+
+
+def anchor_paths(setting: Setting, folder: Path) -> Setting:
+    """Return a setting with the relative paths that it writes to placed in a node's folder."""
+    if setting.name in _FOLDERS and setting.value:
+        return setting._replace(value=str(folder / setting.text))
+    if setting.name == "log-outputs":
+        outputs = [output if output in _LOG_STREAMS else str(folder / output) for output in setting.text.split(",")]
+        return setting._replace(value=",".join(outputs))
+    return setting
 
 
 def _choose_tls(settings: SettingsByName) -> str:
@@ -112,6 +138,8 @@ def _fits(setting: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
         return False
     if setting.value == WITHHELD:
         return False
+    if _RESTRICTION.fullmatch(name):
+        return _is_meant_for_nodes(setting, settings, tls)
     if name.startswith("listen-"):
         return _can_listen(setting, settings, tls)
     if name == "auth-token":
@@ -123,6 +151,16 @@ def _fits(setting: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
     if "log-rotation" in name:
         return "log-outputs" in settings and _fits(settings["log-outputs"], settings, tls)
     return _fits_tls(setting, settings, tls)
+
+
+def _is_meant_for_nodes(restriction: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
+    """Whether a limit on who may connect was given on purpose, and not with a file or a pasted command."""
+    is_pasted = any(_IDENTITY.fullmatch(name) and not setting.place for name, setting in settings.items())
+    if restriction.place or is_pasted:
+        return False
+    if restriction.name.startswith("peer-"):
+        return tls.of_peers
+    return restriction.name == "host-whitelist" or tls.of_clients or _has_own_tls_listener(settings)
 
 
 def _fits_tls(setting: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:

@@ -95,12 +95,34 @@ def test_tls_is_on_where_the_settings_have_it_unless_the_option_decides(flags, t
         (["--peer-auto-tls=false"], "off"),
         (["--tls-min-version=TLS1.3"], "peers"),
         (["--listen-metrics-urls=https://127.0.0.1:2381", f"--cert-file={__file__}"], None),
-        (["--listen-client-urls=http://0.0.0.0:2379", "--log-outputs=stderr,etcd.log"], None),
+        (["--listen-client-urls=http://0.0.0.0:2379", "--log-outputs=stderr,stdout"], None),
+        (["--host-whitelist=10.77.1.2"], None),
+        (["--peer-cert-allowed-cn=n1", "--client-cert-allowed-hostname=c1", f"--client-crl-file={__file__}"], "all"),
         ([f"--auth-token=jwt,priv-key={__file__}"], None),
     ],
 )
 def test_a_flag_with_an_effect_reaches_the_node(flags, tls, tmp_path):
     assert set(flags) <= set(make_command({"server_flags": flags, "tls": tls}, tmp_path / "n1").argv)
+
+
+@pytest.mark.parametrize(
+    "options", [{"config": ["--host-whitelist=db1"]}, {"server_flags": ["--name=db1", "--host-whitelist=db1"]}]
+)
+def test_a_restriction_of_another_cluster_is_set_aside(options, tmp_path):
+    assert make_command(options, tmp_path) == make_command({}, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("options", "flag"),
+    [
+        ({"server_flags": ["--log-outputs=stderr,mine"]}, "--log-outputs=stderr,"),
+        ({"environment": ["ETCD_LOG_OUTPUTS=mine"]}, "--log-outputs="),
+        ({"node_flags": ["--data-dir", "./mine"]}, "--data-dir="),
+        ({"node_flags": ["--wal-dir=mine"]}, "--wal-dir="),
+    ],
+)
+def test_a_relative_path_lies_in_the_nodes_folder(options, flag, tmp_path):
+    assert f"{flag}{tmp_path}/mine" in make_command(options, tmp_path).argv
 
 
 def test_each_source_of_a_timeout_replaces_the_one_before(tmp_path):

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from raftmon.adapters.etcd.flags import version_numbers
 from raftmon.adapters.registry import system, with_server
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
@@ -31,6 +32,8 @@ KUBEADM = {
     "snapshot-count": "10000",
     "tls": "all",
 }
+POD = "kind: Pod\nspec: {containers: [{name: etcd, %s}]}"
+CONFIG_MAP = "kind: ConfigMap\nmetadata: {name: tuning}\ndata: {%s}\n---\n"
 EXPECTED = {"etcd.env": TUNING, "etcd.yaml": TUNING, "kubeadm-3.5.yaml": KUBEADM, EXAMPLE: KUBEADM}
 
 
@@ -59,10 +62,94 @@ def test_a_file_gives_its_tuning_however_it_is_saved(name, read):
         "kind: Pod\nspec: {containers: [{name: etcd, command: [sh, -c, exec etcd --max-wals=7]}]}",
         "kind: Service\n---\nkind: StatefulSet\nspec: {template: {spec: {containers: [{name: etcd-backup, args: [-v]},"
         "{name: etcd, env: [{name: N, value: '7'}], args: [--max-wals, $(N)]}]}}}",
+        '{\n\t"max-wals": 7.0\n}',
+        "max-wals:\t7\t# a comment\n_note: x",
+        "[Unit]\nDescription=Kim's etcd\n[Service]\nEnvironmentFile=-tuning\nEnvironment=ETCD_MAX_WALS=1",
+        '[Service]\nExecStart=etcd $OPTS $NONE\nEnvironment="OPTS=--name a --max-wals=7" NONE=',
+        "[Service]\nExecStart=docker run --rm --name etcd coreos/etcd:v3.5.1 etcd --data-dir /srv/etcd --max-wals 7",
+        "[Service]\nExecStart=k3s server --token hidden --etcd-arg max-wals=7",
+        "token: hidden\netcd-arg: [max-wals=7]",
+        "Environment=NONE=\nExecStart=etcd --cors ${NONE} --max-wals=7 ${NONE}",
+        "etcd-arg: --max-wals=7",
+        CONFIG_MAP % "ETCD_MAX_WALS: '7'",
+        CONFIG_MAP % "MAX_WALS: '7'" + POD % "envFrom: [{prefix: ETCD_, configMapRef: {name: tuning}}]",
+        CONFIG_MAP % "n: '7'"
+        + POD % "env: [{name: ETCD_MAX_WALS, valueFrom: {configMapKeyRef: {name: tuning, key: n}}}]",
+        CONFIG_MAP % "etcd.yml: 'max-wals: 7'" + POD % "args: [--config-file=/etc/etcd.yml, --max-snapshots=1]",
+        POD % "command: [sh, -ec, 'exec /bin/etcd --max-wals=7 2>&1 | tee log']",
+        "services: {web: {command: -v}, db: {image: coreos/etcd, command: etcd --max-wals 7}}",
+        "services: {etcd: {environment: [ETCD_MAX_WALS=7]}}",
+        "services: {etcd: {env_file: tuning}}",
+        "x-all: &all {environment: {ETCD_MAX_WALS: 7}}\nservices: {etcd1: {<<: *all}, etcd2: {<<: *all}}",
     ],
 )
-def test_related_forms_are_read_too(text, read):
+def test_related_forms_are_read_too(text, read, tmp_path):
+    (tmp_path / "tuning").write_text("ETCD_MAX_WALS=7\n")
     assert read(text).list_values() == {"max-wals": "7"}
+
+
+def test_keys_that_differ_from_their_flags_are_used(read):
+    settings = read("socket-options: {reuse-port: true}\nexperimental-snapshot-catch-up-entries: 77")
+    assert settings.list_values() == {"socket-reuse-port": "true", "snapshot-catchup-entries": "77"}
+    assert "not read" not in settings.describe()
+
+
+@pytest.mark.parametrize(
+    ("text", "unread"),
+    [
+        ("max-wals: 7\ntuning: {election-timeout: 5000}", "the section tuning"),
+        ("max-wals: 7\nexperimental-snapshot-catchup-entries: 77", "etcd ignores this key"),
+        ("ETCD_MAX_WALS=7\nETCD_ELECTION_TIMEOUT=${T:-5000}", "election"),
+        ("ETCD_MAX_WALS=7\nOPTS=--election-timeout=5000", "the flags in OPTS"),
+        ("ETCD_MAX_WALS=7\n. /etc/more", "line 2"),
+        ("EnvironmentFile=missing\nExecStart=etcd --max-wals=7", "EnvironmentFile missing"),
+        ("ExecStart=etcd --max-wals=7 $MORE", "$MORE"),
+        ("ExecStart=/opt/start.sh --max-wals=7", "start.sh"),
+        (POD % "args: [--max-wals=7], envFrom: [{configMapRef: {name: tuning}}]", "envFrom tuning"),
+        (POD % "args: [--max-wals=7], env: [{name: ETCD_ELECTION_TIMEOUT, valueFrom: {secretKeyRef: {}}}]", "election"),
+        (POD % "command: [sh, -c, 'export ETCD_CORS=hidden; etcd --max-wals=7']", "script (it sets ETCD_CORS)"),
+        (CONFIG_MAP % "start.sh: hidden" + POD % "args: [--max-wals=7]", "the ConfigMap tuning"),
+        ("services: {etcd: {command: --max-wals=7, extends: base}}", "extends"),
+    ],
+)
+def test_what_is_not_read_is_named_also_in_a_replay(text, unread, read):
+    first = read(text)
+    for settings in (first, system("etcd", first.record()).server_settings):
+        said = " ".join(settings.describe().split())
+        assert settings.list_values() == {"max-wals": "7"}
+        assert "heartbeat 100 ms (default), election timeout 1000 ms (default)" in said
+        assert unread.lower() in said.partition("warning, not read:")[2].lower()
+        assert "hidden" not in said
+
+
+@pytest.mark.parametrize(
+    ("text", "words"),
+    [
+        pytest.param(f"A={'x' * 1000}\nB={'$A' * 1000}\nETCD_CORS={'$B' * 1000}", "line 3: .* 4 MiB", id="variables"),
+        pytest.param(f"a: &a {'x' * 20_000}\ncors: [{'*a,' * 300}]", "4 MiB", id="aliases"),
+        pytest.param("a: &a {<<: *a}", "nests too deeply", id="a cycle"),
+        pytest.param(f"A={'x' * 1000}\nETCD_CORS={'$A' * 140}", "line 2: .* 64 KiB", id="a long value"),
+        pytest.param('cors: "a\\0"', "line 1: .* NUL", id="NUL"),
+        pytest.param("cluster: {etcd: {extraArgs: {max-wals: 7}}}", "not read .the section cluster", id="no form"),
+    ],
+)
+def test_what_cannot_be_used_is_refused_with_its_cause(text, words, read):
+    with pytest.raises(InputError, match=words):
+        read(text)
+
+
+@pytest.mark.servers
+def test_another_release_and_renamed_flags_are_named(read):
+    server = with_server("etcd", None, {})
+    release = ".".join(map(str, version_numbers(server["server"])))
+    said = read(POD % "image: 'k8s/etcd:3.6.4-0', args: [--corrupt-check-time=1m]", **server).describe()
+    said = " ".join(said.split())
+    assert f"in effect: etcd {release}, heartbeat" in said
+    assert "renamed for this release: corrupt-check-time to experimental-corrupt-check-time" in said
+    assert "the file names etcd 3.6.4" in said
+
+    same = read(POD % f"image: 'etcd:v{release}', args: [--experimental-corrupt-check-time=1m]", **server)
+    assert "release" not in same.describe()
 
 
 @pytest.mark.parametrize(
