@@ -25,7 +25,7 @@ from raftmon.driver.checkers.coverage import extent_of, with_extent
 from raftmon.driver.histories.history import History
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
 from raftmon.setup.process.limits import limit_memory
-from raftmon.setup.process.python_child import how_it_ended
+from raftmon.setup.process.python_child import fork, how_it_ended
 
 TIMEOUT_S = 60.0
 MEMORY_MB = 4000.0
@@ -115,7 +115,7 @@ def _in_child(checker: Checker, history: History, timeout_s: float | None, memor
     reader, writer = Pipe(duplex=False)
     sys.stdout.flush()
     sys.stderr.flush()
-    child = os.fork()
+    child = fork()
     if child == 0:
         status = 1
         try:

@@ -30,7 +30,7 @@ from raftmon.driver.testing.reports import SEED, complete_reports, fail_by_repet
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.errors import InputError
 from raftmon.setup.process import sandbox_init
-from raftmon.setup.process.python_child import end_with_parent, how_it_ended
+from raftmon.setup.process.python_child import end_with_parent, fork, how_it_ended
 from raftmon.setup.util import syscalls
 
 NO_SERVER = pytest.StashKey[str]()
@@ -305,7 +305,7 @@ class _SandboxProcess:
 
         # Otherwise the child may collect objects of other tests, and a gRPC channel would wait for its threads forever.
         gc.freeze()
-        self._pid = os.fork()
+        self._pid = fork()
         if self._pid == 0:
             end_with_parent(signal.SIGKILL)  # a test that hangs may not react to another signal
             os.close(self._orders)

@@ -31,7 +31,7 @@ import orjson
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
 from raftmon.setup.process import sandbox
-from raftmon.setup.process.python_child import end_with_parent, how_it_ended, module_command
+from raftmon.setup.process.python_child import end_with_parent, fork, how_it_ended, module_command
 
 _TAIL = 2000
 
@@ -210,7 +210,7 @@ def worker_for_each(play: Callable[[Any], dict[str, Any]]) -> int:
         return [play(order)]
 
     for order in map(orjson.loads, sys.stdin.buffer):
-        child = os.fork()
+        child = fork()
         if child == 0:
             end_with_parent(signal.SIGKILL)
             status = EXIT_INTERNAL

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import gc
 import os
 import pickle
@@ -11,7 +10,8 @@ import signal
 from collections.abc import Callable
 from typing import Generic, NoReturn, Self, TypeVar
 
-_PR_SET_PDEATHSIG = 1
+from raftmon.setup.process.python_child import end_with_parent, fork
+
 _Result = TypeVar("_Result")
 
 
@@ -30,7 +30,7 @@ class BackgroundCall(Generic[_Result]):
         reader, writer = os.pipe()
         self._pipe = open(reader, "rb")
         with contextlib.suppress(OSError):  # a limit on processes or memory
-            self._child = os.fork()
+            self._child = fork()
         if self._child == 0:
             self._run_in_child(writer)
         os.close(writer)
@@ -54,7 +54,7 @@ class BackgroundCall(Generic[_Result]):
         try:
             for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
                 signal.signal(number, signal.SIG_IGN)  # the parent decides what they mean
-            ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+            end_with_parent(signal.SIGKILL)
             gc.freeze()  # a collection would copy the parent's pages
             self._pipe.close()
             with open(writer, "wb") as pipe:

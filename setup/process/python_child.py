@@ -8,6 +8,7 @@ import select
 import signal
 import subprocess
 import sys
+import warnings
 from typing import Any
 
 from raftmon.setup.util import syscalls
@@ -23,6 +24,16 @@ def module_command(module: str, *arguments: str) -> list[str]:
     ``-P`` excludes the current folder from the module path: a user's ``setup.py`` or ``types.py`` is not imported.
     """
     return [sys.executable, "-P", "-m", module, *arguments]
+
+
+def fork() -> int:
+    """Call ``os.fork`` for a child that uses nothing of this process's other threads, such as those of gRPC.
+
+    Python 3.12 and newer warn of such threads, which would fail a user's ``pytest -W error``.
+    """
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "This process .* is multi-threaded", DeprecationWarning)
+        return os.fork()
 
 
 def end_with_parent(by: int = signal.SIGTERM) -> None:
