@@ -29,7 +29,7 @@ from raftmon.driver.histories.history import (
     freeze,
     is_pair,
 )
-from raftmon.driver.histories.operation import NEVER, Outcome
+from raftmon.driver.histories.operation import LAST_READS, NEVER, Outcome
 from raftmon.driver.storage.run_folder import DamagedCounters, RunFolder
 from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances
 
@@ -158,8 +158,9 @@ def _check_register_workload(history: History) -> Iterator[BrokenAssumption]:
 
 
 def _check_unique_values(columns: Columns, seen: Observations) -> Iterator[BrokenAssumption]:
-    """Yield a broken assumption if a value was written twice to one key."""
-    rows = np.flatnonzero(np.isin(seen.kind, (WRITE, CAS)))
+    """Yield a broken assumption if the workload wrote a value twice to one key. A test's own clients may do that."""
+    is_of_workload = columns.process < LAST_READS.start
+    rows = np.flatnonzero(np.isin(seen.kind, (WRITE, CAS)) & is_of_workload)
     # One number for each pair of key and value.
     pairs = seen.key[rows] * len(seen.values) + seen.wrote[rows]
     order = np.argsort(pairs, kind="stable")

@@ -15,6 +15,7 @@ from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.history import MONOTONIC, ONE_IN_FLIGHT, READABLE
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.testing.recorded_client import FIRST_PROCESS
 
 
 def event(process, kind, f, value, time_ns, **more):
@@ -158,3 +159,8 @@ def test_a_standstill_is_told_once_with_its_time_and_the_bound_that_it_broke(tmp
     text = console.export_text()
     assert text.count("stood still") == 1
     assert " an assumption is broken (the monitor's fidelity): the monitor stood still" in text
+
+
+def test_the_own_client_of_a_test_may_write_a_value_again(tmp_path):
+    again = [event(FIRST_PROCESS, "invoke", "write", 1, 3), event(FIRST_PROCESS, "ok", "write", 1, 4)]
+    assert assumed(tmp_path, [*WROTE, *again], config=RUN).valid is Valid.YES
