@@ -125,6 +125,13 @@ def system_option(text: str) -> tuple[str, Any]:
         return name, value
 
 
+def format_system_option(name: str, value: Any) -> str:
+    """Return the text that ``system_option`` reads as this name and value."""
+    if isinstance(value, str) and system_option(f"{name}={value}") == (name, value):
+        return f"{name}={value}"
+    return f"{name}={orjson.dumps(value).decode()}"
+
+
 def program(given: str | None, name: str, system: str) -> str:
     """Return the path of a node's program: that of the option ``server``, else ``name`` on PATH. Raises InputError."""
     path = shutil.which(given or name)

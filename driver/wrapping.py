@@ -53,6 +53,7 @@ _COMMAND = re.compile(
     rf"""
     [(\[]? ` (?: (?:{_PROGRAMS}) | [\w./-]+ (?=[^`]* [ ]--?[a-zA-Z]) ) (?: [ ] {_ARGUMENT} )+ ` [^ ]*  # in a sentence
     | (?: ^ | (?<=[: ][ ]) ) raftmon [ ] (?:{_SUBCOMMANDS}) (?: [ ] {_ARGUMENT} (?<![,:]) )* (?<!\w\.) $  # at its end
+    | (?<=:[ ]) pytest (?=[ ][^ ]+\.py) (?: [ ] {_ARGUMENT} )+ $
     """,
     re.VERBOSE,
 )

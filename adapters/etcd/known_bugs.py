@@ -408,6 +408,16 @@ KNOWN_BUGS = (
         test="stalled-member",
     ),
     _make_bug(
+        "https://github.com/etcd-io/etcd/issues/21966",
+        name="etcd-21966",
+        title="a member panics if it is asked for its status while it is removed",
+        since="3.4.0",
+        newest_affected="3.5.30",
+        test="replace-a-member",
+        crash="failed to find local ID",
+        at_removal=True,
+    ),
+    _make_bug(
         "https://github.com/etcd-io/etcd/issues/14110",
         name="etcd-14110",
         title="a member panics if a client cancels a transaction that only reads",

@@ -2,7 +2,7 @@
 
 Exit status: 0 if all tests passed or do not apply, 1 if one failed, else 2 if one was not set up or has no verdict.
 
-raftmon test sanity
+raftmon test sanity restart
 raftmon test partition -k isolate-leader --server-flag=--pre-vote=false
 raftmon test all --system etcd --server etcd@3.5.1 --nodes 5 --junit results.xml
 raftmon test adapter ./my_system.py
@@ -43,7 +43,7 @@ from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, InputError, Raftmon
 
 _OPTIONS_OF_SCRIPTS = (
     "server-flag", "codec", "rule", "rule-option", "test-timeout", "jobs", "exitfirst", "list", "verbose", "exhaustive",
-    "fail-known-bugs",
+    "fail-known-bugs", "only",
 )  # fmt: skip
 
 
@@ -52,6 +52,7 @@ def parser(options: CommandParser) -> None:
     options.add("script", "which script", choices=[*SCRIPTS, "all", "adapter", "codec"])
     options.add("path", "with adapter: a name, or a .toml or .py file", nargs="?", metavar="SYSTEM")
     options.add("capture", "with codec: a pcap or pcapng file", Path, nargs="?", metavar="CAPTURE")
+    options.add("more", "further scripts (default: none)", nargs="*", default=[], metavar="SCRIPT")
     options.add("--system NAME", "the system under test", default="etcd")
     options.add("--server SPEC", "its server: etcd@3.5.1 or a path")
     options.add("--server-flag FLAG", "an extra flag for the server; repeatable", many=True)
@@ -65,9 +66,10 @@ def parser(options: CommandParser) -> None:
     options.add("--rule-option K=V", "sets context.options[K] in your rules files; repeatable", many=True)
     options.add("--seed N", "random seed", default="0")
     options.add("-k EXPRESSION", "only tests whose name matches, as in pytest")
+    options.add("--only NAME", "only the test with exactly this name; repeatable", many=True)
     options.add("--exhaustive", "with requests: every combination of contexts, not only every pair (hours)")
     options.add("--fail-known-bugs", "a known bug of the server's version fails its test")
-    options.add("--list", "print the tests' names for -k, and run nothing")
+    options.add("--list", "print the tests' names for -k and --only, and run nothing")
     options.add("-v --verbose", "also print the messages of tests that passed, and findings that repeat")
     options.add("--repeat N", "run it N times, stop at a failure", int, default=1)
     options.add("-x --exitfirst", "start no more tests after the first failure")
@@ -94,9 +96,18 @@ def _make_contract_config(arguments: argparse.Namespace) -> ContractConfig:
     )
 
 
+def _list_scripts(arguments: argparse.Namespace) -> list[str]:
+    """Return all positional arguments. Raises InputError if one is not a script."""
+    words = [str(word) for word in (arguments.script, arguments.path, arguments.capture, *arguments.more) if word]
+    for word in words:
+        if word not in (*SCRIPTS, "all"):
+            raise InputError(f"{word!r} is not a script ({', '.join(SCRIPTS)}); for a system, use --system {word}")
+    return words
+
+
 def _make_script_config(arguments: argparse.Namespace) -> ScriptConfig:
     return ScriptConfig(
-        script=arguments.script,
+        scripts=_list_scripts(arguments),
         system=arguments.system,
         server=arguments.server,
         server_flags=arguments.server_flag,
@@ -110,6 +121,7 @@ def _make_script_config(arguments: argparse.Namespace) -> ScriptConfig:
         rule_options=arguments.rule_option,
         seed=arguments.seed,
         name_filter=arguments.k,
+        names=arguments.only,
         rounds=arguments.repeat,
         stop_at_failure=arguments.exitfirst,
         attempts=arguments.attempts,
@@ -208,19 +220,16 @@ def main(arguments: argparse.Namespace) -> int:
         for option in _OPTIONS_OF_SCRIPTS:
             if getattr(arguments, option.replace("-", "_")):
                 raise InputError(f"--{option} is an option of the scripts: leave it out of test {arguments.script}")
+        surplus = arguments.more if arguments.script == "codec" else [arguments.capture]
+        if any(surplus):
+            raise InputError(f"raftmon test {arguments.script} takes no {str(surplus[0])!r}")
+        return _check_codec(arguments) if arguments.script == "codec" else _check_adapter(arguments)
 
-    if arguments.script == "codec":
-        return _check_codec(arguments)
-    if arguments.capture is not None:
-        raise InputError(f"raftmon test {arguments.script} takes no {str(arguments.capture)!r}")
-    if arguments.script == "adapter":
-        return _check_adapter(arguments)
-    if arguments.path is not None:
-        raise InputError(f"raftmon test {arguments.script} takes no {arguments.path!r}; use --system {arguments.path}")
+    config = _make_script_config(arguments)
     if arguments.json:
-        return _run_for_json(_make_script_config(arguments), list_tests if arguments.list else _run_scripts)
+        return _run_for_json(config, list_tests if arguments.list else _run_scripts)
     if arguments.list:
-        return list_tests(_make_script_config(arguments))
+        return list_tests(config)
     if sys.stdout.isatty():  # finding the server and collecting the tests takes seconds
-        _say(f"preparing {'all scripts' if arguments.script == 'all' else arguments.script} for {arguments.system}")
-    return _run_scripts(_make_script_config(arguments))
+        _say(f"preparing {'all scripts' if 'all' in config.scripts else ', '.join(config.scripts)} for {config.system}")
+    return _run_scripts(config)

@@ -14,20 +14,20 @@ from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
-import orjson
-
 from raftmon.adapters import environment
 from raftmon.adapters.hooks import hooks
+from raftmon.adapters.options import format_system_option
 from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.quantities import plain_number
 from raftmon.driver.run.config import RunConfig
+from raftmon.driver.storage.repetition import Repetition, read_repetition
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.driver.storage.trust import check_code
 from raftmon.driver.workloads.registry import workload_kind
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file
-from raftmon.setup.util.shell_commands import format_command
+from raftmon.setup.util.shell_commands import shorten_path
 
 _FAULT_FILE = re.compile(r"[^()@,]+\.py(?=[(@,:]|$)")
 
@@ -55,9 +55,8 @@ def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
     values = saved.get("config") if isinstance(saved, dict) else None
     if not isinstance(values, dict):
         raise InputError(f"--replay: {folder.path} has no {CONFIG} that can be read: name the folder of a whole run")
-    if isinstance(scenario := saved.get("scenario"), str):
-        command = format_command("raftmon", "reproduce", saved.get("where", scenario))
-        raise InputError(f"--replay: {folder.path} played a scenario: {command} plays it")
+    if repetition := read_repetition(folder):
+        raise InputError(_describe_refusal(folder, repetition))
     if values.get("attached"):
         raise InputError(f"--replay: raftmon did not start the cluster of {folder.path}: use raftmon monitor again")
 
@@ -74,6 +73,16 @@ def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
     plan = folder.load(PLAN)
     parameters = plan.get("workload") if isinstance(plan, dict) else saved.get("workload")
     return _with_parameters(config, parameters) if isinstance(parameters, Mapping) else config
+
+
+def _describe_refusal(folder: RunFolder, repetition: Repetition) -> str:
+    kind = repetition.kind
+    problem = (
+        f'{shorten_path(folder.path)} is the run of the {kind} "{repetition.title}", whose steps cannot be replayed'
+    )
+    if not repetition.command:
+        return f"{problem}, and it has no record of its options: run the {kind} again as you did then"
+    return f"{problem}. Repeat the {kind} instead: {repetition.command}"
 
 
 def _without_callers_environment(config: RunConfig) -> RunConfig:
@@ -194,6 +203,5 @@ def options_of(config: RunConfig) -> list[str]:
         if name == "lie" and isinstance(value, list):
             words.append(f"--lie={','.join(value)}")
         elif name != "lie_seed":  # it is the seed
-            text = value if isinstance(value, str) else orjson.dumps(value).decode()
-            words.append(f"--system-option={name}={text}")
+            words.append(f"--system-option={format_system_option(name, value)}")
     return [*words, "--seed", config.seed]

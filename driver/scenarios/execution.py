@@ -50,13 +50,13 @@ class ScenarioExecution:
         self._loaded = loaded
 
     def run(self) -> AttemptResult:
-        """Make the attempt. Raises InputError if the scenario asks for an impossible cluster; nothing is kept then."""
+        """Make the attempt. Raises InputError if the scenario asks for an impossible cluster."""
         folder = self.create_folder()
         began_s = time.monotonic()
         try:
             ending = self._play(folder)
-        except InputError:
-            folder.remove()
+        except InputError as error:
+            folder.remove_unless_named(error)
             raise
         except RaftmonError as error:
             ending = PlayResult(outcome=AttemptOutcome.NOT_SET_UP, sentence=str(error), mistake=False)

@@ -19,6 +19,8 @@ from raftmon.driver.escaping import is_web_address
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.serve.query import Campaign, QueryResult, Trial
 from raftmon.driver.storage.index import attempt_words, verdict_of
+from raftmon.driver.storage.repetition import read_repetition
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
 
 _WIDTH = 900
@@ -134,7 +136,7 @@ def _name_faults(schedule: str) -> str:
 
 
 def run_page(
-    name: str,
+    folder: RunFolder,
     results: StoredResults,
     command: str,
     files: Sequence[tuple[str, int]],
@@ -146,14 +148,15 @@ def run_page(
     """Return the page of a run. ``files`` are (path, size), and ``answer`` is the result of ``sql``, or an error."""
     scenario = results.get("scenario")
     sources = []
-    conclusions = list_conclusions(results)
+    conclusions = list_conclusions(results, folder)
     sentences = [*results.get("interventions", ()), *results.get("warnings", ())]
     if scenario is not None:  # an attempt of raftmon reproduce
         sentences = attempt_words(scenario)
         sources = [source for source in scenario.get("sources") or () if is_web_address(source)]
     return render(
         "serve/web/run.html",
-        title=name,
+        title=folder.title,
+        repetition=read_repetition(folder),
         verdict="live" if live else verdict_of(results),
         conclusions=conclusions,
         sentences=sentences,

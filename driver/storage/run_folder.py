@@ -25,7 +25,7 @@ import orjson
 import psutil
 
 from raftmon.driver.storage.older_runs import upgrade_event, upgrade_results
-from raftmon.driver.storage.stored_results import StoredResults
+from raftmon.driver.storage.stored_results import StoredResults, TestRow
 from raftmon.monitor.stored_counters import COUNTERS_FILE, StoredCounters
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, own_to_caller
@@ -354,6 +354,11 @@ class RunFolder:
             if runs := list(list_runs(store)):
                 _set_link(latest, runs[-1].path)
 
+    def remove_unless_named(self, error: BaseException) -> None:
+        """Remove a run that was refused, unless the error sends the user to one of its files."""
+        if self.title not in str(error):
+            self.remove()
+
     def make_latest(self) -> None:
         """Let ``store/latest`` refer to this run, which commands then take by default."""
         latest = self.path.parent.parent / "latest"
@@ -423,16 +428,15 @@ def find_run(given: str | None, store: Path) -> RunFolder:
     return folder
 
 
-def _read_test_title(run: RunFolder) -> str:
-    """Return the title under which ``raftmon test`` showed the run's test. Empty for other or unreadable runs."""
+def _read_test(run: RunFolder) -> TestRow:
+    """Return the record of the run's test. Empty for other or unreadable runs."""
     with contextlib.suppress(InputError):
-        if test := run.results().get("test"):
-            return test.get("title", "")
-    return ""
+        return run.results().get("test", {})
+    return {}
 
 
 def _match_runs(given: str, runs: Sequence[RunFolder]) -> list[RunFolder]:
-    """Return the runs with this name, or else with this text in NAME/TIME, or else of the test with this title."""
+    """Return the runs with this name, or else with this text in NAME/TIME, or else by their test's title or name."""
 
     def normalize(text: str) -> str:
         return re.sub(r"[\W_]+", "-", text.lower()).strip("-")
@@ -441,7 +445,8 @@ def _match_runs(given: str, runs: Sequence[RunFolder]) -> list[RunFolder]:
     return (
         [run for run in runs if run.path.parent.name == given]
         or [run for run in runs if given in run.title]
-        or [run for run in runs if words and words == normalize(_read_test_title(run))]
+        or [run for run in runs if words and words == normalize(_read_test(run).get("title", ""))]
+        or [run for run in runs if words and words in normalize(_read_test(run).get("name", ""))]
     )
 
 

@@ -138,6 +138,7 @@ class TestRow(TypedDict, total=False):
     finding: str
     evidence: list[str]
     known_bugs: list[KnownBugRow]  # that the server showed, if any
+    crashed: list[str]  # the programs whose end the test did not expect
     is_checked: bool
     left_out: list[str]
 
@@ -162,6 +163,7 @@ class StoredResults(TypedDict, total=False):
     began_ns: int | None
     ended_ns: int | None
     interrupted: bool
+    deaths: list[str]
     final_reads: dict[str, Any]
     faults: list[StoredFault]
     rule_windows: list[StoredFault]

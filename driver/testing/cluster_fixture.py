@@ -7,6 +7,7 @@ import functools
 import importlib
 import itertools
 import shlex
+import sqlite3
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -52,8 +53,11 @@ from raftmon.driver.testing.client_host import find_client_host, keep_on_host, o
 from raftmon.driver.testing.grpc_tunnel import tunnel_grpc
 from raftmon.driver.testing.hosts import Names, flatten, resolve_host, resolve_hosts
 from raftmon.driver.testing.members_fixture import TestMembers
+from raftmon.driver.testing.plain_writes import watch_writes
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS, RecordedClient
 from raftmon.driver.testing.run_warnings import Notice, RunWarnings
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Link
@@ -83,6 +87,7 @@ class Activity:
     ran_workload: bool = False
     client_counts: dict[str, Any] = field(default_factory=dict)
     used_plain_client: bool = False
+    plain_keys: set[str] = field(default_factory=set)  # that ``cluster.client`` has changed
     checked: list[Result] = field(default_factory=list)
     known_bugs: dict[str, KnownBugRow] = field(default_factory=dict)  # that the server has shown, by name
     failed: bool = False
@@ -153,6 +158,11 @@ class TestCluster:
     def endpoints(self) -> list[str]:
         """The nodes' addresses for clients, as ``ADDRESS:PORT``, in the order of ``nodes``."""
         return self.inner.endpoints
+
+    @property
+    def has_initial_rules(self) -> bool:
+        """Whether the cluster was started with rules, from the command line or the marker."""
+        return bool(self.inner.options.rules or self.inner.options.scripts)
 
     def seed_choices(self, seed: object) -> None:
         """Draw the following random choices from this seed. The plugin does that before each test."""
@@ -236,6 +246,7 @@ class TestCluster:
         key = (find_client_host(), node)
         if key not in self._clients:
             self._clients[key] = self.connect(node)
+            watch_writes(self._clients[key], self.activity.plain_keys)
         return self._clients[key]
 
     def recorded(self, node: str, timeout_s: float | None = None) -> RecordedClient:
@@ -262,6 +273,20 @@ class TestCluster:
     def leader(self, timeout_s: float = 30.0) -> str:
         """Return the leader. If there is none, wait for it."""
         return eventually(self.inner.leader, "a leader", timeout_s)
+
+    def find_leader(self) -> str | None:
+        """Return the leader without waiting. None if there is none, or if the system does not tell."""
+        return self.inner.leader()
+
+    def query(self, sql: str, *values: object) -> list[Any]:
+        """Return the rows of a query on the messages so far (docs/reference/messages.md). ``values`` fill ``?``."""
+        folder = self.inner.folder.path
+        caught_up(folder)
+        with contextlib.closing(open_store(folder / "messages.sqlite")) as recording:
+            try:
+                return recording.execute(sql, values).fetchall()
+            except sqlite3.Error as error:
+                raise InputError(f"cluster.query: {error}: docs/reference/messages.md has the tables") from None
 
     def followers(self) -> list[str]:
         """Return the running nodes except the leader, in order."""

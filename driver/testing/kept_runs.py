@@ -18,7 +18,16 @@ from pathlib import Path
 
 from raftmon.driver.quantities import counted
 from raftmon.driver.run.finish import tidy
-from raftmon.driver.storage.run_folder import REPLACEABLE, RESULTS, RunFolder, is_own_file, json_object, list_runs
+from raftmon.driver.storage.repetition import TEST
+from raftmon.driver.storage.run_folder import (
+    CONFIG,
+    REPLACEABLE,
+    RESULTS,
+    RunFolder,
+    is_own_file,
+    json_object,
+    list_runs,
+)
 from raftmon.setup.errors import InputError, is_full
 from raftmon.setup.process.sandbox import own_to_caller
 
@@ -192,8 +201,9 @@ def remove_replaceable(store: Path) -> Cleaning:
 def compact_abandoned(store: Path) -> None:
     """Free the space that the nodes of killed tests had preallocated. All their files read as before."""
     for folder in list_runs(store):
-        is_test = folder.path.parent.name.startswith("test-")
-        if is_test and not (folder.path / RESULTS).exists() and not folder.is_held:
+        if (folder.path / RESULTS).exists() or folder.is_held:
+            continue
+        if folder.path.parent.name.startswith("test-") or TEST in json_object(folder.path / CONFIG):
             compact(folder)
 
 

@@ -9,7 +9,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -59,7 +59,7 @@ _NO_TESTS = 5  # pytest's exit status if no test was selected
 class ScriptConfig:
     """Which tests to run, and on which cluster. Texts have the syntax of the options of ``raftmon test``."""
 
-    script: str  # a key of SCRIPTS, or "all"
+    scripts: Sequence[str]  # keys of SCRIPTS, or "all"
     system: str = "etcd"
     server: str | None = None
     server_flags: Sequence[str] = ()
@@ -73,6 +73,7 @@ class ScriptConfig:
     rule_options: Sequence[str] = ()
     seed: str = "0"
     name_filter: str | None = None  # as pytest's -k
+    names: Sequence[str] = ()  # as ``list_tests`` prints them; none: all
     rounds: int = 1
     stop_at_failure: bool = False
     attempts: int = 3
@@ -141,10 +142,12 @@ def run_scripts(config: ScriptConfig, say: Callable[[str], None], poll: Callable
         if status := _await_status(probe):
             return status
 
-    if config.test_timeout_s is None:
-        config = replace(config, test_timeout_s=script_timeout_s(config.start_timeout_s, election_timeout_s))
     with open_invocation(config.store) as invocation:
-        return _run_rounds(_build_command(config, invocation), config.rounds, say, config.junit, poll)
+        command = _build_command(config, invocation)
+        if config.test_timeout_s is None:
+            timeout_s = script_timeout_s(config.start_timeout_s, election_timeout_s)
+            command += [f"--raftmon-test-timeout={plain_number(timeout_s)}", "--has-default-timeout"]
+        return _run_rounds(command, config.rounds, say, config.junit, poll)
 
 
 def list_tests(config: ScriptConfig) -> int:
@@ -153,12 +156,14 @@ def list_tests(config: ScriptConfig) -> int:
 
 
 def _build_command(config: ScriptConfig, invocation: str) -> list[str]:
-    names = list(SCRIPTS) if config.script == "all" else [config.script]
+    names = SCRIPTS if "all" in config.scripts else dict.fromkeys(config.scripts)
     command = [_SESSION, str(config.jobs or _choose_jobs())]
     command += [invocation, *(str(_FOLDER / SCRIPTS[name]) for name in names)]
     command += [*_ISOLATION, *_format_plugin_options(config)]
     if config.name_filter is not None:
         command += ["-k", config.name_filter]
+    command += [f"--only={name}" for name in config.names]
+    command.append(f"--rounds={config.rounds}")
     if config.stop_at_failure:
         command.append("--exitfirst")
     if config.exhaustive:
@@ -223,7 +228,7 @@ def _check_config(config: ScriptConfig) -> ClusterPlan:
         "rule_option": list(config.rule_options),
         "seed": config.seed,
     }
-    return plan_cluster(options | dict(map(system_option, config.system_options)), config.script)
+    return plan_cluster(options | dict(map(system_option, config.system_options)), config.scripts[0])
 
 
 def _choose_jobs() -> str:

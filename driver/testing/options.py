@@ -17,6 +17,8 @@ from raftmon.setup.process.limits import START_S
 
 DEFAULT_NODES = 3
 SHORT_NAMES = ("system", "server", "system-option", "nodes", "client-hosts", "rules", "seed", "start-timeout", "store")
+INVOCATION = pytest.StashKey[str]()
+"""In the stash of the configuration: the invocation of ``raftmon test`` that runs the tests, if one does."""
 _ALIASES = pytest.StashKey[set[str]]()
 """The short names under which ``config.getoption`` returns raftmon's values."""
 _ADDITIVE = {"rule": "rule", "rule_option": "rule_option", "codecs": "codec", "server_flags": "server_flag"}

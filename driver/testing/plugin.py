@@ -24,7 +24,7 @@ import pytest
 import raftmon.setup.old_names  # noqa: F401 (test files may import by them)
 from raftmon.driver.testing import options
 from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
-from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
+from raftmon.driver.testing.outcomes import HasKnownBug, NeverEntered, RuleBroken
 from raftmon.driver.testing.relay import RELAY, Kind
 from raftmon.driver.testing.reports import annotate
 from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
@@ -36,6 +36,7 @@ from raftmon.setup.process import sandbox
 __all__ = ["clients", "cluster", "history", "monitor", "raft"]
 
 _RUNNER = pytest.StashKey[SandboxRunner]()
+_CLUSTER = pytest.StashKey[Any]()  # a project's own fixture may wrap it
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -102,23 +103,33 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
-    """Fail a test that forgot a ``with``. End a thorough directed test with a heal under the oracle of progress."""
+    """Fail a test that forgot a ``with``, or that met a known bug if the options say so."""
     try:
         result = yield
+        UNENTERED.check()
+        _conclude(item)
     except HasKnownBug as bug:
         if item.config.getoption("raftmon_fail_known_bugs"):
             raise RuleBroken(f"known bug {bug}") from None
+        raise
+    except NeverEntered:
         raise
     except BaseException as error:
         if unentered := UNENTERED.describe_forgotten():  # the likely cause
             error.add_note(unentered)
         raise
-    UNENTERED.check()
+    return result
 
+
+def _conclude(item: pytest.Item) -> None:
+    """End a thorough directed test with a heal under the oracle of progress, and report the crashes that it bore."""
     raft = getattr(item, "funcargs", {}).get("_steering")
     if raft is not None and raft.cluster.thorough and not raft.has_recovered:
         raft.heal_at_end()
-    return result
+    if _CLUSTER in item.stash:
+        from raftmon.driver.testing.parting_crashes import report_parting_crashes
+
+        report_parting_crashes(item.stash[_CLUSTER])
 
 
 @pytest.hookimpl(optionalhook=True, tryfirst=True)
@@ -161,7 +172,9 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[Any]:
         raise InputError(reason)
 
     slot = request.getfixturevalue("_raftmon_shared_slot") if shares_cluster(test) else ClusterSlot(test)
-    yield slot.acquire(test)
+    test.stash[_CLUSTER] = slot.acquire(test)
+    yield test.stash[_CLUSTER]
+    del test.stash[_CLUSTER]
     slot.release(test)
 
 

@@ -27,9 +27,13 @@ from raftmon.driver.testing.outcomes import (
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.driver.testing.sightings import Sighting, take_sightings
 from raftmon.setup.errors import InputError, NotFormed, RaftmonError
+from raftmon.setup.util.shell_commands import shorten_path
 
+_SECTION = "raftmon"
 RUN_FOLDER = pytest.StashKey[Path]()
 """The folder of a test's run."""
+COMMAND = pytest.StashKey[str]()
+"""The command that repeats a test."""
 SEED = pytest.StashKey[str]()
 """The seed of a test's random choices."""
 
@@ -66,6 +70,8 @@ class Summary:
     has_file_mistake: bool = False  # the TOML file does not fit the server
     sightings: list[Sighting] = field(default_factory=list)
     failed_request: str = ""  # see ``mark_failed_request``
+    crashes: list[str] = field(default_factory=list)  # that no message names
+    command: str = ""  # it repeats a test that did not pass
 
 
 def _classify(error: BaseException) -> tuple[Ending, str]:
@@ -97,17 +103,13 @@ def _classify(error: BaseException) -> tuple[Ending, str]:
     return Ending.ERROR, with_place(error)
 
 
-def _relative(path: Path) -> str:
-    return str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
-
-
 def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> None:
     """Add the attribute ``raftmon`` to the report of one phase. It has plain values, because reports are serialized."""
     ending, message = (Ending.OK, "") if error is None else _classify(error)
     # Plugins for soft assertions fail a report without an error. So does a strict xfail, before the run is judged.
     if error is None and report.failed and item.get_closest_marker("xfail") is None:
         ending, message = Ending.FAILED, str(report.longrepr)
-    run = _relative(item.stash[RUN_FOLDER]) if RUN_FOLDER in item.stash else ""
+    run = shorten_path(item.stash[RUN_FOLDER]) if RUN_FOLDER in item.stash else ""
     notes = take_notes()
     breaks_rule = isinstance(error, RuleBroken) and uses_fixture(item, "_steering")
     report.raftmon = {
@@ -117,6 +119,7 @@ def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> Non
         "sightings": [list(sighting) for sighting in take_sightings()],
         "run": run,
         "seed": item.stash.get(SEED, ""),
+        "own_command": item.stash.get(COMMAND, ""),
         "is_verdict": isinstance(error, BadVerdict),
         "breaks_rule": breaks_rule,
         "is_unformed": isinstance(error, NotFormed),
@@ -160,7 +163,7 @@ def _hide_client_frames(report: Any, item: pytest.Item, error: BaseException) ->
 
 def _make_section(run: str, seed: str) -> tuple[str, str]:
     """Return the title and text of the section that ends the report of a failed test."""
-    return "raftmon", "\n".join([*([f"the seed was {seed}"] if seed else []), f"the run is kept in {run}"])
+    return _SECTION, "\n".join([*([f"the seed was {seed}"] if seed else []), f"the run is kept in {run}"])
 
 
 def _is_subtest(report: Any) -> bool:
@@ -175,7 +178,7 @@ def complete_reports(reports: list[Any], item: pytest.Item, message: str, run: P
     is_past_call = bool(phases) and (phases[-1].when == "call" or not phases[-1].passed)
     phase: Any = "teardown" if is_past_call else "call" if phases else "setup"
 
-    path = "" if run is None else _relative(run)
+    path = "" if run is None else shorten_path(run)
     annotation = {"ending": Ending.ERROR.value, "message": message, "notes": [], "run": path}
     sections = [_make_section(path, item.stash.get(SEED, ""))] if path else []
     duration = max(0.0, seconds - sum(report.duration for report in phases))
@@ -199,6 +202,35 @@ def fold_reports(reports: Sequence[Any]) -> None:
         if test.raftmon["run"]:
             test.sections.append(_make_section(test.raftmon["run"], test.raftmon.get("seed", "")))
     _fold_verdict(test, teardown)
+    _add_from_run(phases)
+
+
+def _add_from_run(phases: Sequence[Any]) -> None:
+    """Add to the first failed report the command that repeats its test, and the crashes that no message names."""
+    # The plugin is loaded in every project, and must import little.
+    from raftmon.driver.storage.crashes import list_crashes
+    from raftmon.driver.storage.repetition import read_repetition
+    from raftmon.driver.storage.run_folder import RunFolder
+
+    annotated = [report for report in phases if getattr(report, "raftmon", {}).get("run")]
+    failed = next((report for report in annotated if report.failed), None)
+    if failed is None:
+        return
+
+    folder = RunFolder(Path(failed.raftmon["run"]))
+    messages = "\n".join(report.raftmon["message"] for report in annotated)
+    failed.raftmon["crashes"] = [crash for crash in list_crashes(folder) if crash not in messages]
+    lines = [f"crash: {crash}" for crash in failed.raftmon["crashes"]]
+    command = annotated[-1].raftmon.get("own_command")
+    if not command and (repetition := read_repetition(folder)):  # the test was broken off
+        command = repetition.command
+    if command:
+        failed.raftmon["command"] = command
+        lines.append(f"repeat: {command}")
+
+    for position, (title, text) in enumerate(failed.sections):
+        if title == _SECTION:
+            failed.sections[position] = title, "\n".join([*lines, text])
 
 
 def _fold_verdict(test: Any, teardown: Any) -> None:
@@ -283,6 +315,8 @@ def summarize(reports: Sequence[Any]) -> Summary:
         summary.is_unformed |= phase.get("is_unformed", False)
         summary.has_file_mistake |= phase.get("has_file_mistake", False)
         summary.failed_request = phase.get("failed_request") or summary.failed_request
+        summary.crashes += phase.get("crashes", ())
+        summary.command = phase.get("command") or summary.command
         summary.run = phase["run"] or summary.run
         if phase["message"]:
             summary.messages.append(phase["message"])

@@ -15,6 +15,7 @@ import pytest
 
 from raftmon.driver.quantities import counted
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.testing.options import INVOCATION
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED, Ending
 from raftmon.driver.testing.reports import Summary
 from raftmon.setup.util.shell_commands import format_command
@@ -42,11 +43,24 @@ class Row:
         return f"{self.before}{self.result}{self.GAP}{self.after}".rstrip()
 
 
-def script_of(test: pytest.Item) -> str:
+def script_of(test: pytest.Item | pytest.Module) -> str:
     """Return the name of a test's script, as ``raftmon test`` takes it."""
     if test.path.parent.name in (_RAFT, FEATURES_SCRIPT):
         return test.path.parent.name
     return test.path.stem.removeprefix("test_").replace("_", "-")
+
+
+def topic_of(test: pytest.Item | pytest.Module) -> str:
+    """Return the name of a test's module. Empty if that is the whole script."""
+    topic = test.path.stem.removeprefix("test_").replace("_", "-")
+    return "" if topic == script_of(test) else topic
+
+
+def name_test(test: pytest.Item | pytest.Module) -> str:
+    """Return the name under which the user has seen a test: its title in ``raftmon test``, or its name in pytest."""
+    if INVOCATION not in test.config.stash:
+        return test.name
+    return title_of(test) if isinstance(test, pytest.Item) else f"{script_of(test)} {topic_of(test)}".strip()
 
 
 def title_of(test: pytest.Item) -> str:
@@ -88,6 +102,7 @@ def build_json_row(test: pytest.Item, summary: Summary | None) -> dict[str, obje
         "known_bugs": sorted({sighting.bug for sighting in summary.sightings if sighting.bug}),
         "attempts": len(summary.earlier_attempts) + 1,
         "run": summary.run or None,
+        "repeat": summary.command or None,
     }
 
 
@@ -161,11 +176,14 @@ def format_test(
         return
 
     details += messages
+    details += [f"crash: {crash}" for crash in summary.crashes]
     details += [f"attempt {number} was repeated: {why}" for number, why in enumerate(summary.earlier_attempts, 1)]
     if is_rule and summary.ending is Ending.FAILED and not summary.fails_by_verdict:
         details.append(f"rule: {statement_of(test)}")
     if summary.ending in UNDECIDED:
         details.append("help: docs/troubleshooting.md")
+    if summary.command:
+        details.append(f"repeat: {summary.command}")
     if summary.run and summary.ending not in HARMLESS:
         details.append(_suggest_command(summary))
     yield from (Row(_INDENT + line) for line in details)

@@ -57,6 +57,9 @@ _PLUGIN_OPTIONS = (
     "thorough",
     "needs_registers",
 )
+_OWN_FIELDS = ("server", "server_flags")
+"""The adapter's options that config.json has beside ``options``."""
+_LONGEST_NAME = 100
 
 
 @functools.cache  # an unavailable server is requested only once, not by every test
@@ -140,7 +143,12 @@ def _describe(plan: ClusterPlan) -> dict[str, Any]:
         "seed": options.seed,
         "rules": options.rules,
         "scripts": options.scripts,
+        "rule_options": options.rule_options,
         "codecs": options.codecs,
+        "options": {name: value for name, value in options.system_options.items() if name not in _OWN_FIELDS},
+        "client_hosts": len(plan.topology.clients),
+        "spares": len(plan.topology.spares),
+        "disks": options.disks,
         "server_flags": options.system_options.get("server_flags", ()),
         "start_timeout_s": options.start_timeout_s,
     }
@@ -160,8 +168,8 @@ def _describe(plan: ClusterPlan) -> dict[str, Any]:
     }
 
 
-def prepare_cluster(options: Mapping[str, Any], test: str) -> ObservedCluster:
-    """Return a cluster that is not started yet, with a new folder in ``store/test-<test>``.
+def prepare_cluster(options: Mapping[str, Any], test: str, script: str = "test") -> ObservedCluster:
+    """Return a cluster that is not started yet, with a new folder in ``store/SCRIPT-TEST``.
 
     Raises InputError. Ends the test as not applicable if the option ``unless`` or the machine rules it out.
     """
@@ -173,7 +181,7 @@ def prepare_cluster(options: Mapping[str, Any], test: str) -> ObservedCluster:
     if plan.options.disks and (reason := disk.why_not()):
         not_applicable(reason)
 
-    name = "test-" + re.sub(r"[^\w.-]+", "-", test).strip("-")
+    name = re.sub(r"[^\w.-]+", "-", f"{script}-{test}")[:_LONGEST_NAME].strip("-")
     folder = RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
     folder.save_config(_describe(plan))
     return ObservedCluster.create(plan, folder)

@@ -16,7 +16,7 @@ from raftmon.driver.storage.stored_results import StoredResults, TestRow
 from raftmon.driver.testing.kept_runs import compact, keep_for_good
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import OwnOutcome, Summary, gravest
-from raftmon.driver.testing.script_output import statement_of, title_of
+from raftmon.driver.testing.script_output import name_test, statement_of, title_of
 from raftmon.setup.errors import RaftmonError
 
 _INTROSPECTION = re.compile(r" \+ +(where|and) .* object at 0x")
@@ -30,7 +30,7 @@ def make_test_row(
     finding, *evidence = own.message.splitlines() or [""]
     return TestRow(
         name=test.name,
-        title=title_of(test) if isinstance(test, pytest.Function) else test.name,
+        title=name_test(test),
         outcome=ending.value,
         own_outcome=own.ending.value,
         rule=title_of(test) if isinstance(test, pytest.Function) and own.breaks_rule else "",

@@ -85,6 +85,10 @@ class Writers:
         """Return those of ``begun_since`` that were acknowledged."""
         return [write for write in self.begun_since(since_ns, nodes) if write.outcome is Outcome.OK]
 
+    def read_once(self, write: UniqueWrite, node: str, timeout_s: float) -> None:
+        """Try to read a write's key through a node. The checkers judge the result."""
+        self._connect(node, timeout_s).perform(Call("read", write.key, None), time.monotonic_ns())
+
     def stop(self) -> None:
         """End all clients, and wait for their last writes."""
         for thread in self._threads:

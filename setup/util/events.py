@@ -186,10 +186,15 @@ class NodeStopped(NodeEvent):
 
 @_event("node died", "error")
 class NodeDied(NodeEvent):
-    """A node has ended by itself. ``tail`` is the end of its output."""
+    """A node has ended by itself. ``tail`` is the end of its output, and ``last_word`` the line that explains it.
+
+    ``log`` is the path of that output, below the run's folder ``nodes``.
+    """
 
     exit_code: int | None = None
     tail: str = ""
+    last_word: str = ""
+    log: str = ""
 
 
 @_event("node paused")
@@ -247,11 +252,13 @@ class RuleSignalNoticed(RuleSignalled):
 
 @_event("program died", "error")
 class ProgramDied(Event):
-    """A program that runs beside a node's server has failed."""
+    """A program that runs beside a node's server has failed. ``last_word`` and ``log`` are as in ``NodeDied``."""
 
     node: str
     program: str
     exit_code: int
+    last_word: str = ""
+    log: str = ""
 
 
 @_event("status")

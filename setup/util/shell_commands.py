@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from raftmon.setup.util.secret_variables import refer_to_secret
 
@@ -29,6 +30,11 @@ def find_option_values(words: Sequence[str], name: str) -> Iterator[tuple[int, s
             yield index, "", word
         elif equals and flag in flags:
             yield index, flag + equals, value
+
+
+def shorten_path(path: Path) -> str:
+    """Return a path for a command or a message: relative, if it is below the current folder."""
+    return str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
 
 
 def _quote(word: str) -> str:

@@ -118,7 +118,7 @@ def stop_orderly(session: Session, node: str) -> None:
     if process.exit_codes[-1] == -signal.SIGKILL:
         raise Anomaly("no stop", f"{node} did not end within {limit_s:.0f} s of SIGTERM")
     if process.exit_codes[-1] == _EXIT_PANIC:
-        raise Anomaly("panic at stop", f"{node} panicked at SIGTERM: {process.last_word()[:300]}")
+        raise Anomaly("panic at stop", f"{node} panicked at SIGTERM: {process.last_word()[:300]} (log: {process.log})")
 
 
 def restart_with(session: Session, node: str, *flags: str) -> None:

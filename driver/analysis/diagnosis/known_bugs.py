@@ -107,7 +107,8 @@ class KnownBug:
     ``backported_to`` has the first affected release of minor versions before ``since``.
 
     In the run of a test that it ends, a bug excuses only what its ``signature`` names, the checkers that it
-    ``damages``, and a crash whose message contains ``crash``.
+    ``damages``, and a crash whose message contains ``crash``. If that happens ``at_removal``, to a member that is
+    leaving the cluster, the test goes on.
     """
 
     link: str
@@ -126,6 +127,7 @@ class KnownBug:
     backported_to: Sequence[str] = ()
     damages: Collection[str] = ()
     crash: str = ""
+    at_removal: bool = False
 
     def explains(self, anomaly: Any, feature: str, happened: Collection[Precondition] = ()) -> bool:
         """Whether the bug explains an ``Anomaly`` in a test of this feature, after what has ``happened`` in it."""

@@ -28,11 +28,14 @@ from raftmon.driver.checkers.base import (
 from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import Wire
 from raftmon.driver.quantities import counted, enumerated
+from raftmon.driver.storage.crashes import KNOWN_CRASH, list_crashes
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import CheckerRow, ExplanationRow, StoredResults
 
 RUN = "run"
 """The label of problems of the run itself, such as an interruption, and the name of their result."""
 AVAILABILITY = "availability"
+CRASH = "crash"
 _HISTORY = "history"
 _RAFT = "Raft"
 _LOG = "log"
@@ -79,18 +82,20 @@ class Conclusion(NamedTuple):
     is_doubtful: bool = False
 
 
-def list_conclusions(results: StoredResults) -> list[Conclusion]:
-    """Return the lines of a run's verdict, the decisive ones first."""
+def list_conclusions(results: StoredResults, folder: RunFolder | None = None) -> list[Conclusion]:
+    """Return the lines of a run's verdict, the decisive ones first. With its ``folder``, they include its crashes."""
     run_verdict = next((verdict for verdict in Valid if verdict == results.get("valid")), Valid.UNKNOWN)
     conclusions = [Conclusion(RUN, Valid.UNKNOWN, problem, RUN) for problem in list_run_problems(results)]
     conclusions += _read_checkers(results, run_verdict)
+    if folder is not None:
+        conclusions += [Conclusion(CRASH, None, crash) for crash in list_crashes(folder, results.get("deaths", ()))]
     for note in results.get("notes", ()):
         topic = note["topic"]
         conclusions.append(Conclusion(topic, None, note["text"].removeprefix(f"{topic}: ")))
     if service := _describe_availability(results):
         conclusions.append(Conclusion(AVAILABILITY, None, service))
 
-    labels = list(_LABELS.values())
+    labels = [CRASH, KNOWN_CRASH, *_LABELS.values()]
 
     def importance(conclusion: Conclusion) -> tuple[int, bool, int]:
         # A broken rule of Raft comes first, because what the clients saw is usually its consequence.

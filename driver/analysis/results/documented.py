@@ -15,11 +15,11 @@ from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.storage.crashes import KNOWN_CRASH
 from raftmon.driver.storage.stored_results import ExplanationRow, NoteRow
 
 DOCUMENTED = "documented"
 """The topic of the note about such an anomaly."""
-KNOWN_CRASH = "known bug"
 
 
 def _find_promise(system: str) -> Documented | None:

@@ -94,7 +94,8 @@ def conclude_again(folder: RunFolder, results: Sequence[Result]) -> list[Conclus
     checkers = {name: row for name, row in stored.get("checkers", {}).items() if name == AVAILABILITY}
     checkers |= {result.checker: result.as_json() for result in results}
     # The run's problems are among the results (``check_run_problems``).
-    return list_conclusions(stored | {"valid": combine(results), "checkers": checkers, "reasons": [], "error": None})
+    stored |= {"valid": combine(results), "checkers": checkers, "reasons": [], "error": None}
+    return list_conclusions(stored, folder)
 
 
 def _check_run_files(history: History, workload: str, config: CheckConfig) -> list[Result]:

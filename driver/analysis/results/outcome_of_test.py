@@ -9,12 +9,15 @@ from collections.abc import Iterable
 
 from raftmon.driver.analysis.diagnosis.explain import Explanation
 from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
+from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.stored_results import StoredResults, TestRow
 
 
 def result_of_test(test: TestRow) -> Result:
     """Return what the test's own code found, apart from the checks of its run."""
-    name = test.get("name", "")
+    name = test.get("title") or test.get("name", "")
+    if " " in name:
+        name = f'"{name}"'
     finding = test.get("finding", "")
     advice = "run the test again"
     match test.get("own_outcome"):
@@ -50,6 +53,8 @@ def explain_test(test: TestRow | None) -> list[Explanation]:
     is_rule = bool(test.get("rule"))
     statement = test.get("statement")
     blame = "a server broke a rule of Raft" if is_rule else "the test's own check failed"
+    if crashed := test.get("crashed"):
+        blame = f"{enumerated(crashed)} crashed, which the test did not expect"
     explanation = Explanation(
         checker=TEST_NAME,
         anomaly=result.sentence,

@@ -15,8 +15,10 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
+from raftmon.driver.storage.crashes import describe_crash
 from raftmon.monitor.rules.node_signals import NodeAct
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess
@@ -47,11 +49,16 @@ class Death:
     exit_code: int
     at_ns: int
     last_word: str
+    log: Path
     is_claimed: bool = False
 
     def describe(self) -> str:
         """Return a sentence with the exit code, and the line of the log that explains it best."""
         return f"{self.program} ended by itself, with exit code {self.exit_code}; its last log line: {self.last_word}"
+
+    def describe_with_log(self) -> str:
+        """Return a sentence that also names the log, for a cluster whose folder is kept."""
+        return describe_crash(self.program, self.exit_code, self.last_word, self.log)
 
     def to_row(self) -> dict[str, Any]:
         """Return a row of ``stayed_down`` in results.json."""
@@ -198,15 +205,18 @@ class NodeLives:
         for program, status in process.fallen().items():
             if status and self._attribute_end(life, status) is EndedBy.ITSELF:
                 last_word = process.last_word(program)[:_LONGEST_QUOTE]
-                life.deaths.append(Death(node, f"{program} of {node}", status, time.monotonic_ns(), last_word))
-                self._log.record(ProgramDied(node=node, program=program, exit_code=status))
+                log = process.log_of(program)
+                life.deaths.append(Death(node, f"{program} of {node}", status, time.monotonic_ns(), last_word, log))
+                self._log.record(
+                    ProgramDied(node=node, program=program, exit_code=status, last_word=last_word, log=_name_log(log))
+                )
 
         if life.ended_by is not None or (exit_code := life.poll()) is None:
             return
         life.ended_by = self._attribute_end(life, exit_code)
         if life.ended_by is EndedBy.ITSELF:
             at_ns = life.ended_ns or time.monotonic_ns()
-            death = Death(node, node, exit_code, at_ns, process.last_word()[:_LONGEST_QUOTE])
+            death = Death(node, node, exit_code, at_ns, process.last_word()[:_LONGEST_QUOTE], process.log)
             life.deaths.append(death)
             if exit_code != 0:
                 self._log_death(death)
@@ -230,8 +240,20 @@ class NodeLives:
         return act is not None and act.what == what and act.done_ns > since_ns
 
     def _log_death(self, death: Death) -> None:
-        tail = self._processes[death.node].tail()
-        self._log.record(NodeDied(node=death.node, exit_code=death.exit_code, tail=tail, time_ns=death.at_ns))
+        event = NodeDied(
+            node=death.node,
+            exit_code=death.exit_code,
+            tail=self._processes[death.node].tail(),
+            last_word=death.last_word,
+            log=_name_log(death.log),
+            time_ns=death.at_ns,
+        )
+        self._log.record(event)
+
+
+def _name_log(log: Path) -> str:
+    """Return a log's path below the folder ``nodes``, which stays right if the run is moved."""
+    return f"{log.parent.name}/{log.name}"
 
 
 def _sort_deaths(lives: Iterable[Life]) -> list[Death]:

@@ -30,6 +30,8 @@ def steps_of(config: RunConfig, faults: Sequence[PlannedFault]) -> list[str]:
     if config.workload == "register":
         keys = f" on {config.keys} key{'s' if config.keys > 1 else ''}"
     work = f"{config.clients} clients do {config.workload}{keys} for {config.duration_s:g} s"
+    if config.programs:
+        work = f"clients run {' and '.join(config.programs)}"
     return [work, *config.rules, *map(fault_text, faults)]
 
 
@@ -46,8 +48,8 @@ def scenario_text(
     The run must fail with *invalid* from one of ``checkers``. ``seen`` is their message, and ``origin`` its source.
     Raises InputError if a scenario file cannot express the run.
     """
-    if config.topology != "simple" or config.link_latency_ms or config.link_loss_percent:
-        raise InputError("what is left needs a topology, which a scenario file has no word for")
+    if need := _find_inexpressible(config):
+        raise InputError(f"what is left needs {need}, which a scenario file has no word for")
 
     relative_path = functools.partial(seen_from, folder or Path.cwd())
     schedule = schedule_text([replace(fault, name=relative_path(fault.name)) for fault in faults])
@@ -57,6 +59,14 @@ def scenario_text(
         f"return stage.broken({', '.join(map(repr, checkers))})",
     )
     return scenario_source(f"Shrunk from {origin}.", _scenario_fields(config, faults, seen, relative_path), play)
+
+
+def _find_inexpressible(config: RunConfig) -> str:
+    if config.topology != "simple" or config.link_latency_ms or config.link_jitter_ms or config.link_loss_percent:
+        return "a topology"
+    if config.programs:
+        return "your program"
+    return "a server per node" if config.servers else ""
 
 
 def _scenario_fields(
@@ -83,7 +93,7 @@ def _scenario_fields(
         yield "rules", tuple(map(relative_path, config.scripts))
     if config.rule_options:
         yield "rule_options", config.rule_options
-    for name in ("client_hosts", "start_timeout_s", "nodes"):
+    for name in ("client_hosts", "start_timeout_s", "nodes", "leader"):
         if (value := getattr(config, name)) != getattr(RunConfig(), name):
             yield name, value
 

@@ -15,7 +15,7 @@ from typing import Any
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.plan import make_plan
-from raftmon.driver.run.replay import replayed
+from raftmon.driver.run.replay import options_of, replayed
 from raftmon.driver.scenarios.loader import load_scenario
 from raftmon.driver.scenarios.runner import play_on
 from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES
@@ -31,6 +31,7 @@ from raftmon.driver.trials.repeats import Policy, Repeats
 from raftmon.driver.trials.shrinker import Shrinker
 from raftmon.driver.trials.worker import Say, say_nothing
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.shell_commands import format_command
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -127,7 +128,7 @@ def shrink(
     try:
         text = scenario_text(passes.config, passes.faults, result.checkers, sentence, str(folder.path), target.parent)
     except InputError as error:
-        result.why_not = str(error)
+        result.why_not = f"{error}. This runs it: {format_command('raftmon', 'run', *options_of(passes.config))}"
         return result
 
     target.parent.mkdir(parents=True, exist_ok=True)

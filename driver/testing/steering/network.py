@@ -226,7 +226,7 @@ class SteeredNetwork:
         lives = self.cluster.inner.lives
         for death in lives.list_lasting_deaths():
             if lives.claim(death) and death.node not in self.may_exit:
-                raise RuleBroken(death.describe())
+                raise RuleBroken(death.describe_with_log())
 
     def _give_up(self, what: str) -> NoReturn:
         self._require_alive()

@@ -191,6 +191,6 @@ def test_an_old_release_shows_its_known_bugs_and_no_failure(tmp_path):
     assert fixes.items() >= {"etcd-nested-txn": "3.4.42", "etcd-15220": "3.4.25", "etcd-15271": "3.4.25"}.items()
     assert fixes.items() >= {"etcd-18089": "3.4.34", "etcd-16241": "3.4.28", "etcd-unguarded": "3.4.42"}.items()
     assert "1 passed, 5 known bug in" in answer
-    tests = [json.loads(path.read_text()).get("test", {}) for path in tmp_path.glob("store/test-*/2*/results.json")]
+    tests = [json.loads(path.read_text()).get("test", {}) for path in tmp_path.glob("store/*/2*/results.json")]
     assert {bug["name"] for test in tests for bug in test.get("known_bugs", ())} >= fixes.keys()
     assert re.search(r"raftmon reproduce .*etcd-18667 .*--affected etcd@3.4.23", done.stdout)

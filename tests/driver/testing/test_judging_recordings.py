@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
+from types import SimpleNamespace
+from unittest.mock import Mock
+
 import pytest
 
+from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.analysis.results.history_check import CheckConfig, check_history
 from raftmon.driver.analysis.results.statistics import client_outages
 from raftmon.driver.analysis.results.verdict import explain_run
@@ -13,6 +18,7 @@ from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.driver.storage.stored_results import TestRow as Row
 from raftmon.driver.testing.cluster_fixture import Activity
 from raftmon.driver.testing.judging import judge_test
+from raftmon.driver.testing.plain_writes import watch_writes
 from raftmon.driver.testing.stored_outcome import save_outcome
 from tests.driver.analysis.results.test_verdict_assembly import Run, change_a_hash
 
@@ -112,3 +118,19 @@ def test_seconds_count_from_the_first_operation_and_idle_clients_have_no_outage(
     for shift_ns in range(0, 1_000_000, 250_000):  # the start of an outage is rounded to a millisecond
         run.facts.began_ns += shift_ns
         assert client_outages(history, {}, run.facts, least_ms=1500) == []
+
+
+@pytest.mark.parametrize(
+    ("suffix", "error", "is_checked"),
+    [("", None, False), ("", Indefinite("late"), False), ("", Definite("no"), True), ("-other", None, True)],
+)
+def test_a_plain_client_may_write_a_value_that_the_history_has_too(run, suffix, error, is_checked):
+    recorded = next(operation for operation in read_history(run.folder.path) if operation.f == "write")
+    activity = Activity(run.facts.began_ns, ran_workload=True, used_plain_client=True)
+    client = SimpleNamespace(write=Mock(side_effect=error))
+    watch_writes(client, activity.plain_keys)
+    with contextlib.suppress(Definite, Indefinite):
+        client.write(recorded.key + suffix, recorded.value)
+
+    results, _ = judge_test(run.folder, run.facts, activity)
+    assert ("register" in results.checkers) == is_checked

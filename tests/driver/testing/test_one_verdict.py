@@ -40,7 +40,7 @@ ONE_NODE = ("sanity", "-k", "cas-of", "--nodes", "1")
 def run_test(folder, *arguments):
     done = raftmon("test", *arguments, "--attempts", "1", cwd=folder)
     assert "Traceback" not in done.stderr, done.stderr
-    (run,) = (folder / "store").glob("test-*/*")
+    (run,) = (folder / "store").glob("sanity-*/*")
     return done, run
 
 

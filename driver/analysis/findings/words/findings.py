@@ -19,6 +19,7 @@ from raftmon.driver.analysis.findings.words.quantities import format_delay, form
 from raftmon.driver.analysis.findings.words.wordings import WORDINGS
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import enumerated
+from raftmon.setup.util.events import NodeDied
 
 _SAY_MORE = (Cause.DEAD, Cause.MOVED, Cause.CLOCK)
 """Their own effect says more than that heartbeats went unanswered."""
@@ -121,8 +122,25 @@ def _describe_cause(traffic: Traffic, trouble: Trouble, fields: Mapping[str, obj
     return text
 
 
+def _find_crash(traffic: Traffic, trouble: Trouble) -> NodeDied | None:
+    """Return the crash that began a member's downtime. A fault may have provoked it, but did not intend it."""
+    if trouble.cause is not Cause.DEAD:
+        return None
+    for halt in traffic.run.log.downtimes:
+        if halt.node != trouble.member or not isinstance(halt.cause, NodeDied) or not halt.cause.exit_code:
+            continue
+        if traffic.to_period(halt.start_ns, halt.stop_ns).overlap_s(trouble.period) > 0:
+            return halt.cause
+    return None
+
+
 def _describe_origin(traffic: Traffic, trouble: Trouble, cause: str) -> str:
     run = traffic.run
+    if crash := _find_crash(traffic, trouble):
+        cause = f"{crash.node} crashed with exit code {crash.exit_code}"
+        if trouble.injections:
+            cause += f", during or after {'; '.join(list_injections(trouble.injections))}"
+        return f"{cause}. Its last error: {crash.last_word}" if crash.last_word else f"{cause}."
     if trouble.origin is Origin.INJECTION:
         return f"injected by raftmon: {'; '.join(list_injections(trouble.injections))}. Effect: {cause}"
     if trouble.origin is Origin.MACHINE:
@@ -138,6 +156,8 @@ def _describe_origin(traffic: Traffic, trouble: Trouble, cause: str) -> str:
 
 
 def _advise(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
+    if crash := _find_crash(traffic, trouble):
+        return f"Read nodes/{crash.log or crash.node} in the run's folder."
     if trouble.origin is Origin.INJECTION and trouble.cause not in _KEEP_ADVICE:
         return advice.ON_PURPOSE
     if trouble.origin is Origin.MACHINE:

@@ -1,0 +1,37 @@
+"""Describes the crashes of a run, each with the server's own last error and the path of its log."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from raftmon.driver.storage.run_folder import RunFolder, json_lines
+from raftmon.setup.util.events import NodeDied, ProgramDied, parse_event
+from raftmon.setup.util.shell_commands import shorten_path
+
+KNOWN_CRASH = "known bug"
+"""The topic of the note that names the bug behind a crash."""
+
+
+def describe_crash(program: str, exit_code: int | None, last_word: str, log: Path) -> str:
+    """Return the sentence with which every command and page shows a crash."""
+    return f"{program} ended with exit code {exit_code}: {last_word} (log: {shorten_path(log)})"
+
+
+def describe_logged_crash(folder: RunFolder, event: NodeDied | ProgramDied) -> str:
+    """Return ``describe_crash`` for an event that has a ``log``."""
+    program = event.node if isinstance(event, NodeDied) else f"{event.program} of {event.node}"
+    return describe_crash(program, event.exit_code, event.last_word, folder.path / "nodes" / event.log)
+
+
+def list_crashes(folder: RunFolder, deaths: Sequence[str] = ()) -> list[str]:
+    """Return a sentence for each program that ended by itself. One that ended in the same way again counts once.
+
+    ``deaths`` are those of ``results.json``. Older runs have the last error only there.
+    """
+    nodes = folder.path / "nodes"
+    sentences = []
+    for event in map(parse_event, json_lines(folder.events)):
+        if isinstance(event, NodeDied | ProgramDied) and event.log:
+            sentences.append(describe_logged_crash(folder, event))
+    return list(dict.fromkeys(sentences)) or [f"{death} (logs: {shorten_path(nodes)})" for death in deaths]
