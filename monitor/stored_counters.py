@@ -12,7 +12,7 @@ COUNTERS_FILE = "monitor.json"
 
 
 class RuleOwner(StrEnum):
-    """Who added a rule. ``SETUP`` stands for ``--leader`` and for the links of a topology."""
+    """Who added a rule. ``SETUP`` stands for ``--leader``, a topology's links, and other rules that need not act."""
 
     USER = "user"
     FAULT = "fault"

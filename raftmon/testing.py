@@ -9,14 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Literal, TypeVar, cast
 
-from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, Precondition
 from raftmon.driver.run.applications.instance import Application
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.clients_fixture import TestClients, TestHistory
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import Feature, FeatureSet, LogFiles, Occurrence
-from raftmon.driver.testing.load import Load, under_load
+from raftmon.driver.testing.first_try import find_excuse, repeat_if_excused
+from raftmon.driver.testing.load import Load, register_options, require_settled, under_load, unless_hindered
 from raftmon.driver.testing.member_feature import MemberFeature
 from raftmon.driver.testing.members_fixture import TestMembers
 from raftmon.driver.testing.monitor_fixture import TestMonitor
@@ -36,8 +37,12 @@ from raftmon.driver.testing.steering.conditions import (
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.pending import Pending, Proposal
+from raftmon.driver.testing.system_facts import SystemFacts, describe_system, needs
 from raftmon.monitor.rules.replay import MessageResult, ReplayResult, replay
+from raftmon.monitor.stored_counters import RuleOwner
+from raftmon.setup.errors import InputError
 from raftmon.setup.util import waiting
+from raftmon.setup.util.waiting import until
 
 __all__ = [
     "ASKS",
@@ -49,12 +54,14 @@ __all__ = [
     "Feature",
     "FeatureSet",
     "Indefinite",
+    "InputError",
     "KnownBug",
     "Load",
     "LogFiles",
     "MemberFeature",
     "Message",
     "MessageResult",
+    "NoConnection",
     "NodeClient",
     "NotSetUp",
     "Occurrence",
@@ -64,6 +71,8 @@ __all__ = [
     "RaftmonWarning",
     "ReplayResult",
     "RuleBroken",
+    "RuleOwner",
+    "SystemFacts",
     "TestClients",
     "TestCluster",
     "TestHistory",
@@ -72,14 +81,22 @@ __all__ = [
     "TestRaft",
     "accepted",
     "delivered",
+    "describe_system",
     "eventually",
+    "find_excuse",
+    "needs",
     "not_applicable",
     "note",
     "pre_votes",
+    "register_options",
     "rejected",
+    "repeat_if_excused",
     "replay",
     "replication",
+    "require_settled",
     "under_load",
+    "unless_hindered",
+    "until",
     "votes",
 ]
 T = TypeVar("T")

@@ -11,6 +11,7 @@ from raftmon.driver.analysis.results.recovery import last_reads_result
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.verdict import check_history, stores_result
 from raftmon.driver.checkers.base import Result, Valid, combine
+from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet, FleetStats
 from raftmon.driver.run.clients.plan import ClientPlan, connect_timeout_s
@@ -129,6 +130,10 @@ class TestHistory:
 
     def __init__(self, cluster: TestCluster) -> None:
         self._cluster = cluster
+
+    def operations(self) -> list[Operation]:
+        """Return the recorded operations so far."""
+        return list(read_history(self._cluster.inner.folder.path))
 
     def check(self, workload_name: str = "register") -> list[Result]:
         """Return every checker's result for the history so far. It is *unknown* if the final data were not read."""

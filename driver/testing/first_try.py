@@ -60,11 +60,6 @@ def find_disturbance(
     return ""
 
 
-def choose_timeout_s(cluster: TestCluster, usual_s: float) -> float:
-    """Return the time limit of a request to a healthy cluster."""
-    return max(usual_s, PATIENCE_S) if traits_of(cluster.inner.adapter).serves_at_first_try else usual_s
-
-
 def _find_standing_excuse(cluster: TestCluster, nodes: Collection[str] | None) -> str:
     """Return an excuse that holds however often a request fails, or ""."""
     if not traits_of(cluster.inner.adapter).serves_at_first_try:
@@ -140,7 +135,10 @@ def first_try(cluster: TestCluster, failure: str, timeout_s: float = PATIENCE_S)
 
 
 def repeat_if_excused(cluster: TestCluster, failure: str, request: Callable[[], T]) -> T:
-    """Return the result of a request under ``first_try``. A refusal with an excuse is repeated for ``PATIENCE_S``."""
+    """Return the result of a request. Raises RuleBroken with ``failure`` if it fails on a healthy cluster.
+
+    A refusal that ``find_excuse`` excuses is repeated for 5 s.
+    """
     deadline_s = time.monotonic() + PATIENCE_S
     while True:
         try:

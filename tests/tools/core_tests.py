@@ -3,9 +3,19 @@
 import argparse
 import subprocess
 import sys
+from pathlib import Path
 
 _EDITING = ["tests/adapters/etcd/editing", "tests/monitor/message_rules"]
 _RUNS = ["tests/driver/run", "tests/driver/testing/test_judging.py"]
+
+
+def _list_script_tests(script):
+    return [
+        "tests/driver/testing/test_script_checks.py",
+        f"tests/driver/testing/test_shipped_scripts.py::test_the_script_passes_on_etcd[{script}]",
+    ]
+
+
 TESTS_OF = {
     "monitor/queue": ["tests/monitor/queue", "tests/monitor/test_process.py"],
     "monitor/rules": ["tests/monitor/rules", "tests/monitor/dry_run", "tests/monitor/control", *_EDITING],
@@ -24,7 +34,16 @@ TESTS_OF = {
     ],
     "driver/run/cluster": _RUNS,
     "driver/run/runner.py": _RUNS,
+    "driver/testing/scripts/test_sanity.py": _list_script_tests("sanity"),
+    "driver/testing/scripts/test_multi_client.py": _list_script_tests("multi-client"),
+    "driver/testing/scripts/test_restart.py": _list_script_tests("restart"),
+    "driver/testing/scripts/test_partition.py": _list_script_tests("partition"),
 }
+
+
+def select_parts(folder):
+    """Return the parts of the core in a folder."""
+    return [part for part in TESTS_OF if Path(part).is_relative_to(folder)]
 
 
 def build_command(tests, jobs):
@@ -35,10 +54,15 @@ def build_command(tests, jobs):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("folder", choices=TESTS_OF, type=lambda text: text.rstrip("/"))
+    parser.add_argument("folder", help=f"one of these, or a folder above them: {', '.join(TESTS_OF)}")
     parser.add_argument("--jobs", type=int, default=4)
     arguments = parser.parse_args()
-    return subprocess.run(build_command(TESTS_OF[arguments.folder], arguments.jobs), check=False).returncode
+
+    parts = select_parts(arguments.folder)
+    if not parts:
+        parser.error(f"{arguments.folder} has no part of the core: choose from {', '.join(TESTS_OF)}")
+    tests = dict.fromkeys(test for part in parts for test in TESTS_OF[part])
+    return subprocess.run(build_command(tests, arguments.jobs), check=False).returncode
 
 
 if __name__ == "__main__":

@@ -32,7 +32,7 @@ def test_each_fault_is_valid_python_and_changes_the_result():
 
 @pytest.mark.parametrize("folder", TESTS_OF)
 def test_the_tests_of_each_folder_exist(folder):
-    assert [path for path in (folder, *TESTS_OF[folder]) if not (ROOT / path).exists()] == []
+    assert [path for path in (folder, *TESTS_OF[folder]) if not (ROOT / path.partition("::")[0]).exists()] == []
 
 
 @pytest.mark.slow

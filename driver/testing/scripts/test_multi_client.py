@@ -6,18 +6,25 @@ import time
 
 import pytest
 
-from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.run.cluster.user_rules import RuleWatch
-from raftmon.driver.testing.first_try import choose_timeout_s, find_excuse
-from raftmon.driver.testing.load import attribute_failure, register_options
-from raftmon.setup.util.waiting import until
-from raftmon.testing import NotSetUp, RuleBroken, not_applicable, note
+from raftmon.testing import (
+    NotSetUp,
+    RuleBroken,
+    describe_system,
+    find_excuse,
+    not_applicable,
+    note,
+    register_options,
+    unless_hindered,
+    until,
+)
 
 pytestmark = pytest.mark.cluster(client_hosts=3, needs_registers=True)
 title = pytest.mark.raftmon_title
 
 CLIENTS = 12
 OPERATION_S = 2.0
+FIRST_TRY_S = 5.0
+"""The time limit if a failed operation fails the test. A busy machine can exceed a shorter one."""
 WORK_S = 3.0
 ENOUGH_OPERATIONS = 1000
 PATIENCE_S = 20.0
@@ -42,29 +49,29 @@ def require_first_tries(cluster, history):
         raise RuleBroken(f"a {failed.f} through {failed.node} failed, although the cluster was healthy: {failed.error}")
 
 
-def contend(cluster, clients, keys):
+def contend(cluster, clients, history, keys):
     """Let clients work as fast as they can, and prove that they competed for keys."""
-    timeout_s = choose_timeout_s(cluster, OPERATION_S)
+    timeout_s = FIRST_TRY_S if describe_system(cluster).serves_at_first_try else OPERATION_S
     with clients.working(clients=CLIENTS, keys=keys, op_timeout_s=timeout_s, **register_options(cluster)) as work:
         time.sleep(WORK_S)
         until(lambda: work.so_far().ok >= ENOUGH_OPERATIONS, PATIENCE_S)
 
-    history = read_history(cluster.inner.folder.path)
-    require_first_tries(cluster, history)
-    conflicts = count_conflicts(history)
+    operations = history.operations()
+    require_first_tries(cluster, operations)
+    conflicts = count_conflicts(operations)
     note(f"{CLIENTS} clients, {work.stats.ok:,} operations, {conflicts:,} of them during a write to their key")
     if not conflicts:
         raise NotSetUp("no operation overlapped a write to its key")
 
 
 @title("one key")
-def test_many_clients_on_one_key(cluster, clients):
-    contend(cluster, clients, keys=1)
+def test_many_clients_on_one_key(cluster, clients, history):
+    contend(cluster, clients, history, keys=1)
 
 
 @title("many keys")
-def test_many_clients_on_many_keys(cluster, clients):
-    contend(cluster, clients, keys=20)
+def test_many_clients_on_many_keys(cluster, clients, history):
+    contend(cluster, clients, history, keys=20)
 
 
 @title("every node serves")
@@ -73,14 +80,14 @@ def test_every_node_serves_its_clients(cluster, clients):
         counts = work.so_far().nodes
         return [node for node in cluster.nodes if node not in counts or not counts[node].ok]
 
-    watch = RuleWatch(cluster.inner.monitor)
-    with clients.working(clients=3 * len(cluster.nodes), rate=100, **register_options(cluster)) as work:
-        if work.refusals:
-            not_applicable(f"{' '.join(sorted(work.refusals))} refuse clients while another node serves them")
-        time.sleep(WORK_S)
-        until(lambda: not find_idle(), PATIENCE_S)
-        idle = find_idle()
+    with unless_hindered(cluster):
+        with clients.working(clients=3 * len(cluster.nodes), rate=100, **register_options(cluster)) as work:
+            if work.refusals:
+                not_applicable(f"{' '.join(sorted(work.refusals))} refuse clients while another node serves them")
+            time.sleep(WORK_S)
+            until(lambda: not find_idle(), PATIENCE_S)
+            idle = find_idle()
 
-    if idle:
-        raise attribute_failure(cluster, watch, f"no operation succeeded through {', '.join(idle)}")
+        if idle:
+            raise RuleBroken(f"no operation succeeded through {', '.join(idle)}")
     note(", ".join(f"{work.stats.nodes[node].ok:,} operations through {node}" for node in cluster.nodes))

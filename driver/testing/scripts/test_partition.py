@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import time
+from itertools import combinations, product
 
 import pytest
 
-from raftmon.adapters.hooks import hooks
-from raftmon.driver.quantities import counted
-from raftmon.driver.run.faults import grudges
-from raftmon.setup.util.waiting import until
-from raftmon.testing import NotSetUp, RuleBroken, not_applicable, note, under_load
+from raftmon.testing import (
+    NotSetUp,
+    RuleBroken,
+    describe_system,
+    needs,
+    not_applicable,
+    note,
+    under_load,
+    until,
+)
 
 pytestmark = pytest.mark.cluster(thorough=True, needs_registers=True)
 title = pytest.mark.raftmon_title
@@ -28,7 +34,7 @@ PARTITIONS = {
     "chain": "chain",
 }
 FAULT_OPTIONS = {"one-way": "(how=reject)"}  # without it, one-way is the same as mute
-AROUND_A_HUB = {"bridge": grudges.bridge, "star": grudges.star}
+AROUND_A_HUB = ("bridge", "star")
 PATIENT_CLIENTS = 3
 PATIENT_S = 15.0
 SHORT_CUTS = 3
@@ -43,8 +49,10 @@ def choose_fault(cluster, load, kind):
         return kind + FAULT_OPTIONS.get(kind, "")
 
     leader = load.await_leader().node
-    links = AROUND_A_HUB[kind]([*cluster.others(leader), leader])
-    arrows = "+".join(sorted(f"{link.source}->{link.target}" for link in links))
+    nodes = [*cluster.others(leader), leader]
+    middle = len(nodes) // 2
+    pairs = product(nodes[:middle], nodes[middle + 1 :]) if kind == "bridge" else combinations(nodes[1:], 2)
+    arrows = "+".join(f"{one}<->{other}" for one, other in pairs)
     return f"cut(links={arrows})" if arrows else kind
 
 
@@ -74,12 +82,8 @@ def test_a_leader_with_one_node_too_few_loses_nothing(cluster, clients, side, si
         load.outlast(f"cut(links={links})")
 
 
-def without_majorities(adapter):
-    return "the system does not wait for a majority" if hooks(adapter).needs_majority is False else None
-
-
 @title("heal while clients wait")
-@pytest.mark.cluster(unless=without_majorities)
+@needs("majorities")
 def test_clients_that_still_wait_at_the_heal_get_true_results(cluster, clients):
     """The old leader's entries are replaced. Their clients must not get the results of the new entries."""
     waiting = []
@@ -111,11 +115,11 @@ def test_clients_that_still_wait_at_the_heal_get_true_results(cluster, clients):
 
         if not waiting:
             raise NotSetUp(f"no client of {leader} was waiting at the heal")
-        note(f"{counted(len(waiting), 'client')} waiting")
+        note("1 client waiting" if len(waiting) == 1 else f"{len(waiting)} clients waiting")
 
 
 @title("only the majority serves")
-@pytest.mark.cluster(unless=without_majorities)
+@needs("majorities")
 def test_the_majority_stays_available_and_the_minority_does_not(cluster, clients):
     if len(cluster.nodes) < 3:
         not_applicable("no majority remains without the leader")
@@ -128,7 +132,7 @@ def test_the_majority_stays_available_and_the_minority_does_not(cluster, clients
             load.await_writes(majority, error=RuleBroken)
 
             # An adapter that promises no majority may report a node as ready as long as it listens.
-            if hooks(cluster.inner.adapter).needs_majority:
+            if describe_system(cluster).needs_majority:
                 load.wait(lambda: isolated not in cluster.answering(), f"{isolated} did not stop serving", RuleBroken)
                 note(f"{isolated} stopped serving")
             note(f"{' '.join(majority)} acknowledged writes")

@@ -31,13 +31,13 @@ FIXTURES = {
 }
 WITHOUT_HOSTS = {
     "cluster": """acts answering check_holders close followers heal leader make_random receipt restore seed_choices
-        wait_healthy""",
+        wait_healthy find_leader query""",
     "members": "roles",
     "monitor": """acts begin close flush give heal held lift lose node notes pause release remove restore resume rules
         stats stop take_acts triggers variables watch""",
     "clients": "",
-    "history": "assert_stores_equal assert_valid check",
-    "load": "await_recovery check_progress close restore_rules wait",
+    "history": "operations assert_stores_equal assert_valid check",
+    "load": "await_compaction await_recovery check_progress close restore_rules wait",
     "raft": """advance_term allow_all begin broken catch_up close heal_at_end kept list_unread_types need
         need_all_read need_asked new_key now release remove_rules settle term_before until wait_held within""",
 }
