@@ -52,6 +52,12 @@ class Verdict:
     waits: Callable[[Callable[[bool, int], None]], None] | None = field(default=None, repr=False, kw_only=True)
 
 
+class PlainWait(Verdict):
+    """The verdict on a packet to which nothing happens, except that it ``waits``."""
+
+    __slots__ = ()
+
+
 ACCEPT = Verdict((Copy(),))
 DROP = Verdict((), comment="drop")
 

@@ -167,7 +167,7 @@ class Skimmer:
             return None
         stream.defer(payload)
         gathering.add(packet, payload, now_ns)
-        return Verdict(ACCEPT.copies, waits=gathering.attach)
+        return gathering.verdict
 
     def _skim_chunk(self, scanner: MessageScanner, packet: bytes, start: int, now_ns: int) -> bool:
         """Whether the payload is one chunk of complete messages on which no rule acts. If so, they count as read."""
