@@ -87,6 +87,7 @@ class RuleInterest:
 
     - ``matched``: a rule may match them
     - ``complete``: none of their bytes may pass before the last one has arrived
+    - ``always_complete``: the same, whatever their beginning shows
     - ``keyed``: a rule may match them only if they have one of ``key_parts`` in a key
     """
 
@@ -94,12 +95,14 @@ class RuleInterest:
     complete: frozenset[str] = frozenset()
     keyed: frozenset[str] = frozenset()
     key_parts: frozenset[bytes] = frozenset()
+    always_complete: frozenset[str] = frozenset()
 
     @classmethod
     def of(cls, rules: Iterable[Rule]) -> RuleInterest:
         """Return which kinds of messages these rules may match, and how much of each they need to read."""
         matched: set[str] = set()
         complete: set[str] = set()
+        always_complete: set[str] = set()
         with_any_key: set[str] = set()
         key_parts: set[bytes] = set()
         for rule in rules:
@@ -115,6 +118,15 @@ class RuleInterest:
 
             if isinstance(rule.action, MessageCall | RewriteMessage):  # a user's function may rewrite, too
                 complete |= kinds
+                has_window = rule.after_ms or rule.for_ms is not None or rule.from_ms is not None
+                if not fields_read(rule.match) and not has_window:
+                    always_complete |= kinds
             elif fields_read(rule.match) - FIRST_FIELDS:  # it needs more than term, log term and index
                 complete |= kinds & KINDS_WITH_WRITES  # the others are small
-        return cls(frozenset(matched), frozenset(complete), frozenset(matched - with_any_key), frozenset(key_parts))
+        return cls(
+            frozenset(matched),
+            frozenset(complete),
+            frozenset(matched - with_any_key),
+            frozenset(key_parts),
+            frozenset(always_complete),
+        )

@@ -58,25 +58,23 @@ def find_frame_end(carrier: str, data: bytes | bytearray, start: int) -> int:
     return end
 
 
-def split_chunk(carrier: str, data: bytes, start: int = 0) -> list[tuple[int, int]]:
-    """Return (start, end) of each frame, if the data from ``start`` on are one chunk of complete frames. Else none."""
-    size_line = _CHUNK(data, start)
-    if size_line is None or not carrier:
-        return []
-    offset = size_line.end()
-    chunk_end = offset + int(size_line[1], 16)
-    if data[chunk_end:] != b"\r\n":
-        return []
+def join_chunks(data: bytes) -> tuple[bytes, bool]:
+    """Return the content of HTTP chunks, and whether the data end with a complete one.
 
-    frames = []
-    try:
-        while offset < chunk_end:
-            end = find_frame_end(carrier, data, offset)
-            frames.append((offset, end))
-            offset = end
-    except Malformed:
-        return []
-    return frames if offset == chunk_end else []
+    Raises Malformed if they are invalid, or if the body ends.
+    """
+    parts = []
+    offset = 0
+    while offset < len(data):
+        size_line = _CHUNK(data, offset)
+        if size_line is None or not (size := int(size_line[1], 16)):
+            raise Malformed("no chunk with content begins here")
+        end = size_line.end() + size
+        parts.append(data[size_line.end() : end])
+        if not b"\r\n".startswith(data[end : end + 2]):
+            raise Malformed("no line end after a chunk")
+        offset = end + 2
+    return b"".join(parts), offset == len(data)
 
 
 def write_frame(raw: bytes) -> bytes:

@@ -25,7 +25,7 @@ from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, FULL_MESSAGE, LINK
 from raftmon.adapters.etcd.editing.rewriting import NESTED_REQUESTS
 from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor.message_rules.interest import FIRST_FIELDS, Beginning
-from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, read_varint, write_fields, write_varint
+from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints, read_varint, write_fields, write_varint
 from raftmon.monitor.raft.message import KINDS, LoggedOperation, MessageHead
 
 PEEK = 160
@@ -68,6 +68,7 @@ _ENTRY_DATA = re.compile(
     rb"(?:\x08([\x00-\x02]))?(?:\x10" + VARINT + rb")?(?:\x18" + VARINT + rb")?\x22" + VARINT, re.DOTALL
 ).match
 _UP_TO_TERM = re.compile(rb"\x08.\x10" + VARINT + rb"\x18" + VARINT + rb"\x20" + VARINT, re.DOTALL).match
+_varint_values = Varints()
 _SCALARS = {2: "receiver", 3: "sender", 4: "term", 5: "log_term", 6: "index", 8: "commit", 11: "reject_hint"}
 
 
@@ -97,6 +98,7 @@ class MessageScanner:
         self.frame_type = FULL_MESSAGE  # of the frame that is being decided
         self.frame_spans: list[Span] = []  # where that frame is in the stream, if it is complete and a rule wants it
         self.missing = 0  # fewer further bytes than these change nothing
+        self.has_passed = False  # whether the next message is decided already, and its beginning has passed
         self._snapshot: MessageHead | None = None  # once its database has begun
         self._decide = decide
         self._needs_whole = needs_whole
@@ -164,25 +166,27 @@ class MessageScanner:
 
     def _pass(self, size: int) -> Iterator[None]:
         """Consume the next ``size`` bytes, and collect them if a rule wants the message. Yields to wait for more."""
-        while True:
-            passing = min(size, len(self._buffer))
-            if self._collected is not None:
-                self._collected += self._buffer[:passing]
-                if len(self._collected) > _MAX_COLLECTED:
-                    self._collected = None
-
-            del self._buffer[:passing]
-            size -= passing
-            # Forget the stream offsets of the consumed bytes.
-            while passing:
-                offset, length = self._buffer_spans.pop(0)
-                if length > passing:
-                    self._buffer_spans.insert(0, (offset + passing, length - passing))
-                passing -= min(passing, length)
-            if not size:
-                return
+        while size := size - self._consume(size):
             self.missing = size
             yield
+
+    def _consume(self, size: int) -> int:
+        """Consume up to ``size`` bytes of the buffer, and return their number."""
+        size = min(size, len(self._buffer))
+        if self._collected is not None:
+            self._collected += self._buffer[:size]
+            if len(self._collected) > _MAX_COLLECTED:
+                self._collected = None
+        del self._buffer[:size]
+
+        # Forget the stream offsets of the consumed bytes.
+        left = size
+        while left > 0:
+            offset, length = self._buffer_spans.pop(0)
+            if length > left:
+                self._buffer_spans.insert(0, (offset + left, length - left))
+            left -= length
+        return size
 
     def _patch(self, start: int, new: bytes) -> None:
         """Add the edits that put ``new`` at offset ``start`` of the buffer, at the corresponding stream offsets.
@@ -205,7 +209,8 @@ class MessageScanner:
         elif head.sender:
             self.ends = (head.sender, head.receiver)
         head.offset = self._buffer_spans[0][0]
-        removed = self._decide(head)
+        removed = not self.has_passed and self._decide(head)
+        self.has_passed = False
         self._collected = bytearray() if head.wanted else None
         self.frame_spans = self._locate(head.size) if head.wanted and head.size else []
         return removed
@@ -256,7 +261,7 @@ class MessageScanner:
             kind = self.frame_type = self._buffer[0] if self.carrier == "msgapp" else FULL_MESSAGE
             if kind == LINK_HEARTBEAT:
                 leading_zeros = len(self._buffer) - len(self._buffer.lstrip(b"\0"))  # each is one heartbeat
-                yield from self._pass(leading_zeros)
+                self._consume(leading_zeros)
             elif kind == APP_ENTRIES:
                 yield from self._scan_app_entries()
             elif kind == FULL_MESSAGE:
@@ -274,11 +279,11 @@ class MessageScanner:
             raise Malformed(f"a frame of {size} bytes")
 
         yield from self._wait(framing + min(size, PEEK))
-        tag, type_number = self._buffer[framing : framing + 2]
-        if tag != _TYPE_TAG:
+        type_number = self._buffer[framing + 1]
+        if self._buffer[framing] != _TYPE_TAG:
             raise Malformed("a message does not begin with its type")
-        is_incomplete = len(self._buffer) < framing + size and type_number < len(KINDS)
-        if is_incomplete and self._needs_whole(KINDS[type_number], partial(self._read_beginning, framing)):
+        may_wait = not self.has_passed and len(self._buffer) < framing + size and type_number < len(KINDS)
+        if may_wait and self._needs_whole(KINDS[type_number], partial(self._read_beginning, framing)):
             yield from self._wait(framing + size)
 
         data = bytes(self._buffer[framing : framing + size])
@@ -343,7 +348,7 @@ class MessageScanner:
             head.size = _EMPTY_APPEND_BYTES
             if self._should_remove(head):
                 self._patch(0, bytes(_EMPTY_APPEND_BYTES))  # each zero is a link heartbeat
-            yield from self._pass(_EMPTY_APPEND_BYTES)
+            self._consume(_EMPTY_APPEND_BYTES)
         else:
             yield from self._scan_entries(head, count)
         self._finish_message(head, partial(message_of_entries, head))
@@ -355,7 +360,7 @@ class MessageScanner:
             raise Malformed(f"{count} entries, the first of {size} bytes")
 
         yield from self._wait(_FIRST_ENTRY_OFFSET + min(size, PEEK))
-        match = ENTRY_HEAD(bytes(self._buffer[_FIRST_ENTRY_OFFSET : _FIRST_ENTRY_OFFSET + size]))
+        match = ENTRY_HEAD(bytes(self._buffer[_FIRST_ENTRY_OFFSET : _FIRST_ENTRY_OFFSET + min(size, PEEK)]))
         if match is None:
             raise Malformed("an entry does not begin with its type, term and index")
         term, index = map(value_of, match.groups())
@@ -368,7 +373,7 @@ class MessageScanner:
         head.term = head.log_term = term
         # The sizes of further entries are not known yet.
         head.size = _FIRST_ENTRY_OFFSET + size + _U64_BYTES if count == 1 else None
-        if self._needs_whole(head.kind, partial(self._read_beginning_of_entries, head)):
+        if not self.has_passed and self._needs_whole(head.kind, partial(self._read_beginning_of_entries, head)):
             yield from self._wait_for_entries(count)
             head.logged, head.operations, head.keys = [], [], []
         if not head.logged:
@@ -378,7 +383,7 @@ class MessageScanner:
         if self.cutting:
             self._patch(0, bytes(_PREFIX_BYTES))
         self.state = (head.term, head.index + count)
-        yield from self._pass(_PREFIX_BYTES)
+        self._consume(_PREFIX_BYTES)
         yield from self._pass_entries(count)
 
     def _wait_for_entries(self, count: int) -> Iterator[None]:
@@ -408,7 +413,7 @@ class MessageScanner:
         yield from self._wait(_U64_BYTES)  # the commit index
         if self.cutting:
             self._patch(0, bytes(_U64_BYTES))
-        yield from self._pass(_U64_BYTES)
+        self._consume(_U64_BYTES)
         self.cutting = False
 
     def _add_buffered_entries(self, head: MessageHead, count: int) -> None:
@@ -587,7 +592,7 @@ def disguised_entry(size: int, entry: bytes) -> bytes:
 
 def value_of(raw: bytes) -> int:
     """Return the value of a complete varint."""
-    return read_varint(raw, 0, len(raw))[0]
+    return _varint_values[raw]
 
 
 def message_of_entries(head: MessageHead, data: bytes) -> bytes:

@@ -1,8 +1,10 @@
 """Recognizes packets that no rule on messages concerns, at a fraction of the cost of editing them.
 
-These are acknowledgements, a snapshot's database, a msgapp stream while no rule may match an append, segments of
-complete messages on which no rule acts, and those from the middle of a large message.
-The kernel is asked to forward the first three, if there are many.
+These are acknowledgements, a snapshot's database, a msgapp stream while no rule may match an append, and segments of
+messages on which no rule acts. The kernel is asked to forward the first three, if there are many. The segments of a
+large message are left with the editor unscanned, so that it can take over at any of them.
+
+This file is also compiled where that can be done, with the types in ``_skimmer.pxd``.
 """
 
 from __future__ import annotations
@@ -13,8 +15,8 @@ import struct
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
-from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, split_chunk
-from raftmon.adapters.etcd.editing.scanner import MessageScanner
+from raftmon.adapters.etcd.editing.frames import APP_ENTRIES, find_frame_end, join_chunks
+from raftmon.adapters.etcd.editing.scanner import PEEK, MessageScanner
 from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
 from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
@@ -22,7 +24,8 @@ from raftmon.monitor.message_rules.reach import Reach
 from raftmon.monitor.packets.view import FIN, RST, SYN, TCP
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints
 from raftmon.monitor.raft.message import KINDS, MessageHead
-from raftmon.monitor.rules.verdict import ACCEPT, Verdict
+from raftmon.monitor.rules.verdict import ACCEPT, PlainWait, Verdict
+from raftmon.monitor.splice.gathering import Gathering
 from raftmon.monitor.splice.segments import reverse_ports
 from raftmon.setup.network.nftables import HTTP_STARTS
 
@@ -39,6 +42,11 @@ _ID = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 _FIRST_FIELDS = re.compile(
     rb"\x08.\x10%b\x18%b(?:\x20%b)?(?:\x28%b)?(?:\x30%b)?" % (_ID, _ID, VARINT, VARINT, VARINT), re.DOTALL
 ).match
+# AppEntries with one entry: its size, type, term, index and data, which is a request with a put. Then the key's size.
+_SINGLE_PUT = re.compile(
+    rb"\x01\0{7}\x01.{8}(?:\x08\0)?\x10%b\x18%b\x22%b(?:\x08%b)?\x22%b\x0a([\x01-\x7f])" % ((_ID,) * 5), re.DOTALL
+).match
+_MAX_JOINED_SEGMENTS = 128  # they are joined again for each entry
 _SIZE_BYTES = 8
 _FIELDS_OF_ENTRIES = frozenset({"keys", "operations", "logged"})
 _KINDS_WITHOUT_ENTRIES = frozenset({"MsgAppResp", "MsgHeartbeat", "MsgHeartbeatResp"})  # the frequent ones
@@ -89,7 +97,7 @@ class Skimmer:
     """Skims the packets of one link, until its rules change.
 
     ``preview`` and ``bypass`` are those of ``MessageRules``. ``bypass_acknowledgements`` is
-    called now and then with the addresses and the ports of an acknowledgement.
+    called now and then with the addresses and the ports of an acknowledgement. ``open_gathering`` gets a flow's ports.
     """
 
     def __init__(
@@ -98,6 +106,7 @@ class Skimmer:
         interest: RuleInterest,
         preview: Callable[[Sequence[MessageHead | None], int], bool],
         reach: Reach,
+        open_gathering: Callable[[bytes], Gathering],
         bypass: Callable[[bytes, bytes | None], None] = _stay_queued,
         bypass_acknowledgements: Callable[[bytes, bytes], None] = _stay_queued,
     ) -> None:
@@ -107,10 +116,13 @@ class Skimmer:
         self._reverse_splices = streams.reverse.splices
         self._bypass_acknowledgements = bypass_acknowledgements
         self._matched = interest.matched
+        self._always_complete = interest.always_complete
+        self._open_gathering = open_gathering
         self._preview = preview
         self._reach = reach
         self._bypass = bypass
         self._acknowledgements = 0
+        self._wait = ACCEPT  # the last verdict on a waiting segment, which the next ones share
         self._heartbeat_term = 0
         self._keyed = interest.keyed
         self._find_key_part = _compile_key_search(interest.key_parts).search
@@ -144,55 +156,112 @@ class Skimmer:
             return ACCEPT
 
         scanner = stream.scanner
-        if scanner is not None and len(packet) - start < scanner.missing and seq == stream.next_seq:
-            return self._skim_middle(stream, ports, packet, start, now_ns)
-        if scanner is None or not stream.is_between_frames(seq) or not self._skim_chunk(scanner, packet, start, now_ns):
+        if scanner is None or seq != stream.next_seq or stream.skipped:
             return None
-        stream.advance(len(packet) - start)
+        payload = packet[start:]
+        if len(payload) < scanner.missing:
+            return self._defer(stream, ports, packet, payload, scanner.missing - len(payload), now_ns)
+        if not scanner.carrier or not stream.is_between_frames(seq) or len(stream.unscanned) > _MAX_JOINED_SEGMENTS:
+            return None
+        try:
+            return self._skim_frames(stream, scanner, ports, packet, payload, now_ns)
+        except Malformed:  # the editor knows how to go on
+            return None
+
+    def _skim_frames(
+        self, stream: StreamEditor, scanner: MessageScanner, ports: bytes, packet: bytes, payload: bytes, now_ns: int
+    ) -> Verdict | None:
+        """Skim a segment that begins a frame, or may complete the one that the deferred segments have begun."""
+        is_continued = bool(stream.unscanned)
+        body, is_whole = join_chunks(b"".join([*stream.unscanned, payload]))
+        if not body:
+            return None
+        first_end = find_frame_end(scanner.carrier, body, 0)
+        if first_end > len(body):
+            if not is_continued and not self._begin_frame(scanner, body):
+                return None
+            return self._defer(stream, ports, packet, payload, first_end - len(body), now_ns)
+
+        if not is_whole or not self._preview_frames(scanner, body, first_end, now_ns):
+            return None
+        if is_continued and stream.withheld:
+            self._gatherings[ports].release(now_ns)
+        scanner.missing = 0
+        scanner.has_passed = False
+        stream.pass_unscanned(len(payload))
         return ACCEPT
 
-    def _skim_middle(
-        self, stream: StreamEditor, ports: bytes, packet: bytes, start: int, now_ns: int
+    def _begin_frame(self, scanner: MessageScanner, body: bytes) -> bool:
+        """Whether the beginning of a frame plainly passes, or plainly has to wait. Otherwise the editor decides."""
+        if len(body) < 2 * PEEK:
+            return False
+        if scanner.carrier == "msgapp":
+            kind = "MsgApp" if body[0] == APP_ENTRIES else None
+        else:
+            first_fields = self._read_first_fields(body, _SIZE_BYTES, len(body))
+            kind = None if first_fields is None else first_fields[0]
+        if kind is None:
+            return False
+
+        put = _SINGLE_PUT(body) if kind in self._keyed else None
+        has_other_key = put is not None and not self._find_key_part(body, put.end(), put.end() + ord(put[1]))
+        if has_other_key or kind not in self._matched:
+            scanner.has_passed = True
+            self._reach.read += 1
+            return True
+        return kind in self._always_complete
+
+    def _defer(
+        self, stream: StreamEditor, ports: bytes, packet: bytes, payload: bytes, missing: int, now_ns: int
     ) -> Verdict | None:
-        """Let a segment that completes nothing pass or wait, like the one before it."""
-        payload = packet[start:]
-        if stream.skipped:
-            return None
-        if not stream.withheld:
-            stream.defer(payload)
-            return ACCEPT
+        """Let a segment pass or wait, after which at least ``missing`` bytes are needed to complete anything."""
+        scanner = stream.scanner
+        assert scanner is not None
+        is_first = scanner.between_frames and not stream.unscanned
+        waits = not scanner.has_passed if is_first else stream.withheld > 0
+        if waits:
+            gathering = self._open_gathering(ports) if is_first else self._gatherings[ports]
+            if gathering.room.free <= 0:
+                return None
+            gathering.add(packet, payload, now_ns)
+            if self._wait.waits is not gathering.attach:
+                self._wait = PlainWait(ACCEPT.copies, waits=gathering.attach)
 
-        gathering = self._gatherings[ports]
-        if gathering.room.free <= 0:
-            return None
-        stream.defer(payload)
-        gathering.add(packet, payload, now_ns)
-        return gathering.verdict
+        scanner.missing = missing
+        stream.defer(payload, withholds=waits)
+        return self._wait if waits else ACCEPT
 
-    def _skim_chunk(self, scanner: MessageScanner, packet: bytes, start: int, now_ns: int) -> bool:
-        """Whether the payload is one chunk of complete messages on which no rule acts. If so, they count as read."""
+    def _preview_frames(self, scanner: MessageScanner, body: bytes, first_end: int, now_ns: int) -> bool:
+        """Whether these are complete messages on which no rule acts. If so, they count as read."""
         state = scanner.state  # (term, index) of a msgapp stream; it is stored only if all frames pass
         heads: list[MessageHead | None] = []
-        for offset, end in split_chunk(scanner.carrier, packet, start):
+        end = 0
+        while end < len(body):
+            offset = end
+            end = find_frame_end(scanner.carrier, body, offset) if offset else first_end
+            if end > len(body):
+                return False
             if scanner.carrier == "message":
-                first_fields = self._read_first_fields(packet, offset + _SIZE_BYTES, end)
+                first_fields = self._read_first_fields(body, offset + _SIZE_BYTES, end)
                 if first_fields is None:
                     return False
                 kind, term, log_term, index = first_fields
-            elif state is not None and packet[offset] == APP_ENTRIES:
+            elif state is not None and body[offset] == APP_ENTRIES:
                 kind = "MsgApp"
                 term, index = state
                 log_term = term
-                state = term, index + int.from_bytes(packet[offset + 1 : offset + 1 + _SIZE_BYTES], "big")
+                state = term, index + int.from_bytes(body[offset + 1 : offset + 1 + _SIZE_BYTES], "big")
             else:
                 return False
 
-            if kind not in self._matched or (kind in self._keyed and not self._find_key_part(packet, offset, end)):
+            if not offset and scanner.has_passed:
+                continue
+            if kind not in self._matched or (kind in self._keyed and not self._find_key_part(body, offset, end)):
                 heads.append(None)
             else:
-                heads.append(_SkimmedHead(kind, scanner.carrier, packet[offset:end], term, log_term, index))
+                heads.append(_SkimmedHead(kind, scanner.carrier, body[offset:end], term, log_term, index))
 
-        if not heads or not self._preview(heads, now_ns):
+        if not self._preview(heads, now_ns):
             return False
         scanner.state = state
         self._reach.read += len(heads)

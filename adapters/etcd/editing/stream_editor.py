@@ -156,7 +156,7 @@ class StreamEditor:
         self._resizes: list[_Resize] = []
         self._withheld = bytearray()  # the last bytes before ``_next_offset``, as their sender wrote them
         self._chunk_ends: list[int] = []  # the offsets at which the chunks of undecided bytes end
-        self._unscanned: list[bytes] = []  # the last payloads, which have completed nothing
+        self.unscanned: list[bytes] = []  # the last payloads, which have completed nothing
 
     @property
     def unread(self) -> int:
@@ -171,7 +171,7 @@ class StreamEditor:
     @property
     def is_busy(self) -> bool:
         """Whether the next bytes are needed to complete what a rule has begun."""
-        return self.scanner is not None and self.scanner.is_busy
+        return self.scanner is not None and (self.scanner.is_busy or bool(self._withheld))
 
     @property
     def is_at_rest(self) -> bool:
@@ -184,10 +184,10 @@ class StreamEditor:
         if scanner is None:
             return not wanted_kinds
         has_others = scanner.carrier == "msgapp" and "MsgApp" not in wanted_kinds
-        return (has_others or not wanted_kinds or scanner.passes_database) and not scanner.is_busy
+        return (has_others or not wanted_kinds or scanner.passes_database) and not self.is_busy
 
     def is_between_frames(self, seq: int) -> bool:
-        """Whether the segment at ``seq`` is the next one, and begins both a chunk and a frame of a stream."""
+        """Whether the segment at ``seq`` is the next one, and the scanned bytes end with a chunk and a frame."""
         return (
             seq == self.next_seq
             and self.scanner is not None
@@ -212,7 +212,7 @@ class StreamEditor:
     def skip_to(self, seq: int) -> None:
         """Join the stream again at ``seq``, because the bytes before it have passed unread."""
         self.advance((seq - self.next_seq) & MASK)
-        self._unscanned.clear()
+        self.unscanned.clear()
         self.tap.lose()
         self.scanner = None
         self.skipped = 0
@@ -220,7 +220,8 @@ class StreamEditor:
 
     def acknowledge(self, ack: int) -> None:
         """Forget the edits of bytes that the receiver has."""
-        self._patches.forget_before(self._next_offset + distance(ack, self.next_seq))
+        if self._patches:
+            self._patches.forget_before(self._next_offset + distance(ack, self.next_seq))
 
     def repeat_edits(self, seq: int, payload: bytes) -> bytes | None:
         """Return a payload with the edits that its bytes have got, or None if they have none."""
@@ -233,8 +234,8 @@ class StreamEditor:
         fresh = payload[-distance(seq, self.next_seq) :]
         self.edits = []
         if fresh:
-            earlier = b"".join(self._unscanned)
-            self._unscanned.clear()
+            earlier = b"".join(self.unscanned)
+            self.unscanned.clear()
             self.tap.data(earlier + fresh, self._next_offset - len(earlier))
             if self.tap.lost:
                 self.scanner = None
@@ -242,14 +243,18 @@ class StreamEditor:
             self.advance(len(fresh))
         return self.repeat_edits(seq, payload)
 
-    def defer(self, payload: bytes) -> None:
-        """Take the next segment, which is smaller than ``scanner.missing``. It is withheld if the previous one is."""
-        assert self.scanner is not None
-        self.scanner.missing -= len(payload)
-        self._unscanned.append(payload)
-        if self._withheld:
+    def defer(self, payload: bytes, *, withholds: bool) -> None:
+        """Take the next segment, which completes nothing, and scan it only together with a later one."""
+        self.unscanned.append(payload)
+        if withholds:
             self._withheld += payload
         self.advance(len(payload))
+
+    def pass_unscanned(self, size: int) -> None:
+        """Move on by the deferred bytes and ``size`` more, which are whole chunks of frames on which no rule acts."""
+        self.unscanned.clear()
+        self._withheld.clear()
+        self.advance(size)
 
     def scan(self, scanner: MessageScanner, data: bytes, offset: int) -> None:
         """Read a part of a body, which is at this offset of the stream."""

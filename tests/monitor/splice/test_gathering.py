@@ -6,10 +6,13 @@ from dataclasses import replace
 import pytest
 
 from raftmon.monitor.message_rules.spliced import message_rules
+from raftmon.monitor.rules.actions.kinds import Drop, MessageCall
+from raftmon.monitor.rules.conditions import ALWAYS
+from raftmon.monitor.rules.rule import Rule
 from raftmon.monitor.splice.segments import parse
 from tests.monitor.message_rules import toy_protocol
 from tests.monitor.message_rules.lossy_link import MS, Network, Transfer
-from tests.monitor.message_rules.test_transparency import SYSTEMS, Etcd, connect
+from tests.monitor.message_rules.test_transparency import FEW, ROUGH, SEEDS, SYSTEMS, Etcd, connect, draw_messages
 
 IDLE = "commit = 99 drop"
 FULL = [1448] * 100
@@ -140,3 +143,51 @@ def test_a_unit_passes_as_it_comes_if_its_codec_tells_a_kind_that_no_rule_matche
     transfer.write(b"=1\n" + toy_protocol.VOTE, FULL).run()
     assert transfer.received == (toy_protocol.APPEND if passing else toy_protocol.VOTE)
     assert transfer.stage.stats()["links"]["n1->n2"]["read"] == 2
+
+
+def load_function(transfer, function):
+    transfer.engine.load(
+        transfer.engine.ruleset.with_rule(Rule("mine", ALWAYS, MessageCall(function))), transfer.now_ns
+    )
+
+
+@pytest.mark.parametrize("carrier", ["message", "msgapp"])
+@pytest.mark.parametrize("network", [Network(), Network(room=3), ROUGH], ids=["clean", "little room", "rough"])
+@FEW
+@SEEDS
+def test_a_function_sees_each_message_once_and_whole(carrier, network, seed):
+    system, rng, seen = Etcd(carrier, ""), random.Random(seed), []
+    messages = draw_messages(rng)
+
+    def drop_each_third(view):
+        seen.append((view.commit, *view.values))
+        return None if view.commit % 3 else Drop()
+
+    transfer = connect(system, network, seed, IDLE)
+    load_function(transfer, drop_each_third)
+    for message in messages:
+        transfer.write(system.encode([message], rng)).run(rng.choice([1, 30]))
+
+    assert system.decode(transfer.run().received) == [message for message in messages if message[0] % 3]
+    assert seen == messages
+
+
+@pytest.mark.parametrize("carrier", ["message", "msgapp"])
+@pytest.mark.parametrize("network", [Network(), Network(rule_loss=0.1)], ids=["clean", "lossy"])
+@FEW
+@SEEDS
+def test_rules_that_change_in_the_middle_of_a_message_damage_none(carrier, network, seed):
+    system, rng = Etcd(carrier, ""), random.Random(seed)
+    messages = draw_messages(rng)
+    transfer = connect(system, network, seed, IDLE)
+
+    for message in messages:
+        data = system.encode([message], rng)
+        for start in range(0, len(data), 3000):
+            transfer.load(*rng.choice([[], ["MsgVote drop"], ["key = other drop"], ["commit in (3, 6, 9, 12) drop"]]))
+            if rng.random() < 0.3:
+                load_function(transfer, lambda _view: None)
+            transfer.write(data[start : start + 3000], FULL).run(rng.choice([2, 2, 30]))
+
+    received = system.decode(transfer.run().received)
+    assert [message for message in messages if message[0] % 3 or message in received] == received

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.adapters.etcd.editing.frames import MAX_FRAME, find_frame_end, fit_into_chunks, split_chunk
+from raftmon.adapters.etcd.editing.frames import MAX_FRAME, find_frame_end, fit_into_chunks, join_chunks
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from tests.monitor.raft.wire import append_entries, chunk, entry, frame, full, raftpb, scalar
 
@@ -13,10 +13,9 @@ FRAMES = {
 
 
 @pytest.mark.parametrize("carrier", FRAMES)
-def test_a_chunk_is_split_into_its_frames(carrier):
-    data = b"headers" + chunk(b"".join(FRAMES[carrier]))
-
-    assert [data[start:end] for start, end in split_chunk(carrier, data, len(b"headers"))] == FRAMES[carrier]
+def test_a_frame_ends_where_the_next_begins(carrier):
+    for whole in FRAMES[carrier]:
+        assert find_frame_end(carrier, b"x" + whole + whole, 1) == 1 + len(whole)
 
 
 @pytest.mark.parametrize("carrier", FRAMES)
@@ -26,18 +25,15 @@ def test_an_incomplete_frame_ends_beyond_the_data(carrier):
             assert size < find_frame_end(carrier, whole[:size], 0) <= len(whole)
 
 
-@pytest.mark.parametrize(
-    ("carrier", "data"),
-    [
-        pytest.param("", chunk(frame(b"ab")), id="unknown stream"),
-        pytest.param("message", frame(b"ab"), id="no chunk"),
-        pytest.param("message", chunk(frame(b"ab")) * 2, id="two chunks"),
-        pytest.param("message", chunk(frame(b"ab")[:-1]), id="part of a frame"),
-        pytest.param("msgapp", chunk(b"\3" + bytes(16)), id="unknown type"),
-    ],
-)
-def test_anything_but_one_chunk_of_complete_frames_is_not_split(carrier, data):
-    assert split_chunk(carrier, data) == []
+@pytest.mark.parametrize(("size", "joined"), [(14, (b"abcd", True)), (13, (b"abcd", False)), (11, (b"abc", False))])
+def test_chunks_are_joined_as_far_as_they_have_arrived(size, joined):
+    assert join_chunks((chunk(b"ab") + chunk(b"cd"))[:size]) == joined
+
+
+@pytest.mark.parametrize("data", [frame(b"ab"), b"1\r\nab\r\n", chunk(b"ab") + chunk(b"")])
+def test_anything_but_chunks_with_content_is_malformed(data):
+    with pytest.raises(Malformed):
+        join_chunks(data)
 
 
 def test_the_size_of_a_frame_is_bounded():

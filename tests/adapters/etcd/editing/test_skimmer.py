@@ -151,3 +151,13 @@ def test_a_message_without_the_key_of_a_rule_is_not_decoded(monkeypatch):
     skim(bench.wire.packet("server", chunk(b"".join(append_entries([item], 9) for item in entries))), S)
 
     assert decoded == entries[1:]
+
+
+@pytest.mark.parametrize(("key", "passes"), [(b"other", True), (b"pods", False)])
+def test_a_large_put_of_another_key_needs_no_editor(key, passes):
+    bench, skim = open_stream('MsgApp key has "pods" drop', "msgapp")
+    data = chunk(append_entries([entry(2, 10, put(key, b"pods" * 1000))], 9))
+
+    skimmed = [skim(bench.wire.packet("server", data[start : start + 1400]), S) for start in (0, 1400, 2800)]
+
+    assert skimmed == [passes] * 3

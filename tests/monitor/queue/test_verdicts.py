@@ -1,0 +1,57 @@
+"""Verdicts leave together, in their order, and never wait for an empty queue."""
+
+import socket
+import struct
+
+import pytest
+
+from raftmon.setup.network.nfqueue import REQUEST, attribute, message
+from tests.monitor.queue.bench import PEER, Bench, Packet
+
+QUEUE = 7
+
+
+def encode(packet_id, *, accepts, content=None):
+    payload = b"" if content is None else attribute(10, content)
+    return message(0x301, REQUEST, QUEUE, attribute(2, struct.pack(">II", accepts, packet_id)) + payload)
+
+
+@pytest.fixture
+def bench():
+    bench = Bench("all drop every 2")
+    bench.kernel, bench.queue = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+    with bench.kernel, bench.queue:
+        bench.handler.verdicts.connect(QUEUE, bench.queue.fileno())
+        bench.kernel.send(b"a queued packet")
+        yield bench
+
+
+def test_the_verdicts_on_a_burst_leave_with_its_last_packet(bench):
+    bench.callback(Packet(PEER, 1))
+    bench.queue.recv(99)
+    bench.callback(Packet(PEER, 2))
+
+    presented = bench.book.present(PEER)
+    assert bench.kernel.recv(9999) == encode(1, accepts=True, content=presented) + encode(2, accepts=False)
+
+
+def test_slow_work_ends_a_batch(bench):
+    verdicts = bench.handler.verdicts
+    verdicts.wrap(1, PEER).accept()
+
+    verdicts.end_packet(1, 400_000)
+    assert verdicts.pending
+    verdicts.end_packet(400_000, 800_000)
+    assert bench.kernel.recv(9999) == encode(1, accepts=True)
+
+
+def test_a_batch_fits_into_the_sockets_buffer(bench):
+    content = bytes(40_001)
+    for _ in range(3):
+        packet = bench.handler.verdicts.wrap(1, PEER)
+        packet.set_payload(content)
+        packet.accept()
+
+    assert bench.kernel.recv(1 << 20) == 2 * encode(1, accepts=True, content=content)
+    with pytest.raises(RuntimeError):
+        packet.drop()
