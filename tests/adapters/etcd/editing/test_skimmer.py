@@ -158,6 +158,9 @@ def test_a_large_put_of_another_key_needs_no_editor(key, passes):
     bench, skim = open_stream('MsgApp key has "pods" drop', "msgapp")
     data = chunk(append_entries([entry(2, 10, put(key, b"pods" * 1000))], 9))
 
-    skimmed = [skim(bench.wire.packet("server", data[start : start + 1400]), S) for start in (0, 1400, 2800)]
+    skimmed = []
+    for start in (0, 1400, 2800):
+        skimmed.append(skim(bench.wire.packet("server", data[start : start + 1400]), S))
+        bench.wire.seq["server"] += 1400
 
     assert skimmed == [passes] * 3
