@@ -46,6 +46,7 @@ from raftmon.driver.trials.matrix import Matrix
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_INVALID, EXIT_UNKNOWN, InputError
 
 DEFAULT_SYSTEMS = "etcd@3.4.23,etcd@3.5.30,nats@2.9.10,pysyncobj@0.3.17,zookeeper,ovsdb,dqlite,hashicorp-raft"
+_WHICH_FIGURE = "Times are the clients' waiting, with their timeouts. A failover may be shorter: see raftmon timeline."
 
 
 def compare_scenarios(arguments: argparse.Namespace) -> int:
@@ -117,6 +118,8 @@ def _make_experiment_table(results: Sequence[ExperimentResult]) -> Table:
     table = Table(
         title="longest time without an answer while cut / after the heal (s), terms gained while cut + after",
         title_justify="left",
+        caption=_WHICH_FIGURE,
+        caption_justify="left",
         box=None,
         pad_edge=False,
         header_style="dim",
@@ -223,7 +226,7 @@ def _compare_systems(arguments: argparse.Namespace) -> int:
 
 def _make_observation_table(observations: dict[str, list[Observation]]) -> Table:
     """Return a table with a row per run, grouped by system."""
-    table = Table(box=None, pad_edge=False, header_style="dim")
+    table = Table(caption=_WHICH_FIGURE, caption_justify="left", box=None, pad_edge=False, header_style="dim")
     table.add_column("system")
     columns = (
         "run",

@@ -231,7 +231,9 @@ def _print_elections(elections: list[dict[str, Any]]) -> None:
         silent = f" for {election['silent_ms']:,.0f} ms" if election["silent_ms"] is not None else ""
         group = f" of {election['group']}" if election["group"] else ""
         votes = f"votes from {', '.join(election['votes'])}" if election["votes"] else "no recorded votes"
-        candidacy = f"{election['candidate']} is a candidate ({election['cause']}{silent})"
+        earliest_s = election["earliest_s"]
+        ran = "is a candidate" if earliest_s is None else f"became a candidate at some time since {earliest_s:.3f} s"
+        candidacy = f"{election['candidate']} {ran} ({election['cause']}{silent})"
         rows.append([f"{election['at_s']:.3f} s", f"term {election['term']}{group}: {candidacy}, {votes}; {result}"])
     if rows:
         print("\nelections")

@@ -23,6 +23,7 @@ from typing import Any
 
 import orjson
 
+from raftmon.driver.analysis.account.statistics import add_account
 from raftmon.driver.analysis.messages.formatting import format_detail, format_operations
 from raftmon.driver.analysis.messages.mermaid import format_diagram
 from raftmon.driver.analysis.messages.query import MessageQuery, PreviewConfig
@@ -203,6 +204,7 @@ def _print_statistics(source: MessageSource, arguments: argparse.Namespace) -> N
     from raftmon.driver.cli.message_statistics import print_statistics
 
     results = compute_statistics(source)
+    add_account(results, source)
     if arguments.format == "json":
         print_json(results)
     else:

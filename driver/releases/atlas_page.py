@@ -19,7 +19,8 @@ _BUGS_LEGEND = (
 )
 _FAULTS_LEGEND = (
     "Valid: clients saw what the system promises with these settings. Silent: the longest time without an answer to "
-    "any client, the median of the runs. The other lines are from a single run."
+    "any client, the median of the runs. It includes the clients' timeouts, so the failover may be shorter. "
+    "The other lines are from a single run."
 )
 
 

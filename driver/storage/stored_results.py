@@ -101,13 +101,21 @@ class ConnectionWaitRow(TypedDict):
 class OutageRow(TypedDict):
     """A time in which no operation succeeded. ``during`` has how many of its ms lie in each fault.
 
-    ``at_least``: it had not ended when the clients stopped, so ``ms`` is a lower bound.
+    ``at_least``: it had not ended when the clients stopped, so ``ms`` is a lower bound. With ``node``, it is about the
+    operations that were sent to that node.
     """
 
     start_s: float
     ms: float
     at_least: NotRequired[bool]
     during: NotRequired[dict[str, float]]
+    timeout_ms: NotRequired[float]  # the clients' timeout, if the outage ended with their first request after it
+    failover_ms: NotRequired[float]  # until a new leader first committed an entry
+    node: NotRequired[str]
+    halted_ms: NotRequired[float]  # in which the node was down or paused
+    outlasted: NotRequired[str]  # the last fault, which was healed ``after_heal_ms`` before the end
+    after_heal_ms: NotRequired[float]
+    backoff_ms: NotRequired[float]  # from that heal to TCP's next retransmission between the node and a leader
 
 
 class ScenarioRow(TypedDict, total=False):
@@ -168,6 +176,7 @@ class StoredResults(TypedDict, total=False):
     faults: list[StoredFault]
     rule_windows: list[StoredFault]
     outages: list[OutageRow]
+    node_outages: list[OutageRow]
     operations: dict[str, dict[str, Any]]
     monitor: dict[str, Any] | None
     config: dict[str, Any]

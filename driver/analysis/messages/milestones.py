@@ -19,6 +19,11 @@ _SHOWN_KEYS = 3
 _PREVIOUS_APPEND = (
     "SELECT commit_index FROM messages WHERE +kind = 'MsgApp' AND +grp = ? AND id < ? ORDER BY id DESC LIMIT 1"
 )
+_LAST_ACKNOWLEDGED = """
+    SELECT log_index FROM messages
+    WHERE +kind = 'MsgAppResp' AND NOT reject AND log_index AND +grp = ? AND +source = ? AND id < ?
+    ORDER BY id DESC LIMIT 1
+"""
 _MEMBER_CHANGES = {
     "add_node": "make {} a voter",
     "add_learner": "add {} as a learner",
@@ -89,7 +94,10 @@ def find_milestones(connection: sqlite3.Connection) -> Iterator[Milestone]:
 
     for message in connection.execute("SELECT * FROM messages WHERE kind = 'MsgSnap' AND snapshot_index ORDER BY id"):
         snapshot = format_snapshot(message["snapshot_index"], measure_snapshot(connection, message))
-        yield _make_milestone(message, "snapshots", f"{message['source']} sends {message['target']} {snapshot}")
+        text = f"{message['source']} sends {message['target']} {snapshot}"
+        for (entry,) in connection.execute(_LAST_ACKNOWLEDGED, (message["grp"], message["target"], message["id"])):
+            text += f"; {message['target']} last acknowledged entry {entry}"
+        yield _make_milestone(message, "snapshots", text)
 
     for entry in select_new_entries(connection, "compaction"):
         yield _describe_entry(entry, "compactions", f"compact up to {entry['detail']}")

@@ -69,6 +69,13 @@ class MessageSource:
         return Path(self.connection.execute("PRAGMA database_list").fetchone()["file"])
 
 
+def is_whole_run(source: MessageSource) -> bool:
+    """Whether a source has a run's own database and packets. The user may have named the database alone."""
+    if source.folder is None or source.database.resolve() != (source.folder / "messages.sqlite").resolve():
+        return False
+    return source.capture is not None or not RunFolder(source.folder).packets.exists()
+
+
 def is_attached_recording(path: Path) -> bool:
     """Whether the folder was written by ``raftmon monitor --record``."""
     return json_object(path / MONITOR_CONFIG).get("mode") == "attach"

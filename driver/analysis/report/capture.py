@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from raftmon.driver.analysis.account.reading import read_raft_of_source
 from raftmon.driver.analysis.findings.columns.tcp import Segments
 from raftmon.driver.analysis.findings.record import Condition, Diagnosis
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
@@ -56,7 +57,8 @@ def render_capture_report(
     database = source.database
     notes: list[str] = []
     story: dict[str, Any] = {"faults": [], "said": [], "events": [], "members": diagnosis.members, "notes": notes}
-    story |= message_story(database, source.zero_ns, notes, with_indexes=False)
+    raft = read_raft_of_source(source)
+    story |= message_story(database, raft, source.zero_ns, notes, with_indexes=False)
     story.pop("indexes", None)  # they link clients' operations to entries
     story |= {"command_run": arguments, "end": story.get("rates", {}).get("stop", 0.0)}
 

@@ -51,14 +51,6 @@ def build_event_story(log: RunLog, began_ns: int, notes: list[str]) -> dict[str,
     }
 
 
-def build_fault_bars(log: RunLog, began_ns: int) -> list[dict[str, Any]]:
-    """Return the faults of a run that has no results yet."""
-    return [
-        {"name": fault.started.fault, **_to_bar(fault, began_ns), "did": fault.started.sentence, "receipt": ""}
-        for fault in log.faults
-    ]
-
-
 def _build_halt_bar(halt: Halt, role: str, began_ns: int) -> dict[str, Any]:
     return {"node": halt.node, "role": role, "predicate": halt.predicate, **_to_bar(halt, began_ns)}
 

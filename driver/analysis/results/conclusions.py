@@ -92,8 +92,7 @@ def list_conclusions(results: StoredResults, folder: RunFolder | None = None) ->
     for note in results.get("notes", ()):
         topic = note["topic"]
         conclusions.append(Conclusion(topic, None, note["text"].removeprefix(f"{topic}: ")))
-    if service := _describe_availability(results):
-        conclusions.append(Conclusion(AVAILABILITY, None, service))
+    conclusions += [Conclusion(AVAILABILITY, None, line) for line in _describe_availability(results)]
 
     labels = [CRASH, KNOWN_CRASH, *_LABELS.values()]
 
@@ -205,11 +204,11 @@ def _describe_raft(result: Result) -> Iterator[str]:
         yield f"this run did not exercise {rules}"
 
 
-def _describe_availability(results: StoredResults) -> str:
+def _describe_availability(results: StoredResults) -> list[str]:
     row = results.get("checkers", {}).get(AVAILABILITY)
     if row is None:
-        return ""
+        return []
     outages = None if results.get("ended_ns") is None else results.get("outages", [])
     with contextlib.suppress(KeyError, TypeError, AttributeError):  # measurements that raftmon did not write
-        return describe_service(row["details"], outages)
-    return row["text"]
+        return describe_service(row["details"], outages, results.get("node_outages", ()))
+    return [row["text"]]

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.storage.older_runs import upgrade_results
-from raftmon.driver.storage.stored_results import CheckerRow, ConnectionWaitRow, ExplanationRow, NoteRow
+from raftmon.driver.storage.stored_results import CheckerRow, ConnectionWaitRow, ExplanationRow, NoteRow, OutageRow
 from raftmon.monitor.stored_counters import StoredCounters
 
 
@@ -103,7 +103,7 @@ class Results:
     - ``sentences`` state the verdict, and ``reasons`` why it is *unknown*, or other problems.
     - ``notes`` are those of the sentences that no checker wrote: limits of what was checked.
     - ``checkers`` has ``Result.as_json`` by name.
-    - For ``operations``, ``latency_ms`` and ``outages`` see ``statistics``.
+    - For ``operations`` and ``latency_ms`` see ``statistics``. ``outages`` are those of the whole cluster.
     - ``monitor`` is the content of ``monitor.json``, or None. ``config`` is ``RunConfig.to_json``.
     - ``explanations`` has ``Explanation.to_json`` of each anomaly (raftmon.driver.analysis.diagnosis.explain).
     - ``rule_windows`` has rules that were active for a part of the run, as rows like those of faults.
@@ -121,7 +121,7 @@ class Results:
     reasons: list[str] = field(default_factory=list)
     checkers: dict[str, CheckerRow] = field(default_factory=dict)
     operations: dict[str, dict[str, Any]] = field(default_factory=dict)
-    outages: list[dict[str, Any]] = field(default_factory=list)
+    outages: list[OutageRow] = field(default_factory=list)
     monitor: StoredCounters | None = None
     config: dict[str, Any] = field(default_factory=dict)
     error: str | None = None
@@ -134,6 +134,7 @@ class Results:
     verdicts: dict[str, str] = field(default_factory=dict)
     notes: list[NoteRow] = field(default_factory=list)
     latency_ms: dict[str, float] = field(default_factory=dict)
+    node_outages: list[OutageRow] = field(default_factory=list)
 
     def details(self, checker: str) -> dict[str, Any]:
         """Return the details of a checker's result. Empty if the checker did not run."""

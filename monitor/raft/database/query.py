@@ -192,7 +192,6 @@ def statistics(connection: sqlite3.Connection, zero_ns: int | None = None) -> di
         "heartbeat_interval_ms": _heartbeat_intervals(connection),
         "append_round_trip_ms": _append_round_trips(connection),
         "heartbeat_round_trip_ms": _heartbeat_round_trips(connection),
-        "elections": _list_elections(connection, start_ns),
         "nodes": _list_state_changes(connection, start_ns),
         "violations": _list_violations(connection),
         "invariants": meta.get("invariants", {}),
@@ -318,16 +317,6 @@ def _heartbeat_round_trips(connection: sqlite3.Connection) -> dict[str, Any]:
             if start_ns is not None:
                 times.append((_name_link(target, source), (time_ns - start_ns) / 1e6 + _read_delay_ms(verdict)))
     return _summarise_by_link(times)
-
-
-def _list_elections(connection: sqlite3.Connection, start_ns: int) -> list[dict[str, Any]]:
-    """Return the elections in their order. ``at_s`` counts from ``start_ns``."""
-    rows = connection.execute(
-        'SELECT grp AS "group", term, candidate, ROUND((start_ns - ?) / 1e9, 6) AS at_s, cause, silent_ms, '
-        "ROUND((end_ns - start_ns) / 1e6, 3) AS took_ms, winner, votes FROM elections ORDER BY start_ns",
-        (start_ns,),
-    )
-    return [{**row, "votes": orjson.loads(row["votes"])} for row in map(dict, rows)]
 
 
 def _list_state_changes(connection: sqlite3.Connection, start_ns: int) -> dict[str, list[dict[str, Any]]]:

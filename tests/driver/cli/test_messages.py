@@ -6,7 +6,6 @@ import contextlib
 import csv
 import json
 import shutil
-import sqlite3
 import subprocess
 from pathlib import Path
 
@@ -179,7 +178,7 @@ def test_the_timeline_joins_wire_status_faults_and_clients(run: Path, capsys: py
     assert "election of term 2: n2 is a candidate (start), votes from n0, n1" in text
     assert "fault started: kill-one, killed n0" in text
     assert "no operation succeeded for 898 ms" in text
-    details = ("status  n0 reports term 2, role follower", "n2 is in term 2", "n2 is the leader")
+    details = ("status  n0 reports term 2, role follower", "n2 is a candidate in term 2", "n0 is a follower in term 2")
     assert not any(detail in text for detail in details)
     assert main(["timeline", "--verbose", str(run)]) == 0
     text = capsys.readouterr().out
@@ -361,26 +360,6 @@ def test_where_nothing_fits_that_is_said(run: Path, capsys: pytest.CaptureFixtur
 )
 def test_a_context_is_shown_as_text_as_a_counter_or_as_bytes_that_a_rule_takes(context: bytes, shown: str) -> None:
     assert format_context(context.hex()) == shown
-
-
-def test_a_leader_that_was_killed_did_not_step_down(
-    run: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """It came back as a follower: that is its next life."""
-    folder = tmp_path / "run"
-    shutil.copytree(run, folder)
-    with contextlib.closing(sqlite3.connect(folder / "messages.sqlite")) as record:
-        (last_ns,) = record.execute("SELECT max(time_ns) FROM messages").fetchone()
-        record.execute("INSERT INTO changes VALUES (?, '', 'role', 'n2', 'follower', 1)", (last_ns,))
-        record.commit()
-    assert main(["timeline", str(folder)]) == 0
-    assert "n2 steps down" in capsys.readouterr().out
-    with (folder / "events.jsonl").open("a") as events:
-        events.write("\n" + json.dumps({"time_ns": last_ns - 1000, "event": "node killed", "node": "n2"}))
-    assert main(["timeline", "-v", str(folder)]) == 0
-    text = capsys.readouterr().out
-    assert "n2 steps down" not in text
-    assert "n2 is a follower" in text
 
 
 @pytest.mark.parametrize("command", ["messages", "timeline"])

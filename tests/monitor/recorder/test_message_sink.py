@@ -279,8 +279,8 @@ def test_statistics_of_the_small_capture(connection: sqlite3.Connection) -> None
     assert found["kinds"]["MsgVote"] == 2
     assert found["unparsed_bytes"] == 0
     assert found["finished"] is True
-    (election,) = found["elections"]
-    assert (election["candidate"], election["winner"], election["votes"]) == ("n2", "n2", ["n0", "n1"])
+    (election,) = connection.execute("SELECT * FROM elections")
+    assert (election["candidate"], election["winner"], election["votes"]) == ("n2", "n2", '["n0","n1"]')
     assert found["append_round_trip_ms"]["n2->n1"]["p50"] < 50
     assert found["nodes"]["n2"][-1]["role"] == "leader"
     assert found["violations"] == []

@@ -24,7 +24,7 @@ from pathlib import Path
 
 from raftmon.setup.process.python_child import end_with_parent
 from tests.tools.soak_verdicts.execution import OBSERVED
-from tests.tools.soak_verdicts.plans import draw_plan
+from tests.tools.soak_verdicts.plans import draw_election_plan, draw_plan
 from tests.tools.soak_verdicts.trial import CHECKS, Failure, Trial, try_plan
 
 ROOT = Path(__file__).parents[3]
@@ -45,7 +45,12 @@ def parse_arguments(words: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--recheck", action="store_true", help="run nothing, and check the kept outputs again")
     parser.add_argument("--keep", action="store_true", help="keep the runs without a wrong statement, too")
     parser.add_argument("--list", action="store_true", help="print each seed's command line, and run nothing")
-    return parser.parse_args(words)
+    parser.add_argument("--elections", action="store_true", help="draw only short runs of etcd in which roles change")
+    arguments = parser.parse_args(words)
+    arguments.draw = draw_election_plan if arguments.elections else draw_plan
+    if arguments.elections:
+        arguments.store /= "elections"
+    return arguments
 
 
 @contextlib.contextmanager
@@ -93,7 +98,7 @@ def run_trials(arguments: argparse.Namespace, seeds: Sequence[int]) -> Iterator[
         if time.monotonic() > deadline_s:
             return None
         store = arguments.store / f"seed-{seed}"
-        return try_plan(raftmon, draw_plan(seed), store, keep=arguments.keep, reuse=arguments.recheck)
+        return try_plan(raftmon, arguments.draw(seed), store, keep=arguments.keep, reuse=arguments.recheck)
 
     pool = ThreadPoolExecutor(arguments.jobs)
     try:
@@ -112,15 +117,16 @@ def describe_causes(trials: Sequence[Trial], arguments: argparse.Namespace) -> I
             details[failure.check, failure.kind].setdefault(trial.seed, failure.detail)
 
     def measure_size(seed: int) -> tuple[int, int]:
-        plan = draw_plan(seed)
+        plan = arguments.draw(seed)
         return len(plan.faults) + len(plan.rules), plan.duration_s
 
     other = ["--raftmon", str(arguments.raftmon)] if arguments.raftmon else []
+    other += ["--elections"] if arguments.elections else []
     for (check, kind), by_seed in sorted(details.items()):
         seed = min(by_seed, key=measure_size)
         yield f"{check}: {kind} (seeds {', '.join(map(str, by_seed))})"
         yield f"  seed {seed}: {by_seed[seed]}"
-        yield f"  ran:    raftmon run {shlex.join(draw_plan(seed).list_arguments())}"
+        yield f"  ran:    raftmon run {shlex.join(arguments.draw(seed).list_arguments())}"
         yield f"  kept:   {arguments.store / f'seed-{seed}' / 'latest'}"
         yield f"  repeat: {shlex.join(['python', '-m', str(__package__), '--again', '--seed', str(seed), *other])}\n"
 
@@ -139,7 +145,7 @@ def main(words: Sequence[str] | None = None) -> int:
     seeds = range(arguments.seed, arguments.seed + arguments.runs)
     if arguments.list:
         for seed in seeds:
-            print(f"raftmon run {shlex.join(draw_plan(seed).list_arguments())}")
+            print(f"raftmon run {shlex.join(arguments.draw(seed).list_arguments())}")
         return 0
 
     arguments.store.mkdir(parents=True, exist_ok=True)

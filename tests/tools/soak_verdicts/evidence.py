@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from tests.tools.soak_verdicts.etcd_log import NodeLog, read_node_logs
 from tests.tools.soak_verdicts.plans import Effect, Plan
 from tests.tools.soak_verdicts.processes import MONITOR, Stretch
 
@@ -23,6 +24,7 @@ TIMEOUT_S = 2.0
 """Of the clients. A request with an unknown outcome counts as waiting that long."""
 _SESSIONS = ("watch", "observe")  # they end by the client's clock, also if the server is silent
 _LAST_LOOK_S = 0.5  # between the last look that finds a process and the end of the cluster
+_PROMPT_S = 0.1
 _LONG_STALL_MS = 100
 _SLOW_PACKET_US = 20_000
 _LOG_TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\.\d+")
@@ -99,6 +101,8 @@ class Evidence:
     overloads: dict[str, list[float]]
     was_monitor_slow: bool
     stretches: Sequence[Stretch]
+    folder: Path
+    logs: dict[str, NodeLog]
 
     def convert(self, start_ns: int, stop_ns: int | None) -> Period:
         """Return a period of the run's clock in seconds. Without ``stop_ns`` it has no end."""
@@ -127,7 +131,10 @@ class Evidence:
         return Period(start_s, min(stop_s, start_s + TIMEOUT_S) if was_paused and request.outcome == "info" else stop_s)
 
     def measure_wait_s(self, silence: Period) -> float:
-        """Return for how long during a silence some client had been without an answer."""
+        """Return for how long during a silence some client had been without an answer. 0 if none asked anew in vain."""
+        asked = (each for each in self.requests if silence.start_s <= each.period.start_s < silence.stop_s)
+        if all(each.is_answered and each.period.length_s < _PROMPT_S for each in asked):
+            return 0.0
         return self.find_wait(silence).length_s
 
     def measure_starvation(self, node: str, period: Period) -> float:
@@ -173,7 +180,10 @@ def gather_evidence(plan: Plan, folder: Path, stretches: Sequence[Stretch]) -> E
     stall_ms = monitor["stalls_ms"]["monitor"] if monitor["packets"] > monitor["passed"] else 0.0
     times_us = monitor["own_time_us"]
     was_monitor_slow = max(stall_ms, times_us["max"] / 1000) >= _LONG_STALL_MS or times_us["p99"] >= _SLOW_PACKET_US
-    return Evidence(plan, began_ns, ended_s, acts, requests, lives, runs, overloads, was_monitor_slow, stretches)
+    node_logs = read_node_logs(folder, began_wall_s) if "log_level=info" in plan.options else {}
+    return Evidence(
+        plan, began_ns, ended_s, acts, requests, lives, runs, overloads, was_monitor_slow, stretches, folder, node_logs
+    )
 
 
 def _convert(began_ns: int, start_ns: int, stop_ns: int | None) -> Period:

@@ -109,6 +109,13 @@ MEMBER_FAULTS = (
     Template("member-remove(node=leader)", Effect.MEMBERS | Effect.KILL),
     Template("member-replace", Effect.MEMBERS | Effect.KILL),
 )
+_ELECTION_FAULTS = (
+    *(Template(name, Effect.DROP) for name in ("full-partition", "partial-partition", "halves", "deaf", "mute")),
+    *(Template(name, Effect.DROP) for name in ("full-partition-one", "star")),
+    Template("kill-leader", Effect.KILL),
+    Template("pause-leader", Effect.PAUSE),
+    Template("move-leader", Effect.TRANSFER),
+)
 PYTHON_RULES = (
     Template("{a}<->{b}: drop()", Effect.DROP),
     Template("{a}->*: loss(0.3)", Effect.DROP),
@@ -239,7 +246,7 @@ def draw_plan(seed: int) -> Plan:
     if is_etcd:
         election_ms, heartbeat_ms = cluster.choice(_TIMERS_MS)
         election_s = election_ms / 1000
-        settings = [f"election_ms={election_ms}", f"heartbeat_ms={heartbeat_ms}"]
+        settings = [f"election_ms={election_ms}", f"heartbeat_ms={heartbeat_ms}", "log_level=info"]
         settings += ["snapshot_count=20"] if cluster.random() < 0.2 else []
         settings += [f"tls={cluster.choice(('peers', 'all'))}"] if has_tls else []
         options += [word for setting in settings for word in ("--system-option", setting)]
@@ -267,6 +274,26 @@ def draw_plan(seed: int) -> Plan:
     if python.random() < 0.1:
         drawn_rules.append(_draw_python_rule(python, python.choice(usable(PYTHON_RULES)), nodes, duration_s))
     return Plan(seed, server, workload, duration_s, election_s, tuple(options), tuple(drawn_faults), tuple(drawn_rules))
+
+
+def draw_election_plan(seed: int) -> Plan:
+    """Return a short run of etcd that changes roles. Consecutive seeds have each fault with and without pre-vote."""
+    random = Random(f"{seed}/elections")
+    lap, position = divmod(seed, len(_ELECTION_FAULTS))
+    text, effect, _ = _ELECTION_FAULTS[position]
+    stop_s = random.randint(30, 75) / 10  # etcd replaces a connection that is silent for 5 s
+    faults = [Injection(text, text, effect, 1, stop_s)]
+    if random.random() < 0.25:
+        text, effect, _ = random.choice([each for each in _ELECTION_FAULTS if each.text != text])
+        faults.append(Injection(text, text, effect, round(stop_s + 1), round(stop_s + 3)))
+
+    options = ["--nodes", random.choice("335"), "--rate", "30", "--system-option", "log_level=info"]
+    options += ["--system-option", f"pre_vote={'true' if (lap + position) % 2 else 'false'}"]
+    rules = []
+    if random.random() < 0.3:
+        rules.append(Injection("far", f"all delay {random.choice((10, 40, 80))}ms", Effect.DELAY, None, None))
+    duration_s = round(stop_s) + 3 + len(faults)
+    return Plan(seed, "etcd@3.5.30", "register", duration_s, 1.0, tuple(options), tuple(faults), tuple(rules))
 
 
 def _plan_default_run(seed: int) -> Plan:

@@ -56,12 +56,17 @@ def pack(store: Path, name: str) -> None:
             archive.addfile(member, io.BytesIO(content))
 
 
-def judge_again(name: str, path: Path) -> list[Failure]:
-    """Unpack a run into ``path``, make its verdict and all outputs again, and return the wrong statements."""
+def unpack(name: str, path: Path) -> tuple[Plan, list[Stretch]]:
+    """Unpack a run into ``path``, and return its plan and what was seen of its processes."""
     shutil.unpack_archive(_DATA / f"{name}.tar.xz", path)
     observed = json.loads((path / _OBSERVED).read_bytes())
-    stretches = [Stretch(*row) for row in observed["stretches"]]
-    return list_failures(Plan.from_json(observed["plan"]), path, remake_outputs(path), stretches)
+    return Plan.from_json(observed["plan"]), [Stretch(*row) for row in observed["stretches"]]
+
+
+def judge_again(name: str, path: Path) -> list[Failure]:
+    """Unpack a run into ``path``, make its verdict and all outputs again, and return the wrong statements."""
+    plan, stretches = unpack(name, path)
+    return list_failures(plan, path, remake_outputs(path), stretches)
 
 
 def remake_outputs(path: Path) -> Outputs:

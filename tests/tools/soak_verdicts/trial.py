@@ -1,4 +1,4 @@
-"""One seed: its run, the six checks, and the record of the result."""
+"""One seed: its run, the checks, and the record of the result."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.tools.soak_verdicts.checks.account import check_account
 from tests.tools.soak_verdicts.checks.agreement import check_agreement
 from tests.tools.soak_verdicts.checks.causes import check_causes
 from tests.tools.soak_verdicts.checks.headline import check_headline
@@ -27,6 +28,7 @@ CHECKS = {
     "periods": check_periods,
     "agreement": check_agreement,
     "silence": check_silence,
+    "account": check_account,
 }
 
 

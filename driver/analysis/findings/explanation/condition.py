@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
@@ -129,6 +130,23 @@ def _find_doubt(traffic: Traffic) -> Doubt | None:
     return None if traffic.links else Doubt.NO_PACKETS
 
 
+def _has_recovered(traffic: Traffic, trouble: Trouble) -> bool:
+    """Whether the members did after a trouble what it had kept them from, however late in the recording."""
+    start_s, end_s = trouble.period
+    if trouble.episodes > 1:
+        return False
+    if trouble.cause is Cause.MTU and trouble.symptom.link in traffic.links:
+        sent = traffic.links[trouble.symptom.link].during(Period(end_s - PROMPT_S, traffic.period.end_s))
+        return bool(sent[(sent.ip_size >= trouble.symptom.size_bytes) & (sent.wait_s < PROMPT_S)])
+
+    later_half_s = (start_s + end_s) / 2
+    return all(
+        end_s - PROMPT_S <= traffic.find_next_reply_s(member, min(later_half_s, end_s - STALL_S / 2)) < math.inf
+        and traffic.find_next_reply_s(member, end_s) < math.inf
+        for member in trouble.members
+    )
+
+
 def find_course(traffic: Traffic, trouble: Trouble) -> Course:
     """Return whether a trouble lasts until the recording ends, or is over."""
     quiet_s = traffic.period.end_s - trouble.period.end_s
@@ -137,7 +155,7 @@ def find_course(traffic: Traffic, trouble: Trouble) -> Course:
 
     is_exact = trouble.cause.traits.ends_with_recovery
     if quiet_s <= (PROMPT_S if is_exact else min(2 * STALL_S, trouble.period.length_s / 4)):
-        return Course.ONGOING
+        return Course.OVER if _has_recovered(traffic, trouble) else Course.ONGOING
 
     afterwards = Period(trouble.period.end_s, traffic.period.end_s).clip(traffic.ending)
     life = traffic.signs_of_life.get(trouble.member)

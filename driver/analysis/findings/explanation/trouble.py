@@ -48,6 +48,11 @@ class Trouble:
         return self.causes[0]
 
     @property
+    def is_blackout(self) -> bool:
+        """Whether its period is that in which a link delivered nothing."""
+        return self.symptom.loss == 1 and not self.is_logged
+
+    @property
     def member(self) -> str:
         """The first member."""
         return self.members[0]

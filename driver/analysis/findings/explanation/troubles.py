@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 
 from raftmon.driver.analysis.findings.causes import Cause
 from raftmon.driver.analysis.findings.columns.series import Period
@@ -18,9 +19,9 @@ from raftmon.driver.analysis.findings.explanation.patterns import join_patterns
 from raftmon.driver.analysis.findings.explanation.ranking import rank_troubles
 from raftmon.driver.analysis.findings.explanation.side_effects import drop_side_effects
 from raftmon.driver.analysis.findings.explanation.trouble import Origin, Trouble
-from raftmon.driver.analysis.findings.members.roster import UNKNOWN_PEER
+from raftmon.driver.analysis.findings.members.roster import UNKNOWN_PEER, Link
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
-from raftmon.driver.analysis.findings.visibility.timing import STALL_S
+from raftmon.driver.analysis.findings.visibility.timing import RETRY_S, STALL_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.setup.util.events import NodeDied
 
@@ -39,7 +40,31 @@ def explain_symptoms(traffic: Traffic, symptoms: list[Symptom]) -> list[Trouble]
     for (member, _), own in alike.items():
         for period, parts in _split_into_episodes(traffic, own):
             troubles.append(_make_trouble(traffic, member, period, parts))
-    return rank_troubles(join_patterns(traffic, drop_side_effects(traffic, troubles)))
+    troubles = join_patterns(traffic, drop_side_effects(traffic, troubles))
+    return rank_troubles([_add_backoff(traffic, each) for each in troubles])
+
+
+def _add_backoff(traffic: Traffic, trouble: Trouble) -> Trouble:
+    """Let a blackout last until Raft's messages flow again. New connections work sooner than one that backed off."""
+    if not trouble.is_blackout:
+        return trouble
+    start_s, end_s = trouble.period
+    longest = Period(start_s, end_s + max(trouble.period.length_s, RETRY_S))  # TCP doubles its wait
+    if traffic.find_leaders(longest).isdisjoint((trouble.member, *trouble.peers)):
+        return trouble  # followers have nothing to say to each other
+
+    contacts_s = (traffic.find_next_contact_s(trouble.member, peer, end_s - STALL_S / 2) for peer in trouble.peers)
+    contact_s = min(contacts_s, default=end_s)
+    is_stuck = any(_is_stuck(traffic, (trouble.member, peer), trouble.period, contact_s) for peer in trouble.peers)
+    if end_s < contact_s <= longest.end_s and is_stuck:
+        return replace(trouble, period=Period(start_s, contact_s))
+    return trouble
+
+
+def _is_stuck(traffic: Traffic, link: Link, blackout: Period, until_s: float) -> bool:
+    """Whether data of a blackout, in either direction, was still unacknowledged shortly before a time."""
+    both = (traffic.links[each].during(blackout) for each in (link, link[::-1]) if each in traffic.links)
+    return any((sent.is_new_data & (sent.acked_s >= until_s - STALL_S / 2)).any() for sent in both)
 
 
 def _choose_end(traffic: Traffic, reading: Reading, everything: ByTime[Reading]) -> str:

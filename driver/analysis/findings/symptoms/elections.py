@@ -33,7 +33,7 @@ _TRANSFER_CONTEXT = b"CampaignTransfer"
 
 def find_repeated_elections(traffic: Traffic) -> Iterator[Symptom]:
     """Yield the members that campaigned again and again. The split votes of a failover do not count."""
-    requests = [row for row in traffic.select_messages("MsgPreVote", "MsgVote") if row["context"] != _TRANSFER_CONTEXT]
+    requests = [row for row in traffic.select_campaigns() if row["context"] != _TRANSFER_CONTEXT]
     everyone = traffic.to_series(requests)
     for member in sorted({row["source"] for row in requests}):
         sent = traffic.to_series([row for row in requests if row["source"] == member])
@@ -101,7 +101,7 @@ def find_short_timeouts(traffic: Traffic) -> Iterator[Symptom]:
 def _select_campaigns(traffic: Traffic, rhythm: Rhythm, interval_s: float) -> Series:
     """Return a follower's requests for votes. Under TLS, these are its messages that follow and precede a silence."""
     if traffic.replications:
-        rows = traffic.select_messages("MsgPreVote", "MsgVote")
+        rows = traffic.select_campaigns()
         link = (rhythm.follower, rhythm.leader)
         return traffic.to_series(
             [row for row in rows if (row["source"], row["target"]) == link and row["context"] != _TRANSFER_CONTEXT]
@@ -158,7 +158,7 @@ def find_missing_leaders(traffic: Traffic) -> Iterator[Symptom]:
 
 def _list_lasting_candidates(traffic: Traffic, gap: Period) -> Iterator[str]:
     """Yield the members that asked for votes for most of a period, and so had no leader either."""
-    requests = traffic.select_messages("MsgPreVote", "MsgVote", during=gap)
+    requests = traffic.select_campaigns(gap)
     for member in traffic.members:
         own = traffic.to_series([row for row in requests if row["source"] == member])
         if own.count_ticks(STALL_S) >= _MIN_CAMPAIGNS and own.period.length_s > gap.length_s / 2:

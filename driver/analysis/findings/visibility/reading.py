@@ -67,6 +67,7 @@ def read_clusters(source: MessageSource) -> list[Traffic]:
             run=read_run(source),
             is_etcd="etcd" in systems or ETCD_PEER_PORT in network.ports,
             is_from_monitor=any("->" in packet.interface for packet in first),
+            capture=source.capture,
         )
         for members in clusters
     ]

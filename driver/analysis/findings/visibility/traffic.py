@@ -6,10 +6,12 @@ import sqlite3
 from collections.abc import Set
 from dataclasses import dataclass
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from raftmon.driver.analysis.account.reading import read_waits_ns
 from raftmon.driver.analysis.findings.columns.payloads import Content, Sighting
 from raftmon.driver.analysis.findings.columns.replication import Progress, Replication, merge_progress
 from raftmon.driver.analysis.findings.columns.series import LOWER_QUARTILE, Delays, Period, Series, merge_series
@@ -61,6 +63,7 @@ class Traffic:
     run: Run
     is_etcd: bool  # some detectors rely on the order in which etcd syncs and sends
     is_from_monitor: bool  # the monitor records a packet before a rule drops or delays it
+    capture: Path | None = None
 
     @property
     def links(self) -> dict[Link, Segments]:
@@ -252,6 +255,12 @@ class Traffic:
         rows = self.database.execute(query, (*kinds, self.groups[0], *self.to_ns(during or self.period)))
         return [row for row in rows if row["source"] not in self.foreign]
 
+    def select_campaigns(self, during: Period | None = None) -> list[sqlite3.Row]:
+        """Return the requests for votes that were written when they were seen. The others show no election then."""
+        requests = self.select_messages("MsgPreVote", "MsgVote", during=during)
+        waits_ns = read_waits_ns(self.database, self.capture) if requests else {}
+        return [row for row in requests if row["last_packet"] not in waits_ns]
+
     def find_next_message_s(self, member: str, after_s: float) -> float:
         """Return when a member next sent a Raft message, or else when the recording ends."""
         query = "SELECT time_ns FROM messages WHERE time_ns > ? AND +source = ? ORDER BY time_ns LIMIT 1"
@@ -272,8 +281,21 @@ class Traffic:
         inner = period.widen(-PROMPT_S)
         if any(each.follower == member and each.replies.during(inner) for each in self.rhythms):
             return None
+        if member in self.find_leaders(Period(period.start_s - STALL_S, inner.start_s)):
+            return None  # there were no heartbeats to answer at first
         followed = (each for each in self.replications if each.follower == member)
         return next((each.leader for each in followed if each.requests.during(inner).is_heartbeat.any()), None)
+
+    def find_next_reply_s(self, member: str, after_s: float) -> float:
+        """Return when a member next answered a leader, or was answered as one. Infinity if it never did."""
+        own = (each for each in self.rhythms if member in (each.follower, each.leader))
+        return min((each.replies.find_after_s(after_s) for each in own), default=np.inf)
+
+    def find_next_contact_s(self, member: str, peer: str, after_s: float) -> float:
+        """Return when a member next sent a Raft message to a peer, or infinity."""
+        query = "SELECT MIN(time_ns) FROM messages WHERE source = ? AND target = ? AND time_ns > ?"
+        (time_ns,) = self.database.execute(query, (member, peer, self.zero_ns + round(after_s * 1e9))).fetchone()
+        return np.inf if time_ns is None else self.to_seconds(time_ns)
 
     def was_deposed(self, leader: str, at_s: float) -> bool:
         """Whether a leader was sent a later term when it fell silent. A pre-vote only proposes a term."""

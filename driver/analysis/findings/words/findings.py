@@ -10,7 +10,7 @@ from raftmon.driver.analysis.findings.explanation.condition import find_course
 from raftmon.driver.analysis.findings.explanation.trouble import Course, Origin, Trouble
 from raftmon.driver.analysis.findings.record import Finding
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
-from raftmon.driver.analysis.findings.visibility.timing import MOMENT_S
+from raftmon.driver.analysis.findings.visibility.timing import MOMENT_S, PROMPT_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.driver.analysis.findings.words import advice
 from raftmon.driver.analysis.findings.words.fields import collect_fields
@@ -82,6 +82,11 @@ def _describe_effect(traffic: Traffic, trouble: Trouble, fields: Mapping[str, ob
     if effect := WORDINGS[trouble.symptom.sign].effect:
         return effect.format_map(fields)
     is_plain = trouble.cause not in _SAY_MORE and len(trouble.members) == 1
+    if trouble.is_blackout:  # the contact may return long before a leader does
+        replied_s = min(
+            traffic.find_next_reply_s(trouble.member, trouble.period.end_s - PROMPT_S), traffic.period.end_s
+        )
+        is_plain &= replied_s <= trouble.period.end_s + PROMPT_S or find_course(traffic, trouble) is Course.ONGOING
     if is_plain and (leader := traffic.find_ignored_leader(trouble.member, trouble.period)):
         return f"answered no heartbeat of {shorten(leader)}"
     if trouble.cause is Cause.UNREACHABLE and trouble.peers:

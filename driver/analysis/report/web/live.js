@@ -1,6 +1,5 @@
 // A live run's page: asks again and again for what is new, and sends what the buttons say to the monitor.
 "use strict";
-/* global electionsOf, outagesOf */
 
 (() => {
   const element = (id) => document.getElementById(id);
@@ -73,11 +72,7 @@
       if (!answer.ok) throw new Error(`the server answered ${answer.status}`);
       const state = await answer.json();
       const { story } = state;
-      if (state.live) { // these are known when the run has ended
-        story.elections = electionsOf(story.states || []);
-        story.outages = story.service ? outagesOf(story.service) : [];
-        story.recorded = story.rates?.stop ?? null;
-      }
+      if (state.live) story.recorded = story.rates?.stop ?? null;
       window.raftmonStory.setStory(story);
       await window.raftmonFilter.reload();
       status(state);

@@ -63,10 +63,10 @@ function makeFaultRow(page) {
 }
 
 function makeOutageRow(page) {
-  return makeBarRow(page, "Outages", (page.story.outages ?? []).map(({ start, stop, at_least: atLeast }) => {
+  return makeBarRow(page, "Outages", (page.story.outages ?? []).map(({ start, stop, at_least: atLeast, node, text: sentence }) => {
     const lasted = (atLeast ? "at least " : "") + formatDuration((stop - start) * 1000);
-    const text = `no client served for ${lasted}`;
-    return { start, stop, colour: "unsure", texts: [text, lasted], subject: Subjects.fromMoment(text, start) };
+    const text = node ? `${node} served no client for ${lasted}` : `no client served for ${lasted}`;
+    return { start, stop, colour: "unsure", texts: [text, node ? `${node}: ${lasted}` : lasted], subject: Subjects.fromMoment(sentence ?? text, start) };
   }));
 }
 

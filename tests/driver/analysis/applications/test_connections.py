@@ -98,6 +98,6 @@ def test_idle_clients_do_not_hide_a_lost_quorum(paused, sentence):
 
     result = checker.check(writes((0, 0), (9, 9)))
 
-    assert describe_service(result.details, []) == sentence
+    assert describe_service(result.details, []) == [sentence]
     assert ("all the time" in result.sentence) == (paused == "c1")
     assert measure_quorum_loss_ms(log, TOPOLOGY.node_names(), 0, 9 * S, needs_majority=False) == 0

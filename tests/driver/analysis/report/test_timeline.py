@@ -3,10 +3,10 @@
 import orjson
 import pytest
 
+from raftmon.driver.analysis.account import reading
+from raftmon.driver.analysis.account.faults import list_faults
 from raftmon.driver.analysis.report import message_list, timeline
-from raftmon.driver.analysis.report.event_story import build_fault_bars
 from raftmon.driver.analysis.report.inspection import build_inspection
-from raftmon.driver.analysis.report.report import outage_sentences
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.monitor.raft.database.store import MessageStore
 from tests.driver.analysis.report.failover import record_failover, unpack_column
@@ -48,7 +48,7 @@ def test_a_fault_that_waited_in_vain_has_no_bar_and_explains_no_outage(tmp_path,
     story = build_story(tmp_path, {"began_ns": 0, "faults": [kill], "outages": [{"start_s": 2.2, "ms": 700}]})
 
     assert bool(story["faults"]) == is_shown
-    assert ("during kill-leader" in outage_sentences(story)[0]) == is_shown
+    assert ("during kill-leader" in story["outage_sentences"][0]) == is_shown
 
 
 def test_what_is_too_much_is_thinned_and_said_and_undelivered_messages_stay(tmp_path, monkeypatch):
@@ -72,7 +72,7 @@ def test_what_is_too_much_is_thinned_and_said_and_undelivered_messages_stay(tmp_
 
 def test_of_a_live_run_the_newest_part_is_read(tmp_path, monkeypatch):
     monkeypatch.setattr(timeline, "_MAX_LIVE_BYTES", 10_000)
-    monkeypatch.setattr(timeline, "_MAX_LIVE", 40)
+    monkeypatch.setattr(reading, "MAX_LIVE_MESSAGES", 40)
     monkeypatch.setattr(message_list, "MAX_LIVE_MESSAGES", 40)
     whole_run(tmp_path)
     record(tmp_path, 100)
@@ -128,18 +128,11 @@ def test_a_rule_that_was_in_force_for_a_time_is_on_the_axis_as_a_fault(tmp_path)
     assert all(not one["name"].startswith("rule") for one in build_story(tmp_path, {})["faults"])
 
 
-def test_a_node_that_ended_leads_no_more_until_it_speaks_again():
-    states = [[1.0, "n1", 2, "leader", 5, 5, "n1"], [1.0, "n2", 2, "follower", 5, 5, "n1"], [6.0, "n1", 3, "follower"]]
-    states[2:2] = [[3.5, "n1", 2, "leader", 6, 6, "n1"], [5.0, "n1", 2, "leader", 7, 7, "n1"]]  # of its earlier life
-    halts = [{"node": "n1", "role": "down", "start": 3.0, "stop": 4.0}]
-    lane = [(one[0], one[3]) for one in timeline._add_downtimes(states, halts) if one[1] == "n1"]
-    assert lane == [(1.0, "leader"), (3.0, "down"), (4.0, "follower"), (6.0, "follower")]
-
-
 def test_a_failover_has_exact_times_and_the_killed_leader_stays_down(tmp_path):
     story = build_story(record_failover(tmp_path), results(tmp_path))
     assert [(row["start"], row["stop"]) for row in story["elections"]] == [(2.0, 2.01)]
-    assert [(at_s, role) for at_s, node, _, role, *_ in story["states"] if node == "n1"][-1] == (1.0, "down")
+    assert next(at_s for at_s, node, _, role, *_ in story["states"] if (node, role) == ("n1", "down")) == 1.0
+    assert {role for at_s, node, _, role, *_ in story["states"] if node == "n1" and at_s >= 1} == {"down"}
     assert next(at_s for at_s, node, _, role, *_ in story["states"] if (node, role) == ("n2", "leader")) == 2.01
     assert next(at_s for at_s, node, *_, match, _ in story["states"] if (node, match) == ("n3", 20)) == 2.1005
 
@@ -161,4 +154,5 @@ def test_a_fault_that_comes_twice_is_shown_twice() -> None:
         {"event": f"fault {what}", "fault": "kill-leader", "time_ns": at * 1000 * MS, "sentence": "killed n1"}
         for what, at in (("started", 1), ("healed", 2), ("started", 5), ("healed", 6))
     ]
-    assert [(one["start"], one["stop"]) for one in build_fault_bars(parse_log(events), 0)] == [(1.0, 2.0), (5.0, 6.0)]
+    faults = list_faults({}, parse_log(events), {})
+    assert [(one.start_ns / 1e9, one.stop_ns / 1e9) for one in faults] == [(1.0, 2.0), (5.0, 6.0)]

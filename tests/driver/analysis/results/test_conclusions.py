@@ -51,7 +51,7 @@ def test_a_valid_run_has_four_labels():
         "(see `raftmon test raft`)",
         "replicas      n1, n2 and n3 hold the same data",
         "              the log's 5,555 committed writes and the history agree",
-        "availability  n3 served no client during halves (3.0 s)",
+        "availability  n3 served no client during halves",
     ]
 
 
@@ -99,13 +99,13 @@ def test_an_unknown_run_begins_with_why_and_doubts_its_anomalies():
             lambda node, at_s: node != "n1" and 2 <= at_s < 5,
             [CUT],
             [],
-            "n2 and n3 served no client during halves (3.0 s)",
+            "n2 and n3 served no client during halves",
         ),
         (
             lambda node, at_s: node == "n3" and 2 <= at_s < 4,
             [CUT],
             [],
-            "n3 answered only 10 of 30 requests during halves (3.0 s)",
+            "n3 answered only 10 of 30 requests during halves",
         ),
         (lambda node, at_s: node == "n2" and at_s < 4, [], [], "n2 answered only 40 of 80 requests"),
         (
@@ -118,7 +118,7 @@ def test_an_unknown_run_begins_with_why_and_doubts_its_anomalies():
 )
 def test_availability_is_a_plain_sentence(fails, windows, outages_ms, sentence):
     outages = None if outages_ms is None else [{"start_s": 1.0, "ms": ms} for ms in outages_ms]
-    assert describe_service(measure(fails, windows).details, outages) == sentence
+    assert describe_service(measure(fails, windows).details, outages) == [sentence]
 
 
 def test_a_note_does_not_repeat_its_label():

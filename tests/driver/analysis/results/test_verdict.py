@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.analysis.results.statistics import client_outages, operation_table, outages, split, with_terms
+from raftmon.driver.analysis.results.statistics import client_outages, operation_table, outages, with_terms
 from raftmon.driver.analysis.results.verdict import fault_windows
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -48,15 +48,6 @@ def test_only_faults_that_were_done_are_windows():
     assert (window.name, window.nodes, window.links) == ("halves", ("n1",), ("n1->n2",))
 
 
-def test_an_outage_says_how_much_of_it_lies_in_which_fault():
-    cut = {"name": "rule r1", "did": "cut", "start_ns": 1000 * MS, "stop_ns": 2000 * MS}
-    rows = [cut, {**cut, "name": "kill", "stop_ns": None}, {**cut, "did": None}, {**cut, "start_ns": None}]
-    (found,) = split([{"start_s": 1.2, "ms": 1300.0}], rows, 500 * MS)  # from 1,700 to 3,000 ms
-    assert found == {"start_s": 1.2, "ms": 1300.0, "during": {"rule r1": 300.0, "kill": 1300.0}}
-    (found,) = split([{"start_s": 3.0, "ms": 600.0}], [cut], 500 * MS)
-    assert found["during"] == {}
-
-
 def test_faults_have_the_newest_terms_of_their_beginning_and_their_end(tmp_path):
     record = MessageStore(tmp_path / "messages.sqlite")
     for at_ms, term in ((10, 2), (30, 5), (50, 7)):
@@ -86,6 +77,12 @@ def test_a_time_in_which_nobody_asked_is_no_outage():
 
 
 def test_an_operation_without_an_answer_was_waited_for_until_its_time_out():
-    lost = History([read(0, 10), read(5, None, Outcome.INFO), read(1600, 1610)])
+    lost = History([read(0, 10), read(15, None, Outcome.INFO), read(1600, 1610)])
     (found,) = client_outages(lost, TIMEOUT, RunFacts(began_ns=0, ended_ns=1620 * MS))
     assert found == {"start_s": 0.01, "ms": 1600.0, "at_least": False}
+
+
+def test_a_request_from_before_the_last_success_makes_no_outage():
+    for later in ([], [read(1600, 1610)]):
+        history = History([read(0, 10), read(5, None, Outcome.INFO), *later])
+        assert client_outages(history, TIMEOUT, RunFacts(began_ns=0, ended_ns=1620 * MS)) == []

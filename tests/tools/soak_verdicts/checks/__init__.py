@@ -1,1 +1,1 @@
-"""The five checks of what raftmon says about a legal run, one per module."""
+"""The checks of what raftmon says about a legal run, one per module."""

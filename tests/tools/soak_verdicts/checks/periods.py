@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 from tests.tools.soak_verdicts.checks.base import Mistake
@@ -20,6 +21,7 @@ _LOOK_S = 1.5  # between two looks at the processes, on a busy machine
 
 def check_periods(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
     yield from _check_outages(evidence, outputs.results["outages"])
+    yield from _check_node_outages(evidence, outputs)
     yield from _check_service(evidence, outputs.results["checkers"]["availability"]["details"])
     yield from _check_faults(evidence, outputs.results["faults"])
     yield from _check_process_ends(evidence, outputs.commands["timeline"].text)
@@ -48,6 +50,28 @@ def _check_outages(evidence: Evidence, outages: list[dict[str, Any]]) -> Iterato
         is_stated = any(silence.overlaps(period, -_ROUNDING_S) for period in stated)
         if silence.length_s >= _CERTAIN_OUTAGE_S <= evidence.measure_wait_s(silence) and not is_stated:
             yield Mistake("an outage is missing", str(silence))
+
+
+def _check_node_outages(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
+    """Check each node's outages against its own requests, and what is said of their end against the heals."""
+    outages = outputs.results.get("node_outages", ())
+    for node in sorted({each.node for each in evidence.requests} - {""}):
+        own = replace(evidence, requests=[each for each in evidence.requests if each.node == node])
+        for kind, detail in _check_outages(own, [outage for outage in outages if outage["node"] == node]):
+            yield Mistake(f"of one node, {kind}", f"{node}, {detail}")
+
+    for outage in outages:
+        if "outlasted" in outage:
+            heal_s = outage["start_s"] + (outage["ms"] - outage["after_heal_ms"]) / 1000
+            acts = (act for act in evidence.acts if outage["outlasted"] in (act.name, f"rule {act.name}"))
+            if not any(abs(act.period.stop_s - heal_s) <= (_SIGNAL_S if act.is_rule else _ROUNDING_S) for act in acts):
+                yield Mistake("an outage outlasts a heal that was not then", str(outage))
+
+    for outage in [*outputs.results["outages"], *outages]:
+        period = Period(outage["start_s"], outage["start_s"] + outage["ms"] / 1000)
+        lost = (each.period for each in evidence.requests if not each.is_answered and each.period.overlaps(period))
+        if "timeout_ms" in outage and not any(each.length_s >= 0.9 * outage["timeout_ms"] / 1000 for each in lost):
+            yield Mistake("no request timed out in an outage that is put down to that", str(outage))
 
 
 def _covers_wait(outage: Period, silence: Period, wait: Period) -> bool:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from raftmon.driver.analysis.diagnosis.evidence import find_leader_overlaps
+from raftmon.driver.analysis.account.overlaps import find_leader_overlaps
+from raftmon.driver.analysis.account.reading import read_raft
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from tests.monitor.raft.wire import message
 from tests.run_logs import parse_log
@@ -24,7 +25,7 @@ def wire(tmp_path, *reigns):
 
 def test_an_old_leader_that_goes_on_is_told_with_both_terms_and_how_long(tmp_path):
     record = wire(tmp_path, ("n1", 2, 1000, 6000, ""), ("n2", 3, 4000, 9000, ""))
-    (found,) = find_leader_overlaps(record, parse_log([]))
+    (found,) = read_raft(record, None, parse_log([])).overlaps
     assert found.sentence(0) == "n1 (term 2) and n2 (term 3) both acted as leader from 4.0 s to 6.0 s, for 2.0 s"
 
 
@@ -36,12 +37,13 @@ def test_a_handover_a_pause_and_leaders_of_different_groups_are_none(tmp_path):
         ("n2", 3, 4000, 9000, ""),
         ("n3", 7, 1000, 9000, "shard 1"),
     )
-    assert find_leader_overlaps(record, parse_log([])) == []
+    assert read_raft(record, None, parse_log([])).overlaps == []
 
 
 def test_what_the_kernel_sends_for_a_killed_leader_does_not_count(tmp_path):
     record = wire(tmp_path, ("n1", 2, 1000, 6000, ""), ("n2", 3, 4000, 9000, ""))
-    assert find_leader_overlaps(record, parse_log([{"event": "node killed", "node": "n1", "time_ns": 4100 * MS}])) == []
+    log = parse_log([{"event": "node killed", "node": "n1", "time_ns": 4100 * MS}])
+    assert read_raft(record, None, log).overlaps == []
 
 
 def said(at_ms, node, role, term=0):
@@ -55,10 +57,10 @@ def test_the_nodes_own_word_counts_where_no_message_tells():
         said(20_000, "n1", "follower"),
         {"event": "workload ended", "time_ns": 30_000 * MS},
     ]
-    (found,) = find_leader_overlaps(None, parse_log(events))
+    (found,) = find_leader_overlaps([], [], parse_log(events))
     assert (found.nodes, found.witness, found.ms) == (("n1", "n2"), "status", 15_100.0)
 
 
 def test_one_that_was_asked_a_moment_earlier_than_the_other_is_none():
     events = [said(500, "n1", "leader"), said(4900, "n2", "leader"), said(5400, "n1", "silent")]
-    assert find_leader_overlaps(None, parse_log(events)) == []
+    assert find_leader_overlaps([], [], parse_log(events)) == []

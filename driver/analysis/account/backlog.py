@@ -1,0 +1,197 @@
+"""Finds the packets whose bytes waited in their sender, so that they were written long before they were seen.
+
+A sender that retransmits sends nothing new until it gets an acknowledgement. Then all that its process wrote meanwhile
+leaves at once. A process that cannot connect also keeps its messages, and sends them on its first new connections.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.packets.link_layer import CapturedPacket
+from raftmon.monitor.packets.tcp_table import Segment, read_segment, reverse_key
+from raftmon.monitor.packets.view import ACK, RST, SYN
+from raftmon.monitor.raft.treatment import Effect, parse_treatment
+
+_HALF_SPACE = 1 << 31
+_SEQUENCE_MASK = (1 << 32) - 1
+_PORT_BYTES = 4
+_MIN_STALL_NS = 150_000_000  # Linux's shortest retransmission timeout is 200 ms
+_RELEASE_NS = 250_000_000  # from an acknowledgement to the data that it releases, on a busy machine
+_BURST_NS = 20_000_000
+_FULL_BYTES = 350  # a smaller segment has emptied the sender's buffer. Linux may join no more than 17 small writes
+_REDIAL_NS = 3_000_000_000  # a process that needs a connection dials at least this often
+_FLUSH_NS = 500_000_000  # to send what waited for a connection
+
+
+class Retry(NamedTuple):
+    """The retransmission that ended a stall. The durations lead back from the first ``packet`` with new data."""
+
+    packet: int
+    previous_try_ns: int
+    last_try_ns: int
+
+
+@dataclass
+class Backlog:
+    """``waits_ns`` has the longest time for which a packet's bytes can have waited, by the packet's number."""
+
+    waits_ns: dict[int, int] = field(default_factory=dict)
+    retries: list[Retry] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class _Trouble:
+    """The time in which one host retransmitted to another."""
+
+    start_ns: int
+    last_ns: int
+
+
+@dataclass(slots=True)
+class _Flow:
+    """One direction of a connection. While bytes may be waiting, it has ``stalled_ns``."""
+
+    reverse: bytes
+    next_seq: int
+    sent_ns: int  # of its last new data
+    ack: int | None = None
+    stalled_ns: int | None = None
+    tries_ns: tuple[int, int] | None = None  # its last two transmissions, if the last is a retransmission
+    drained_ns: int | None = None  # by when all that waited has left
+    drains_by_time: bool = False  # the sizes of its segments do not show when that is
+
+
+def read_backlog(capture: Path | None) -> Backlog:
+    """Return the backlog in a capture, which is read once while it stays the same. Raises InputError."""
+    if capture is None:
+        return Backlog()
+    status = capture.stat()
+    return _read_file(capture.resolve(), (status.st_size, status.st_mtime_ns))
+
+
+@functools.lru_cache(maxsize=1)
+def _read_file(capture: Path, _version: tuple[int, int]) -> Backlog:
+    return find_backlog(read_capture(capture))
+
+
+def find_backlog(packets: Iterable[CapturedPacket]) -> Backlog:
+    """Return the backlog among packets in the order of their capture."""
+    follower = _FlowFollower()
+    for packet in packets:
+        segment = read_segment(packet.data)
+        if segment is not None and not segment.flags & RST:
+            follower.add(packet, segment)
+    return follower.backlog
+
+
+class _FlowFollower:
+    def __init__(self) -> None:
+        self.backlog = Backlog()
+        self._flows: dict[bytes, _Flow] = {}
+        self._troubles: dict[bytes, _Trouble] = {}  # by the two addresses
+
+    def add(self, packet: CapturedPacket, segment: Segment) -> None:
+        key, seq, ack, flags, payload = segment
+        flow = self._flows.get(key)
+        if flags & SYN:
+            self._open(segment, packet.time_ns)
+            return
+        if flow is None:
+            flow = self._flows[key] = _Flow(reverse_key(key), seq, packet.time_ns)
+        if ack != flow.ack:
+            self._acknowledge(flow, packet, ack)
+        if not payload:
+            return
+
+        end = seq + len(payload)
+        if (flow.next_seq - end) & _SEQUENCE_MASK < _HALF_SPACE:
+            self._retransmit(flow, key, packet.time_ns)
+            return
+        if flow.stalled_ns is None and self._troubles and "->" not in packet.interface:
+            self._suspect_hidden_stall(flow, packet.time_ns)
+        if flow.stalled_ns is not None:
+            self._release(flow, flow.stalled_ns, packet, len(payload))
+        flow.next_seq = end
+        flow.sent_ns = packet.time_ns
+
+    def _open(self, segment: Segment, time_ns: int) -> None:
+        flow = self._flows.get(segment.key)
+        if flow is None or flow.next_seq != segment.seq + 1:
+            flow = self._flows[segment.key] = _Flow(reverse_key(segment.key), segment.seq + 1, time_ns)
+        elif time_ns - flow.sent_ns >= _MIN_STALL_NS:
+            self._note_trouble(segment.key, flow.sent_ns, time_ns)
+
+        trouble = self._troubles.get(segment.key[:-_PORT_BYTES])
+        if trouble is not None and not segment.flags & ACK and time_ns - trouble.last_ns < _REDIAL_NS:
+            flow.stalled_ns = trouble.start_ns
+            flow.drains_by_time = True
+
+    def _note_trouble(self, key: bytes, since_ns: int, time_ns: int) -> None:
+        trouble = self._troubles.get(key[:-_PORT_BYTES])
+        if trouble is None or since_ns - trouble.last_ns > _REDIAL_NS:
+            self._troubles[key[:-_PORT_BYTES]] = _Trouble(since_ns, time_ns)
+        else:
+            trouble.last_ns = time_ns
+
+    def _retransmit(self, flow: _Flow, key: bytes, time_ns: int) -> None:
+        tried_ns = flow.sent_ns if flow.tries_ns is None else flow.tries_ns[1]
+        if time_ns - tried_ns < _MIN_STALL_NS:
+            return  # a copy, a quick repair, or the rest of one retransmission
+        has_drained = flow.drained_ns is not None and flow.drained_ns < flow.sent_ns + _RELEASE_NS
+        if flow.stalled_ns is None or has_drained:
+            flow.stalled_ns = flow.sent_ns
+        flow.tries_ns = (tried_ns, time_ns)
+        flow.drained_ns = None
+        self._note_trouble(key, flow.sent_ns, time_ns)
+
+    def _acknowledge(self, flow: _Flow, packet: CapturedPacket, ack: int) -> None:
+        """Take a new acknowledgement. What it does not release soon was not waiting."""
+        delay_ns = 0
+        if packet.comment:
+            treatment = parse_treatment(packet.comment)
+            if treatment.has(Effect.DROP_PACKET):
+                return
+            delay_ns = round(treatment.delay_ms * 1e6)
+        flow.ack = ack
+        sender = self._flows.get(flow.reverse)
+        if sender is None or sender.stalled_ns is None:
+            return
+        if sender.tries_ns is not None or (sender.drained_ns is None and not sender.drains_by_time):
+            sender.drained_ns = packet.time_ns + delay_ns + _RELEASE_NS
+
+    def _suspect_hidden_stall(self, flow: _Flow, time_ns: int) -> None:
+        """Unlike the monitor, tcpdump misses packets that are lost on their way. It sees only those in reverse."""
+        trouble = self._troubles.get(flow.reverse[:-_PORT_BYTES])
+        if trouble is None or flow.sent_ns > trouble.start_ns + _MIN_STALL_NS:
+            return
+        # TCP doubles its wait: the link may have been down until the next try, and this flow may wait as long again.
+        if time_ns - trouble.start_ns <= 4 * (trouble.last_ns - trouble.start_ns):
+            flow.stalled_ns = flow.sent_ns
+            flow.drained_ns = time_ns + _RELEASE_NS
+            flow.drains_by_time = True
+
+    def _release(self, flow: _Flow, stalled_ns: int, packet: CapturedPacket, size: int) -> None:
+        """Take new data of a flow that has stalled."""
+        time_ns = packet.time_ns
+        tries_ns, flow.tries_ns = flow.tries_ns, None
+        if flow.drained_ns is not None and time_ns > flow.drained_ns:
+            flow.stalled_ns = flow.drained_ns = None
+            flow.drains_by_time = False
+            return
+
+        self.backlog.waits_ns[packet.number] = time_ns - stalled_ns
+        if tries_ns is not None:
+            previous_ns, last_ns = tries_ns
+            self.backlog.retries.append(Retry(packet.number, time_ns - previous_ns, time_ns - last_ns))
+        if flow.drains_by_time:
+            flow.drained_ns = flow.drained_ns or time_ns + _FLUSH_NS
+        elif size >= _FULL_BYTES:
+            flow.drained_ns = None
+        else:
+            flow.drained_ns = min(flow.drained_ns or time_ns + _BURST_NS, time_ns + _BURST_NS)

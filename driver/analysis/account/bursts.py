@@ -1,0 +1,118 @@
+"""Reads a recording's messages in bursts, each with the times at which it was written, seen and received."""
+
+from __future__ import annotations
+
+import sqlite3
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+import orjson
+
+from raftmon.driver.analysis.messages.arrivals import Arrivals
+from raftmon.monitor.raft.message import LEADER_KINDS
+from raftmon.setup.util.run_log import RunLog
+
+RESPONSES = ("MsgAppResp", "MsgHeartbeatResp")
+_BURST_NS = 50_000_000
+_BURSTS = f"""
+    SELECT MIN(id), MAX(id), grp, source, target, kind, term, reject, channel, MIN(last_packet), MIN(time_ns),
+        MAX(time_ns), MAX(COALESCE(last_index, log_index)), MAX(log_term), MAX(commit_index),
+        MAX(context IS CAST('CampaignTransfer' AS BLOB))
+    FROM messages WHERE source IS NOT NULL AND action IS NOT 'forge'
+        AND +kind NOT IN ('MsgProp', 'MsgReadIndex', 'MsgReadIndexResp')
+    GROUP BY time_ns / {_BURST_NS}, channel, kind, term, reject, grp, source, target, arrival,
+        last_packet IN (SELECT value FROM json_each(?))
+    ORDER BY MIN(time_ns), 1
+"""
+
+
+class Burst(NamedTuple):
+    """Alike messages that follow each other closely. They were written between ``written_ns`` and ``last_seen_ns``."""
+
+    first_id: int
+    last_id: int
+    group: str
+    source: str
+    target: str
+    kind: str
+    term: int
+    reject: bool
+    channel: int
+    packet: int
+    seen_ns: int
+    last_seen_ns: int
+    entry: int  # the highest that they carry or name
+    log_term: int
+    commit: int
+    is_transfer: bool
+    written_ns: int
+
+    @property
+    def has_waited(self) -> bool:
+        """Whether it says nothing about its sender at the time when it was seen."""
+        return self.written_ns < self.seen_ns
+
+
+class GroupTraffic:
+    """The ``bursts`` of one Raft group in the order in which they were seen, also by sender and by receiver."""
+
+    def __init__(
+        self, bursts: Sequence[Burst], connection: sqlite3.Connection, arrivals: Arrivals, log: RunLog
+    ) -> None:
+        self.name = bursts[0].group
+        self.bursts = bursts
+        self.connection = connection
+        self.log = log
+        self.sent: dict[str, list[Burst]] = defaultdict(list)
+        self.addressed: dict[str, list[Burst]] = defaultdict(list)
+        self.by_term: dict[int, list[Burst]] = defaultdict(list)
+        self.leaders: dict[int, Burst] = {}  # the first of each term's leader
+        self._arrivals = arrivals
+        self._received_ns: dict[int, int | None] = {}
+        for burst in bursts:
+            self.sent[burst.source].append(burst)
+            self.addressed[burst.target].append(burst)
+            self.by_term[burst.term].append(burst)
+            if burst.kind in LEADER_KINDS:
+                self.leaders.setdefault(burst.term, burst)
+
+    def find_received_ns(self, message_id: int) -> int | None:
+        """Return when a message's receiver could read it, or None. A paused process reads when it resumes."""
+        if message_id not in self._received_ns:
+            self._received_ns[message_id] = self._look_up_received_ns(message_id)
+        return self._received_ns[message_id]
+
+    def _look_up_received_ns(self, message_id: int) -> int | None:
+        message = self.connection.execute("SELECT * FROM messages WHERE id = ?", (message_id,)).fetchone()
+        arrived_ns = self._arrivals.find_time_ns(message)
+        if arrived_ns is None:
+            return None
+        for pause in self.log.pauses:
+            if pause.node == message["target"] and pause.contains(arrived_ns):
+                return pause.stop_ns
+        return arrived_ns
+
+
+def walk_forward(bursts: Sequence[Burst], since_ns: int) -> Iterator[Burst]:
+    """Yield the bursts that were seen from a time on."""
+    first = bisect_left(bursts, since_ns, key=lambda burst: burst.seen_ns)
+    return (bursts[position] for position in range(first, len(bursts)))
+
+
+def walk_back(bursts: Sequence[Burst], before_ns: int) -> Iterator[Burst]:
+    """Yield the bursts that were seen before a time, the newest first."""
+    stop = bisect_left(bursts, before_ns, key=lambda burst: burst.seen_ns)
+    return (bursts[position] for position in reversed(range(stop)))
+
+
+def read_groups(
+    connection: sqlite3.Connection, waits_ns: Mapping[int, int], arrivals: Arrivals, log: RunLog
+) -> list[GroupTraffic]:
+    """Return the traffic of each Raft group. ``waits_ns`` is that of a ``Backlog``."""
+    groups: dict[str, list[Burst]] = defaultdict(list)
+    for row in connection.execute(_BURSTS, (orjson.dumps(list(waits_ns)).decode(),)):
+        written_ns = row["MIN(time_ns)"] - waits_ns.get(row["MIN(last_packet)"], 0)
+        groups[row["grp"]].append(Burst._make((*row, written_ns)))
+    return [GroupTraffic(bursts, connection, arrivals, log) for bursts in groups.values()]

@@ -1,0 +1,218 @@
+"""The records of an account. Times are on the clock of the message database."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import NamedTuple
+
+from raftmon.driver.analysis.diagnosis.evidence import LeaderOverlap
+from raftmon.driver.storage.stored_results import OutageRow
+from raftmon.setup.util.run_log import RunLog
+
+MOMENT_NS = 100_000_000
+"""Bounds that are closer than this are stated as one time."""
+
+
+class Role(StrEnum):
+    """What a node is in its Raft group."""
+
+    LEADER = "leader"
+    CANDIDATE = "candidate"
+    PRE_CANDIDATE = "pre-candidate"
+    FOLLOWER = "follower"
+    DOWN = "down"
+    SUPERSEDED = "superseded"  # another node leads a newer term, and nothing shows that this one has noticed
+    UNKNOWN = "unknown"  # its messages show only its term
+
+
+class Reason(StrEnum):
+    """Why a node took a role."""
+
+    START = "start"  # a candidate, before the recording has a leader
+    SILENCE = "silence"  # a candidate whose election timer ran out
+    TRANSFER = "transfer"  # a candidate that the leader chose
+    ELECTED = "elected"
+    NEWER_TERM = "newer term"  # a leader received one of ``RoleChange.deposers``
+    NO_QUORUM = "no quorum"  # a leader gave up by itself, and no majority was answering it
+    RESIGNED = "resigned"  # a leader gave up by itself
+    FOLLOWS = "follows"  # it answered the leader of its term, or a candidate
+    ENDED = "ended"
+    RESTARTED = "restarted"
+    UNKNOWN = "unknown"
+
+
+class Deposer(NamedTuple):
+    """A message that tells a leader of a newer term."""
+
+    kind: str
+    term: int
+    source: str
+
+
+@dataclass(kw_only=True, slots=True)
+class RoleChange:
+    """A node took a role between ``earliest_ns`` and ``latest_ns``, and still had it at ``last_sign_ns``.
+
+    For a role that only waiting messages show, ``last_sign_ns`` is ``earliest_ns``.
+    """
+
+    group: str
+    node: str
+    role: Role
+    term: int
+    earliest_ns: int
+    latest_ns: int
+    last_sign_ns: int
+    reason: Reason = Reason.UNKNOWN
+    packet: int | None = None
+    ends: RoleChange | None = None  # the leadership that ends with this change
+    deposers: tuple[Deposer, ...] = ()  # several if they arrived together
+    unheard_since_ns: int | None = None  # since when a leader had not heard a majority, or a candidate a leader
+
+    @property
+    def is_dated(self) -> bool:
+        """Whether the bounds amount to one time."""
+        return self.latest_ns - self.earliest_ns <= MOMENT_NS
+
+
+class KnownRole(NamedTuple):
+    """What is known of a node from a time on."""
+
+    group: str
+    node: str
+    since_ns: int
+    term: int
+    role: Role
+
+
+class Election(NamedTuple):
+    """A candidacy, from its last round of pre-votes on. ``winner`` is the leadership of its term."""
+
+    candidacy: RoleChange
+    start_ns: int
+    voters: tuple[str, ...]
+    winner: RoleChange | None
+
+    @property
+    def victory(self) -> RoleChange | None:
+        """The leadership that this candidate won, or None."""
+        return self.winner if self.winner is not None and self.winner.node == self.candidacy.node else None
+
+
+class LogEnd(NamedTuple):
+    """The last entry of a log. Raft compares logs in this order."""
+
+    term: int
+    entry: int
+
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Refusal:
+    """A voter's first refusal of a candidate in a term. Its grounds are None unless messages show them."""
+
+    group: str
+    time_ns: int
+    packet: int
+    voter: str
+    candidate: str
+    term: int
+    is_pre_vote: bool
+    candidate_log: LogEnd
+    longer_log: LogEnd | None  # the voter's reaches at least this far
+    voted_for: str | None
+    leader: str | None  # that had won this term or a later one
+
+
+class Replacement(NamedTuple):
+    """A node gave up its entries of ``term`` for those of ``leader``. It may have had more, which it never sent."""
+
+    group: str
+    earliest_ns: int
+    latest_ns: int
+    packet: int
+    node: str
+    term: int
+    first_entry: int
+    last_entry: int
+    leader: str
+
+
+class Stall(NamedTuple):
+    """A stream of messages stood still until TCP's retransmission at ``stop_ns``."""
+
+    source: str
+    target: str
+    previous_try_ns: int
+    stop_ns: int
+
+
+class Fault(NamedTuple):
+    """A fault or a timed rule while it was in force. Its first rule may have acted a little earlier."""
+
+    name: str
+    start_ns: int
+    stop_ns: int | None
+    did: str
+    receipt: str = ""
+    first_rule_ns: int | None = None
+    has_acted: bool = True  # False if its start failed
+
+    def overlaps(self, start_ns: int, stop_ns: int) -> bool:
+        """Whether it was in force at some time in a period."""
+        return self.start_ns < stop_ns and start_ns <= (self.stop_ns or stop_ns)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RaftAccount:
+    """What became of the nodes. Each node's ``roles`` are in the order in which it had them."""
+
+    group: str = ""  # through which the clients' writes go
+    roles: Sequence[RoleChange] = ()
+    elections: Sequence[Election] = ()
+    refusals: Sequence[Refusal] = ()
+    replacements: Sequence[Replacement] = ()
+    overlaps: Sequence[LeaderOverlap] = ()
+    first_commits_ns: dict[int, int] = field(default_factory=dict)  # by term of ``group``
+    waits_ns: dict[int, int] = field(default_factory=dict)  # see ``Backlog``
+
+    @property
+    def leaders(self) -> list[RoleChange]:
+        """The leaderships of ``group`` in the order of time."""
+        own = (each for each in self.roles if each.group == self.group and each.role is Role.LEADER)
+        return sorted(own, key=lambda each: each.latest_ns)
+
+    def list_known_roles(self) -> Iterator[KnownRole]:
+        """Yield the roles of each node in turn. Between the bounds of a change, its role is unknown."""
+        for (group, node), own in itertools.groupby(self.roles, key=lambda each: (each.group, each.node)):
+            term = time_ns = 0
+            for change in own:
+                if not change.is_dated:
+                    yield KnownRole(group, node, max(time_ns, change.earliest_ns), term, Role.UNKNOWN)
+                term = change.term
+                time_ns = max(time_ns, change.latest_ns)
+                may_be_over = not change.is_dated and change.role is not Role.FOLLOWER and change.last_sign_ns < time_ns
+                yield KnownRole(group, node, time_ns, term, Role.UNKNOWN if may_be_over else change.role)
+
+    def find_end(self, leadership: RoleChange) -> RoleChange | None:
+        """Return the change that ended a leadership, or None."""
+        return next((each for each in self.roles if each.ends is leadership), None)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Account:
+    """All that is told of a run. The seconds of outages count from ``zero_ns``. A capture has only ``raft``."""
+
+    zero_ns: int = 0
+    raft: RaftAccount = field(default_factory=RaftAccount)
+    log: RunLog = field(default_factory=RunLog)
+    faults: Sequence[Fault] = ()
+    outages: Sequence[OutageRow] = ()
+    node_outages: Sequence[OutageRow] = ()
+
+    def locate(self, outage: OutageRow) -> tuple[int, int]:
+        """Return the start and the end of an outage."""
+        start_ns = self.zero_ns + round(outage["start_s"] * 1e9)
+        return start_ns, start_ns + round(outage["ms"] * 1e6)

@@ -1,0 +1,141 @@
+"""Roles and their reasons on small conversations. n1 leads term 2, and is answered for one second."""
+
+import pytest
+
+from raftmon.driver.analysis.account import reading
+from raftmon.driver.analysis.account.record import Account, Fault, Role
+from raftmon.driver.analysis.account.words import (
+    describe_change,
+    describe_refusals,
+    describe_replacement,
+    outage_sentences,
+)
+from raftmon.monitor.raft.database.store import MessageStore, open_store
+from raftmon.setup.util.events import NodeDied, NodeKilled, NodeStarted
+from raftmon.setup.util.run_log import RunLog
+from tests.monitor.raft.wire import message
+
+MS = 1_000_000
+WAITED = 7
+"""A packet whose bytes may have waited for 4 s."""
+OUTAGE = {"start_s": 1.0, "ms": 1400.0}
+
+
+def lead(leader, followers, term, start_ms, stop_ms, *, is_answered=True):
+    for at_ms in range(start_ms, stop_ms + 1, 100):
+        for follower in followers:
+            yield message("MsgHeartbeat", leader, follower, term, at_ms=at_ms)
+            if is_answered:
+                yield message("MsgHeartbeatResp", follower, leader, term, at_ms=at_ms + 1)
+
+
+def elect_n2():
+    yield message("MsgVote", "n2", "n3", 3, index=10, log_term=2, at_ms=2290)
+    yield message("MsgVoteResp", "n3", "n2", 3, at_ms=2295)
+    yield from lead("n2", ["n3"], 3, 2300, 6000)
+
+
+@pytest.fixture
+def read(tmp_path, monkeypatch):
+    monkeypatch.setattr(reading, "read_waits_ns", lambda *_: {WAITED: 4000 * MS})
+
+    def read(*messages, events=(), faults=()):
+        store = MessageStore(tmp_path / "messages.sqlite", live=False)
+        for sent in sorted([*lead("n1", ["n2", "n3"], 2, 100, 1000), *messages], key=lambda each: each.time_ns):
+            store.add(sent)
+        store.finish([], {}, [])
+        log = RunLog(events)
+        raft = reading.read_raft(open_store(store.path), None, log)
+        return Account(raft=raft, log=log, faults=faults, outages=[OUTAGE])
+
+    return read
+
+
+def tell(account, node="n1"):
+    return [describe_change(each, 0) for each in account.raft.roles if each.node == node][1:]
+
+
+def test_a_backlog_shows_no_role_at_the_time_when_it_is_seen(read):
+    unanswered = lead("n1", ["n2", "n3"], 2, 1100, 1200, is_answered=False)
+    backlog = [message("MsgHeartbeat", "n1", "n2", 2, at_ms=at_ms, packet=WAITED) for at_ms in (4500, 5100)]
+    account = read(*unanswered, *elect_n2(), *backlog, message("MsgPreVote", "n1", "n2", 3, at_ms=5100, packet=WAITED))
+    assert account.raft.overlaps == []
+    assert tell(account) == [
+        "n1 stepped down between 1.20 s and 5.10 s: it gave up by itself, and had heard no majority since 1.00 s",
+        "n1 became a pre-candidate in term 2 between 1.20 s and 5.10 s; "
+        "its messages waited behind a stalled connection",
+        "n1 is superseded: another node leads a newer term",
+    ]
+
+
+@pytest.mark.parametrize(("is_answered", "kind"), [(False, "MsgAppResp"), (True, "MsgVote")])
+def test_a_request_for_votes_deposes_only_a_leader_that_answers_it(read, is_answered, kind):
+    news = [message(kind, "n3", "n1", 5, at_ms=1050) for kind in ("MsgVote", "MsgAppResp")]
+    response = [message("MsgVoteResp", "n1", "n3", 5, reject=True, at_ms=1051)] * is_answered
+    account = read(*news, *response, faults=[Fault("cut", 100 * MS, 550 * MS, "cut n1<->n3")])
+    assert outage_sentences(account) == [
+        "From 1.0 s no operation succeeded for 1.4 s. n1, which led term 2, stepped down at 1.05 s, 0.5 s after cut "
+        f"had healed: it received {kind} of term 5 from n3. No new leader was seen by then."
+    ]
+
+
+def test_a_newer_term_is_no_reason_if_the_leader_had_fallen_silent_before(read):
+    account = read(*elect_n2(), message("MsgHeartbeat", "n2", "n1", 3, at_ms=2300))
+    assert tell(account) == ["n1 stopped leading between 1.00 s and 2.30 s: it sent its last heartbeat at 1.00 s"]
+
+
+@pytest.mark.parametrize(("end", "words"), [(NodeKilled, "was killed"), (NodeDied, "ended by itself")])
+def test_a_leader_whose_process_ended_did_not_step_down(read, end, words):
+    events = [end(node="n1", time_ns=1050 * MS), NodeStarted(node="n1", time_ns=2000 * MS)]
+    of_earlier_life = message("MsgHeartbeat", "n1", "n2", 2, at_ms=2100, packet=WAITED)
+    faults = [Fault("kill", 1050 * MS, None, "killed n1"), Fault("later", 3000 * MS, None, "cut")]
+    account = read(*elect_n2(), of_earlier_life, *lead("n2", ["n1"], 3, 2300, 2400), events=events, faults=faults)
+    assert tell(account) == ["n1 is down", "n1 is a follower, because it was restarted", "n1 is a follower in term 3"]
+    assert outage_sentences(account) == [
+        f"From 1.0 s, during kill, no operation succeeded for 1.4 s. n1, which led term 2, {words} at 1.05 s. "
+        "n2 led term 3 from 2.30 s."
+    ]
+
+
+def test_in_a_capture_a_leader_with_new_connections_may_have_been_restarted(read):
+    account = read(message("MsgPreVote", "n1", "n2", 3, at_ms=3000, stream="new"))
+    assert tell(account)[0] == "n1 stopped leading between 1.00 s and 3.00 s: it sent its last heartbeat at 1.00 s"
+
+
+def test_an_outage_without_a_change_of_leader_says_so(read):
+    assert outage_sentences(read())[0].endswith("n1 remained the leader of term 2, according to the recorded messages.")
+    assert "n1, which led term 2, sent its last heartbeat at 1.00 s." in outage_sentences(read(*elect_n2()))[0]
+
+
+def test_a_pre_vote_may_state_the_term_of_its_sender(read):
+    account = read(message("MsgPreVote", "n2", "n3", 2, at_ms=2280), *elect_n2())
+    assert [each.term for each in account.raft.roles if each.role is Role.PRE_CANDIDATE] == [2]
+
+
+def test_a_cluster_that_begins_anew_is_followed(read):
+    account = read(*lead("n3", ["n1"], 1, 3000, 4500))
+    assert [(each.node, each.term) for each in account.raft.leaders] == [("n1", 2), ("n3", 1)]
+
+
+@pytest.mark.parametrize(("last_entry", "expected"), [(10, []), (13, ["entries 11 to 13"])])
+def test_entries_beyond_the_log_of_the_next_leader_are_replaced(read, last_entry, expected):
+    append = message("MsgApp", "n1", "n2", 2, log_term=2, entries=[(2, last_entry, b"")], at_ms=1000)
+    account = read(append, *elect_n2(), message("MsgAppResp", "n1", "n2", 3, index=11, at_ms=4000))
+    told = [describe_replacement(each, 0) for each in account.raft.replacements]
+    assert told == [f"n1 replaces its {entries} of term 2 with the log of n2" for entries in expected]
+
+
+def test_a_refusal_has_the_grounds_that_messages_show(read):
+    ballots = [message("MsgApp", "n1", "n2", 2, log_term=2, entries=[(2, 13, b"")], at_ms=1000)]
+    for voter in ("n1", "n2"):
+        ballots.append(message("MsgVote", "n3", voter, 3, index=9, log_term=2, at_ms=2000))
+        ballots.append(message("MsgVoteResp", voter, "n3", 3, reject=True, at_ms=2001))
+    assert describe_refusals(read(*ballots).raft.refusals) == (
+        "n3 is refused a vote for term 3 by n1 (the log of n3 is behind: it ends at entry 9 of term 2), and by n2"
+    )
+
+
+def test_the_longest_outages_are_told_and_the_others_counted():
+    told = outage_sentences(Account(outages=[{"start_s": 2.0 * number, "ms": 500.0 + number} for number in range(25)]))
+    assert (len(told), told[-1]) == (21, "5 others were shorter.")
+    assert told[0].startswith("From 10.0 s")
