@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from random import Random
 from signal import SIGKILL, SIGTERM
-from typing import Any
+from typing import Any, cast
 
 from raftmon.adapters.base import Client
 from raftmon.adapters.capabilities import Backups
@@ -34,6 +34,7 @@ from raftmon.driver.run.faults.base import (
     Effect,
     Fault,
     Receipt,
+    Target,
     Unavailable,
     has_instant_receipt,
     of_rules,
@@ -41,6 +42,7 @@ from raftmon.driver.run.faults.base import (
     started,
 )
 from raftmon.driver.run.faults.grudges import between
+from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.run.faults.nodes import STOP_GRACE_S, NodeFault
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
@@ -134,6 +136,7 @@ class TestCluster:
         self._cut_numbers = itertools.count(1)
         self._cuts: dict[str, tuple[FaultRecord, Place | None]] = {}
         self._faults_in_force: list[tuple[Fault, FaultRecord]] = []
+        self._holds = NodeHolds(are_nested=True)
         self._events: EventWriter | None = None
         self._processes = itertools.count(FIRST_PROCESS)
         self._backups_ns: dict[Path, int] = {}  # when each was taken
@@ -567,13 +570,16 @@ class TestCluster:
 
         record = FaultRecord(PlannedFault(name, 0.0, 0.0, texts), time.monotonic_ns(), hard=kind.hard)
         self._faults_in_force.append((fault, record))
+        holder = HoldingTarget(self.inner, self._holds)
+        target = cast(Target, holder)
         try:
-            effect = started(fault, self.inner, self.make_random() if seed is None else Random(seed))
+            effect = started(fault, target, self.make_random() if seed is None else Random(seed))
             self._record_start(record, effect)
             yield effect
         finally:
             self._faults_in_force.remove((fault, record))
-            self._heal_fault(fault, record, place)
+            self._heal_fault(fault, record, place, target)
+            holder.release_nodes()
 
     def _record_start(self, record: FaultRecord, effect: Effect) -> None:
         record.effect = effect
@@ -581,7 +587,7 @@ class TestCluster:
         self.activity.faults.append(record)
         self.inner.log.record(record.to_start_event())
 
-    def _heal_fault(self, fault: Fault, record: FaultRecord, place: Place | None) -> None:
+    def _heal_fault(self, fault: Fault, record: FaultRecord, place: Place | None, target: Target) -> None:
         """Heal a fault, and log its receipt. Only a receipt that the test has requested counts for the verdict."""
         receipt = record.receipt
         if receipt is None and record.effect is not None and has_instant_receipt(fault):
@@ -592,7 +598,7 @@ class TestCluster:
         if receipt and effect and (effect.links or isinstance(fault, NodeFault) or receipt.verdict == "mismatch"):
             self.activity.warnings.check_fault(record.planned.name, effect, receipt, place, self.inner.topology)
 
-        record.stop(fault, self.inner)
+        record.stop(fault, target)
         self.inner.log.record(record.to_heal_event(receipt))
 
     @property

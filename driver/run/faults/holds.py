@@ -7,13 +7,21 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any
 
+from raftmon.adapters.capabilities import Members
+from raftmon.adapters.hooks import hooks
 from raftmon.driver.run.faults.base import Target
 
 
 class NodeHolds:
-    """The faults of one run that keep each node ``dead`` or ``paused``. ``changed`` guards both."""
+    """The faults of one run that keep each node ``dead`` or ``paused``. ``changed`` guards both.
 
-    def __init__(self) -> None:
+    Faults that ``are_nested`` share a thread, so none can wait for another. ``fresh_members`` has the nodes that will
+    start with an empty data folder when they are released, with the members that they will join.
+    """
+
+    def __init__(self, *, are_nested: bool = False) -> None:
+        self.are_nested = are_nested
+        self.fresh_members: dict[str, Sequence[str]] = {}
         self.dead: defaultdict[str, set[HoldingTarget]] = defaultdict(set)
         self.paused: defaultdict[str, set[HoldingTarget]] = defaultdict(set)
         self.changed = threading.Condition()
@@ -37,17 +45,23 @@ class HoldingTarget:
         with self._holds.changed:
             self._holds.dead[node].discard(self)
             self._holds.changed.notify_all()
-            if not self._holds.dead[node]:
+            if self._holds.dead[node]:
+                return
+            if node in self._holds.fresh_members:
+                self._target.start_fresh(node, self._holds.fresh_members.pop(node))
+            else:
                 self._target.start(node)
-                self._restore_pause(node)
+            self._restore_pause(node)
 
     def start_fresh(self, node: str, members: Sequence[str]) -> None:
-        """Wait until no other fault keeps a node dead, and start it with an empty data folder."""
+        """Start a node with an empty data folder, as soon as no other fault keeps it dead."""
         with self._holds.changed:
-            self._holds.changed.wait_for(lambda: self._holds.dead[node] <= {self})
-            self._holds.dead[node].clear()
-            self._target.start_fresh(node, members)
-            self._restore_pause(node)
+            if not self._holds.are_nested:
+                self._holds.changed.wait_for(lambda: self._holds.dead[node] <= {self})
+            elif hooks(self._target.capability(Members)).joins_running:
+                self._holds.dead[node].clear()  # the system adds no dead member; the other fault's receipt will warn
+            self._holds.fresh_members[node] = members
+            self.start(node)
 
     def _restore_pause(self, node: str) -> None:
         if self._holds.paused[node] - {self}:

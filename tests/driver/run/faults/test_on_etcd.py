@@ -69,7 +69,9 @@ def test_a_damaged_file_of_one_node_loses_nothing_that_a_majority_has(cluster, c
 
 def test_a_node_that_one_fault_holds_dead_may_be_removed_by_another(cluster, clients, history):
     with clients.working(at_least=50, rate=RATE):
-        with cluster.fault("kill-n2"), cluster.fault("member-remove", node="n2"):
+        with cluster.fault("kill-n2"):
+            with cluster.fault("member-remove", node="n2"):
+                assert "n2" not in cluster.inner.alive()
             assert "n2" not in cluster.inner.alive()
         cluster.wait_healthy()
     history.assert_valid()
