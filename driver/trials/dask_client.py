@@ -51,6 +51,7 @@ def _start_local_cluster(workers: int) -> Iterator[str]:
                 threads_per_worker=1,
                 processes=True,
                 dashboard_address=None,
+                scheduler_kwargs={"dashboard_address": "127.0.0.1:0"},  # its HTTP routes would take port 8787
                 local_directory=folder,
                 silence_logs=logging.ERROR,
                 host="127.0.0.1",

@@ -41,6 +41,7 @@ def hosts(tmp_path, monkeypatch, pytestconfig):
         processes=True,
         host="127.0.0.1",
         dashboard_address=None,
+        scheduler_kwargs={"dashboard_address": "127.0.0.1:0"},
         local_directory=str(tmp_path),
     ) as hosts:
         yield hosts
