@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.selection import ON_ETCD, WITHOUT_SERVERS, belongs_to_make_test
+from tests.selection import HEAVY, ON_ETCD, WITHOUT_SERVERS, belongs_to_make_test
 
 ROOT = Path(__file__).parents[1]
 
@@ -79,6 +79,7 @@ def test_the_two_selections_are_the_whole_collection():
     rest = collect("-m", read_selection("test-rest"))
 
     assert sorted(basic + rest) == sorted(collect())
+    assert [path for path in HEAVY if not (ROOT / path).is_file()] == []
     listed = [*WITHOUT_SERVERS, *(prefix for prefixes in ON_ETCD.values() for prefix in prefixes)]
     assert [prefix for prefix in listed if not any(test.startswith(prefix) for test in basic)] == []
 
@@ -89,6 +90,7 @@ def test_the_two_selections_are_the_whole_collection():
         ("tests/driver/search/test_x.py::test", set(), True),
         ("tests/driver/search/test_x.py::test", {"slow"}, False),
         ("tests/driver/search/test_x.py::test", {"extended"}, False),
+        (f"{HEAVY[0]}::test", set(), False),
         ("tests/monitor/test_x.py::test", {"net"}, True),
         ("tests/monitor/test_x.py::test", {"net", "servers"}, False),
         ("tests/monitor/test_x.py::test", {"compiled"}, False),

@@ -32,6 +32,7 @@ def test_a_raftmon_that_was_not_installed_says_so(monkeypatch: pytest.MonkeyPatc
     assert "not installed as a package" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_the_command_a_run_and_the_changelog_have_the_version_of_setup_cfg(tmp_path, capsys):
     """After a change of the version, ``make install`` renews the installed one. test_wheel.py checks the wheel."""
     source = configparser.ConfigParser()
