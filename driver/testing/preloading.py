@@ -38,11 +38,12 @@ def preload_for(test: pytest.Item) -> None:
         traits_of(adapter)  # an adapter may run its server to learn them, and remembers the answer
 
     if not (options["rules"] or options.get("codecs")):  # a user's code gets a new interpreter
-        _preload_programs()
+        preload_programs()
         _preload_codec(name)
 
 
-def _preload_programs() -> None:
+def preload_programs() -> None:
+    """Let this process and its forks start the monitor, the recorder and the disks by forking."""
     import_module("raftmon.monitor.process")
     preload("raftmon.monitor")
     preload("raftmon.monitor.recorder")

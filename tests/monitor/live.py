@@ -4,7 +4,6 @@ import contextlib
 import socket
 import struct
 import subprocess
-import sys
 import threading
 import time
 from pathlib import Path
@@ -15,6 +14,7 @@ from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.control.client import wait_until_ready
 from raftmon.setup.network.firewall import Firewall
 from raftmon.setup.network.namespaces import Network, in_namespace
+from raftmon.setup.process.forking import start_program
 from raftmon.setup.topology import Topology
 
 PORT = 2380
@@ -47,9 +47,7 @@ class Live:
         )
         path = self.folder / "monitor-config.json"
         path.write_bytes(config.to_json())
-        self.process = subprocess.Popen(
-            [sys.executable, "-m", "raftmon.monitor", path], stderr=subprocess.PIPE, text=True
-        )
+        self.process = start_program("raftmon.monitor", [str(path)], stderr=subprocess.PIPE, text=True)
         self._stack.callback(self._end)
         self.client = wait_until_ready(self.folder / "monitor.sock", "test", 60, lambda: self.process.poll() is None)
         return self

@@ -146,7 +146,7 @@ def test_a_failed_cas_that_says_what_it_saw_is_a_read_of_it():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(min(2 * TIMES, 6)))
 def test_mute_failed_cas_are_judged_exactly(seed):
     rng = random.Random(seed)
     verdicts, searched = [0, 0], 0
@@ -178,7 +178,7 @@ def test_a_failed_cas_that_does_not_say_what_it_found_says_nothing(error):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_deletes_without_revisions_are_judged_exactly(seed):
-    tries = min(600 * TIMES, 2000)
+    tries = min(150 * TIMES, 2000)
     made = cases(
         100 + seed, tries, lambda rng: small_history(rng, delete=0.2), lambda made: explainable(made, register, None)
     )

@@ -18,8 +18,10 @@ from pathlib import Path
 import psutil
 import pytest
 
+from raftmon.driver.testing.preloading import preload_programs
 from raftmon.testing import NotSetUp, eventually, under_load
 
+preload_programs()
 one_node = pytest.mark.cluster(nodes=1)
 local_reads = pytest.mark.cluster(serializable=True)
 

@@ -67,7 +67,8 @@ def test_that_is_not_reached(cluster):
 def run_pytest(folder: Path, text: str, *options: str) -> subprocess.CompletedProcess[str]:
     (folder / "test_theirs.py").write_text(text)
     server = with_server("etcd", None, {})["server"]
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "--server", server, *options]
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-pno:hypothesispytest"]
+    command += ["--server", server, *options]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=900, check=False)
 
 

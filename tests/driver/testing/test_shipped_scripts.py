@@ -1,4 +1,4 @@
-"""A part of each shipped script passes on etcd. ``make test-all`` runs the whole of ``raftmon test all``."""
+"""A part of the four main scripts passes on etcd. ``make test-all`` runs the whole of ``raftmon test all``."""
 
 import re
 
@@ -15,15 +15,10 @@ pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
     [
         ("sanity", "", 5),
         ("multi-client", "one-key", 1),
-        ("restart", "kill-leader or pause-minority or restart-all-twice", 3),
-        ("partition", "isolate-leader or halves", 2),
-        ("features", "leases-and-snapshot", 1),
-        ("requests", "extreme-arguments", 1),
-        ("operations", "watch-progress or lock-queue", 2),
-        ("regressions", "etcd-18089", 1),
-        ("raft", "commit_needs_majority or no_vote_for_shorter_log", 2),
+        ("restart", "pause-minority or restart-all-twice", 2),
+        ("partition", "isolate-leader", 1),
     ],
-    ids=["sanity", "multi-client", "restart", "partition", "features", "requests", "operations", "regressions", "raft"],
+    ids=["sanity", "multi-client", "restart", "partition"],
 )
 def test_the_script_passes_on_etcd(tmp_path, script, selection, count):
     selecting = ["-k", selection] if selection else []

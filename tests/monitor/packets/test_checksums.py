@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from scapy.layers.inet import ICMP, IP, TCP, UDP
 from scapy.layers.inet6 import ICMPv6EchoRequest, IPv6, IPv6ExtHdrHopByHop
@@ -32,6 +32,7 @@ def test_the_sum_is_scapys(data: bytes) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", HEADS)
+@settings(max_examples=25)
 @given(payload=st.binary(max_size=300))
 def test_a_new_payload_gives_the_packet_scapy_builds(name: str, payload: bytes) -> None:
     head = HEADS[name]

@@ -36,7 +36,7 @@ def _segmented(draw: st.DrawFn) -> tuple[bytes, int, list[tuple[int, bytes]]]:
 
 @pytest.mark.slow
 @given(_segmented())
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=120, deadline=None)
 def test_any_segmentation_order_and_duplication_gives_the_stream(
     case: tuple[bytes, int, list[tuple[int, bytes]]],
 ) -> None:

@@ -25,10 +25,10 @@ def _failing(monkeypatch, at):
 @pytest.mark.slow
 def test_the_other_connections_go_on_and_the_failure_is_counted_with_its_place(monkeypatch):
     whole = Decoder()
-    expected = sum(len(whole.packet(n, n, data)) for n, data in enumerate(packets()))
+    expected = sum(len(whole.packet(n, n, data)) for n, data in enumerate(packets("hashicorp")))
     _failing(monkeypatch, 40)
     decoder = Decoder(forgiving=True)
-    found = sum(len(decoder.packet(n, n, data)) for n, data in enumerate(packets()))
+    found = sum(len(decoder.packet(n, n, data)) for n, data in enumerate(packets("hashicorp")))
     decoder.finish()
     counters = decoder.counters()
     assert counters["codec_failures"] == 1

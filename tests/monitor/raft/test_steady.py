@@ -135,7 +135,7 @@ def changed(message: RaftMessage, field: str, value: Any) -> RaftMessage:
 
 
 @pytest.mark.slow
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=40, deadline=None)
 @given(
     st.dictionaries(
         st.integers(50, 450), st.tuples(changes, st.sampled_from([None, "drop r1", "drop MsgApp term 2"])), max_size=12

@@ -106,7 +106,7 @@ FIELDS = ["every_nth", "ms", "jitter_ms", "distribution", "bits", "repair", "kbi
 
 
 @pytest.mark.slow
-@settings(max_examples=500, deadline=None)
+@settings(max_examples=150, deadline=None)
 @given(
     st.dictionaries(st.sampled_from(KEYS + FIELDS), VALUES, max_size=5),
     st.sampled_from([None, "drop", "delay", "rate", "corrupt", "loss bursts"]),

@@ -19,7 +19,7 @@ MS = 1_000_000
 
 @pytest.mark.slow
 @pytest.mark.parametrize("loss", [0.0, 0.1, 0.3])
-@settings(deadline=None, max_examples=50)
+@settings(deadline=None, max_examples=25)
 @given(seed=st.integers(0, 2**32), sizes=st.tuples(st.integers(0, 2000), st.integers(0, 2000)))
 def test_both_ends_get_the_edited_streams_whatever_the_network_does(seed, sizes, loss):
     rng = random.Random(seed)

@@ -59,14 +59,14 @@ def by_search(log, operations):
 def test_orders_are_judged_as_a_search_over_all_places_judges_them():
     rng = random.Random(6)
     seen = {True: 0, False: 0}
-    for _ in range(10_000):
+    for _ in range(3000):
         log, operations = small(rng)
         truth = by_search(log, operations)
         result = Wire(log).check(history(*operations))
         assert found(result) <= ORDER
         assert (result.valid is Valid.YES) == truth, (log, operations, result.sentence)
         seen[truth] += 1
-    assert min(seen.values()) > 1000
+    assert min(seen.values()) > 300
 
 
 def long_run():

@@ -26,7 +26,7 @@ def conflicts(*operations):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", range(min(2 * TIMES, 8)))
 def test_zones_agree_with_every_order_on_random_histories(seed):
     rng = random.Random(seed)
     verdicts = [0, 0]

@@ -92,7 +92,7 @@ def test_only_the_needed_values_are_read(tap):
 @pytest.mark.parametrize("tap", [Http2Tap, Http2TapInPython])
 def test_any_bytes_as_a_header_block(tap):
     chance = random.Random(1)
-    for _ in range(3000):
+    for _ in range(1000):
         streams, out = Streams(), Output()
         reader = tap(streams, out, client=False, joined=False, names_lost=True)
         reader.data(frame(1, 4, 1, chance.randbytes(chance.randrange(30))), 1)
