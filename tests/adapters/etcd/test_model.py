@@ -153,6 +153,7 @@ def test_each_bug_without_a_scenario_names_a_test():
     keywords = {test.title.replace(" ", "-") for test in (*matrix.list_tests(False), *operations.list_tests(False))}
     of_features = ("authentication-", "members-")
 
+    keywords.add("replace-a-member")  # of the script restart
     assert {bug.test for bug in KNOWN_BUGS if bug.test and not bug.test.startswith(of_features)} <= keywords
 
 
