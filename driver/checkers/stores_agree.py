@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.histories.operation import Operation
+from raftmon.setup.util.byte_texts import parse_bytes
 
 if TYPE_CHECKING:  # see base.py
     from raftmon.driver.histories.history import History
@@ -147,7 +148,7 @@ def differing_keys(stores: Mapping[str, Iterable[tuple[str, Any]]], limit: int =
 
     def find_differences() -> Iterator[tuple[str, dict[str, Any]]]:
         """Merge the sorted stores, and yield each key on which they differ, with each node's content or None."""
-        for key, rows in itertools.groupby(heapq.merge(*streams, key=key_of), key_of):
+        for key, rows in itertools.groupby(heapq.merge(*streams, key=lambda row: parse_bytes(key_of(row))), key_of):
             by_node = dict.fromkeys(stores) | {node: content for node, (_, content) in rows}
             first, *others = by_node.values()
             if any(content != first for content in others):

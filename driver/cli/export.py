@@ -19,7 +19,9 @@ from raftmon.driver.analysis.exports.tables import RunRows, write_tables
 from raftmon.driver.analysis.exports.traces import jaeger, otlp, write_perfetto, write_spans
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.message_source import add_message_source, message_source
-from raftmon.driver.storage.run_folder import find_run
+from raftmon.driver.storage.private_data import is_private
+from raftmon.driver.storage.run_folder import RunFolder, find_run
+from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.shell_commands import format_command
 
@@ -32,6 +34,7 @@ _RUN_FORMATS = {
 }
 """Formats of a run: the default target, and the words of the help."""
 _FORMS = ("pcapng", *_RUN_FORMATS, "zip", "lua")
+_ADVICE = "--private-data includes them"
 
 
 @command(__doc__)
@@ -44,6 +47,7 @@ def parser(options: CommandParser) -> None:
     options.add("--quote-formulas", "with --csv: put ' before text that a spreadsheet would treat as a formula")
     options.add("--zip FILE.zip", "the run without node data, for raftmon check", Path)
     options.add("--lua FILE.lua", "a Wireshark plugin that reads the comments of --pcapng", Path)
+    options.add("--private-data", "include what may hold a password or the data of your backup")
 
 
 def main(arguments: argparse.Namespace) -> int:
@@ -70,7 +74,18 @@ def main(arguments: argparse.Namespace) -> int:
 def _export_run(arguments: argparse.Namespace) -> None:
     """Write a run in each requested format (trace, spans, tables, zip), and print a line per file."""
     folder = find_run(arguments.source, arguments.store)
-    rows = RunRows(folder)
+    with open_shared(folder, private_data=arguments.private_data) as shared:
+        _export_rows(RunRows(shared.folder), arguments)
+        lost_history = folder.history.exists() and not shared.folder.history.exists()
+    if arguments.zip is not None:
+        count, size = pack(folder, arguments.zip, private_data=arguments.private_data)
+        use = "its report.html has the verdict" if lost_history else "raftmon check reads it anywhere"
+        print(f"{count} files, {size / 1e6:,.1f} MB, written to {arguments.zip}: {use}")
+    if shared.omission:
+        print(f"{shared.omission}; {_ADVICE}")
+
+
+def _export_rows(rows: RunRows, arguments: argparse.Namespace) -> None:
     try:
         if arguments.perfetto is not None:
             events, left_out = write_perfetto(rows, arguments.perfetto, arguments.most_messages)
@@ -90,9 +105,6 @@ def _export_run(arguments: argparse.Namespace) -> None:
                     print(f"{count:,} rows, written to {path}")
     except OSError as error:
         raise InputError(f"cannot write {error.filename}: {error.strerror}; choose another place") from error
-    if arguments.zip is not None:
-        count, size = pack(folder, arguments.zip)
-        print(f"{count} files, {size / 1e6:,.1f} MB, written to {arguments.zip}: raftmon check reads it anywhere")
 
 
 def _export_pcapng(arguments: argparse.Namespace) -> None:
@@ -102,8 +114,13 @@ def _export_pcapng(arguments: argparse.Namespace) -> None:
             raise InputError("there are no packets beside this record: name the capture or a run that recorded packets")
         if arguments.pcapng.exists() and arguments.pcapng.samefile(source.capture):
             raise InputError(f"{arguments.pcapng} is the capture itself: write to another file")
+        blank = not arguments.private_data and is_private(RunFolder(source.capture.parent))
         try:
-            packets, comments = write_commented_capture(source.connection, source.capture, arguments.pcapng)
+            packets, comments = write_commented_capture(
+                source.connection, source.capture, arguments.pcapng, blank=blank
+            )
         except OSError as error:
             raise InputError(f"cannot write {arguments.pcapng}: {error.strerror}; choose another place") from error
     print(f"{packets:,} packets, {comments:,} with Raft messages, written to {arguments.pcapng}")
+    if blank:
+        print(f"zeros replace the packets' contents, which may hold a password or your backup; {_ADVICE}")

@@ -30,11 +30,13 @@ from raftmon.driver.run.clients.worker import Session
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.progress import progress_line
+from raftmon.driver.storage.private_data import BACKUP_KEY, collect_own_texts, has_user_backup
 from raftmon.driver.storage.run_folder import STORES, RunFolder
 from raftmon.driver.workloads.base import Call, Workload, hooks
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host
+from raftmon.setup.util.byte_texts import parse_bytes
 from raftmon.setup.util.waiting import attempt, until
 
 MOST_S = 15.0
@@ -214,8 +216,9 @@ class _NodeReader:
                 return
 
 
+_DIFFERING_KEYS = "nodes/differing-keys.json"
 _CATCH_UP_S = 10.0
-_PAGE_KEYS = 10_000
+_PAGE_KEYS = 2_000
 _MOST_KEYS = 5_000_000  # of a node, that are compared one by one
 
 
@@ -267,9 +270,12 @@ def ask_stores(cluster: Cluster, timeout_s: float, folder: RunFolder | None = No
             if index is not None:
                 states[node.name]["applied"] = index
 
+    folder = folder or cluster.folder
     if inspect is not None:
         _add_differing_keys(states, inspect, nodes, timeout_s)
-    _write_states((folder or cluster.folder).path / STORES, states, call_ns)
+        if has_user_backup(cluster.folder):
+            _hide_backup_keys(states, folder)
+    _write_states(folder.path / STORES, states, call_ns)
 
 
 def _query_revision(hashes: Hash, node: Host, timeout_s: float) -> int:
@@ -288,6 +294,30 @@ def _add_differing_keys(
         stores = {node.name: stored(inspect, node, timeout_s) for node in nodes if node.name in states}
         for name, keys in differing_keys(stores).items():
             states[name]["keys"] = keys
+
+
+def _hide_backup_keys(states: dict[str, dict[str, Any]], folder: RunFolder) -> None:
+    """Number the differing keys and values of a user's backup. Their texts stay with the nodes' data."""
+    keys_by_node = {node: state["keys"] for node, state in states.items() if "keys" in state}
+    if not keys_by_node:
+        return
+    (folder.path / _DIFFERING_KEYS).parent.mkdir(exist_ok=True)
+    folder.save(_DIFFERING_KEYS, keys_by_node)
+
+    own_keys = collect_own_texts(folder) or ()
+    labels: dict[str, str] = {}
+    for node, keys in keys_by_node.items():
+        shown = states[node]["keys"] = {}
+        for number, (key, content) in enumerate(keys.items(), 1):
+            name = f"{BACKUP_KEY} (number {number} in {_DIFFERING_KEYS})"
+            if key in own_keys:
+                shown[key] = content
+            elif content is None:
+                shown[name] = None
+            else:
+                revision, value = content
+                label = labels.setdefault(repr(value), f"value {len(labels) + 1}")
+                shown[name] = [revision, label]
 
 
 def _write_states(path: Path, states: dict[str, dict[str, Any]], call_ns: dict[str, int]) -> None:
@@ -319,8 +349,8 @@ def stored(inspect: Inspect, node: Host, timeout_s: float) -> Iterator[tuple[str
         page = inspect.contents(node, _PAGE_KEYS, timeout_s, after_key)
         yield from page.items()
         key_count += len(page)
-        last_key = max(page, default="")
-        if len(page) < _PAGE_KEYS or last_key <= after_key:
+        last_key = max(page, key=parse_bytes, default="")
+        if len(page) < _PAGE_KEYS or parse_bytes(last_key) <= parse_bytes(after_key):
             return
         after_key = last_key
 

@@ -17,7 +17,7 @@ from typing import Any, Union, get_args, get_origin, get_type_hints
 from raftmon.adapters import environment
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.options import format_system_option
-from raftmon.adapters.registry import SYSTEMS
+from raftmon.adapters.registry import SYSTEMS, hide_options
 from raftmon.driver.quantities import plain_number
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.storage.repetition import Repetition, read_repetition
@@ -198,8 +198,10 @@ def options_of(config: RunConfig) -> list[str]:
         if name not in ("server", "servers", "options", "seed") and value != getattr(defaults, name):
             words += _format_option(name, value)
 
+    # Earlier releases recorded passwords. The file of another system is not loaded, because the run may be untrusted.
+    options = hide_options(config.system, config.options) if config.system in SYSTEMS else config.options
     # Of the adapter's options, "lie" has its own flag.
-    for name, value in config.options.items():
+    for name, value in options.items():
         if name == "lie" and isinstance(value, list):
             words.append(f"--lie={','.join(value)}")
         elif name != "lie_seed":  # it is the seed

@@ -96,7 +96,7 @@ class _RunWorker(Worker[_RunRequest, _PackedRun]):
                 return _PackedRun(row)
 
             archive = Path(folder, "run.zip")
-            pack(RunFolder(Path(row.path)), archive)
+            pack(RunFolder(Path(row.path)), archive, private_data=True)  # it goes to the user's own store
             return _PackedRun(row, archive.read_bytes())
 
     def kill(self) -> None:

@@ -14,6 +14,7 @@ env:
   PACKAGES: "" # what they import, as for pip install: "-r requirements.txt", or "-e . requests"
   VENV: .raftmon/venv
   RUNS: .raftmon/runs
+  SHARED: .raftmon/shared
   RAFTMON_CACHE: .raftmon/cache
 
 jobs:
@@ -61,6 +62,16 @@ jobs:
           "$VENV/bin/pytest" "$MINE" --system "$SYSTEM" ${SERVER:+--server "$SERVER"} \
             --store "$RUNS" --junit-xml results-mine.xml
 
+      - name: Copy the runs without passwords and the data of your backup
+        if: always()
+        run: |
+          for config in "$RUNS"/*/*/config.json; do
+            [ -f "$config" ] || continue
+            "$VENV/bin/raftmon" export "${config%/*}" --zip "$SHARED.zip"
+            python3 -m zipfile -e "$SHARED.zip" "$SHARED"
+            rm "$SHARED.zip"
+          done
+
       - uses: actions/upload-artifact@v7
         if: always()
         with:
@@ -68,6 +79,5 @@ jobs:
           include-hidden-files: true
           path: |
             results*.xml
-            ${{ env.RUNS }}
-            !${{ env.RUNS }}/latest/**
-            !${{ env.RUNS }}/**/nodes/**
+            ${{ env.SHARED }}
+            !${{ env.SHARED }}/**/nodes/**

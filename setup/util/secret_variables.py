@@ -12,6 +12,7 @@ import re
 PASSWORD_VARIABLE = "RAFTMON_PASSWORD"
 SECRET_PREFIX = "RAFTMON_SECRET_"
 
+_DISTINCT_CHARACTERS = 8  # a shorter secret may also be an ordinary word of a command
 _VARIABLE = re.compile(rf"(?:{PASSWORD_VARIABLE}|{SECRET_PREFIX})\w*", re.ASCII)
 
 
@@ -45,3 +46,22 @@ def refer_to_secret(option: str) -> str:
         if secret and option.endswith(separator + secret):
             return f"{option.removesuffix(secret)}${variable}"
     return option
+
+
+def hide_in_argument(argument: str) -> str:
+    """Return an argument of the user's program, which may be a shell's script, with references for its secrets."""
+    for variable, secret in list_secrets().items():
+        if secret:
+            after_login = r"(?:(?<=:)|(?<=password[ =])|(?<=PASSWORD=))"
+            place = after_login if len(secret) < _DISTINCT_CHARACTERS else r"(?<![^\s:='\"])"
+            argument = re.sub(rf"{place}{re.escape(secret)}(?![^\s;'\"])", f"${variable}", argument)
+    return argument
+
+
+def reveal_in_argument(argument: str) -> str:
+    """Return an argument with the secret of its reference. One with a blank is a script, whose shell does that."""
+    reference = split_reference(argument)
+    if reference is None or " " in argument or reference[1] not in os.environ:
+        return argument
+    before, variable = reference
+    return before + os.environ[variable]

@@ -13,10 +13,11 @@ from raftmon.adapters.registry import hide_in_command, system
 from raftmon.adapters.secret_options import hide_secrets, reveal_secrets
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
+from raftmon.driver.run.replay import options_of
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.secret_variables import list_secrets
+from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
 from raftmon.setup.util.shell_commands import format_command
 
 ADAPTER = SimpleNamespace(secret_options=("user:password", "api-key"))
@@ -87,6 +88,7 @@ def test_commands_have_the_reference(flag):
     [
         lambda options: make_plan(RunConfig(options=options, faults="none")).to_json(),
         lambda options: record_options(system("etcd", options), options),
+        lambda options: options_of(RunConfig(options=options)),
         lambda options: Subject("etcd", options=options),
         lambda options: Matrix(systems=(f"etcd(user={options['user']})",)),
         lambda options: Matrix(options=("--system-option", f"user={options['user']}")),
@@ -96,3 +98,12 @@ def test_runs_tests_searches_and_sweeps_record_the_reference(record):
     recorded = str(record({"user": "root:MARKER"}))
     assert HIDDEN in recorded
     assert "MARKER" not in recorded
+
+
+@pytest.mark.parametrize("password", ["get", "a long $ecret"])
+def test_the_command_of_a_program_is_recorded_without_the_password_and_can_be_replayed(password):
+    words = ["etcdctl", f"--user=root:{password}", "get", "k"]
+    config = RunConfig(options={"user": f"root:{password}"}, faults="none", programs=(shlex.join(words),))
+    recorded = shlex.split(*make_plan(config).config.programs)
+    assert recorded == ["etcdctl", f"--user={HIDDEN}", "get", "k"]
+    assert list(map(reveal_in_argument, recorded)) == words

@@ -291,22 +291,23 @@ def test_the_workflow_for_ci_does_what_it_says(built: Path, installed: Installed
     assert "apt-get install" in (commands / "sudo.asked").read_text()
 
     (tmp_path / "test_mine.py").write_text(FAILING)
-    command = ["bash", "-e", "-c", steps[-1]]
+    command = ["bash", "-e", "-c", steps[-2]]
     assert subprocess.run(command, cwd=tmp_path, env={**os.environ, **environment}, check=False).returncode == 1
+    run(["bash", "-e", "-c", steps[-1]], tmp_path, **environment)
     artifact = tmp_path / "artifact"
     for file in uploaded(workflow, tmp_path):
         (artifact / file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(tmp_path / file, artifact / file)
     assert not [*artifact.rglob("nodes")]
     for command, status in (("explain", 1), ("check", 1), ("timeline", 0)):
-        words = [installed.bin / "raftmon", command, "--store", ".raftmon/runs"]
+        words = [installed.bin / "raftmon", command, "--store", ".raftmon/shared"]
         done = subprocess.run(words, cwd=artifact, capture_output=True, text=True, check=False)
         assert done.returncode == status, done.stdout + done.stderr
 
 
 def uploaded(workflow: dict[str, Any], folder: Path) -> list[Path]:
     """Return the files that the workflow's last step uploads. It takes folders, and "!" excludes."""
-    patterns = workflow["jobs"]["cluster"]["steps"][-1]["with"]["path"].replace("${{ env.RUNS }}", ".raftmon/runs")
+    patterns = workflow["jobs"]["cluster"]["steps"][-1]["with"]["path"].replace("${{ env.SHARED }}", ".raftmon/shared")
     found: set[Path] = set()
     for pattern in patterns.split():
         chosen = {*folder.glob(pattern.removeprefix("!"))}

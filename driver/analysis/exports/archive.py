@@ -1,6 +1,6 @@
 """Packs a run into one zip file, which ``raftmon check`` and any browser can open.
 
-Node data and live files are left out.
+Node data and live files are left out, and by default all that is private.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from pathlib import Path
 
 from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.driver.storage.run_folder import CONFIG, LIVE, REPLACEABLE, RunFolder
+from raftmon.driver.storage.shared_copy import open_shared
 from raftmon.setup.errors import InputError
 
 _MOST_BYTES = 20 * 1024**3
@@ -20,7 +21,7 @@ _MOST_FILES = 100_000
 _UNREADABLE = (zipfile.BadZipFile, zlib.error, OSError, RuntimeError, ValueError, EOFError)
 
 
-def pack(folder: RunFolder, target: Path) -> tuple[int, int]:
+def pack(folder: RunFolder, target: Path, *, private_data: bool = False) -> tuple[int, int]:
     """Write ``target``, and return (number of files, size of the zip file in bytes).
 
     Raises InputError if ``folder`` is not a run folder, or if ``target`` exists or cannot be written.
@@ -30,6 +31,15 @@ def pack(folder: RunFolder, target: Path) -> tuple[int, int]:
     if target.exists():
         raise InputError(f"{target} exists: name another file")
 
+    with open_shared(folder, private_data=private_data) as shared:
+        if shared.omission:
+            from raftmon.driver.analysis.report.report import render_report  # slow to import
+
+            (shared.folder.path / "report.html").write_text(render_report(folder.path), encoding="utf-8")
+        return _write_zip(shared.folder, target)
+
+
+def _write_zip(folder: RunFolder, target: Path) -> tuple[int, int]:
     files = 0
     try:
         with (

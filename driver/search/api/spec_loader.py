@@ -14,6 +14,7 @@ from raftmon.adapters.base import Adapter, Client, Definite
 from raftmon.adapters.capabilities import Inspect
 from raftmon.adapters.hooks import CRASH_OF_MOST, hooks
 from raftmon.adapters.registry import system, system_kind
+from raftmon.driver.run import final_reads
 from raftmon.driver.search.api.generator import FAULT_WEIGHTS
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.loader import load_module
@@ -22,7 +23,6 @@ from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host, Topology
 
 _ASK_S = 3.0
-_MOST_KEYS = 10_000
 _FAULTS_OF_MAJORITY = ("restart-all", "stop-all", "restart-others")
 _KEYS = ["a", "a", "b", "c"]
 
@@ -109,7 +109,7 @@ class RegistersApi(Api):
     def contents(self, host: Host, names: Sequence[str]) -> dict[str, dict[str, tuple[Any, Any]]]:
         """Return the keys in the node's store. If the store cannot be inspected, read them through the node."""
         if isinstance(self.adapter, Inspect):
-            stored = self.adapter.contents(host, _MOST_KEYS, _ASK_S)
+            stored = dict(final_reads.stored(self.adapter, host, _ASK_S))
             return {name: _select_registers(stored, name) for name in names}
 
         with contextlib.closing(self._client(host)) as client:

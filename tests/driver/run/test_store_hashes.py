@@ -11,6 +11,7 @@ from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run import final_reads
 from raftmon.driver.run.final_reads import ask_stores
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.util.byte_texts import parse_bytes, spell_bytes
 
 
 class Stores:
@@ -51,9 +52,10 @@ class Unhashed:
 def judged(tmp_path, monkeypatch):
     monkeypatch.setattr(final_reads, "_CATCH_UP_S", 0.01)
 
-    def judge(stores, system=Stores):
+    def judge(stores, system=Stores, options=None):
         nodes = [SimpleNamespace(name=name) for name in stores]
         folder = RunFolder(Path(tempfile.mkdtemp(dir=tmp_path)))
+        folder.save("config.json", {"config": {"options": options}})
         topology = SimpleNamespace(nodes=nodes)
         ask_stores(SimpleNamespace(adapter=system(stores), topology=topology, folder=folder), 1.0)
         return stores_result(folder, list(stores))[0]
@@ -131,3 +133,26 @@ def test_a_large_store_is_told_in_pages(monkeypatch):
     system = Unhashed({"n1": (40, 0, BIG)})
     assert dict(final_reads.stored(system, SimpleNamespace(name="n1"), 1.0)) == BIG
     assert system.pages == [("n1", ""), ("n1", "k039"), ("n1", "k079")]
+
+
+@pytest.mark.parametrize("backup", [None, "mine.db"])
+def test_the_differing_keys_of_a_backup_stay_with_the_nodes_data(judged, tmp_path, backup):
+    stores = {node: (40, 9, {"MARKER": [5, f"MARKER of {node}"]}) for node in ("n1", "n2")}
+    result = judged(stores, options={"backup": backup})
+    assert "(revision 5) on n1" in result.sentence
+    assert ("MARKER" in repr(result)) == (backup is None)
+    marked = [path.name for path in tmp_path.rglob("*.json*") if "MARKER" in path.read_text()]
+    assert marked == ["differing-keys.json" if backup else "stores.jsonl"]
+
+
+def test_binary_keys_are_paged_and_compared_by_their_bytes(judged, monkeypatch):
+    class Binary(Unhashed):
+        def contents(self, node, limit, timeout_s, after=""):
+            keys = sorted(key for key in self.stores[node.name][2] if key > parse_bytes(after))
+            return {spell_bytes(key): [5, "v"] for key in keys[:limit]}
+
+    monkeypatch.setattr(final_reads, "_PAGE_KEYS", 2)
+    common = [b"\\\xff", rb"\xfe", b"z", "ü".encode(), b"\xff"]
+    assert [parse_bytes(spell_bytes(key)) for key in common] == common
+    result = judged({"n1": (40, 9, [*common, b"\xfe"]), "n2": (40, 9, common)}, Binary)
+    assert result.details["stores"]["n2"]["keys"] == {r"\xfe": None}

@@ -7,6 +7,7 @@ import itertools
 from typing import Any
 
 from raftmon.adapters.capabilities import Inspect
+from raftmon.driver.run.final_reads import stored
 from raftmon.driver.testing.steering.clients import NodeClient
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.fixture import lacks_stores as lacks_stores
@@ -14,7 +15,6 @@ from raftmon.driver.testing.steering.messages import Message
 from raftmon.setup.errors import RaftmonError
 
 _REQUEST_S = 3.0
-_MOST_KEYS = 10_000
 _APPLY_S = 5.0
 """How long a store may lag behind the index that its node reports as applied."""
 
@@ -32,7 +32,7 @@ def check_same_store(raft: TestRaft, node: str, occasion: str, *evidence: Messag
 
     def read_store(name: str) -> dict[str, list[Any]]:
         with contextlib.suppress(RaftmonError):
-            return dict(system.contents(inner.topology.host(name), _MOST_KEYS, _REQUEST_S))
+            return dict(stored(system, inner.topology.host(name), _REQUEST_S))
         return {}
 
     def find_difference() -> str | None:
@@ -79,8 +79,8 @@ def _check_same_values(raft: TestRaft, node: str, occasion: str, *evidence: Mess
         raft.broken(f"{occasion}, {difference}", *evidence)
 
 
-def _describe(stored: list[Any] | None) -> str:
-    if stored is None:
+def _describe(content: list[Any] | None) -> str:
+    if content is None:
         return "missing"
-    revision, value = stored
+    revision, value = content
     return f"{value} (revision {revision})" if revision else str(value)

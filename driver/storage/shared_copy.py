@@ -1,0 +1,159 @@
+"""Copies a run without its secrets and the data of the user's backup. Reports and exports are made from that copy.
+
+It takes only the files, fields and log entries that are known to be harmless, so whatever is new stays private.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+import tempfile
+from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import orjson
+
+from raftmon.driver.storage.private_data import (
+    BACKUP_KEY,
+    collect_own_texts,
+    has_user_backup,
+    is_private,
+    list_recorded_logins,
+)
+from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, STORES, RunFolder, json_lines
+from raftmon.monitor.packets.pcapng_writer import PcapngWriter
+from raftmon.monitor.raft.database.store import open_store
+from raftmon.setup.errors import InputError
+from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE
+
+_MESSAGES = "messages.sqlite"
+_CLIENTS_CAPTURE = "clients.pcapng"
+_PLAIN_FILES = (MARK, CONFIG, "plan.json", "events.jsonl", "monitor.json", "monitor-config.json", RESULTS)
+_FILES_WITH_OPERATIONS = ("history.jsonl", "applications.jsonl", STORES)
+_PLAIN_RESULTS = (
+    "valid", "verdicts", "config", "began_ns", "ended_ns", "interrupted", "disturbed", "faults", "rule_windows",
+    "outages", "monitor", "operations", "latency_ms", "leader_before", "leader_after", "connection_waits",
+)  # fmt: skip
+_OPERATIONS_WITHOUT_DATA = ("noop", "conf_change", "compaction", "alarm", "lease_", "cluster_", "downgrade_")
+_MEMBER_KEYS = ("/0/members/", "/0/version")
+_LEFT_OUT = "(left out)"
+_COPIED = "shared_copy"
+"""A field of the copy's ``config.json``: what was left out."""
+
+
+class SharedRun(NamedTuple):
+    """A run as others may see it. ``omission`` says what it lacks, and is empty if it is the run itself."""
+
+    folder: RunFolder
+    omission: str = ""
+
+
+@contextlib.contextmanager
+def open_shared(folder: RunFolder, *, private_data: bool = False) -> Iterator[SharedRun]:
+    """Yield a temporary copy of a private run. Any other run is yielded itself, as is each with ``private_data``."""
+    if private_data or not is_private(folder) or _COPIED in folder.read(CONFIG):
+        yield SharedRun(folder)
+        return
+
+    with tempfile.TemporaryDirectory(prefix="raftmon-shared-") as scratch:
+        copy = RunFolder(Path(scratch, RunFolder(folder.path.resolve()).title))
+        copy.path.mkdir(parents=True)
+        omission = _copy_run(folder, copy)
+        copy.save(CONFIG, {**copy.read(CONFIG), _COPIED: omission})
+        yield SharedRun(copy, omission)
+
+
+def _copy_run(folder: RunFolder, copy: RunFolder) -> str:
+    """Fill the copy, and say what it lacks."""
+    _copy_files(folder, copy, _PLAIN_FILES)
+    if not has_user_backup(folder):
+        _copy_files(folder, copy, _FILES_WITH_OPERATIONS)
+        _copy_messages(folder, copy, own_keys=None)
+        if (folder.path / _CLIENTS_CAPTURE).exists():  # by this file, the checks know that the history was captured
+            (copy.path / _CLIENTS_CAPTURE).write_bytes(PcapngWriter((), 0, "raftmon export").header)
+        return "left out to keep your password or secret private: the packets' contents, the logs, and the logins"
+
+    omission = "left out to keep your backup private: the packets' contents, the logs, "
+    own_texts = collect_own_texts(folder)
+    if own_texts is not None and not _names_other_keys(folder, own_texts):
+        _copy_files(folder, copy, _FILES_WITH_OPERATIONS)
+        _copy_messages(folder, copy, own_texts)
+        return omission + "and all keys and values but those of the history"
+
+    if results := copy.results():
+        copy.save(RESULTS, _drop_evidence(results))
+    _copy_messages(folder, copy, own_keys=())
+    return omission + "all keys and values, the history, and the checkers' evidence"
+
+
+def _names_other_keys(folder: RunFolder, own_keys: Collection[str]) -> bool:
+    """Whether the comparison of the stores names a backup's keys, as that of 1.0.0 did."""
+    states = [event["value"] for event in json_lines(folder.path / STORES) if isinstance(event.get("value"), dict)]
+    keys = [key for state in states for key in state.get("keys", ())]
+    return any(key not in own_keys and not key.startswith(BACKUP_KEY) for key in keys)
+
+
+def _copy_files(folder: RunFolder, copy: RunFolder, names: Collection[str]) -> None:
+    """Copy files of JSON, with a reference in place of each password that an earlier release recorded."""
+    references = {
+        _spell_as_json(login): _spell_as_json(f"{login.partition(':')[0]}:${PASSWORD_VARIABLE}")
+        for login in list_recorded_logins(folder)
+    }
+    for name in names:
+        path = folder.path / name
+        if not path.is_file() or path.is_symlink():
+            continue
+        with path.open("rb") as source, (copy.path / name).open("wb") as target:
+            target.writelines(_replace_all(line, references) for line in source)
+
+
+def _spell_as_json(text: str) -> bytes:
+    return orjson.dumps(text)[1:-1]
+
+
+def _replace_all(line: bytes, replacements: Mapping[bytes, bytes]) -> bytes:
+    for old, new in replacements.items():
+        line = line.replace(old, new)
+    return line
+
+
+def _drop_evidence(results: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the verdicts and the faults, without the sentences and details that may quote an operation."""
+    kept = {name: results[name] for name in _PLAIN_RESULTS if name in results}
+    kept["checkers"] = {
+        name: {"valid": row.get("valid"), "sentence": "its evidence is left out"}
+        for name, row in results.get("checkers", {}).items()
+    }
+    if test := results.get("test"):
+        kept["test"] = {name: test[name] for name in ("name", "title", "outcome", "own_outcome") if name in test}
+    return kept
+
+
+def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str] | None) -> None:
+    """Copy the messages. Entries keep their contents only if they have one of ``own_keys``, or any key with None."""
+
+    def is_harmless(operation: str, key: str | None) -> bool:
+        if operation.startswith(_OPERATIONS_WITHOUT_DATA):
+            return True
+        if not key:  # such as a login, or the condition of a transaction
+            return own_keys is None and operation == "txn"
+        return own_keys is None or key in own_keys or key.startswith(_MEMBER_KEYS)
+
+    path = folder.path / _MESSAGES
+    if not path.is_file() or path.is_symlink():
+        return
+    # A damaged database is left out. The file is written last and anew, so that no free page has an old row.
+    with (
+        contextlib.suppress(sqlite3.DatabaseError, InputError),
+        contextlib.closing(open_store(path)) as source,
+        contextlib.closing(sqlite3.connect("", isolation_level=None)) as scratch,
+    ):
+        source.backup(scratch)
+        scratch.create_function("is_harmless", 2, is_harmless)
+        scratch.execute(
+            "UPDATE entries SET key = iif(key != '', ?, key), value = NULL, detail = NULL "
+            "WHERE NOT is_harmless(operation, key)",
+            (_LEFT_OUT,),
+        )
+        scratch.execute("VACUUM INTO ?", (str(copy.path / _MESSAGES),))
