@@ -87,12 +87,17 @@ class Options:
             raise self._make_error(name, value, "a list of texts")
         return tuple(value)
 
-    def server_flags(self, written: str) -> tuple[str, ...]:
-        """Return ``server_flags``. Those that match the pattern ``written`` must name no path outside the run."""
+    def server_flags(self, written: str, unanchored: str = "") -> tuple[str, ...]:
+        """Return ``server_flags``. Those that match the pattern ``written`` must name no path outside the run.
+
+        Nodes run in the user's folder. So those of them that match ``unanchored``, because the server does not resolve
+        them in its own data folder, must name no relative path either.
+        """
         flags = self.words("server_flags")
         pattern = rf"""(?:^|\s)-*(?P<name>{written})[=\s]+["']?(?P<path>[^\s"']+)"""
         for match in re.finditer(pattern, " ".join(flags), re.IGNORECASE):
-            if leaves_node_folder(match["path"]):
+            is_relative = not match["path"].startswith(("/", "-"))
+            if leaves_node_folder(match["path"]) or (is_relative and re.fullmatch(unanchored, match["name"])):
                 raise InputError(
                     f"the server flag {match['name']} would make {self._system} write to {match['path']}, outside the "
                     "run: leave it out"
@@ -108,7 +113,7 @@ class Options:
 
 
 def leaves_node_folder(path: str) -> bool:
-    """Whether a node, which runs in its own folder, writes elsewhere if it is given this path."""
+    """Whether a path that is resolved in a node's folder leads out of it."""
     if path in ("/dev/null", "/dev/stdout", "/dev/stderr"):
         return False
     return path.startswith(("/", "~")) or ".." in Path(path).parts

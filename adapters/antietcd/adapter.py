@@ -72,7 +72,7 @@ class AntietcdAdapter:
     def __init__(self, options: Mapping[str, Any] | None = None) -> None:
         given = Options(self.name, options)
         self._server = given.text("server", None)
-        self._flags = given.server_flags(written="data")
+        self._flags = given.server_flags(written="data", unanchored=".*")
         defaults = {"stale_read": False, "use_locks": True}
         self._settings = {name: int(bool(given.flag(name, default))) for name, default in defaults.items()}
         self._persist = given.flag("persist", True)

@@ -150,7 +150,7 @@ class ConsulAdapter:
     def __init__(self, options: Mapping[str, Any] | None = None) -> None:
         given = Options(self.name, options)
         self._server = given.text("server", None)
-        self._flags = given.server_flags(written="data-dir|log-file|pid-file")
+        self._flags = given.server_flags(written="data-dir|log-file|pid-file", unanchored=".*")
         self._reads = given.choice("reads", "consistent", "default", "stale")
         self._node_id = given.choice("node_id", "given", "file")
         self._multiplier = given.number("raft_multiplier", 1, least=1, most=10)

@@ -81,7 +81,8 @@ class GaleraAdapter:
         given = Options(self.name, options)
         self._server = given.text("server", None)
         self._flags = given.server_flags(
-            written=r"h|socket|[\w-]*(?:datadir|tmpdir|home.dir|directory|(?:log|pid).file|log.bin|log.error|relay.log)(?:.index)?"
+            written=r"h|socket|[\w-]*(?:datadir|tmpdir|home.dir|directory|(?:log|pid).file|log.bin|log.error|relay.log)(?:.index)?",
+            unanchored="h|datadir",
         )
         wait = given.number("sync_wait", None, most=15)
         self._flush = given.number("flush", 1, most=2)

@@ -59,7 +59,7 @@ class NatsAdapter:
     def __init__(self, options: Mapping[str, Any] | None = None) -> None:
         given = Options(self.name, options)
         self._server = given.text("server", None)
-        self._flags = given.server_flags(written="sd|store_dir|l|log|P|pid|ports_file_dir")
+        self._flags = given.server_flags(written="sd|store_dir|l|log|(?-i:P)|pid|ports_file_dir", unanchored=".*")
         self._ping_interval_s = given.number("ping_interval_s", 5, least=1)
         self._sync_interval = given.text("sync_interval", None)
         if self._sync_interval is not None and not _SYNC.fullmatch(self._sync_interval):

@@ -251,7 +251,7 @@ class OvsdbAdapter:
     def __init__(self, options: Mapping[str, Any] | None = None) -> None:
         given = Options(self.name, options)
         self._server = given.text("server", None)
-        self._flags = given.server_flags(written="log-file|pidfile|unixctl")
+        self._flags = given.server_flags(written="log-file|pidfile|unixctl", unanchored=".*")
         self._election_ms = given.number("election_ms", 1000, least=100, most=600_000)
         self._local_reads = given.choice("reads", "linearizable", "local") == "local"
         given.done()

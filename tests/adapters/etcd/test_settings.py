@@ -59,6 +59,9 @@ def test_what_belongs_to_another_cluster_is_named_and_reaches_neither_node_nor_r
     [
         ("etcd", {"node_flags": ["--data-dir", "/srv/mine"]}),
         ("consul", {"server_flags": ["-data-dir=/srv/mine"]}),
+        ("consul", {"server_flags": ["-log-file", "mine"]}),
+        ("galera", {"server_flags": ["--datadir=mine"]}),
+        ("nats", {"server_flags": ["--log=mine"]}),
         ("nats", {"server_flags": ["-sd", "../mine"]}),
         ("redis", {"server_flags": ['dir "/srv/mine"']}),
         ("galera", {"server_flags": ["--datadir=/srv/mine"]}),
