@@ -33,6 +33,7 @@ def test_the_session_of_the_guide_records_a_delayed_write(tmp_path, capsys):
     output = session.stdout + session.stderr
     assert session.returncode == 0, output
     assert len(re.findall(r"\bOK\b", output)) == 2, output
+    assert "had no leader" not in output  # the first election is no trouble
 
     assert main(["messages", str(tmp_path / "out"), "--trace", "y"]) == 0
     trace = capsys.readouterr().out

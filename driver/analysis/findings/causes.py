@@ -215,6 +215,14 @@ class Cause(StrEnum):
         silences=False,
         mechanisms=(Mechanism.DELAY, Mechanism.RATE),
     )
+    SLOW_MONITOR = Traits(
+        name="slow-monitor",
+        rank=38,
+        role=Role.ROOT,
+        symptom="waited for raftmon's monitor",
+        label="slowed by raftmon's monitor",
+        silences=False,
+    )
     INJECTED = Traits(
         name="injected",
         rank=40,

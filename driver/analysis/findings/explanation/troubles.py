@@ -18,6 +18,7 @@ from raftmon.driver.analysis.findings.explanation.by_time import ByTime
 from raftmon.driver.analysis.findings.explanation.patterns import join_patterns
 from raftmon.driver.analysis.findings.explanation.ranking import rank_troubles
 from raftmon.driver.analysis.findings.explanation.side_effects import drop_side_effects
+from raftmon.driver.analysis.findings.explanation.slow_monitor import blame_slow_monitor
 from raftmon.driver.analysis.findings.explanation.trouble import Origin, Trouble
 from raftmon.driver.analysis.findings.members.roster import UNKNOWN_PEER, Link
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
@@ -41,6 +42,7 @@ def explain_symptoms(traffic: Traffic, symptoms: list[Symptom]) -> list[Trouble]
         for period, parts in _split_into_episodes(traffic, own):
             troubles.append(_make_trouble(traffic, member, period, parts))
     troubles = join_patterns(traffic, drop_side_effects(traffic, troubles))
+    troubles = blame_slow_monitor(traffic, troubles)
     return rank_troubles([_add_backoff(traffic, each) for each in troubles])
 
 

@@ -10,6 +10,7 @@ from raftmon.driver.analysis.findings.columns.series import Period
 from raftmon.driver.analysis.findings.members.names import KnownNames
 from raftmon.driver.analysis.findings.members.network import Network, read_network, split_into_clusters
 from raftmon.driver.analysis.findings.members.roster import ETCD_PEER_PORT
+from raftmon.driver.analysis.findings.visibility.formation import find_formation_ns
 from raftmon.driver.analysis.findings.visibility.run import read_run
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.driver.analysis.messages.source import MessageSource
@@ -74,7 +75,7 @@ def read_clusters(source: MessageSource) -> list[Traffic]:
 
 
 def _find_period(source: MessageSource, network: Network) -> Period | None:
-    """Return the time of the recording, without that in which raftmon was starting the cluster."""
+    """Return the time of the recording, without that in which the cluster was starting."""
     tables = (*network.links.values(), *network.undelivered.values())
     times_s = [time_s for rows in tables if rows for time_s in rows.period]
     times_ns = source.connection.execute(_TIMES).fetchone()
@@ -88,4 +89,17 @@ def _find_period(source: MessageSource, network: Network) -> Period | None:
     faults_ns = [fault.get("start_ns") for fault in RunFolder(source.folder).results().get("faults", ())]
     start_ns = min([source.began_ns, *(time_ns + source.run_offset_ns for time_ns in faults_ns if time_ns)])
     start_s = (start_ns - source.zero_ns) / 1e9 - _LEAD_IN_S
+    if start_s < period.start_s and (formed_s := _find_formation_s(source, network)):  # an attached monitor came first
+        start_s = formed_s
     return Period(start_s, period.end_s) if period.start_s < start_s < period.end_s else period
+
+
+def _find_formation_s(source: MessageSource, network: Network) -> float | None:
+    """Return when a new cluster got its first leader, unless rules may have put that off."""
+    members = {member for link in network.links for member in link}
+    formed_ns = find_formation_ns(source.connection, len(members))
+    if formed_ns is None:
+        return None
+    formed_s = (formed_ns - source.zero_ns) / 1e9
+    has_dropped = any(rows and rows.period.start_s < formed_s for rows in network.undelivered.values())
+    return None if has_dropped else formed_s

@@ -10,6 +10,7 @@ from raftmon.driver.analysis.findings.columns.series import Period
 from raftmon.driver.analysis.findings.visibility.injections import Injection, read_injections
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.bottleneck import BottleneckWords, describe_bottleneck, get_bottleneck
 from raftmon.setup.util.run_log import RunLog
 
 
@@ -18,6 +19,15 @@ class Outage(NamedTuple):
 
     period: Period
     is_cut_off: bool
+
+
+class Overload(NamedTuple):
+    """The time in which the monitor limited the cluster, on the clock of the message database."""
+
+    start_ns: int
+    stop_ns: int
+    longest_wait_s: float
+    words: BottleneckWords
 
 
 @dataclass(frozen=True)
@@ -30,6 +40,7 @@ class Run:
     is_own_cluster: bool = False  # raftmon started the nodes, so they share this machine
     disturbances: Sequence[str] = ()  # as the verdict states them
     monitor_delay_s: float = 0.0  # the longest; 0 if it was not measured
+    overload: Overload | None = None
 
 
 def read_run(source: MessageSource) -> Run:
@@ -47,11 +58,25 @@ def read_run(source: MessageSource) -> Run:
     counters: Mapping[str, Any] = results.get("monitor") or {}
     stall_s = (counters.get("stalls_ms") or {}).get("monitor", 0) / 1e3
     packet_s = (counters.get("own_time_us") or {}).get("max", 0) / 1e6
+    wait_s = counters["load"]["wait_ms"]["max"] / 1e3 if "load" in counters else 0
     return Run(
         log=log,
         injections=read_injections(folder, log, source.run_offset_ns),
         outages=outages,
         is_own_cluster=bool(results.get("config")) and not results["config"].get("attached"),
         disturbances=results.get("disturbed") or (),
-        monitor_delay_s=max(stall_s, packet_s),
+        monitor_delay_s=max(stall_s, packet_s, wait_s),
+        overload=_read_overload(counters, source.run_offset_ns),
+    )
+
+
+def _read_overload(counters: Mapping[str, Any], offset_ns: int) -> Overload | None:
+    bottleneck = get_bottleneck(counters)
+    if bottleneck is None:
+        return None
+    return Overload(
+        start_ns=bottleneck["first_ns"] + offset_ns,
+        stop_ns=bottleneck["last_ns"] + offset_ns,
+        longest_wait_s=bottleneck["wait_ms"]["max"] / 1e3,
+        words=describe_bottleneck(bottleneck, counters.get("rule_owners") or {}),
     )

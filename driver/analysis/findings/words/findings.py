@@ -34,7 +34,7 @@ def write_finding(traffic: Traffic, trouble: Trouble) -> Finding:
     fields = collect_fields(traffic, symptom, trouble.member)
     ongoing = find_course(traffic, trouble) is Course.ONGOING
     period = Period(trouble.period.start_s, traffic.period.end_s) if ongoing else trouble.period
-    link = symptom.link if symptom.is_directed else None
+    link = symptom.link if symptom.is_directed and trouble.cause is not Cause.SLOW_MONITOR else None
     packets = (symptom.evidence.packet, symptom.proof) if symptom.evidence else ()
     start_ns, end_ns = traffic.to_ns(period)
 
@@ -77,6 +77,8 @@ def _describe_effect(traffic: Traffic, trouble: Trouble, fields: Mapping[str, ob
     shorten = traffic.network.roster.names.shorten
     if trouble.episodes > 1:
         return "kept restarting"
+    if trouble.cause is Cause.SLOW_MONITOR:
+        return trouble.cause.traits.symptom
     if _is_general_slowness(trouble):
         return "wrote entries late" if trouble.cause is Cause.SLOW_DISK else "kept stalling"
     if effect := WORDINGS[trouble.symptom.sign].effect:
@@ -150,6 +152,8 @@ def _describe_origin(traffic: Traffic, trouble: Trouble, cause: str) -> str:
         return f"injected by raftmon: {'; '.join(list_injections(trouble.injections))}. Effect: {cause}"
     if trouble.origin is Origin.MACHINE:
         return f"{cause} The nodes share this machine, so {trouble.member} may only have waited for a CPU."
+    if trouble.cause is Cause.SLOW_MONITOR and run.overload:
+        return f"{run.overload.words.sentence}. Effect: {cause}"
     if trouble.origin is Origin.MONITOR and run.is_own_cluster:
         why = "no rule on this link explains it"
         if run.disturbances:
@@ -167,6 +171,8 @@ def _advise(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) ->
         return advice.ON_PURPOSE
     if trouble.origin is Origin.MACHINE:
         return f"No fault of this run explains it. {advice.LESS_LOAD}"
+    if trouble.cause is Cause.SLOW_MONITOR and traffic.run.overload:
+        return f"To avoid that, {traffic.run.overload.words.advice}."
     if trouble.origin is Origin.MONITOR and traffic.run.is_own_cluster:
         return advice.LESS_LOAD
     if trouble.origin is Origin.MONITOR:

@@ -75,6 +75,9 @@ def _name_injections(assessment: Assessment) -> str:
         *assessment.outage_injections,
         *(each for trouble in assessment.troubles for each in trouble.injections),
     ]
+    if lost := assessment.lost_quorum:  # the line tells only of that, which nothing later has caused
+        _, end_ns = assessment.traffic.to_ns(lost.period)
+        injections = [each for each in injections if each.start_ns < end_ns]
     texts = list_injections(injections)
     return f"raftmon injected {_join_first(texts, '; ')}. Effect: " if texts else ""
 

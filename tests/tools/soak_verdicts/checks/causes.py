@@ -69,7 +69,8 @@ def _check_finding(finding: dict[str, Any], evidence: Evidence) -> Iterator[Mist
     sources = _find_sources(finding, period, members, evidence)
     if not sources:
         is_confirmed = cause in _OF_A_BUSY_MACHINE and _was_overloaded(members, period, evidence)
-        if cause in _OF_A_SLOW_MONITOR and finding["reason"].startswith("probably raftmon itself"):
+        suspects_monitor = cause in _OF_A_SLOW_MONITOR and finding["reason"].startswith("probably raftmon itself")
+        if suspects_monitor or cause == "slow-monitor":
             is_confirmed |= evidence.was_monitor_slow or evidence.measure_starvation(MONITOR, period) >= _STARVED
         # Waiting for a CPU makes a member late, but it does not explain a silence.
         if cause == "slow-process" or ("slow-process" in finding["alternatives"] and " late " in finding["symptom"]):
