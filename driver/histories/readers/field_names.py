@@ -141,8 +141,8 @@ def by_role(names: Iterable[str]) -> dict[str, list[str]]:
     For example, ``["client", "op"]`` gives ``{"process": ["client"], "f": ["op"]}``.
     """
     fields = list(names)
-    if "amount" in fields:  # from and to are accounts then
-        fields = [name for name in fields if name not in ("from", "to")]
+    if any(parse_field_name(name).word == "amount" for name in fields):  # from and to are accounts then
+        fields = [name for name in fields if parse_field_name(name).word not in ("from", "to")]
 
     roles: dict[str, list[str]] = {}
     other_fields = []

@@ -59,3 +59,8 @@ def test_a_column_that_always_says_the_same_changes_no_verdict(table: str, same:
         if register.valid is not Valid.NO or history.problems:
             told.add((name, register.sentence[:60], str(history.problems[:1])))
     assert told == set()
+
+
+@pytest.mark.parametrize("spell", [str.lower, str.title, str.upper])
+def test_from_and_to_beside_an_amount_are_accounts_in_any_case(spell):
+    assert by_role(map(spell, ["from", "to", "amount", "value"]))["value"] == [spell("value")]
