@@ -368,6 +368,7 @@ class SplicedRules(SplicingRules):
 
 
 UNREAD = "no codec reads the messages of these nodes (--codec FILE.py adds a codec: docs/reference/raft.md)"
+_NO_UNIT = "the codec has no unit (docs/reference/raft.md)"
 
 
 def message_rules(
@@ -393,4 +394,4 @@ def message_rules(
         stage: MessageRules = by_name(codec.editor)(peers or {}, **options)
         stage.send = send
         return stage
-    return MessageRules(why_not=UNREAD if codec is None else codec.why_not, **options)
+    return MessageRules(why_not=UNREAD if codec is None else codec.why_not or _NO_UNIT, **options)

@@ -115,7 +115,7 @@ class Codec:
 
     ``systems`` are glob patterns that match the ``name`` of adapters whose nodes use the protocol. ``editable`` means
     that message rules and triggers can read and edit the messages in place, as in etcd's peer protocol. If it is false,
-    ``why_not`` gives the reason, as the second half of a sentence.
+    ``why_not`` may give the reason, as the second half of a sentence.
 
     These fields describe what the protocol guarantees:
 

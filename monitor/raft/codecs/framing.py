@@ -37,9 +37,9 @@ class FramedTap:
     """One direction of a connection with consecutive messages. Subclasses define three methods:
 
     - ``end_of(data, place)``: returns the offset at which the message at ``place`` ends, or ``MORE`` if that is
-      unknown. It is called again with more bytes. ``self.resume`` can keep intermediate results: it is None for a new
-      message, and its offsets should be relative to the message's start. Raises Malformed if the bytes are not a
-      message.
+      unknown. Until the message is complete, it is called again with more bytes. ``self.resume`` can keep intermediate
+      results: it is None for a new message, and its offsets should be relative to the message's start. Raises Malformed
+      if the bytes are not a message.
     - ``start_of(data, place)``: returns the first offset from ``place`` on at which a message may begin, or -1. It is
       called after a hole, and if the capture begins in mid-stream.
     - ``take(raw, first, mark)``: handles a complete message. It returns the number of following bytes to skip because
@@ -132,11 +132,11 @@ class FramedTap:
 
             try:
                 stop = self.end_of(buffer, offset)
-            except Malformed:
-                self._resynchronise(len(buffer) - offset)
+            except Malformed as error:
+                self._resynchronise(len(buffer) - offset, error)
                 offset = len(buffer)
                 break
-            if stop == MORE:
+            if stop == MORE or stop > len(buffer):
                 break
 
             raw = bytes(buffer[offset:stop])
@@ -174,10 +174,12 @@ class FramedTap:
     def end(self) -> None:
         self._clear_buffer()
 
-    def _resynchronise(self, size: int) -> None:
+    def _resynchronise(self, size: int, error: Malformed | None = None) -> None:
         """Count ``size`` bytes as not decoded, and search for the start of the next message."""
         if self.joining:
             self.out.taps.skipped += size
+        elif error is not None:
+            self.out.taps.not_understood(size, error)
         else:
             self.out.taps.unparsed += size
         self.joining = True

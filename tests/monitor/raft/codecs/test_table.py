@@ -174,7 +174,6 @@ def test_two_files_with_codecs_of_one_name_are_refused(mine: Path) -> None:
         ("x = 1", "defines no CODEC"),
         ("CODEC = 3", "gives 3, which is no raftmon.codecs.Codec"),
         ("1/0", "fails when it is loaded: ZeroDivisionError"),
-        ("from raftmon.codecs import Codec\nCODEC = Codec('x', 'y', None, None)", "its why_not must say why"),
         ("from raftmon.codecs import Codec\nCODEC = Codec('', 'y', None, None, why_not='z')", "needs a name"),
     ],
 )
