@@ -342,7 +342,7 @@ class Wire:
         for read in reads:
             key, value = _key_and_value(read)
             if value != self._initial and (key, value) not in log.places:
-                sentence = f"{read.key} was read as {read.value!r}, and no such entry was ever seen committed"
+                sentence = f"{read.key} was read as {read.value!r}, and the final committed log has no such entry"
                 findings.add("read-never-committed", sentence, [read], key=read.key)
 
         keys = {key for key, _ in (*writers, *map(_key_and_value, reads))}
@@ -417,7 +417,7 @@ def _check_writes(
         acknowledged = [operation for operation in operations if operation.ok]
         if len(acknowledged) > len(places):
             sentence = (
-                f"{acknowledged[-1].f} of {value} to {key} was acknowledged, and its entry was not seen committed"
+                f"{acknowledged[-1].f} of {value} to {key} was acknowledged, and the final committed log lacks it"
             )
             findings.add("acked-not-committed", sentence, acknowledged[-1:], key=write.key)
         if places and all(operation.failed for operation in operations):

@@ -226,3 +226,19 @@ def test_the_sender_of_the_last_message_broke_the_rule_whatever_the_wording():
     broken = evidence(rule="one_vote", broken="n3 got a second vote", messages=votes)
     assert "the disk forgot the vote of n2" in blame(replace(broken, restarts=(restart(),)))
     assert "the disk forgot" not in blame(replace(broken, restarts=(replace(restart(), node="n3"),)))
+
+
+def test_a_vote_for_a_worse_log_explains_a_lost_entry_better_than_two_leaders():
+    pair = LeaderOverlap(("n1", "n2"), (0, 0), "", S, 20 * S, "status")
+    lost = evidence(READ_LATER, together=(pair,), anomalies=frozenset({"read-never-committed"}))
+    assert "two nodes led" in blame(lost)
+    assert "broke the rule vote_log" in blame(replace(lost, first_violation=(7 * S, "vote_log")))
+
+
+def test_a_refused_write_in_the_log_points_at_the_file_of_a_described_server():
+    refused = replace(operation(), outcome=Outcome.FAIL, error="n1 answered put with 'no'")
+    found = evidence(OperationEvidence(refused, (entry(4),)), anomalies=frozenset({"failed-but-committed"}))
+    cause = explain(found, {"system": "mine.toml"}).blame
+    assert "not_leader" in cause
+    assert refused.error in cause
+    assert "not_leader" not in explain(found, {"system": "etcd"}).blame
