@@ -6,13 +6,13 @@ import argparse
 import json
 import os
 import sys
-import tempfile
 from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.contract import Context, ContractCluster, run_contract
 from raftmon.adapters.contract_results import report_checks, report_error
 from raftmon.adapters.registry import system
+from raftmon.driver.storage.scratch_run import open_scratch_run
 from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID, RaftmonError
 from raftmon.setup.process.limits import START_S
 from raftmon.setup.process.sandbox import enter
@@ -28,6 +28,7 @@ def main() -> int:
     parser.add_argument("--op-timeout", type=float, default=2.0, help="seconds (default: 2)")
     parser.add_argument("--start-timeout", type=float, default=START_S, help=f"seconds (default: {START_S:g})")
     parser.add_argument("--append-json", type=Path, metavar="FILE", help="append a line with the results")
+    parser.add_argument("--store", type=Path, default=Path("store"), help="where a failed cluster's folder is kept")
     arguments = parser.parse_args()
     options: dict[str, Any] = json.loads(arguments.options)
     if arguments.server:
@@ -35,12 +36,11 @@ def main() -> int:
     try:
         adapter = system(arguments.system, options)
         enter()
-        with (
-            tempfile.TemporaryDirectory(prefix="raftmon-contract-") as folder,
-            ContractCluster(adapter, arguments.nodes, Path(folder), arguments.start_timeout) as cluster,
-        ):
-            context = Context(cluster, adapter, arguments.op_timeout)
-            results = run_contract(context, lambda result: print(result, flush=True))
+        with open_scratch_run(arguments.store) as scratch:
+            with ContractCluster(adapter, arguments.nodes, scratch.path, arguments.start_timeout) as cluster:
+                context = Context(cluster, adapter, arguments.op_timeout)
+                results = run_contract(context, lambda result: print(result, flush=True))
+            scratch.has_failed = any(result.kept is False for result in results)
     except BrokenPipeError:  # the reader of our output went away (… | head)
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return EXIT_VALID

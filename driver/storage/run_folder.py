@@ -99,8 +99,8 @@ class RunFolder:
         self._created_parents = tuple(made)
 
     @classmethod
-    def create(cls, store: Path, name: str) -> RunFolder:
-        """Create a folder under ``store``, and let ``store/latest`` refer to it.
+    def create(cls, store: Path, name: str, *, is_latest: bool = True) -> RunFolder:
+        """Create a folder under ``store``, and let ``store/latest`` refer to it if it ``is_latest``.
 
         Raises InputError if the store cannot be written, or if the name is invalid or a symbolic link, and OSError if
         the disk is full.
@@ -117,7 +117,8 @@ class RunFolder:
             path.mkdir(mode=0o700)
             (path / MARK).write_text("a run of raftmon: raftmon clean may remove this folder\n")
             (path / "nodes").mkdir()
-            _set_link(store / "latest", path)
+            if is_latest:
+                _set_link(store / "latest", path)
         except OSError as error:
             if is_full(error):
                 raise

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import argparse
 import sys
-import tempfile
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +17,7 @@ from raftmon.adapters.contract_results import CheckResult, report_checks, report
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.run.cluster.health import await_together
+from raftmon.driver.storage.scratch_run import open_scratch_run
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.file_listing import provoke_messages, read_listing
 from raftmon.driver.testing.start import start_cluster
@@ -37,6 +37,7 @@ def main() -> int:
     parser.add_argument("--options", type=orjson.loads, default={})
     parser.add_argument("--list", action="store_true")
     parser.add_argument("--append-json", type=Path)
+    parser.add_argument("--store", type=Path, default=Path("store"))
     arguments = parser.parse_args()
     try:
         if arguments.list:
@@ -57,8 +58,9 @@ def _check_promise(arguments: argparse.Namespace) -> CheckResult:
         return CheckResult(_NAME, _PROMISE, None, f"the system {why}")
 
     enter()
-    with tempfile.TemporaryDirectory(prefix="raftmon-presented-") as store:
-        failure = _find_failure(arguments, store)
+    with open_scratch_run(arguments.store) as scratch:
+        failure = _find_failure(arguments, str(scratch.path))
+        scratch.has_failed = bool(failure)
     return CheckResult(_NAME, _PROMISE, not failure, failure)
 
 
@@ -68,8 +70,8 @@ def _list_understanding(arguments: argparse.Namespace) -> int:
     The status is *unknown* if reads fail because of the file, since the contract would then blame the server.
     """
     enter()
-    with tempfile.TemporaryDirectory(prefix="raftmon-listed-") as store:
-        with start_cluster(_make_options(arguments, store), "listed") as cluster:
+    with open_scratch_run(arguments.store) as scratch:
+        with start_cluster(_make_options(arguments, str(scratch.path)), "listed") as cluster:
             provoke_messages(cluster)
         listing = read_listing(cluster)
 
