@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import NamedTuple, Protocol, runtime_checkable
 
 from raftmon.setup.topology import Host, Topology
@@ -59,7 +60,12 @@ class FileChecker(Protocol):
 
 @runtime_checkable
 class DescribedByFile(Protocol):
-    """An adapter whose requests and patterns come from a user's file."""
+    """An adapter whose requests and patterns come from a user's file, which lies in the folder ``here``."""
+
+    here: Path
+
+    def list_own_ports(self, topology: Topology) -> dict[Host, set[int]]:
+        """Return the ports in the file that depend on a node's number, such as ``900{i}``."""
 
     def make_file_checker(self, topology: Topology, read_log: Callable[[], LogView]) -> FileChecker:
         """Return the checker for one start of a cluster."""

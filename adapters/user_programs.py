@@ -20,7 +20,7 @@ SCRIPT_SUFFIXES = (".py", ".js", ".mjs", ".ts", ".rb", ".jar", ".java", ".sh", "
 # Faults may replace or empty the data folder, so every start prepares it.
 _START_SCRIPT = """\
 folder=$(dirname "$0")
-mkdir -p "$folder/data" && cd "$folder/data" && cp -R "$folder/files/." . && exec env "$@"
+mkdir -p "$folder/data" && cd "$folder/data" && cp -R "$folder/files/." . && {preparations}exec env "$@"
 """
 
 
@@ -85,8 +85,10 @@ def locate_server(server: str, *, may_be_script: bool = False) -> list[str]:
     return locate_program(words, Path.cwd())
 
 
-def start_in_data_folder(argv: Sequence[str], folder: Path, files: Mapping[str, str]) -> NodeCommand:
-    """Return the command that runs ``argv`` in ``folder/data``, with these files in it."""
+def start_in_data_folder(
+    argv: Sequence[str], folder: Path, files: Mapping[str, str], preparations: Sequence[Sequence[str]] = ()
+) -> NodeCommand:
+    """Return the command that runs ``argv`` in ``folder/data``, with these files, after the ``preparations``."""
     folder = folder.absolute()
     (folder / "files").mkdir(parents=True, exist_ok=True)
     for name, content in files.items():
@@ -95,5 +97,6 @@ def start_in_data_folder(argv: Sequence[str], folder: Path, files: Mapping[str, 
         path.write_text(content)
 
     script = folder / "start.sh"
-    script.write_text(_START_SCRIPT)
+    commands = "".join(f"env {shlex.join(command)} && " for command in preparations)
+    script.write_text(_START_SCRIPT.format(preparations=commands))
     return NodeCommand(["sh", str(script), *argv], folder / "data", {"PYTHONUNBUFFERED": "1"})

@@ -24,6 +24,7 @@ from raftmon.adapters.described.templates import (
     expand_variables,
     fill,
     fill_arguments,
+    find_own_ports,
     parse_command,
 )
 from raftmon.adapters.described.transports import CommandRequest, HttpRequest, LineRequest, Request
@@ -67,7 +68,7 @@ class DescribedAdapter:
         given.done()
 
         self._values = self.description.values
-        self._here = self.description.path.parent
+        self.here = self.description.path.parent
         self._separator = self._values.get("separator", ",")
         self._has_read_back = False
         self._other_status_path: Path | None = None
@@ -76,7 +77,7 @@ class DescribedAdapter:
         with self.description.locating("node"):
             if self._server and not re.search(r"\$\{?SERVER\b", self._values["node"]):
                 raise InputError("--server would have no effect: write $SERVER in place of the program")
-            self._argv = parse_command(self._values["node"], self._here, self._server)
+            self._argv = parse_command(self._values["node"], self.here, self._server)
             if [word for word in self._argv if "{flags}" in word] not in ([], ["{flags}"]):
                 raise InputError("{flags} stands for whole arguments: write it once, with spaces around it")
 
@@ -101,7 +102,7 @@ class DescribedAdapter:
         parts = _URL_REQUEST.fullmatch(template)
         begins_with_http_method = re.match(r"[A-Z]+\s", template)
         if parts is None and not begins_with_http_method:
-            argv = parse_command(template, self._here, self._server)
+            argv = parse_command(template, self.here, self._server)
             return CommandRequest(fill_arguments(argv, lists, self._separator))
 
         if parts is not None:
@@ -122,7 +123,7 @@ class DescribedAdapter:
         )
 
     def _describe_members(self, topology: Topology) -> dict[Host, Words]:
-        return describe_members(topology.nodes, self._values.get("peer", "{name}={host}"), self._separator, self._here)
+        return describe_members(topology.nodes, self._values.get("peer", "{name}={host}"), self._separator, self.here)
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:
         """Return the node's command and its configuration files, with all placeholders filled in."""
@@ -132,7 +133,8 @@ class DescribedAdapter:
         words = {**words, "data": folder.absolute() / "data"}
         argv = fill_arguments(steps.extend_command(self._argv), words, self._separator)
         files = {fill(name, words): fill(text, words) for name, text in self._values.get("files", {}).items()}
-        return start_in_data_folder([*argv, *self._flags], folder, files)
+        preparations = [fill_arguments(command, words, self._separator) for command in steps.preparations]
+        return start_in_data_folder([*argv, *self._flags], folder, files, preparations)
 
     def ready(self, node: Host, topology: Topology, timeout_s: float) -> bool:
         """Whether a write through the node is acknowledged."""
@@ -157,6 +159,12 @@ class DescribedAdapter:
             return True
 
         return ask_until(probe, timeout_s, _POLL_S)
+
+    def list_own_ports(self, topology: Topology) -> dict[Host, set[int]]:
+        """See ``DescribedByFile``."""
+        templates = [self._values.get(key, "") for key in ("node", "peer", *REQUESTS)]
+        text = "\n".join([*templates, *self._values.get("files", {}).values()])
+        return {node: find_own_ports(text, words) for node, words in self._describe_members(topology).items()}
 
     def make_file_checker(self, topology: Topology, read_log: Callable[[], LogView]) -> Survey:
         """See ``DescribedByFile``."""
@@ -205,7 +213,7 @@ class FormingAdapter(DescribedAdapter):
         sample = Topology.star(3)
         for key in ("init", "join"):
             with self.description.locating(key):
-                self._steps[key] = FormingSteps(self._values.get(key, ()))
+                self._steps[key] = FormingSteps(self._values.get(key, ()), self.here, self._server)
                 self._parse_requests(key, sample.nodes[1], sample)
 
     def command(self, node: Host, topology: Topology, folder: Path) -> NodeCommand:

@@ -14,6 +14,7 @@ from typing import Any
 
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.clients.leader_search import PROBE_KEY, PROBE_VALUE, find_writable_node
+from raftmon.adapters.described.patterns import VAGUE_FAILURE
 from raftmon.adapters.described.templates import Words, fill
 from raftmon.adapters.described.transports import Request, Response
 from raftmon.setup.topology import Host
@@ -200,7 +201,7 @@ class DescribedClient:
         candidates = secrets.SystemRandom().sample(list(self._members), len(self._members))
         candidates.sort(key=lambda node: (node != self._node, node != self._leader))
         self._leader = None
-        refusal = "the time was up"
+        refusals: dict[str, str] = {}  # by the text of the response
 
         while candidates and (sent_s := time.monotonic()) < deadline_s:
             node = candidates.pop(0)
@@ -215,6 +216,7 @@ class DescribedClient:
                 return response
 
             refusal = self._quote(operation, response)
+            refusals[response.text] = refusal
             may_repeat = operation == "get" or words["key"] == PROBE_KEY
             if not may_repeat and time.monotonic() - sent_s > _PROMPT_REFUSAL_S:
                 raise Indefinite(f"{refusal}, but so late that it may have appended the write")
@@ -223,7 +225,7 @@ class DescribedClient:
             candidates.sort(key=lambda other: hint not in (other.address, other.name))
 
         self.served_by = self._node.name
-        raise Definite(f"no leader: {refusal}")
+        raise Definite(f"no leader: {'; '.join(refusals.values()) or 'the time was up'}")
 
     def _ask_leader(self, operation: str, words: Words) -> Response:
         """Ask only a node that has acknowledged a write, or the own one. Its refusal leaves the outcome unknown."""
@@ -252,7 +254,8 @@ class DescribedCasClient(DescribedClient):
         marked = mark_value(key, expected)
         response = self._request("cas", key=key, expected=marked, value=mark_value(key, new))
         is_mismatch = self._protocol.is_mismatch(response, _add_base64(expected=marked))
-        if is_mismatch or self._protocol.matches("missing", response):
+        missing = self._protocol.patterns["missing"].search(response.text)
+        if is_mismatch or (missing and not VAGUE_FAILURE.search(missing[0])):
             raise Definite(self._quote("cas", response))
         self._require_success("cas", response)
         self._await_applied(key, new)

@@ -1,4 +1,4 @@
-"""The keys ``init`` and ``join``: flags for a node's first start, and requests that follow it."""
+"""The keys ``init`` and ``join``: commands before a node's first start, flags for it, and requests that follow it."""
 
 from __future__ import annotations
 
@@ -6,11 +6,12 @@ import re
 import shutil
 import time
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.described.client import ClientProtocol, quote_response
-from raftmon.adapters.described.templates import Words, expand_variables
+from raftmon.adapters.described.templates import Words, expand_variables, parse_command
 from raftmon.adapters.described.transports import Request
 from raftmon.adapters.user_programs import SCRIPT_SUFFIXES, check_no_comment, split_words
 from raftmon.setup.errors import InputError
@@ -19,6 +20,7 @@ _FLAGS = re.compile(r"-|\+\s")
 _VARIABLE = re.compile(r"[A-Za-z_]\w*=")
 _REQUEST = re.compile(r"([A-Z]+\s+)?\w+://")
 _PROGRAM = re.compile(r"\.{0,2}/|\{here\}/|\$\{?SERVER|(tcp|grpc)://")
+_BEFORE = "before:"
 _RETRY_S = 0.3
 _LEAST_REQUEST_S = 2.0
 _LONGEST_REQUEST_S = 20.0
@@ -27,10 +29,12 @@ _LONGEST_REQUEST_S = 20.0
 class FormingSteps:
     """The value of ``init`` or ``join``. Raises InputError.
 
-    ``variables`` and ``flags`` are templates of words for the node's command. ``requests`` are the other templates.
+    ``variables`` and ``flags`` are templates of words for the node's command. ``preparations`` are those of
+    the commands that precede it, whose programs may be in ``here``. ``requests`` are the other templates.
     """
 
-    def __init__(self, value: str | Sequence[str]) -> None:
+    def __init__(self, value: str | Sequence[str], here: Path = Path(), server: str | None = None) -> None:
+        self.preparations: list[list[str]] = []
         self.variables: list[str] = []
         self.flags: list[str] = []
         self.requests: list[str] = []
@@ -38,7 +42,9 @@ class FormingSteps:
         steps = [step.strip() for step in ([value] if isinstance(value, str) else value)]
         for previous, step in zip(["", *steps], steps, strict=False):
             _check_step(step, previous)
-            if _FLAGS.match(step):
+            if step.startswith(_BEFORE):
+                self.preparations.append(parse_command(step.removeprefix(_BEFORE), here, server))
+            elif _FLAGS.match(step):
                 self.flags += map(expand_variables, split_words(step.removeprefix("+")))
             elif _VARIABLE.match(step) and all(map(_VARIABLE.match, split_words(step))):
                 self.variables += map(expand_variables, split_words(step))

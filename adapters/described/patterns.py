@@ -17,6 +17,10 @@ _STATUS_NAME = re.compile(r'(?i)(status|code|result|outcome|"ok|success)": ?$')
 _WORDS = re.compile(r"[A-Za-z][A-Za-z_ -]*[A-Za-z]|\d+")
 _SPECIAL = re.compile(r"[\\.^$*+?()\[\]{}|]")
 _LONGEST_PATTERN = 80
+VAGUE_FAILURE = re.compile(
+    r'(?i:"(?:ok|success)": ?false)|^(?:5\d\d|UNKNOWN|INTERNAL|UNAVAILABLE|EXIT 1|OK -?ERR\w*)\b'
+)
+"""The parts of a response that say that a request failed, but not why. It may have taken effect all the same."""
 
 
 def _split(text: str) -> list[str]:
@@ -74,12 +78,15 @@ def format_line(key: str, pattern: str, values: Mapping[str, object]) -> str:
     return f"{'change the line to' if key in values else 'add'} `{key} = {literal}`"
 
 
-def propose_not_leader(refusals: Sequence[str], served: Sequence[str], values: Mapping[str, object]) -> str:
-    """Return the advice for followers' responses that differ from the ``served`` ones. ``values`` are the file's."""
+def propose_failed(refusals: Sequence[str], served: Sequence[str], values: Mapping[str, object], present: str) -> str:
+    """Return the advice for refusals that count as successes, but differ from the ``served`` responses.
+
+    ``values`` are the file's. The ``present`` pattern stays even if it is the default, or its errors would acknowledge.
+    """
     pattern = find_pattern(refusals, served)
     if pattern is None:
-        return "set not_leader to a pattern that matches only the followers' responses"
-    return format_line("not_leader", pattern, values)
+        return "set failed to a pattern that also matches the followers' responses"
+    return format_line("failed", pattern if "failed" in values else f"{present}|{pattern}", values)
 
 
 def find_other_status(refusals: Sequence[str], successes: Sequence[str], overwrites: Sequence[str] = ()) -> str:
@@ -98,7 +105,8 @@ def find_other_status(refusals: Sequence[str], successes: Sequence[str], overwri
 
 def propose_missing(absent: Sequence[str], others: Sequence[str], values: Mapping[str, object]) -> str:
     """Return the advice for the responses to reads of missing keys. The pattern must not match a failed read."""
-    pattern = find_pattern(absent, others)
+    vague = VAGUE_FAILURE.findall(absent[0])
+    pattern = find_pattern(absent, [*others, *vague])
     if pattern is None:
         return "set missing to a pattern that matches only this response"
 
@@ -107,4 +115,5 @@ def propose_missing(absent: Sequence[str], others: Sequence[str], values: Mappin
         found = re.search(pattern, absent[0])
         parts = (_escape(status[0]), pattern)
         pattern = ".*".join(parts if found and found.start() > status.start() else parts[::-1])
-    return format_line("missing", pattern, values)
+    caveat = ", unless a read that fails gets this response too" if vague else ""
+    return format_line("missing", pattern, values) + caveat

@@ -125,7 +125,8 @@ class Survey:
         suspects += (self._find_unmatched(node.name, log, are_ready=are_ready) for node in nodes)
         for streak in filter(None, suspects):
             least_s = _LEAST_S if streak[-1].response.succeeded and self._list_stored() else _LEAST_ERROR_S
-            if len(streak) >= _LEAST_REPEATS and streak[-1].time_s - streak[0].time_s >= least_s:
+            is_lasting = len(streak) >= _LEAST_REPEATS and streak[-1].time_s - streak[0].time_s >= least_s
+            if is_lasting and not self._has_stalled(streak[0].time_s):
                 return FileReport(rows, mistake=self._describe_mistake(streak, rows))
 
         # During an election, all nodes refuse alike, and there is nothing to compare.
@@ -180,6 +181,11 @@ class Survey:
     def _list_stored(self) -> list[Probe]:
         return [probe for probe in self._select(Meaning.ACKNOWLEDGED) if probe.key in self._stored_keys]
 
+    def _has_stalled(self, since_s: float) -> bool:
+        """Whether a cluster that has stored writes has hardly stored any since a time. All its nodes may fail then."""
+        stored = self._list_stored()
+        return bool(stored) and sum(probe.time_s >= since_s for probe in stored) < _LEAST_REPEATS
+
     def _list_successes(self) -> list[Probe]:
         return [*self._list_stored(), *self._select(Meaning.VALUE)]
 
@@ -224,27 +230,23 @@ class Survey:
         """Return what is wrong with these responses of one node, the responses of all nodes, and the lines to add."""
         last = streak[-1]
         absent = self._list_absent()
-        served = _list_texts([*self._list_successes(), *absent])
-        refusals = [patterns.propose_not_leader(_list_texts(streak), served, self._values)]
-        if other_status := self._find_other_status(streak):
-            refusals.append(patterns.format_line("failed", other_status, self._values))
+        # No pattern for not_leader is safe to propose: a leader that cannot commit may give the same response.
+        advice = ["add `only_leader_answers = true`"]
 
         if last.meaning is Meaning.ACKNOWLEDGED:
             problem = (
                 f"{last.node} seems to acknowledge writes, but they are not stored, and the leader responds otherwise"
             )
-            advice = refusals
+            advice = [] if self._protocol.only_leader_answers else advice
+            advice.append(self._propose_failed(streak))
         elif last.request != _PUT and not self._select(Meaning.VALUE):
             problem = "get returns no value that put wrote, and its responses match no pattern"
             advice = ["correct the template of get"]
             if not self._list_stored():
-                advice.append("if these responses say that there is no leader, set not_leader")
+                advice.append("if these responses say that the node is not the leader, and did nothing, set not_leader")
         else:
             operation = _PUT if last.request == _PUT else _GET
-            problem = f"the responses of {last.node} to {operation} match neither not_leader nor another pattern"
-            advice = refusals
-            if not last.response.succeeded:  # an error may also come after the write was appended
-                advice = [f"add `only_leader_answers = true`; or, if the node did nothing, {refusals[0]}"]
+            problem = f"the responses of {last.node} to {operation} do not say that it is not the leader"
 
         shown = {_PUT} if last.request == _PUT else {_PUT, _GET}
         if absent and absent[-1].meaning is not Meaning.MISSING:
@@ -263,8 +265,17 @@ class Survey:
             and later.meaning not in (Meaning.NOT_LEADER, Meaning.SILENT)
         ]
 
+    def _propose_failed(self, refusals: Sequence[Probe]) -> str:
+        if other_status := self._find_other_status(refusals):
+            return patterns.format_line("failed", other_status, self._values)
+        served = _list_texts([*self._list_successes(), *self._list_absent()])
+        present = self._protocol.patterns["failed"].pattern
+        return patterns.propose_failed(_list_texts(refusals), served, self._values, present)
+
     def _propose_missing(self, absent: Sequence[Probe]) -> str:
-        return patterns.propose_missing(_list_texts(absent), _list_texts(self._select(Meaning.VALUE)), self._values)
+        failed_writes = [probe for probe in self._select(Meaning.FAILED, Meaning.UNMATCHED) if probe.request == _PUT]
+        others = _list_texts([*self._select(Meaning.VALUE), *failed_writes])
+        return patterns.propose_missing(_list_texts(absent), others, self._values)
 
     def _describe_missing(self) -> str:
         """Return a warning if no read of a missing key was understood, or else an empty text."""

@@ -27,6 +27,8 @@ CAS_WORDS = (*PUT_WORDS, "expected", "expected_base64")
 _PLACEHOLDER = re.compile(r"(?<!\$)\{([A-Za-z_]\w*)\}")
 _VARIABLE = re.compile(r"\$(?:\$|([A-Z_][A-Z0-9_]*)|\{(\w+)\})")
 _JSON_START = re.compile(r"""\s*(\[|\{\s*(["'}]|\w+\s*:))""")
+_NUMBERED_PORT = re.compile(r"\d+(?:\{i0?\}\d*)+|\{i0?\}\d+")
+_PORTS = range(1000, 1 << 16)
 _FORM_START = re.compile(r"(\w+|\{key\})=")
 
 
@@ -63,6 +65,13 @@ def fill_url(template: str, words: Words) -> str:
     return fill(template, words, lambda text: quote(text, safe=""))
 
 
+def fill_line(template: str, words: Words) -> str:
+    """Return a filled header or plain line. These have no quoting, so all but base64 is escaped as in a URL."""
+    in_base64 = {name: word for name, word in words.items() if name.endswith("_base64")}
+    escaped = {name: quote(str(word), safe="") for name, word in words.items()}
+    return fill(template, escaped | in_base64)
+
+
 def fill_text(template: str, words: Words) -> str:
     """Return a filled body or argument, escaped as JSON or as a URL if the template is one."""
     if is_json(template):
@@ -70,6 +79,12 @@ def fill_text(template: str, words: Words) -> str:
     if template.startswith(("http://", "https://")):
         return fill_url(template, words)
     return fill(template, words)
+
+
+def find_own_ports(template: str, words: Words) -> set[int]:
+    """Return the ports that a template makes from a node's number, as ``900{i}`` does."""
+    numbers = (int(fill(port, words)) for port in _NUMBERED_PORT.findall(template))
+    return {number for number in numbers if number in _PORTS}
 
 
 def is_json(template: str) -> bool:

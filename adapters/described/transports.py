@@ -16,7 +16,16 @@ from urllib.parse import SplitResult, urljoin, urlsplit
 import psutil
 
 from raftmon.adapters.base import Indefinite, NoConnection
-from raftmon.adapters.described.templates import CAS_WORDS, Words, fill, fill_text, fill_url, is_form, is_json
+from raftmon.adapters.described.templates import (
+    CAS_WORDS,
+    Words,
+    fill,
+    fill_line,
+    fill_text,
+    fill_url,
+    is_form,
+    is_json,
+)
 from raftmon.setup.errors import InputError
 
 SAMPLE_WORDS: Words = {
@@ -117,7 +126,7 @@ class HttpRequest:
         """Send the request once, with ``words`` for its placeholders. Return (status, body, Location header)."""
         path = url._replace(scheme="", netloc="").geturl()
         body = self._fill_body(self._body, words).encode()
-        headers = {name: fill_url(value, words) for name, value in self._headers.items()}
+        headers = {name: fill_line(value, words) for name, value in self._headers.items()}
 
         with contextlib.closing(http.client.HTTPConnection(url.netloc)) as connection:
             connection.sock = _connect(url, timeout_s)
@@ -142,8 +151,7 @@ class LineRequest:
 
     def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> Response:
         url = urlsplit(fill_url(self._url, words))
-        # Plain lines have no quoting, so a space or a newline in a key is encoded as in a URL.
-        line = fill_text(self._line, words) if is_json(self._line) else fill_url(self._line, words)
+        line = fill_text(self._line, words) if is_json(self._line) else fill_line(self._line, words)
 
         with _connect(url, timeout_s) as connection, connection.makefile("rb") as reader:
             try:

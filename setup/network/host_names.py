@@ -50,6 +50,15 @@ def name_hosts(hosts: Sequence[Host]) -> Iterator[None]:
         yield
 
 
+def limit_localhost_to_ipv4() -> None:
+    """Remove the IPv6 address of ``localhost`` inside ``name_hosts``, because some runtimes try no other one."""
+    with contextlib.suppress(FileNotFoundError):  # the hosts have no names
+        rows = [line.split() for line in _SANDBOX_HOSTS_FILE.read_text().splitlines()]
+        kept = [row for row in rows if row[0] != "::1" or "localhost" not in row]
+        if kept != rows:
+            _SANDBOX_HOSTS_FILE.write_text("".join(f"{' '.join(row)}\n" for row in kept))
+
+
 def _restore_hosts_file() -> None:
     with contextlib.suppress(OSError):  # the mount is gone if the machine's file was replaced
         syscalls.unmount(_HOSTS_FILE)

@@ -52,7 +52,7 @@ def name_own_namespace(name: str) -> None:
     NETWORK.name_current(name)
 
 
-def _sysctl(**values: int) -> None:
+def set_sysctls(**values: int) -> None:
     """Set values of the calling thread's namespace. ``ipv4__ip_forward=1`` is net/ipv4/ip_forward."""
     for name, value in values.items():
         (_SYSCTL / name.replace("__", "/")).write_text(str(value))
@@ -109,9 +109,9 @@ class Network:
 
     def _set_up_router(self) -> None:
         # Reverse path filtering would drop packets with a presented source, because no route leads back to it.
-        _sysctl(ipv4__ip_forward=1, ipv4__conf__all__rp_filter=0, ipv4__conf__default__rp_filter=0)
+        set_sysctls(ipv4__ip_forward=1, ipv4__conf__all__rp_filter=0, ipv4__conf__default__rp_filter=0)
         if self.has_ipv6:
-            _sysctl(ipv6__conf__all__forwarding=1)
+            set_sysctls(ipv6__conf__all__forwarding=1)
 
     def _add(self, router: Any, host: Host) -> None:
         """Create a host's namespace, connect it to the router by a veth pair, and set its addresses and routes."""
@@ -125,7 +125,7 @@ class Network:
         self._bring_up(router, host.router_interface, host.gateway, host.gateway6)
 
         with in_namespace(host.namespace):
-            _sysctl(ipv4__conf__all__rp_filter=0, ipv4__conf__default__rp_filter=0)
+            set_sysctls(ipv4__conf__all__rp_filter=0, ipv4__conf__default__rp_filter=0)
             with IPRoute() as inner:
                 inner.link("set", index=socket.if_nametoindex("lo"), state="up")
                 index = self._bring_up(inner, "eth0", host.address, host.address6)
@@ -136,10 +136,12 @@ class Network:
     def _bring_up(self, netlink: Any, interface: str, address: str, address6: str) -> int:
         """Give an interface its addresses, enable it without reverse path filtering, and return its index."""
         index = socket.if_nametoindex(interface)  # in this thread's namespace; pyroute2 is slow to decode a link
-        _sysctl(**{f"ipv4__conf__{interface}__rp_filter": 0})
+        set_sysctls(**{f"ipv4__conf__{interface}__rp_filter": 0})
         if self.has_ipv6:
             # No router solicitations and no duplicate address detection, so that captures show only what matters.
-            _sysctl(**{f"ipv6__conf__{interface}__{name}": 0 for name in ("accept_ra", "accept_dad", "disable_ipv6")})
+            set_sysctls(
+                **{f"ipv6__conf__{interface}__{name}": 0 for name in ("accept_ra", "accept_dad", "disable_ipv6")}
+            )
         netlink.addr("add", index=index, address=address, prefixlen=24)
         if self.has_ipv6:
             netlink.addr("add", index=index, address=address6, prefixlen=64, family=socket.AF_INET6, flags=_IFA_F_NODAD)

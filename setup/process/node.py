@@ -207,6 +207,11 @@ class NodeProcess:
         """Return the number of listening TCP sockets in the node's network namespace. 0 if it is not running."""
         return sum(row[_STATE_COLUMN] == _LISTEN for row in self._list_sockets())
 
+    def list_ports(self) -> set[int]:
+        """Return the TCP ports on which the node listens."""
+        addresses = [row[_OWN_COLUMN] for row in self._list_sockets() if row[_STATE_COLUMN] == _LISTEN]
+        return {int(address.rpartition(":")[2], 16) for address in addresses}
+
     def is_connected(self, own_port: int, remote_port: int) -> bool:
         """Whether the node runs, and has an established TCP connection between these ports."""
         return any(

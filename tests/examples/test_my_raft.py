@@ -97,8 +97,10 @@ def test_a_refusal_with_a_success_status_is_unknown_until_its_line_is_pasted(fol
     listing = raftmon("test", "adapter", "my-raft.toml", "--json", cwd=folder)
     assert listing.returncode == 2, listing.stdout + listing.stderr
 
-    (line,) = re.findall("`(.*?)`", json.loads(listing.stdout)["error"])
-    edit(folder / "my-raft.toml", "peer =", f"{line}\npeer =")
+    assert list(folder.glob("store/test-adapter/**/n1/stdout.log"))
+
+    for line in re.findall("`(.*?)`", json.loads(listing.stdout)["error"]):
+        edit(folder / "my-raft.toml", "peer =", f"{line}\npeer =")
     run = raftmon(*SHORT_RUN, cwd=folder)
     assert run.returncode == 0, run.stdout + run.stderr
 
@@ -182,3 +184,20 @@ def test_a_status_that_the_file_does_not_name_is_no_lost_write(folder, line, sta
     edit(folder / "my-raft.toml", "peer =", f"not_leader = ': 2'\n{line}\npeer =")
     run = raftmon(*SHORT_RUN, "--duration", 4, cwd=folder)
     assert run.returncode == status, run.stdout + run.stderr
+
+
+@pytest.mark.servers
+def test_a_server_on_localhost_runs_through_the_monitor(folder):
+    edit(folder / "my-raft.toml", ":8000", ":800{i}")
+    edit(folder / "my-raft.toml", "server.py {host}", "server.py localhost")
+    edit(folder / "my-raft.toml", 'peer = "{host}', 'peer = "localhost')
+    run = raftmon(*SHORT_RUN, "--rule", "MsgApp delay 5ms", cwd=folder)
+    assert run.returncode == 0, run.stdout + run.stderr
+
+
+@pytest.mark.servers
+def test_a_shared_folder_is_named_and_nothing_is_judged(folder):
+    edit(folder / "server.py", 'Path("journal.jsonl")', 'Path(__file__).with_name(f"{sys.argv[1]}.jsonl")')
+    run = raftmon(*SHORT_RUN, "--json", cwd=folder)
+    assert run.returncode == 2, run.stdout + run.stderr
+    assert f"share the folder {folder}" in run.stdout

@@ -236,3 +236,26 @@ def test_a_confirmed_write_succeeds_only_if_it_is_read_back(answering):
     client._timeout_s = 0.2
     with pytest.raises(Indefinite):
         client.write("k", 2)
+
+
+@pytest.mark.parametrize("get", ["tcp://{host}:PORT GET {key_base64} {key}", "GET http://{host}:PORT/{key_base64}"])
+def test_base64_is_escaped_only_in_a_url(tmp_path, get):
+    received = []
+
+    class Recording(socketserver.BaseRequestHandler):
+        def handle(self):
+            received.append(self.request.recv(1000))
+            self.request.sendall(b"HTTP/1.0 404 no such key\r\n\r\n")
+
+    with serving(("127.0.0.1", 0), Recording) as server:
+        get = get.replace("PORT", str(server.server_address[1]))
+        connect(tmp_path, get=get, put="true {key} {value}", **{"headers.Key": "{key_base64} {key}"}).read("k ?1")
+    assert b" ayA/MQ== k%20%3F1" in received[0]
+    assert (b"/ayA%2FMQ%3D%3D" in received[0]) == ("http" in get)
+
+
+@pytest.mark.parametrize(("missing", "outcome"), [("^EXIT 1", Indefinite), ("absent", Definite)])
+def test_a_bare_failure_does_not_show_that_a_cas_found_no_key(tmp_path, missing, outcome):
+    cas = "sh -c 'echo absent; exit 1' {key} {expected} {value}"
+    with pytest.raises(outcome):
+        connect(tmp_path, get="true {key}", put="true {key} {value}", cas=cas, missing=missing).cas("k", 1, 2)

@@ -181,3 +181,14 @@ def test_a_server_need_not_be_executable_after_its_interpreter(describe, tmp_pat
     assert command.argv[-2:] == ("-jar", str(jar))
     with pytest.raises(InputError, match="not executable"):
         system(describe(node="'$SERVER'"), with_server(path, str(jar), {}))
+
+
+def test_a_step_before_the_server_runs_in_its_data_folder_and_only_at_the_first_start(tmp_path):
+    path = tmp_path / "mine.toml"
+    requests = 'put = "true {key} {value}"\nget = "true {key}"'
+    path.write_text(f'node = "ls"\ninit = "before: mkdir of-{{name}}"\n{requests}')
+    new = Topology.star(3)
+
+    for topology in (new, new.with_members(new.node_names())):
+        command = system(str(path)).command(new.nodes[0], topology, tmp_path / "n1")
+        assert subprocess.check_output(command.argv, text=True) == "of-n1\n"

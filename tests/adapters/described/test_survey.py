@@ -101,7 +101,33 @@ def test_a_refusal_that_counts_as_acknowledged_is_named_with_lines_that_work(tmp
 
     report = check(tmp_path, REFUSALS[form](), list_lines(mistake))
     assert (report.mistake, report.warning, report.is_settled) == ("", "", True)
-    assert [row.meaning for row in report.rows if row.request == "put"] == ["acknowledged", "not_leader", "not_leader"]
+    assert [row.meaning for row in report.rows if row.request == "put"] == ["acknowledged", "failed", "failed"]
+
+
+@pytest.mark.parametrize("refusal", ['200 {"success": false, "leader": null}', '200 {"error": "x"}', '200 {"code": 2}'])
+def test_no_advice_turns_an_unknown_outcome_into_a_certain_one(tmp_path, refusal):
+    lines = list_lines(check(tmp_path, Servers("200 ok", refusal, unserved=refusal), are_ready=False).mistake)
+    patterns = Description(tmp_path / "mine.toml", REQUIRED + "\n".join(lines)).patterns
+
+    assert lines[0] == "only_leader_answers = true"
+    for response in (refusal, '200 {"success": false, "index": 7}'):
+        assert [name for name, pattern in patterns.items() if pattern.search(response)] == ["failed"]
+
+
+@pytest.mark.parametrize("form", ['200 {"success": false, "why": "%s"}', "500 %s"])
+def test_the_advice_for_missing_keys_matches_no_other_failure(tmp_path, form):
+    lines = list_lines(check(tmp_path, Servers("200 ok", "503 not leader", absent=form % "absent")).warning)
+    missing = Description(tmp_path / "mine.toml", REQUIRED + "\n".join(lines)).patterns["missing"]
+    assert missing.search(form % "absent")
+    assert not missing.search(form % "timeout")
+
+
+def test_a_cluster_that_stops_committing_is_no_mistake_of_the_file(tmp_path):
+    servers = Servers("200 ok", "200 ok", forwards=True)
+    respond = servers.respond
+    failure = Response(True, '200 {"success": false}')
+    servers.respond = lambda *request: respond(*request) if len(servers.store) < 4 else failure
+    assert not check(tmp_path, servers, are_ready=False).mistake
 
 
 def test_the_proposed_patterns_take_no_other_status_for_a_success_or_a_missing_key(tmp_path):

@@ -17,10 +17,20 @@ class ScriptedChecker:
     """An adapter and its ``FileChecker``, which repeats the last report. ``rounds`` has (second, nodes, are ready)."""
 
     def __init__(self, virtual_time, *reports):
+        self.here = None
         self.rounds = []
         self.use_folder = Mock()
         self._time = virtual_time
         self._reports = list(reports)
+
+    def attach(self, system):
+        system.here = self.here
+        system.survives = ()
+        system.list_own_ports = self.list_own_ports
+        system.make_file_checker = self.make_file_checker
+
+    def list_own_ports(self, _topology):
+        return {}
 
     def make_file_checker(self, _topology, read_log):
         self.read_log = read_log
@@ -33,7 +43,7 @@ class ScriptedChecker:
 
 def test_rounds_run_during_a_slow_start_and_then_until_nothing_is_suspect(simulation):
     checker = ScriptedChecker(simulation.time, SUSPECT, SUSPECT, SUSPECT, FileReport(warning="add missing"))
-    simulation.system.make_file_checker = checker.make_file_checker
+    checker.attach(simulation.system)
     simulation.system.ready_at_s["n1"] = 5
 
     simulation.start()
@@ -44,7 +54,7 @@ def test_rounds_run_during_a_slow_start_and_then_until_nothing_is_suspect(simula
 
 def test_a_mistake_fails_the_start(simulation):
     checker = ScriptedChecker(simulation.time, FileReport(mistake="put writes nothing"))
-    simulation.system.make_file_checker = checker.make_file_checker
+    checker.attach(simulation.system)
 
     with pytest.raises(FileMistake, match="put writes nothing"):
         simulation.start()
