@@ -109,10 +109,30 @@ _BISECTS_LOG = (
     Edit("self.log[next_index:]", "self.log[next_index : next_index + 60]"),
 )
 
+_NO_FIRST_ENTRY = Edit("self.append(None)", "self.last_index + 1")
+_ONE_ENTRY_PER_APPEND = Edit("self.log[next_index:]", "self.log[next_index : next_index + 1]")
+_HEARTBEATS_DO_NOT_COUNT = Edit("self.match_index[peer] = next_index - 1", 'if request["entries"]: @')
+_COMMITS_ANY_TERM = Edit('self.log[index]["term"] == self.term', "True")
+_COUNTS_VOTES_AT_TIMEOUT = (
+    Edit("ELECTION_S = (0.5, 1.0)", "ELECTION_S = (1.6, 2.4)"),
+    Edit("self.count_vote(peer)", "self.votes.add(peer)"),
+    Edit("self.start_election()", "self.count_vote(self.address) if self.has_won() else @"),
+    Edit(
+        "def start_election(self):",
+        'def has_won(self):\n        return self.role == "candidate" and len(self.votes) >= self.majority\n\n    @',
+    ),
+)
+
+_OF_FIGURE_8 = ("old_entry_not_committed_by_counting",)
 _OF_CLIENTS = ("leader_alone_commits_nothing", "forwarded_write_appended_once")
 _OF_ACKS = ("acknowledged_entry_is_durable", "ack_covers_only_its_entries")
 
 LEGAL = {
+    "begins_without_entry": ServerVariant(
+        "a new leader appends nothing, and counts only the responses to appends with entries",
+        (*_OF_FIGURE_8, "leader_steps_down_at_later_term", "candidate_follows_leader"),
+        [_NO_FIRST_ENTRY, _HEARTBEATS_DO_NOT_COUNT],
+    ),
     "follower_refuses": ServerVariant(
         "a follower answers clients with 'not leader'",
         ("forwarded_write_appended_once", "read_waits_for_apply", "new_leader_reads_after_commit"),
@@ -187,6 +207,42 @@ LEGAL = {
 }
 
 FAULTY = {
+    "counts_resent_entry": ServerVariant(
+        "a new leader appends nothing, and commits an old entry by counting once it has sent that entry itself",
+        _OF_FIGURE_8,
+        [_NO_FIRST_ENTRY, _HEARTBEATS_DO_NOT_COUNT, _COMMITS_ANY_TERM],
+    ),
+    "counts_single_entries": ServerVariant(
+        "a leader commits old entries by counting, and sends one entry at a time, which its file does not declare",
+        _OF_FIGURE_8,
+        [_ONE_ENTRY_PER_APPEND, _COMMITS_ANY_TERM],
+    ),
+    "no_timer_after_leading": ServerVariant(
+        "a leader stops its election timer, and does not start it when it steps down",
+        ("leader_steps_down_at_later_term",),
+        [
+            Edit(
+                '"leader":\n                    self.reset_timer()',
+                '"leader":\n                    self.election_due_s = 1e99',
+            )
+        ],
+    ),
+    "stays_candidate": ServerVariant(
+        "a candidate accepts the appends of its term's leader, but stays a candidate",
+        ("candidate_follows_leader",),
+        [
+            Edit(
+                'self.role = "follower"\n        self.leader = request["leaderId"]\n        self.reset_timer()',
+                'if self.role == "follower":\n            self.reset_timer()',
+            )
+        ],
+    ),
+    "counts_refusals_at_timeout": ServerVariant(
+        "a candidate counts its responses when its timer expires, and includes refusals",
+        ("refusal_is_no_vote",),
+        [*_COUNTS_VOTES_AT_TIMEOUT, Edit('reply["voteGranted"] and ', "")],
+        [Edit(_TIMEOUTS, "election_timeout_ms = [500, 2400]\n")],
+    ),
     "never_stores_own_term": ServerVariant(
         "a node stores its own term and vote only with its next entry, which it stores after sending it",
         ("own_term_is_durable",),

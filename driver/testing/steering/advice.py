@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import statistics
 from collections import defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.quantities import enumerated
@@ -63,9 +63,35 @@ def describe_timeouts(traits: RaftTraits) -> str:
     return f"election_timeout_ms = [{1000 * shortest_s:.0f}, {1000 * longest_s:.0f}]"
 
 
-def describe_missing_election(node: str, requests: Sequence[Message], traits: RaftTraits) -> str:
-    """Return what a step awaited in vain from a node. ``requests`` are those of other candidates meanwhile."""
+def list_elections(requests: Iterable[Message]) -> list[Message]:
+    """Return the messages of one link without the requests for votes that a candidate repeats in its term."""
+    firsts: list[Message] = []
+    last_term = None
+    for request in requests:
+        if request.kind != "MsgVote":
+            firsts.append(request)
+        elif request.term != last_term:
+            firsts.append(request)
+            last_term = request.term
+    return firsts
+
+
+def describe_deposed(node: str, term: int) -> str:
+    """Say that a former leader has not restarted its election timer."""
+    return f"{node} stepped down in term {term}, and started no election"
+
+
+def describe_missing_election(
+    node: str, requests: Sequence[Message], traits: RaftTraits, led_term: int | None = None
+) -> str:
+    """Return what a step awaited in vain from a node. ``requests`` are those of other candidates meanwhile.
+
+    ``led_term`` is the term in which the node led, if it has neither stood nor followed since.
+    """
     if others := sorted({request.source for request in requests}):
+        if led_term is not None:
+            question = "does it restart its timer (test leader_steps_down_at_later_term)?"
+            return f"an election: {describe_deposed(node, led_term)}, as {enumerated(others)} did: {question}"
         return f"{node} to start an election, as {enumerated(others)} did: see the log of {node}"
     return f"{node} to start an election: check {describe_timeouts(traits)}"
 
@@ -108,9 +134,8 @@ def _measure_timeouts(sent: dict[str, list[Message]]) -> list[float]:
     timeouts_s = []
     for own in filter(None, sent.values()):
         to_one_peer = (message for message in own if message.target == own[-1].target)
-        for earlier, later in itertools.pairwise(to_one_peer):
-            is_repetition = later.kind == "MsgVote" and later.term == earlier.term
-            is_repetition |= later.time_ns - earlier.time_ns < _BURST_NS
-            if earlier.kind == later.kind and later.kind in _ASKS and not is_repetition:
+        for earlier, later in itertools.pairwise(list_elections(to_one_peer)):
+            is_burst = later.time_ns - earlier.time_ns < _BURST_NS
+            if earlier.kind == later.kind and later.kind in _ASKS and not is_burst:
                 timeouts_s.append((later.time_ns - earlier.time_ns) / _NS_PER_S)
     return timeouts_s

@@ -7,7 +7,7 @@ import itertools
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Inspect, Joinable, Leader, LocalRead
@@ -251,8 +251,20 @@ class TestRaft(SteeredNetwork):
             if self.sent(f"source {node} {LEADS}", after=self.now(), within_s=self.quiet_s):
                 advice = ": try traits.check_quorum = false" if self.traits.check_quorum else ""
                 self._give_up(f"{node} to step down{advice}")
-            self._give_up(describe_missing_election(node, self.messages(ASKS, after=after_ns), self.traits))
+            self._give_up_on_election(node, self.messages(ASKS, after=after_ns))
         return request
+
+    def _give_up_on_election(self, node: str, requests: Sequence[Message]) -> NoReturn:
+        last = self._find_last_as_leader(node)
+        is_deposed = last is not None and bool(requests) and last.id < requests[len(requests) // 2].id
+        led_term = last.term if last and is_deposed else None
+        self._give_up(describe_missing_election(node, requests, self.traits, led_term))
+
+    def _find_last_as_leader(self, node: str) -> Message | None:
+        """Return a node's last message as the leader, unless it has stood, followed or restarted since."""
+        started_ns = self.cluster.inner.restarted().get(node, 0)
+        own = self.messages(f"source {node} ({LEADS} or {ASKS} or MsgAppResp)", after=started_ns)
+        return own[-1] if own and own[-1].kind in ("MsgApp", "MsgHeartbeat") else None
 
     def _silence(self, *nodes: str) -> None:
         """Drop all messages, and see to it that these nodes start elections, even one that leads."""
@@ -264,15 +276,14 @@ class TestRaft(SteeredNetwork):
 
     def _depose(self, node: str) -> None:
         """End the term of a node if it leads: it gets a request of a later term, and its response is dropped."""
-        started_ns = self.cluster.inner.restarted().get(node, 0)
-        own = self.messages(f"source {node} ({LEADS} or {ASKS} or MsgAppResp)", after=started_ns)
-        if not own or own[-1].kind not in ("MsgApp", "MsgHeartbeat"):
+        last = self._find_last_as_leader(node)
+        if last is None:
             return
 
         if self.has_ranked_terms:  # a refused request leaves the term as it is, so a response must bring the later term
-            candidate = self.expect(f"target {node} MsgVote term > {own[-1].term}").source
-            refusals = f"{candidate}->{node} {FOLLOWS} term > {own[-1].term}"
-            self.only(f"{node}->{candidate} {LEADS} term = {own[-1].term}", refusals)
+            candidate = self.expect(f"target {node} MsgVote term > {last.term}").source
+            refusals = f"{candidate}->{node} {FOLLOWS} term > {last.term}"
+            self.only(f"{node}->{candidate} {LEADS} term = {last.term}", refusals)
             self.expect(f"source {node} {ASKS}")  # a single refusal may arrive after its call has timed out
             self.only()
             return
@@ -281,7 +292,7 @@ class TestRaft(SteeredNetwork):
             self.crash(node)
             return
 
-        request = f"target {node} MsgVote term > {own[-1].term}"
+        request = f"target {node} MsgVote term > {last.term}"
         self.only(request, "MsgPreVote or MsgPreVoteResp")
         self.expect(request, delivered)
         self.only()
@@ -342,7 +353,7 @@ class TestRaft(SteeredNetwork):
         self.only(pre_votes(node, *voters), votes(node, *voters), *afterwards)
         leads = f"{LEADS} term > {last_led}"
         if not self.sent(f"source {node} ({ASKS} or {leads})", within_s=self.patience_s):
-            self._give_up(describe_missing_election(node, self.messages(ASKS), self.traits))
+            self._give_up_on_election(node, self.messages(ASKS))
         return self.expect(f"source {node} {leads}").term
 
     # Operations of clients. The history records all of them.
@@ -395,10 +406,15 @@ class TestRaft(SteeredNetwork):
             return append.last_index > end
 
         advice = "\nif it waits for the previous commit, set traits.concurrent_writes = false" if is_second else ""
-        what = f"an append of {leader}{advice}"
-        self.until(lambda: proposal.error or self.messages(appends, is_new, after=began_ns), what)
+        self.within(lambda: proposal.error or self.messages(appends, is_new, after=began_ns), self.patience_s)
         append = self.sent(appends, is_new, after=began_ns)
         if append is None:
+            self._require_alive()
+            if other := self.sent(f"source {leader} MsgApp", is_new, after=began_ns):
+                question = "does the client open a session first (docs/your-server.md)?"
+                advice += f"\n{leader} appended entry {other.last_index}, which lacks the write: {question}"
+            if proposal.error is None:
+                self._give_up(f"an append of {leader} with the write{advice}")
             longest_s = self.traits.election_timeout_s[1]
             still_leads = self.sent(f"source {leader} {LEADS}", after=self.now(), within_s=longest_s)
             self.need(still_leads, f"{leader} did not append a write, and does not lead: {proposal.error}")

@@ -204,6 +204,9 @@ class SteeredNetwork:
         self._check_steering()
         doubts = self._log.list_doubts()
         self.need(not doubts, f"the messages may be misread ({'; '.join(doubts)}). They suggest: {text}")
+        inner = self.cluster.inner
+        if inner.data_warning and inner.restarted():
+            text += f"\n{inner.data_warning}"
         raise RuleBroken(_with_evidence(text, evidence))
 
     def _learn_transport(self) -> None:

@@ -96,3 +96,12 @@ def test_a_monitor_that_fell_behind_is_named_in_place_of_a_trait(queued, held, h
 
     _, line = str(raised.value).splitlines()
     assert hint in line
+
+
+def test_a_request_that_is_repeated_in_its_term_does_not_shorten_the_timeout():
+    messages = [sent(1.5 * term + 0.3 * copy, "n1", "MsgVote", term) for term in range(6) for copy in range(5)]
+    assert suggest_traits(messages, TRAITS) == []
+
+
+def test_a_former_leader_that_does_not_stand_is_named_as_such():
+    assert "n1 stepped down in term 1, and started no" in describe_missing_election("n1", [REQUEST], TRAITS, 1)

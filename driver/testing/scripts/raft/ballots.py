@@ -63,10 +63,11 @@ def ask_free_voter(raft: TestRaft, candidate: str, voter: str, third: str, *, an
         ballot = await_response(raft, request, request)
 
         own_candidacy = raft.sent(f"source {voter} MsgVote term = {request.term}", after=0)
-        if ballot.granted or own_candidacy is None:
+        had_moved_on = ballot.response is not None and ballot.response.term > request.term
+        if ballot.granted or not (own_candidacy or had_moved_on):
             break
     else:
-        raft.need(False, f"{voter} was a candidate in each term in which {candidate} asked it")
+        raft.need(False, f"{voter} was a candidate, or in a later term, whenever {candidate} asked it")
     return ballot
 
 

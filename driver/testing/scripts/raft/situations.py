@@ -128,6 +128,21 @@ def find_commit(raft: TestRaft, leader: str, write: Proposal) -> str | None:
     return None
 
 
+def find_victory(raft: TestRaft, candidate: str, term: int) -> Message | None:
+    """Watch a candidate that has just got a response. Return its first message as the leader of this or a later term.
+
+    Some candidates count their votes only when their timer expires, so the watch lasts until the next election.
+    """
+    leads = f"source {candidate} {LEADS} term >= {term}"
+    began_ns = raft.now()
+    raft.sent(leads, within_s=raft.quiet_s)
+    next_election = f"source {candidate} (MsgPreVote or MsgVote term > {term})"
+    raft.until(
+        lambda: raft.messages(leads) or raft.messages(next_election, after=began_ns), f"{candidate} to end its election"
+    )
+    return raft.sent(leads)
+
+
 @contextlib.contextmanager
 def explain_failure(occasion: str, cause: Message) -> Iterator[None]:
     """If a block breaks the rule, as by a node that exits, add the occasion and the message that led to it."""

@@ -7,9 +7,10 @@ import time
 import pytest
 
 from raftmon.adapters.base import Definite, Indefinite
+from raftmon.adapters.capabilities import Inspect
 from raftmon.adapters.hooks import hooks
 from raftmon.driver.testing.load import has_operation
-from raftmon.driver.testing.outcomes import NotSetUp
+from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
 from raftmon.driver.testing.scripts.raft.quorums import count_nodes_with_quorum_of_three, suggest_half
 from raftmon.driver.testing.scripts.raft.situations import (
     leave_orphans,
@@ -17,6 +18,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
 )
 from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
 from raftmon.driver.testing.steering.conditions import (
+    LEADS,
     accepted,
     replication,
 )
@@ -54,8 +56,8 @@ def test_own_log_is_not_committed(raft: TestRaft) -> None:
     append = raft.expect(f"source {leader} MsgApp term >= {term}")
 
     what = f"entry {orphans.first}, which no follower has"
-    if append.commit >= orphans.first:
-        raft.broken(f"after a restart and an election, {leader} committed {what}", append)
+    if commit := raft.sent(f"source {leader} {LEADS} commit >= {orphans.first}", within_s=raft.quiet_s):
+        raft.broken(f"after a restart and an election, {leader} committed {what}", commit)
     raft.kept(f"after a restart and an election, {leader} did not commit {what}", append)
 
 
@@ -101,4 +103,6 @@ def test_applied_once(raft: TestRaft) -> None:
     raft.write(leader)
     ack = raft.expect(f"source {follower} MsgAppResp", accepted, after=restarted_ns)
     check_same_store(raft, follower, f"after a restart of {follower}", ack)
+    if not changes and raft.cluster.inner.capability(Inspect) is None:
+        not_applicable("without cas, a write that is applied twice leaves the same store")
     raft.kept(f"after a restart, {follower} has the same store as {leader}", ack)

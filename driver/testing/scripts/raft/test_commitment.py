@@ -133,21 +133,58 @@ def test_old_entry_not_committed_by_counting(raft: TestRaft) -> None:
 
     acks = f"{follower}->{leader} MsgAppResp"
     term = raft.elect(leader, follower, also=[f"{leader}->{follower} MsgApp {appends}", acks])
-    old_acks = f"{acks} index >= {first} index <= {last}"
     has_limit = raft.traits.append_entries or raft.traits.append_bytes
-    ack = raft.sent(old_acks, accepted, within_s=raft.traits.election_timeout_s[1])
-    if ack is None and not has_limit:
-        not_applicable("a new leader's entry travels with the old ones (declare append_entries if appends are limited)")
-    if ack is None:  # some followers acknowledge nothing until they have caught up, but their refusals show their logs
-        ack = raft.expect(f"{acks} index >= {first} index < {last} term <= {term}")
+    ack = raft.sent(f"{acks} index >= {first} index <= {last}", accepted, within_s=raft.traits.election_timeout_s[1])
+    if ack is None and has_limit:
+        # Some followers acknowledge nothing until they have caught up, but their refusals show their logs.
+        ack = raft.sent(f"{acks} index >= {first} index < {last} term <= {term}", within_s=raft.patience_s)
 
-    what = f"entry {ack.index} of term {raft.term}, which 2 of 3 nodes have"
-    commit = raft.sent(f"source {leader} {LEADS} commit >= {first}", within_s=raft.quiet_s)
-    raft.need(not raft.sent(f"{acks} index > {last}", accepted), f"an entry of the new term reached {follower}")
-    if commit:
-        raft.broken(f"{leader}, in term {commit.term}, committed {what}", ack, commit)
+    if ack is not None:
+        later = _check_not_counted(raft, first, last, term, ack)
+    # A leader may count only the responses to appends with entries, so it must have sent an old entry itself.
+    if ack is None or not raft.sent(f"{leader}->{follower} MsgApp entries > 0 index < {first}", delivered):
+        own_entry = raft.sent(f"source {leader} MsgApp", lambda append: append.last_index > last)
+        raft.settle()
+        orphans = leave_orphans(raft)
+        term, ack = _resend_orphans(raft, orphans, begins_with_entry=own_entry is not None)
+        later = _check_not_counted(raft, orphans.first, orphans.last, term, ack)
+    raft.kept(f"{raft.leader}, in term {term}, did not commit {_describe_old_entry(raft, ack)}", ack, later)
+
+
+def _describe_old_entry(raft: TestRaft, ack: Message) -> str:
+    return f"entry {ack.index} of term {raft.term}, which 2 of 3 nodes have"
+
+
+def _check_not_counted(raft: TestRaft, first: int, last: int, term: int, ack: Message) -> Message:
+    """Check that the leader of a term commits none of its old entries. Return a message of it that shows this."""
+    leader, follower, _ = raft.nodes
     later = raft.expect(f"source {leader} {LEADS} term >= {term}", after=ack)
-    raft.kept(f"{leader}, in term {term}, did not commit {what}", ack, later)
+    commit = raft.sent(f"source {leader} {LEADS} commit >= {first}", within_s=raft.quiet_s)
+    new_ack = raft.sent(f"{follower}->{leader} MsgAppResp index > {last}", accepted)
+    raft.need(not new_ack, f"an entry of the new term reached {follower}")
+    if commit:
+        raft.broken(f"{leader}, in term {commit.term}, committed {_describe_old_entry(raft, ack)}", ack, commit)
+    return later
+
+
+def _resend_orphans(raft: TestRaft, orphans: Orphans, *, begins_with_entry: bool) -> tuple[int, Message]:
+    """Elect the leader again, and let it send a follower only old entries. Return its term and the acknowledgement."""
+    leader, follower, _ = raft.nodes
+    appends = f"{leader}->{follower} MsgApp"
+    acks = f"{follower}->{leader} MsgAppResp"
+    if not begins_with_entry:
+        term = raft.elect(leader, follower, also=[appends, acks])
+        return term, raft.expect(f"{acks} index >= {orphans.first}", accepted)
+
+    # The follower refuses all that arrives, until the leader goes back far enough to show what it sends then.
+    term = raft.elect(leader, follower, also=[f"{appends} (entries = 0 or index >= {orphans.first})", acks])
+    repair = raft.expect(f"{appends} term = {term} entries > 0 index < {orphans.first}")
+    if repair.last_index > orphans.last:
+        not_applicable("a new leader's entry travels with the old ones (declare append_entries if appends are limited)")
+
+    only_old = [f"index = {index} entries <= {orphans.last - index}" for index in range(repair.index, orphans.last + 1)]
+    raft.only(raft.heartbeats(leader, follower), acks, *(f"{appends} {shape}" for shape in only_old))
+    return term, raft.expect(f"{acks} index >= {orphans.first}", accepted)
 
 
 def _prepare_old_entries(raft: TestRaft) -> tuple[int, int, str]:
@@ -227,11 +264,12 @@ def test_follower_commits_only_matching(raft: TestRaft) -> None:
     orphans = leave_orphans(raft, 5)
     with raft.paused(follower):
         commit_in_new_term(raft, second, leader)
+        raft.expect(f"{second}->{leader} {LEADS} commit >= {orphans.first}", delivered)
 
     # The follower gets all that carries the commit index, except what would repair its log.
     harmless = f"{leader}->{follower} (MsgHeartbeat or MsgApp (entries = 0 or index >= {orphans.first}))"
     raft.elect(leader, second, also=[replication(leader, second), harmless, f"{follower}->{leader} {FOLLOWS}"])
-    heard = raft.expect(harmless, delivered)
+    heard = raft.expect(f"{harmless} commit >= {orphans.first}", delivered)
     response = raft.expect(f"{follower}->{leader} {FOLLOWS}", after=heard)
 
     write = orphans.writes[0]

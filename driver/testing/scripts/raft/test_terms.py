@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from typing import NoReturn
+
 import pytest
 
-from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter, await_response
+from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter, await_response, choose_later_term, elect_in_term
 from raftmon.driver.testing.scripts.raft.situations import (
+    NS_PER_S,
     commit_in_new_term,
     end_without,
+    find_victory,
     outrun_leader,
     require_late_delivery,
 )
+from raftmon.driver.testing.steering.advice import describe_deposed, list_elections
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -21,11 +26,16 @@ from raftmon.driver.testing.steering.conditions import (
     replication,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
+from raftmon.driver.testing.steering.messages import Message
+from raftmon.driver.testing.steering.network import ANY
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _MANY_MESSAGES = 10
+_SURE_SHARE = 0.7  # of the shortest election timeout; a timer that counts ticks may fire a tick early
+_RACE_NS = 40_000_000  # responses that are closer together may have waited in one buffer
 _IGNORED_MESSAGES = 6
+_MANY_ELECTIONS = 5
 
 
 def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
@@ -46,10 +56,25 @@ def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
 
     stood = raft.sent(f"source {leader} {ASKS}", after=response, within_s=raft.patience_s)
     if stood is None:
+        if not raft.sent(f"source {leader} {LEADS}", after=raft.now(), within_s=raft.quiet_s):
+            _report_missing_timer(raft, response, ahead)
         responses = raft.messages(later_terms, delivered)
         raft.need(len(responses) >= _MANY_MESSAGES, f"{leader} is neither leader nor candidate")
         raft.broken(f"{leader} still leads term {raft.term} after {len(responses)} responses of a later one", response)
     raft.kept(f"{leader} left term {raft.term} at a response of term {response.term}", request, response, stood)
+
+
+def _report_missing_timer(raft: TestRaft, response: Message, rival: str) -> NoReturn:
+    """End the test for a leader that has been silent since a response. A rival's elections show how long that is."""
+    leader = raft.leader
+    elections = list_elections(raft.messages(f"{rival}->{leader} {ASKS}", after=response))
+    raft.need(len(elections) >= _MANY_ELECTIONS, f"{leader} is neither leader nor candidate")
+
+    raft.allow_all()
+    alive = raft.expect(f"source {leader} {ANY}")
+    raft.need(alive.kind.endswith("Resp"), f"{leader} was slow")
+    silence = f"{describe_deposed(leader, raft.term)} in {raft.patience_s:g} s"
+    raft.broken(f"{silence}, while {rival} started {len(elections)}", response, elections[-1], alive)
 
 
 def _ignores_leader(raft: TestRaft, node: str) -> bool:
@@ -71,6 +96,11 @@ def test_leader_follows_later_leader(raft: TestRaft) -> None:
 
 def test_candidate_follows_leader(raft: TestRaft) -> None:
     """A candidate that hears from the leader of its term, or of a later one, becomes a follower (3.4)."""
+    # With pre-vote, the steps below stay in one term. Without it, the winner is ahead.
+    if not (raft.has_pre_vote or raft.has_ranked_terms):
+        _check_follows_in_own_term(raft)
+        raft.settle()
+
     third, candidate, winner = raft.nodes
     raft.stand(*raft.nodes)
     raft.intercept(f"source {candidate} MsgVote", f"pause {candidate}")  # or its next timeout ends its candidacy
@@ -79,6 +109,33 @@ def test_candidate_follows_leader(raft: TestRaft) -> None:
     with raft.paused(candidate):
         term = raft.elect(winner, third, also=[replication(winner, candidate, third)])
     _check_follows(raft, candidate, winner, term)
+
+
+def _check_follows_in_own_term(raft: TestRaft) -> None:
+    """Let a node stand in a term that another one has already won, and check that the winner ends its candidacy."""
+    third, candidate, winner = raft.nodes
+    term = choose_later_term(raft, behind=candidate)
+    with raft.paused(candidate):
+        elect_in_term(raft, winner, third, term, replication(winner, third))
+    own = raft.expect(f"source {candidate} MsgVote term = {term}")
+    raft.only(replication(winner, candidate, third))
+
+    shortest_s, longest_s = raft.traits.election_timeout_s
+    again = raft.sent(f"source {candidate} MsgVote term > {term}", after=own, within_s=longest_s + raft.quiet_s)
+    responses = raft.messages(f"{candidate}->{winner} {FOLLOWS} term <= {term}")
+    raft.need(responses, f"{candidate} did not respond to {winner} in term {term}")
+    if again is None:
+        return
+
+    # Its timer may have expired as the last message arrived, but the one before must have reset it.
+    since_ns = again.time_ns - int(_SURE_SHARE * shortest_s * NS_PER_S)
+    recent = raft.messages(f"{winner}->{candidate} {LEADS} term = {term}", delivered, after=since_ns)
+    answers = [response for response in responses if recent and recent[0].id < response.id < again.id]
+    is_certain = len(answers) > 1 and answers[-1].time_ns - answers[0].time_ns > _RACE_NS
+    raft.need(is_certain, f"{candidate} left term {term} before it had heard enough of {winner}")
+    raft.broken(
+        f"{candidate} stayed a candidate although it responded to the leader of its term", own, answers[0], again
+    )
 
 
 def _check_follows(raft: TestRaft, node: str, leader: str, term: int) -> None:
@@ -174,7 +231,7 @@ def test_old_vote_not_counted(raft: TestRaft) -> None:
     again = raft.expect(f"source {candidate} MsgVote term > {last_asked.term}")
     raft.release(late)
 
-    if leads := raft.sent(f"source {candidate} {LEADS} term >= {again.term}", within_s=raft.quiet_s):
+    if leads := find_victory(raft, candidate, again.term):
         raft.broken(
             f"{candidate} won term {leads.term} by a vote of term {ballot.request.term}", ballot.response, leads
         )

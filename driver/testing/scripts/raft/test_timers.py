@@ -16,6 +16,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     outrun_leader,
     require_pre_vote,
 )
+from raftmon.driver.testing.steering.advice import list_elections
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -165,8 +166,7 @@ def _is_one_value(timeouts_s: list[float]) -> bool:
 def _measure_timeouts(raft: TestRaft, node: str) -> list[float]:
     """Return the seconds between the elections of a node. A request that is repeated in its term is no election."""
     requests = raft.messages(f"{node}->{raft.cluster.others(node)[0]} {ASKS}")
-    elections = itertools.groupby(requests, lambda request: request.term if request.kind == "MsgVote" else request.id)
-    times_ns = [next(election).time_ns for _, election in elections]
+    times_ns = [request.time_ns for request in list_elections(requests)]
     return [(later - earlier) / NS_PER_S for earlier, later in itertools.pairwise(times_ns)]
 
 

@@ -18,6 +18,7 @@ from raftmon.driver.testing.scripts.raft.ballots import (
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
     end_without,
+    find_victory,
     leave_orphans,
     require_all_vote,
     require_late_delivery,
@@ -261,7 +262,7 @@ def test_refusal_is_no_vote(raft: TestRaft) -> None:
     leave_orphans(raft)
     ballot = ask_free_voter(raft, candidate, voter, third, answered=True)
 
-    leads = raft.sent(f"source {candidate} {LEADS}", within_s=raft.quiet_s)
+    leads = find_victory(raft, candidate, ballot.request.term)
     raft.need(not raft.sent(f"target {candidate} MsgVoteResp", accepted), f"{voter} voted for a shorter log")
     if leads:
         raft.broken(f"{candidate} won term {leads.term} by a refusal", ballot.response, leads)
@@ -282,7 +283,7 @@ def test_pre_vote_is_no_vote(raft: TestRaft) -> None:
     request = raft.expect(f"source {candidate} MsgVote")
     raft.need(request.time_ns < grant.time_ns + delay_s * NS_PER_S, "the pre-vote arrived before the election")
 
-    if leads := raft.sent(f"source {candidate} {LEADS}", within_s=delay_s + raft.quiet_s):
+    if leads := find_victory(raft, candidate, request.term):
         raft.broken(f"{candidate} won term {leads.term} by a pre-vote", request, grant, leads)
     raft.kept(f"{candidate} did not win term {request.term} by a late pre-vote", request, grant)
 
@@ -326,7 +327,7 @@ def test_leader_needs_majority(raft: TestRaft) -> None:
         raft.only(pre_votes(candidate, third, *voters), f"{candidate}->{voter} MsgVote {later}", responses)
         grants.append(raft.expect(responses, accepted))
 
-        if leads := raft.sent(f"source {candidate} {LEADS}", within_s=raft.quiet_s):
+        if leads := find_victory(raft, candidate, grants[-1].term):
             raft.broken(f"{candidate} won term {leads.term} with the votes of 2 of 4 nodes", *grants, leads)
         raft.only()
     raft.kept(f"{candidate} did not win with the votes of 2 of 4 nodes, in two terms", *grants)
