@@ -80,3 +80,15 @@ def test_the_first_message_that_a_codec_does_not_understand_is_told_with_the_pla
     assert decoder.taps.unparsed == len(b"vote x\nvote\n")
     assert decoder.taps.why.startswith("ValueError: invalid literal for int() with base 10: b'x' (test_unit_of.py:")
     assert decoder.taps.why in decoder.what_is_missing()
+
+
+def test_a_message_whose_end_is_known_early_is_awaited_and_a_wrong_frame_has_its_reason() -> None:
+    class FixedSize(LineTap):
+        def end_of(self, data: bytes | bytearray, place: int) -> int:
+            super().end_of(data, place)
+            return place + len(b"vote 17\n")
+
+    codec = Codec("lines", "", lambda start, _: start[:4] == b"vote", taps_of(FixedSize))
+    decoder, messages = decoded(codec, [("client", b"vote 16\nvote 1"), ("client", b"7\n"), ("client", b"?")])
+    assert [one.term for one in messages] == [16, 17]
+    assert "no word" in decoder.taps.why
