@@ -17,6 +17,7 @@ SYSTEMS = {
             "that rare but does not exclude it, because a sync asks no quorum.",
             "https://github.com/apache/zookeeper/blob/release-3.9.3/zookeeper-docs/src/main/resources/markdown/"
             "zookeeperInternals.md#L278",
+            stale_reads=True,
         ),
     )
 }

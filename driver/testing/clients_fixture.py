@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from raftmon.driver.analysis.results.documented import has_stale_reads
 from raftmon.driver.analysis.results.recovery import last_reads_result
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.verdict import check_history, stores_result
@@ -16,6 +17,7 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet, FleetStats
 from raftmon.driver.run.clients.plan import ClientPlan, connect_timeout_s
 from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
+from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.testing.blocks import block
 from raftmon.driver.testing.client_host import stays_on_router
@@ -26,6 +28,7 @@ from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import eventually
 
 _UNTIL_STOPPED_S = 24 * 3600.0
+_RECONNECT_S = 30.0
 _FLUSH_S = 10.0
 """How long the clients of a failed test may take to complete the history, after their last operation."""
 
@@ -111,6 +114,9 @@ class TestClients:
         finally:
             fleet.close()
 
+        if self._cluster.thorough and has_stale_reads(inner.system):
+            # A deposed leader may answer for seconds after a heal, and a stale final read would count as a lost write.
+            await_settled(inner, _RECONNECT_S, may_be_stale=True)
         self._cluster.final_reads = read_back(inner, workload(name, parameters), op_timeout_s)
         activity.ran_workload = True
         activity.client_counts = asdict(work.stats)

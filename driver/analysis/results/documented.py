@@ -33,10 +33,15 @@ def _read_instead_of_mismatch(operation: Operation) -> Operation:
     return operation
 
 
+def has_stale_reads(system: str) -> bool:
+    """Whether a system documents that reads may miss writes."""
+    promised = _find_promise(system)
+    return promised is not None and promised.stale_reads
+
+
 def allows_reads(system: str, history: History) -> bool:
     """Whether a system documents stale reads, and nothing else is wrong with this history of registers."""
-    promised = _find_promise(system)
-    if promised is None or not promised.stale_reads:
+    if not has_stale_reads(system):
         return False
     operations = [_read_instead_of_mismatch(operation) for operation in history]
     return check_safely(LocalReads(), history.with_operations(operations)).valid is Valid.YES

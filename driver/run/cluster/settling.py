@@ -18,12 +18,13 @@ _POLL_S = 0.2
 _MARKERS = itertools.count(1)
 
 
-def await_settled(cluster: Cluster, patience_s: float) -> list[str]:
+def await_settled(cluster: Cluster, patience_s: float, *, may_be_stale: bool = False) -> list[str]:
     """Write a marker, and return the nodes that do not return it within ``patience_s``.
 
-    A node that returns the marker has applied all earlier entries. Nothing is done unless reads are local.
+    A node that returns the marker has applied all earlier entries. Nothing is done unless reads are local, or
+    ``may_be_stale`` for another reason.
     """
-    if not has_local_reads(cluster.adapter):
+    if not (may_be_stale or has_local_reads(cluster.adapter)):
         return []
 
     topology = cluster.topology

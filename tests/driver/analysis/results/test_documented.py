@@ -21,6 +21,7 @@ def make_operation(at_ns, f, value, process=0, outcome=Outcome.OK, **more):
         ("nats", make_operation(30, "cas", [1, 3]), False),
         ("nats", make_operation(30, "read", 9), False),
         ("nats", make_operation(30, "read", 1, process=LAST_READS[0]), False),
+        ("zookeeper", make_operation(30, "cas", [2, 3], outcome=Outcome.FAIL, seen=1, has_seen=True), True),
         ("etcd", make_operation(30, "read", 1), False),
         ("mine.toml", make_operation(30, "read", 1), False),
     ],

@@ -7,6 +7,7 @@ import pytest
 
 from raftmon.adapters.base import Indefinite
 from raftmon.adapters.hooks import LOCAL_READS
+from raftmon.driver.analysis.results.documented import has_stale_reads
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.setup.topology import Topology
 
@@ -57,3 +58,13 @@ def test_nothing_is_written_if_reads_are_linearizable(virtual_time):
 
     assert settle(system, "n1 n2 n3") == []
     assert system.writers == []
+
+
+@pytest.mark.parametrize(("name", "waited_s"), [("nats", 3), ("zookeeper", 3), ("etcd", 0)])
+def test_a_deposed_leader_is_awaited_if_stale_reads_are_documented(virtual_time, name, waited_s):
+    system = LaggingSystem(virtual_time, 3)
+    system.promises = {}
+    cluster = SimpleNamespace(adapter=system, topology=Topology.star(3), alive=lambda: ["n3"])
+
+    assert await_settled(cluster, 10, may_be_stale=has_stale_reads(name)) == []
+    assert round(virtual_time.elapsed_s) == waited_s
