@@ -88,6 +88,7 @@ def _make_contract_config(arguments: argparse.Namespace) -> ContractConfig:
 
     return ContractConfig(
         system=arguments.path,
+        store=arguments.store,
         server=arguments.server,
         system_options=arguments.system_option,
         nodes=arguments.nodes,

@@ -96,6 +96,7 @@ class ContractConfig:
     nodes: int = 3
     start_timeout_s: float = START_S
     rounds: int = 1
+    store: Path = Path("store")  # gets the folder of a cluster that fails
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -197,6 +198,7 @@ def _run_contract_parts(config: ContractConfig, json_lines: Path, say: Callable[
     options = with_server(config.system, config.server, dict(map(system_option, config.system_options)))
     arguments = [config.system, "--nodes", str(config.nodes), "--start-timeout", f"{config.start_timeout_s:g}"]
     arguments += ["--options", orjson.dumps(options).decode(), f"--append-json={json_lines}"]
+    arguments.append(f"--store={config.store}")
 
     monitored = ["raftmon.driver.testing.monitored_contract", *arguments]
     is_described = config.system.endswith(".toml")

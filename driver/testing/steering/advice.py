@@ -91,7 +91,7 @@ def describe_missing_election(
     if others := sorted({request.source for request in requests}):
         if led_term is not None:
             question = "does it restart its timer (test leader_steps_down_at_later_term)?"
-            return f"an election: {describe_deposed(node, led_term)}, as {enumerated(others)} did: {question}"
+            return f"an election: {describe_deposed(node, led_term)}, unlike {enumerated(others)}: {question}"
         return f"{node} to start an election, as {enumerated(others)} did: see the log of {node}"
     return f"{node} to start an election: check {describe_timeouts(traits)}"
 
