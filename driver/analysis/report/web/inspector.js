@@ -1,6 +1,6 @@
 // The message inspector: the filters, the selected subject and the details around the sequence diagram.
 "use strict";
-/* global MessageTable, SequenceDiagram, buildRows, describeFate, summarizeFold, formatCount, formatTime, makeElement */
+/* global Axis, MessageTable, SequenceDiagram, buildRows, describeFate, summarizeFold, formatCount, formatTime, makeElement */
 
 const FILTERS = { node: "member", peer: "peer", kind: "kind", term: "term", key: "key" }; // and the ids of their controls
 const CONTEXT_ROWS = 7; // above a subject
@@ -19,6 +19,29 @@ function showDetails(title, fields) {
   for (const [name, value] of fields)
     if ((value ?? "") !== "") list.append(makeElement("dt", "", name), makeElement("dd", "", value));
   byId("details").replaceChildren(makeElement("h3", "", title), list);
+}
+
+/** Show the parts of an operation's latency as a waterfall, and the remarks of its trace, above its fields. */
+function showTrace({ parts, remarks }) {
+  const total = parts.reduce((sum, { ms }) => sum + ms, 0) || 1;
+  const list = makeElement("ol", "parts");
+  let elapsed = 0;
+  for (const { part, ms, link_ms: linkMs, until } of parts) {
+    const bar = makeElement("i", "");
+    Object.assign(bar.style, { marginLeft: `${(elapsed / total) * 99}%`, width: `${(ms / total) * 99}%` });
+    elapsed += ms;
+    const onLinks = linkMs ? ` (${linkMs.toFixed(3)} ms on links)` : "";
+    const item = makeElement("li", "");
+    item.append(makeElement("b", "", part), makeElement("span", "number", `${ms.toFixed(3)} ms`), bar);
+    item.append(makeElement("span", "hint", `until ${until}${onLinks}`));
+    list.append(item);
+  }
+  byId("details").firstChild.after(list, ...remarks.map((remark) => makeElement("p", "remark", remark)));
+}
+
+function showSubject(subject) {
+  showDetails(subject?.title ?? "Select a row to see its fields", subject?.fields ?? []);
+  if (subject?.operation?.trace) showTrace(subject.operation.trace);
 }
 
 function listFields(message, operations, run) {
@@ -81,9 +104,15 @@ class Inspector {
     const isNarrowed = byId("only").checked;
     const conditions = Object.fromEntries(Object.entries(FILTERS).map(([name, id]) => [name, byId(id).value.trim()]));
     const positions = table.filter({ ...conditions, troubled: byId("troubled").checked, ids: isNarrowed ? subjectIds : null });
-    const rows = buildRows(table, positions, this.context.notes, byId("fold").checked && !conditions.kind ? this.openFolds : null);
+    const clientRows = this.subject?.clientRows ?? [];
+    const folds = byId("fold").checked && !conditions.kind && !(isNarrowed && clientRows.length);
+    const rows = buildRows(table, positions, positions.length ? this.context.notes : [], folds ? this.openFolds : null);
+    const getTime = (row) => row.t ?? table.getTime(row);
+    for (const row of clientRows) rows.splice(Axis.lowerBound(rows, getTime, row.t), 0, row);
+    const clientLanes = clientRows.slice(0, 1).map(({ arrow }) => ({ node: arrow.source, stretches: [] }));
 
-    diagram.setRows(table, rows, this.context.lanes, isNarrowed ? new Set() : subjectIds);
+    diagram.meanings = new Map(this.subject?.operation?.trace?.steps);
+    diagram.setRows(table, rows, [...clientLanes, ...this.context.lanes], isNarrowed ? new Set() : subjectIds);
     diagram.cursor = this.chosen ? rows.indexOf(table.columns.id.indexOf(this.chosen.id)) : -1;
     diagram.scrollTo(period ? diagram.findTime(period.from) : 0);
 
@@ -100,16 +129,17 @@ class Inspector {
     this.subject = subject;
     this.subjectIds = new Set(messages.map((message) => message.id));
     this.chosen = null;
-    byId("only").checked = false;
+    byId("only").checked = Boolean(subject?.operation);
     byId("selection").hidden = !subject?.find;
     if (subject?.find) {
       for (const id of Object.values(FILTERS)) byId(id).value = "";
       byId("troubled").checked = false;
       byId("subject").textContent = `${subject.title} · ${formatCount(this.subjectIds.size, "message")}`;
     }
-    showDetails(subject?.title ?? "Select a row to see its fields", subject?.fields ?? []);
+    showSubject(subject);
     this.refresh();
     if (!subject) return;
+    if (subject.operation) return diagram.scrollTo(0);
 
     const first = diagram.findTime(messages[0]?.t ?? subject.t);
     const spareRows = diagram.pageRows - (diagram.findTime((messages.at(-1)?.t ?? subject.t) + 4e-6) - first);
@@ -130,7 +160,8 @@ class Inspector {
     } else if (row.positions) {
       const { content, fate } = summarizeFold(this.table, row.positions);
       showDetails(`${row.positions.length} heartbeats and responses`, [["from", formatTime(row.t)], ["sent", content], ["fate", fate.text]]);
-    } else showDetails(row.text, [["time", formatTime(row.t)]]);
+    } else if (row.arrow) showSubject(this.subject);
+    else showDetails(row.text, [["time", formatTime(row.t)]]);
   }
 
   toggleFold(fold) {

@@ -1,9 +1,11 @@
 // The rows of the time charts (chart.js), except for the lanes of nodes (leaders.js), applications (holders.js) and links (packets.js).
 "use strict";
-/* global Axis, OUTCOMES, Subjects, formatDuration, formatTime, holderRows, leadersRow, packetsRow, strokeLine */
+/* global Axis, Subjects, formatDuration, formatTime, holderRows, leadersRow, packetsRow, strokeLine */
 
 const BAR_LANE = 20;
 const MOST_BAR_LANES = 6;
+const REACH = 14; // pixels around the pointer
+const CROWD = 3;
 const DASHES = [[], [7, 3], [2, 3], [9, 3, 2, 3]];
 
 /** A row of labelled bars {start, stop, colour, texts, subject}. Bars that overlap get lanes of their own. */
@@ -105,9 +107,10 @@ function makeListedRow(page) {
 }
 
 function drawOperation(pen, ink, outcome, x, y) {
-  const colour = { ok: ink.blue, fail: ink.unsure, unknown: ink.violet, anomaly: ink.bad }[outcome];
+  const colour = { ok: ink.blue, conflict: ink.good, fail: ink.unsure, unknown: ink.violet, anomaly: ink.bad }[outcome];
   pen.fillStyle = pen.strokeStyle = colour;
   if (outcome === "ok") pen.fillRect(x - 1.25, y - 1.25, 2.5, 2.5);
+  else if (outcome === "conflict") pen.fillRect(x - 2, y - 0.75, 4, 1.5);
   else if (outcome === "fail") pen.strokeRect(x - 2, y - 2, 4, 4);
   else if (outcome === "unknown") pen.stroke(new Path2D(`M${x - 3} ${y - 3}l6 6m0 -6l-6 6`));
   else pen.fill(new Path2D(`M${x} ${y - 7}l7 12h-14z`));
@@ -123,8 +126,11 @@ function makeLatencyRow(page) {
   const hasUnanswered = latencies.length < operations.length;
   const toY = (ms) => (ms === null ? 7 : 88 - ((Math.log10(Math.max(ms, 0.1)) - lowest) / (highest - lowest)) * (hasUnanswered ? 66 : 80));
   const between = (start, stop) => operations.slice(...[start, stop].map((t) => Axis.lowerBound(operations, (each) => each.t, t)));
-  const words = { ok: "operation succeeded", fail: "failed", unknown: "outcome unknown", anomaly: "part of an anomaly" };
-  const outcomes = OUTCOMES.filter((outcome) => operations.some((operation) => operation.outcome === outcome));
+  const words = {
+    ok: "operation succeeded", conflict: "answered: compare-and-set conflict", fail: "failed", unknown: "outcome unknown",
+    anomaly: "part of an anomaly",
+  };
+  const outcomes = Object.keys(words).filter((outcome) => operations.some((operation) => operation.outcome === outcome));
   const powers = Array.from({ length: highest - lowest + 1 }, (_, n) => 10 ** (lowest + n));
 
   return {
@@ -147,8 +153,12 @@ function makeLatencyRow(page) {
     pick(t, y, width) {
       const pixel = page.view().span / width;
       const distance = (operation) => Math.hypot((operation.t - t) / pixel, toY(operation.ms) - y);
-      const [nearest] = between(t - 8 * pixel, t + 8 * pixel).sort((a, b) => distance(a) - distance(b));
-      return nearest && distance(nearest) < 10 ? Subjects.fromOperation(nearest) : null;
+      const near = between(t - REACH * pixel, t + REACH * pixel).filter((operation) => distance(operation) < REACH);
+      near.sort((a, b) => distance(a) - distance(b));
+      // In a crowd of marks, the reader means no particular one.
+      const isCrowded = near.length > CROWD && near[0].outcome !== "anomaly";
+      const chosen = (isCrowded && near.find(({ trace }) => trace)) || near[0];
+      return chosen ? Subjects.fromOperation(chosen) : null;
     },
   };
 }
@@ -233,9 +243,10 @@ function listMainRows(page) {
 /** The rows under "More charts". */
 function listFoldedRows(page) {
   const { service, rates } = page.story;
-  const [ok, failed, unknown] = service?.counts ?? [];
+  const [ok, refused, unknown] = service?.counts ?? [];
+  const failed = refused?.map((count, n) => count - service.conflicts[n]);
   return [
-    service && makeBinRow(page, "Throughput", service, { ok, failed, unknown }, "/s"),
+    service && makeBinRow(page, "Throughput", service, { ok, conflicts: service.conflicts, failed, unknown }, "/s"),
     service && makeBinRow(page, "Latency", service, { p50: service.p50, p99: service.p99 }, " ms"),
     makeStateRow(page, "Term", 2), makeStateRow(page, "Commit index", 4),
     rates?.kinds && makeBinRow(page, "Message kinds", rates, rates.kinds, "/s"),

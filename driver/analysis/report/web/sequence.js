@@ -28,6 +28,7 @@ class SequenceDiagram {
     this.handlers = handlers;
     this.rows = [];
     this.lanes = [];
+    this.meanings = new Map(); // what messages mean for the selected operation, by id
     this.drawnTop = 0;
     this.cursor = -1; // the number of the selected row
 
@@ -126,6 +127,7 @@ class SequenceDiagram {
 
     if (typeof row === "number") this.fillMessage(element, this.table.read(row));
     else if (row.positions) this.fillFold(element, row);
+    else if (row.arrow) this.fillClientRow(element, row);
     else {
       element.classList.add("note", row.style);
       element.append(makeCell("time", row.style === "gap" ? "" : row.t.toFixed(6)), this.drawLink(row.t, []), makeCell("text", row.text));
@@ -135,13 +137,22 @@ class SequenceDiagram {
 
   fillMessage(element, message) {
     const fate = describeFate(message);
+    const content = this.meanings.get(message.id) ?? describeContent(message, this.table.readOperations(message.id));
     element.classList.add("message", classifyKind(message.kind));
     element.classList.toggle("marked", this.marked.has(message.id));
     element.append(
       makeCell("time", message.t.toFixed(6)), this.drawLink(message.t, [message]), makeCell("kind", message.kind),
       makeCell("number", message.term || ""), makeCell("number", message.index || ""),
-      makeCell(message.reject ? "content invalid" : "content", describeContent(message, this.table.readOperations(message.id))),
+      makeCell(message.reject ? "content invalid" : "content", content),
       makeCell(`fate ${fate.style}`, fate.text),
+    );
+  }
+
+  fillClientRow(element, { t, kind, text, arrow }) {
+    element.classList.add("client");
+    element.append(
+      makeCell("time", t.toFixed(6)), this.drawLink(t, [arrow]), makeCell("kind", kind), makeCell("number"), makeCell("number"),
+      makeCell("content", text), makeCell("fate"),
     );
   }
 

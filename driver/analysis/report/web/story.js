@@ -113,6 +113,7 @@ class StoryPage {
     const moment = this.moments.indexOf(subject);
     byId("moment").value = moment < 0 ? "" : moment;
     this.inspector.select(subject);
+    if (subject.operation && !subject.operation.trace) window.raftmonFilter?.loadTrace(subject);
   }
 
   /** Select a subject, and bring the list into view. */

@@ -4,7 +4,7 @@
 "use strict";
 /* global messagesOf, formatDuration */
 
-const OUTCOMES = ["ok", "fail", "unknown", "anomaly"];
+const OUTCOMES = ["ok", "fail", "unknown", "anomaly", "conflict"];
 const LONGEST_WAIT_S = 5; // for the messages of an operation or an election that has no end
 const MOST_LISTED = 50; // operations of an anomaly
 const formatTime = (t) => `${t.toFixed(4)} s`;
@@ -13,8 +13,9 @@ const involves = (message, node) => message.source === node || message.target ==
 /** The operations of a story as objects, by the time of their call. */
 function readOperations(story) {
   const { rows = [], texts } = story.operations ?? {};
-  return rows.map(([t, ms, code, process, node, f, key, value, error, logIndex], position) => ({
+  return rows.map(([t, ms, code, process, node, f, key, value, error, logIndex, index], position) => ({
     position, t, ms, outcome: OUTCOMES[code], process, node: texts[node], text: `${texts[f]} ${texts[key]} ${value}`, error, logIndex,
+    index, trace: story.traces?.[index], run: story.command_run ?? "latest",
   })).sort((a, b) => a.t - b.t);
 }
 
@@ -36,7 +37,24 @@ function findCatchUp(table, operation) {
   return [];
 }
 
-/** The messages from the proposal of a write to its commit. Without a log entry: those of its node while it ran. */
+/** The rows of an operation's call and response, between the lanes of its client and its node. */
+function listClientRows(operation) {
+  const { t, ms, node, text, trace } = operation;
+  const { client, start, stop, request, ending, outcome } = trace ?? {
+    client: "client", start: t, stop: ms === null ? null : getEnd(operation), request: text,
+    ending: operation.outcome === "fail" ? "no result" : "response", outcome: operation.outcome,
+  };
+  const call = { t: start, kind: "call", text: request, arrow: { source: client, target: node, how: "passed" } };
+  const arrow = { source: node, target: client, how: ending === "response" ? "passed" : "dropped" };
+  return stop === null ? [call] : [call, { t: stop, kind: ending, text: outcome, arrow }];
+}
+
+/** The messages of a trace that the table has. */
+function findSteps(table, trace) {
+  return trace.steps.map(([id]) => table.columns.id.indexOf(id)).filter((n) => n >= 0).map((n) => table.read(n));
+}
+
+/** The messages near an operation: those of a write's entry, or else those of its node while it ran. */
 function findOperation(table, operation) {
   const { t, ms, logIndex, node } = operation;
   const end = t + (ms === null ? LONGEST_WAIT_S : ms / 1000);
@@ -80,15 +98,15 @@ function findTrouble(table, nodes, start, stop) {
 
 const Subjects = {
   fromOperation(operation) {
-    const { t, ms, process, node, error, logIndex } = operation;
+    const { t, ms, process, node, error, logIndex, index, trace, run } = operation;
     return {
-      title: `operation: ${operation.text} (${operation.outcome})`, t, operation,
+      title: `operation: ${operation.text} (${operation.outcome})`, t, operation, clientRows: listClientRows(operation),
       fields: [
         ["called", formatTime(t)], ["latency", ms === null ? "never answered" : `${ms} ms`], ["process", process],
-        ["node", node], ["error", error],
-        ["log index", logIndex ?? "none found, so all messages of its node during the call are selected"],
+        ["node", node], ["error", error], ["log index", logIndex], ["command", `raftmon messages ${run} --trace op:${index}`],
+        ["trace", trace ? null : `not in this page: run the command. The messages of its ${logIndex ? "entry" : "node"} are selected`],
       ],
-      find: (table) => findOperation(table, operation),
+      find: (table) => (trace ? findSteps(table, trace) : findOperation(table, operation)),
     };
   },
 

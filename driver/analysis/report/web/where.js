@@ -1,6 +1,6 @@
-// The filter language on the pages of raftmon serve. The server parses a filter, and sends the messages that match.
+// What the pages of raftmon serve ask their server for: the messages that match a filter, and the trace of an operation.
 "use strict";
-/* global byId */
+/* global Subjects, byId */
 
 class ServerFilter {
   constructor(page) {
@@ -29,6 +29,15 @@ class ServerFilter {
   reload() {
     this.queue = this.queue.then(() => this.load(this.where, { follow: true }));
     return this.queue;
+  }
+
+  /** Select an operation again, with its trace. If the server has none, the page keeps naming the command. */
+  async loadTrace(subject) {
+    const { operation } = subject;
+    const response = await fetch(`trace/${operation.index}`).catch(() => null);
+    if (!response?.ok) return;
+    operation.trace = await response.json();
+    if (this.page.inspector.subject === subject) this.page.select(Subjects.fromOperation(operation));
   }
 
   async load(where, options) {

@@ -1,0 +1,188 @@
+"""An operation's trace has its own messages, and its parts add up to what the client waited.
+
+Message number N is seen at N * 10 ms.
+"""
+
+import json
+
+import pytest
+
+from raftmon.driver.analysis.report import operation_traces
+from raftmon.driver.analysis.report.timeline import build_story
+from raftmon.driver.cli import main
+from raftmon.monitor.raft.message import LoggedOperation
+from tests.driver.analysis.messages.recordings import MILLISECOND_NS, acknowledge, announce, append, record
+from tests.monitor.raft.wire import message
+
+
+def carrying(sent, request, name="put", key=b"k", value=b"1"):
+    sent.entries[0].reader = lambda *_: (LoggedOperation(name, key, value, request),)
+    return sent
+
+
+def propose(source, request):
+    return carrying(message("MsgProp", source, "n1", 0, entries=[(0, 0, b"x")]), request)
+
+
+def ask(read_id):
+    return carrying(message("MsgReadIndex", "n2", "n1", 0, entries=[(0, 0, b"x")]), read_id, "read_id", b"", b"")
+
+
+def answer(read_id, index=4):
+    response = message("MsgReadIndexResp", "n1", "n2", index=index, entries=[(0, 0, b"x")], stream="message")
+    return carrying(response, read_id, "read_id", b"", b"")
+
+
+def check(target, read_id):
+    return message("MsgHeartbeat", "n1", target, context=read_id.to_bytes(8, "big"))
+
+
+def confirm(source, read_id):
+    return message("MsgHeartbeatResp", source, "n1", context=read_id.to_bytes(8, "big"))
+
+
+def introduce(*followers):
+    return [append("n1", follower, 2, 4, commit=4) for follower in followers]
+
+
+def write_history(folder, *operations):
+    """Each operation is (function, node, call in ms, end in ms, type). Operation N has the index 2 N."""
+    events = []
+    for process, (function, node, call_ms, end_ms, outcome) in enumerate(operations):
+        value = {"read": None, "write": 1, "cas": [0, 1]}[function]
+        shared = {"process": process, "f": function, "key": "k", "value": value}
+        events.append({**shared, "type": "invoke", "time_ns": call_ms * MILLISECOND_NS, "node": node, "host": "c1"})
+        ending = {"type": "fail", "seen": 7} if outcome == "conflict" else {"type": outcome}
+        events.append({**shared, **ending, "time_ns": end_ms * MILLISECOND_NS})
+    lines = [json.dumps({"index": index, **event}) + "\n" for index, event in enumerate(events)]
+    (folder / "history.jsonl").write_text("".join(lines))
+
+
+@pytest.fixture
+def trace(tmp_path, capsys):
+    """Return a function that returns the ids of an operation's messages, its parts, and its remarks."""
+
+    def run(operation, *messages, **treatments):
+        record(tmp_path, *messages, step_ms=10, **treatments)
+        write_history(tmp_path, operation)
+        assert main(["messages", str(tmp_path), "--trace", "op:0", "--format", "json"]) == 0
+        steps = json.loads(capsys.readouterr().out)
+        call, end = (step for step in steps if "operation" in step)
+        assert all(step.keys() <= call.keys() for step in steps if step is not end)
+        assert sum(part["ms"] for part in end["parts"]) == operation[3] - operation[2]
+        assert operation_traces.trace_operations(tmp_path, [0], 0)[0]["parts"] == end["parts"]
+
+        parts = ", ".join(f"{row['part']} {row['ms']:g}/{row['link_ms']:g}".removesuffix("/0") for row in end["parts"])
+        return [step["id"] for step in steps if step["id"]], parts, " ".join(end["remarks"])
+
+    return run
+
+
+def test_a_write_through_a_distant_follower_waits_for_the_commit(trace):
+    assert trace(
+        ("write", "n2", 5, 275, "ok"),
+        propose("n3", 8),  # another client writes the same value
+        propose("n2", 9),
+        carrying(append("n1", "n3", 2, 4), 8),
+        carrying(append("n1", "n3", 2, 5), 9),
+        carrying(append("n1", "n2", 2, 5), 9),
+        acknowledge("n3", "n1", 2, 5),
+        announce("n1", "n2", 2, 5),
+        comments={5: "delay 200.000 ms", 7: "delay 200.000 ms"},
+    ) == ([2, 4, 5, 6, 7], "request 15, forwarding 20, replication 20, commit 210/200, response 5", "")
+
+
+def test_five_nodes_need_two_acknowledgements_that_arrive(trace):
+    _, parts, _ = trace(
+        ("cas", "n1", 5, 95, "conflict"),
+        *(carrying(append("n1", follower, 2, 5), 9) for follower in ("n2", "n3", "n4", "n5")),
+        *(acknowledge(follower, "n1", 2, 5) for follower in ("n2", "n3", "n3", "n4")),
+        announce("n1", "n2", 2, 5),
+        dropped=(6,),
+    )
+    assert parts == "request 5, replication 60, commit 20, response 5"
+
+
+def test_a_proposal_to_a_dead_leader(trace, tmp_path):
+    (tmp_path / "events.jsonl").write_text('{"time_ns": 11000000, "event": "node killed", "node": "n1"}\n')
+    assert trace(("write", "n2", 15, 2015, "info"), *introduce("n2"), propose("n2", 9), dropped=(2,)) == (
+        [2],
+        "request 5, waiting 1995",
+        "The proposal of n2 was lost on its way to n1. No leader sent an entry for it. At -0.004 s, n1 was killed.",
+    )
+
+
+def test_a_write_that_is_committed_after_its_timeout(trace):
+    messages = carrying(append("n1", "n2", 2, 5), 9), acknowledge("n2", "n1", 2, 5), announce("n1", "n2", 2, 5)
+    _, parts, remarks = trace(("write", "n1", 5, 15, "info"), *messages)
+    assert parts == "request 5, waiting 5"
+    assert remarks.startswith("No majority acknowledged entry 5 to n1 in time. Its entry was committed by n1")
+
+
+@pytest.mark.parametrize("context", [9, 1], ids=["the read's id", "a counter"])
+def test_a_read_waits_for_the_previous_one_its_own_read_index_and_the_commit(trace, context):
+    assert trace(
+        ("read", "n2", 35, 95, "ok"),
+        *introduce("n2", "n3"),
+        *(ask(8), answer(8)),
+        *(ask(9), check("n3", context), confirm("n3", context), answer(9, index=5)),
+        append("n1", "n2", 2, 5, commit=5),
+    ) == ([4, 5, 6, 7, 8, 9], "queue 5, request 10, forwarding 10, read index 20, commit 10, response 5", "")
+
+
+def test_a_leaders_read_is_not_given_the_heartbeats_of_a_followers_read(trace):
+    assert trace(
+        ("read", "n1", 25, 75, "ok"),
+        *introduce("n2", "n3"),
+        *(check("n3", 7), confirm("n3", 7)),
+        *(ask(9), check("n3", 9), confirm("n3", 9)),
+    ) == ([3, 4], "request 5, read index 10, response 35", "")
+
+
+def test_a_read_that_two_read_indexes_may_have_served_says_so(trace):
+    assert "n2 got 2 read indexes" in trace(("read", "n2", 5, 45, "ok"), ask(8), answer(8), ask(9), answer(9))[2]
+
+
+def test_a_read_of_a_leader_without_a_majority(trace):
+    messages = *introduce("n2", "n3"), check("n3", 7), confirm("n3", 7)
+    remarks = trace(("read", "n1", 25, 99, "fail"), *messages, dropped=(4,))[2]
+    assert remarks == "No majority confirmed in time that n1 was the leader."
+
+
+def test_a_local_read_has_no_messages(trace):
+    assert trace(("read", "n2", 15, 25, "ok"), ask(8), answer(8))[:2] == ([], "waiting 10")
+
+
+@pytest.mark.parametrize(
+    ("options", "status", "text"),
+    [
+        ("--trace op:slowest", 0, "op:2, write k 1 through n2"),
+        ("--trace op:slowest", 0, "the slowest with a result is op:0 (50 ms)"),
+        ("--trace op:slowest-read", 0, "op:0, read k"),
+        ("--trace op:slowest --since 0.1", 0, "op:4, read k"),
+        ("--trace op:4 --format mermaid", 0, "participant p1 as c1"),
+        ("--trace op:4 --format csv", 0, "response,n2,c1"),
+        ("--kind MsgReadIndex", 0, "read_id 0x0000000000000123"),
+        ("--trace op:slowest-cas", 64, "available: read, write"),
+        ("--trace op:slowest --since 9", 64, "no operation was called"),
+        ("--trace op:1", 64, "give the index of an invocation"),
+    ],
+)
+def test_the_command_finds_the_operation(tmp_path, capsys, options, status, text):
+    record(tmp_path, ask(0x123))
+    write_history(tmp_path, ("read", "n2", 1, 51, "ok"), ("write", "n2", 2, 99, "info"), ("read", "n2", 200, 201, "ok"))
+    assert main(["messages", str(tmp_path), *options.split()]) == status
+    assert text in "".join(capsys.readouterr())
+
+
+def test_a_page_traces_the_remarkable_operations_and_draws_a_conflict_as_an_answer(tmp_path, monkeypatch):
+    monkeypatch.setattr(operation_traces, "MAX_TRACES", 60)
+    ordinary = [("read", "n1", at_ms, at_ms + 2, "ok") for at_ms in range(200)]
+    others = ("cas", "n1", 200, 900, "conflict"), ("cas", "n1", 201, 202, "fail"), ("cas", "n1", 202, 203, "info")
+    write_history(tmp_path, *ordinary, *others)
+    operations = build_story(tmp_path, {})["operations"]
+
+    assert len({outcome for _, _, outcome, *_ in operations["rows"]}) == 4
+    chosen = operation_traces.choose_operations(operations)
+    assert len(chosen) == 60
+    assert {400, 404} <= set(chosen)
