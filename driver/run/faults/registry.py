@@ -13,6 +13,7 @@ from raftmon.adapters.hooks import UNCLEAR
 from raftmon.driver.run.faults.base import Fault, FaultKind, FaultOption
 from raftmon.driver.run.faults.builtin import FAULTS, node_kinds
 from raftmon.driver.run.faults.clients import KillClients
+from raftmon.driver.run.faults.links import PARTITIONS
 from raftmon.driver.run.faults.membership import MemberFault
 from raftmon.driver.run.faults.steps import CutStep, KillStep, PauseStep, StopStep, UpgradeStep, WipeStep
 from raftmon.setup.errors import InputError
@@ -48,7 +49,7 @@ _SUGGESTIONS: Mapping[str, str] = {
     **dict.fromkeys(("partition-halves", "partition-random-halves"), "halves"),
     **dict.fromkeys(("partition-node", "partition-random-node"), "full-partition-one"),
     **dict.fromkeys(("ring", "partition-ring", "partition-majorities-ring"), "majority-ring"),
-    **dict.fromkeys(("isolate", "isolate-leader"), "full-partition"),
+    "isolate": "full-partition",
     **dict.fromkeys(("kill", "crash", "kill-node", "crash-leader"), "kill-leader, kill-one or kill-n1"),
     **dict.fromkeys(("pause", "pause-node", "sigstop"), "pause-leader, pause-one or pause-n1"),
     **dict.fromkeys(("stop", "stop-node", "sigterm"), "stop-leader or stop-n1 (SIGTERM), or pause-leader (SIGSTOP)"),
@@ -61,6 +62,15 @@ _SUGGESTIONS: Mapping[str, str] = {
     **dict.fromkeys(("member", "membership"), "member-add, member-remove or member-replace"),
 }
 """Names that other tools and users have for faults, and raftmon's names for them."""
+
+_TEST_NAMES = {
+    "isolate-leader": "full-partition",
+    "isolate-any-node": "full-partition-one",
+    "leader-loses-one-follower": "partial-partition",
+    "leader-is-not-heard": "mute",
+    "leader-hears-nothing": "deaf",
+}
+"""The tests of ``raftmon test partition`` that are not named after their fault. These names work as faults too."""
 
 _ON_CLIENT_HOST = re.compile(r"(kill|pause|restart|isolate)-(holder|c[0-9]+)")
 """Short names: ``kill-c2`` is ``kill-client(host=c2)``."""
@@ -87,6 +97,10 @@ def fault_kind(name: str, nodes: tuple[str, ...] = ()) -> FaultKind:
         kind = FAULTS[f"{verb}-client"]
         options = {option: declaration for option, declaration in kind.options.items() if option != "host"}
         return replace(kind, make=partial(kind.make, host=host), options=options)
+
+    if name in _TEST_NAMES and name not in _KINDS.names(catalogue(nodes)):
+        kind = FAULTS[_TEST_NAMES[name]]
+        return replace(kind, make=partial(kind.make, grudge=PARTITIONS[_TEST_NAMES[name]]))
 
     suggestion = _SUGGESTIONS.get(name.lower().replace("_", "-"))
     if suggestion is not None and name not in _KINDS.names(catalogue(nodes)):

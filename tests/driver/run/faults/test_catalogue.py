@@ -9,6 +9,7 @@ import pytest
 
 from raftmon.driver.run.faults.base import Unavailable
 from raftmon.driver.run.faults.registry import catalogue, fault_kind, make_fault
+from raftmon.driver.testing.scripts.test_partition import PARTITIONS
 from raftmon.setup.topology import Link
 from tests.driver.run.faults.fake_target import FakeTarget
 
@@ -88,6 +89,13 @@ def test_a_partial_partition_cuts_the_leader_from_one_follower_only():
     assert effect.links == {Link("n1", follower), Link(follower, "n1")}
     (lines,) = target.rules.values()
     assert lines == [f"n1->{follower} or {follower}->n1 drop"]
+
+
+@pytest.mark.parametrize("name", ["full-partition", "full-partition-one", "partial-partition", "mute", "deaf"])
+def test_the_name_of_a_partition_test_is_its_fault(name):
+    names = name, PARTITIONS[name].replace(" ", "-")
+    first, second = (make_fault(each, {}, NODES).start(FakeTarget(), Random(0)) for each in names)
+    assert first == second
 
 
 def test_a_partition_can_reject_instead():

@@ -64,6 +64,8 @@ def select_ids(path, text):
         ("from ~ 2 term > -1", [2]),
         ("to NOT IN (n1, n2) MsgApp", [5, 6]),
         ("reject", [3]),
+        ("MsgVoteResp && !reject || index==4", [2, 4]),
+        ("!(MsgApp||term!=3)", [7]),
         ("reject not MsgApp", [3]),
         ("MsgVoteResp not reject", [2]),
         ("MsgVoteResp reject = false or hint = 0x9", [2, 3]),
