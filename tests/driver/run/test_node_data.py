@@ -1,5 +1,6 @@
 """Node data goes after a valid run, and keeps its content without its zeros after another."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -35,6 +36,16 @@ def test_otherwise_it_is_kept_without_its_zeros(folder: RunFolder, valid: bool, 
     tidy(folder, valid=valid, keep=keep)
     assert wal.read_bytes() == content
     assert blocks(wal) < before / 4
+
+
+def test_an_interrupted_run_frees_the_space_that_its_nodes_only_reserved(folder: RunFolder) -> None:
+    wal = folder.path / "nodes" / "n1" / "1.wal"
+    with wal.open("wb") as file:
+        os.posix_fallocate(file.fileno(), 0, 16 << 20)
+        file.write(b"entry")
+    tidy(folder, valid=False, keep=False, hurry=True)
+    assert blocks(wal) < 4 << 20
+    assert wal.read_bytes() == b"entry".ljust(16 << 20, b"\0")
 
 
 def test_a_small_file_is_left_alone(folder: RunFolder) -> None:
