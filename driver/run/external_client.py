@@ -98,6 +98,8 @@ class OwnProgram:
         while running and time.monotonic() < deadline:
             time.sleep(_POLL_S)
             cluster.check_alive()
+            for node in cluster.start_requested():
+                self._say(f"{node} started on request")
             for death in cluster.deaths():
                 self._say(death)
                 self._facts.deaths.append(death)

@@ -61,11 +61,13 @@ class ActBatch:
     """The oldest ``acts`` that were not taken before.
 
     ``standing`` has the pid of each node's current process that got a signal, with its kill, or else its last signal.
+    ``to_start`` are the killed nodes that a user wants back.
     """
 
     acts: list[NodeAct]
     has_more: bool
     standing: list[tuple[int, NodeAct]]
+    to_start: tuple[str, ...] = ()
 
 
 def start_ticks(pid: int) -> int:
@@ -86,6 +88,7 @@ class NodeSignals:
         self.acts: deque[NodeAct] = deque(maxlen=_MAX_ACTS)  # the latest
         self._untaken: deque[NodeAct] = deque(maxlen=MAX_UNTAKEN_ACTS)
         self._standing: dict[str, NodeAct] = {}
+        self._to_start: set[str] = set()
         self._series: dict[tuple[str, str, str], tuple[NodeAct, NodeAct]] = {}  # the first and the last of equal acts
         # Whoever sees a node die must find the signal here. Only packets that cause a signal take this lock.
         self._lock = threading.RLock()
@@ -121,6 +124,7 @@ class NodeSignals:
                 os.close(old_pidfd)
             if self._pids.get(node) != pid:
                 self._standing.pop(node, None)
+                self._to_start.discard(node)
             self._pidfds[node] = pidfd
             self._pids[node] = pid
 
@@ -129,7 +133,23 @@ class NodeSignals:
         with self._lock:
             acts = [self._untaken.popleft() for _ in range(min(len(self._untaken), _MAX_ACTS))]
             standing = [(self._pids[node], act) for node, act in self._standing.items()]
-            return ActBatch(acts, bool(self._untaken), standing)
+            return ActBatch(acts, bool(self._untaken), standing, tuple(sorted(self._to_start)))
+
+    def request_start(self, node: str | None = None) -> list[str]:
+        """Ask for a new process of a node that a rule has killed, or of all such nodes, and return their names.
+
+        Raises InputError for any other node.
+        """
+        with self._lock:
+            killed = sorted(name for name, act in self._standing.items() if act.what == "killed")
+            if node is not None and node not in killed:
+                raise InputError(
+                    f"{node!r} is not a node that a rule has killed (available: {', '.join(killed) or 'none'}); "
+                    "a fault starts its own nodes when it ends"
+                )
+            requested = killed if node is None else [node]
+            self._to_start.update(requested)
+            return requested
 
     def summarize_acts(self) -> list[NodeAct]:
         """Return the latest signals, and the first and the last of each kind that a rule sent to a node, by time.

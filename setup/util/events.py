@@ -503,6 +503,13 @@ class ClockBegan(Requested):
     at_ns: int
 
 
+@_event("start-requested")
+class StartRequested(Requested):
+    """A user wants a node back that a rule has killed."""
+
+    node: str
+
+
 @_event("flushed")
 class PacketsFlushed(Requested):
     """Delayed packets were delivered at once."""

@@ -39,7 +39,7 @@ def _templates() -> Environment:
         keep_trailing_newline=True,
         finalize=lambda value: "" if value is None else value,
     )
-    environment.filters |= {"code": mark_code, "drawn": drawn_text, "json": embedded_json}
+    environment.filters |= {"code": mark_code, "drawn": drawn_text, "json": embedded_json, "rounded": round_figure}
     web = files("raftmon.driver.analysis.report").joinpath("web")  # the pages' scripts and styles
     environment.globals |= {
         "web": lambda name: Markup((web / name).read_text(encoding="utf-8")),
@@ -62,6 +62,13 @@ def render(template: str, **data: Any) -> str:
     except UndefinedError as error:
         raise KeyError(str(error)) from error
     return neutral(page)
+
+
+def round_figure(value: Any) -> Any:
+    """Return a float with one decimal, or three significant digits if it is small. Other values stay as they are."""
+    if not isinstance(value, float):
+        return value
+    return round(value, 1) if abs(value) >= 10 else float(f"{value:.3g}")
 
 
 def drawn_text(text: str) -> Markup:

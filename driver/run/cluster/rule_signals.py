@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.rules.node_signals import MAX_UNTAKEN_ACTS, NodeAct
@@ -13,9 +13,10 @@ from raftmon.setup.util.events import RuleSignalNoticed
 
 
 class RuleSignals:
-    """Logs each signal once, and keeps it for ``describe_new``. Thread-safe."""
+    """Logs each signal once, and keeps it for ``describe_new``. ``to_start`` is that of ``ActBatch``. Thread-safe."""
 
     def __init__(self, get_monitor: Callable[[], MonitorClient | None], log: EventLog) -> None:
+        self.to_start: Sequence[str] = ()
         self._get_monitor = get_monitor
         self._log = log
         self._undescribed: deque[NodeAct] = deque(maxlen=MAX_UNTAKEN_ACTS)
@@ -34,6 +35,7 @@ class RuleSignals:
                     self._undescribed.append(NodeAct(**act))
                     self._log.record(RuleSignalNoticed(time_ns=act["done_ns"], **act))
                 if not batch["has_more"]:
+                    self.to_start = batch.get("to_start", ())
                     return {pid: NodeAct(**act) for pid, act in batch["standing"]}
 
     def describe_new(self) -> list[str]:

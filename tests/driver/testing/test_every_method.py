@@ -34,7 +34,7 @@ WITHOUT_HOSTS = {
         wait_healthy find_leader query""",
     "members": "roles",
     "monitor": """acts begin close flush give heal held lift lose node notes pause release remove restore resume rules
-        stats stop take_acts triggers variables watch""",
+        start stats stop take_acts triggers variables watch""",
     "clients": "",
     "history": "operations assert_stores_equal assert_valid check",
     "load": "await_compaction await_recovery check_progress close restore_rules wait",

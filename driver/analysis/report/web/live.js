@@ -6,16 +6,29 @@
   const here = location.pathname.replace(/\/live$/, "");
   const say = (text) => { element("said").textContent = text; };
 
+  const POLL_MS = 1500; // the recorder decodes at once only for 2 s after a request
+  const FOLLOW_MS = 15000; // after a click
+  const RESULTS = {
+    add: (name) => `rule ${name} is added`, remove: (_, name) => `rule ${name} is removed`, start: (_, name) => `${name} is starting`,
+    heal: (count) => `healed: ${count} ${count === 1 ? "rule" : "rules"} removed`,
+    release: (messages) => (messages.length ? "one message is released" : "no message is held"),
+    deliver: ({ to, text }) => `delivered again to ${to}: ${text}`, pause: () => "the rules are paused", resume: () => "the rules are active",
+  };
+  let clickedAt = -Infinity;
+  let nextPoll = null; // null during a poll
+
   async function control(operation, argument) {
     try {
       const answer = await fetch(`${here}/control`, {
         method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ operation, argument }),
       });
       const found = await answer.json();
-      say(answer.ok ? `${operation}: ${JSON.stringify(found.result)}` : found.error);
+      say(answer.ok ? RESULTS[operation](found.result, argument) : found.error);
     } catch (error) {
       say(`no answer: ${error.message}`);
     }
+    clickedAt = performance.now();
+    if (nextPoll !== null) poll();
   }
 
   const node = () => element("node").value;
@@ -27,6 +40,7 @@
     },
     slow: () => control("add", `web-slow: ${node()}->${others()} delay 50ms`),
     kill: () => control("add", `web-kill-${Date.now() % 100000}: ${node()}->${others()} kill ${node()}`),
+    start: () => control("start", node()),
     hold: () => control("add", "web-hold: MsgVote hold"),
     release: () => control("release", "web-hold"),
     heal: () => control("heal"),
@@ -54,18 +68,38 @@
   function status(state) {
     const stats = state.stats;
     if (stats) {
-      const rate = (link) => (before ? Math.max(0, stats.links[link] - (before.links[link] || 0)) : stats.links[link]);
-      lines("links", Object.keys(stats.links).filter((link) => stats.links[link]).map((link) => `${link}: ${rate(link)} packets`));
-      before = stats;
+      const now = performance.now();
+      const rate = (link) => Math.round((Math.max(0, stats.links[link] - (before.links[link] || 0)) * 1000) / (now - before.at));
+      lines("links", Object.keys(stats.links).filter((link) => stats.links[link]).map((link) => `${link}: ${before ? rate(link) : "…"}`));
+      before = { links: stats.links, at: now };
     }
-    lines("rules", (state.rules || []).map((rule) => {
-      const count = stats?.rules[rule.name];
-      return `${rule.name}: ${rule.match || ""} ${rule.action || ""}${count ? ` (acted on ${count.hits})` : ""}`;
-    }));
+    showRules(state.rules || [], stats);
+  }
+
+  /** List the rules. Their buttons stay in place while only the counts change, so that none loses a click or the focus. */
+  function showRules(rules, stats) {
+    const list = element("rules");
+    const names = JSON.stringify(rules.map(({ name }) => name));
+    if (list.dataset.names !== names) list.replaceChildren(...rules.map(makeRuleItem));
+    list.dataset.names = names;
+    rules.forEach(({ name, match, action }, n) => {
+      const count = stats?.rules[name];
+      list.children[n].firstChild.textContent = `${name}: ${match || ""} ${action || ""}${count ? ` (acted on ${count.hits})` : ""} `;
+    });
+  }
+
+  function makeRuleItem({ name }) {
+    const button = Object.assign(document.createElement("button"), { type: "button", textContent: "remove", ariaLabel: `remove ${name}` });
+    button.addEventListener("click", () => control("remove", name));
+    const item = document.createElement("li");
+    item.append(document.createElement("span"), button);
+    return item;
   }
 
   async function poll() {
-    let wait = 2000;
+    clearTimeout(nextPoll);
+    nextPoll = null;
+    let wait = POLL_MS;
     try {
       const began = performance.now();
       const answer = await fetch(`${here}/state`);
@@ -81,11 +115,12 @@
       element("live-word").textContent = state.live ? `● live${late}` : "■ the run is over";
       element("over").hidden = state.live;
       if (!state.live) return;
-      wait = Math.max(wait, 4 * (performance.now() - began)); // a page never takes more than a fifth of a processor
+      // Unless its reader waits for the effect of a click, a page takes at most a fifth of a processor.
+      wait = began - clickedAt < FOLLOW_MS ? POLL_MS / 3 : Math.max(wait, 4 * (performance.now() - began));
     } catch (error) {
       say(`no answer: ${error.message}`);
     }
-    setTimeout(poll, wait);
+    nextPoll = setTimeout(poll, wait);
   }
   poll();
 })();

@@ -26,7 +26,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.monitor.rules import node_signals
 from raftmon.monitor.rules.actions.kinds import Kill, Pause
-from raftmon.setup.errors import RaftmonError
+from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.waiting import until
 
@@ -137,6 +137,23 @@ def test_the_reported_crashes_are_the_real_ones_whatever_is_asked(game, seed, qu
     assert sorted(crash["node"] for crash in cluster.crashes()) == sorted(game.crashed)
     assert sorted(node for node, _ in cluster.take_deaths()) == sorted(game.crashed)
     assert cluster.deaths() == []
+
+
+def test_a_node_that_a_rule_killed_is_started_once_for_each_request(game):
+    game.kill_by_rule("n1")
+    game.kill_by_rule("n2")
+    assert game.cluster.start_requested() == []
+    with pytest.raises(InputError, match="available: n1, n2"):
+        game.signals.request_start("n3")
+
+    game.signals.request_start("n1")
+    assert game.cluster.start_requested() == ["n1"]
+    game.kill_by_rule("n1")
+    assert game.cluster.start_requested() == []
+
+    game.signals.request_start()
+    assert game.cluster.start_requested() == ["n1", "n2"]
+    assert sorted(game.cluster.alive()) == ["n1", "n2", "n3"]
 
 
 def test_the_kill_of_an_earlier_process_excuses_no_crash(game):
