@@ -63,7 +63,10 @@ def choose_operations(operations: Mapping[str, Any]) -> list[int]:
     in_anomalies = [rows[position][-1] for anomaly in operations["anomalies"] for position in anomaly["operations"]]
     slowest = sorted(latencies_ms, key=latencies_ms.__getitem__, reverse=True)
     chosen = [index for kind in (in_anomalies, slowest, unanswered) for index in kind[:_MAX_REMARKABLE]]
-    return list(dict.fromkeys([*chosen, *spots.values(), *unanswered, *slowest]))[:MAX_TRACES]
+    chosen += [*spots.values(), *unanswered]
+    if len(rows) <= MAX_TRACES:
+        chosen += slowest
+    return list(dict.fromkeys(chosen))[:MAX_TRACES]
 
 
 def trace_operations(folder: Path, indexes: Sequence[int], zero_ns: int) -> dict[int, PageTrace]:

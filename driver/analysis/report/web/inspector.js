@@ -108,7 +108,8 @@ class Inspector {
     const folds = byId("fold").checked && !conditions.kind && !(isNarrowed && clientRows.length);
     const rows = buildRows(table, positions, positions.length ? this.context.notes : [], folds ? this.openFolds : null);
     const getTime = (row) => row.t ?? table.getTime(row);
-    for (const row of clientRows) rows.splice(Axis.lowerBound(rows, getTime, row.t), 0, row);
+    const meanwhile = this.context.notes.filter((note) => note.t >= clientRows[0]?.t && note.t <= clientRows[1]?.t && !rows.includes(note));
+    for (const row of [...clientRows, ...meanwhile]) rows.splice(Axis.lowerBound(rows, getTime, row.t), 0, row);
     const clientLanes = clientRows.slice(0, 1).map(({ arrow }) => ({ node: arrow.source, stretches: [] }));
 
     diagram.meanings = new Map(this.subject?.operation?.trace?.steps);

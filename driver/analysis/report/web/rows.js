@@ -152,13 +152,18 @@ function makeLatencyRow(page) {
     },
     pick(t, y, width) {
       const pixel = page.view().span / width;
-      const distance = (operation) => Math.hypot((operation.t - t) / pixel, toY(operation.ms) - y);
-      const near = between(t - REACH * pixel, t + REACH * pixel).filter((operation) => distance(operation) < REACH);
-      near.sort((a, b) => distance(a) - distance(b));
-      // In a crowd of marks, the reader means no particular one.
-      const isCrowded = near.length > CROWD && near[0].outcome !== "anomaly";
-      const chosen = (isCrowded && near.find(({ trace }) => trace)) || near[0];
-      return chosen ? Subjects.fromOperation(chosen) : null;
+      const listNear = (time, height) => {
+        const distance = (operation) => Math.hypot((operation.t - time) / pixel, toY(operation.ms) - height);
+        const near = between(time - REACH * pixel, time + REACH * pixel).filter((operation) => distance(operation) < REACH);
+        return near.sort((a, b) => distance(a) - distance(b));
+      };
+      const [nearest] = listNear(t, y);
+      if (!nearest) return null;
+
+      // In a crowd of marks, the reader means no particular one, so one with a trace is preferred.
+      const crowd = listNear(nearest.t, toY(nearest.ms));
+      const mayDiffer = !nearest.trace && crowd.length > CROWD && nearest.outcome !== "anomaly";
+      return Subjects.fromOperation((mayDiffer && crowd.find(({ trace }) => trace)) || nearest);
     },
   };
 }
