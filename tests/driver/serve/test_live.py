@@ -163,3 +163,41 @@ def test_a_page_whose_messages_lag_says_by_how_much(store, live, browser):
     page.wait_for_function("() => document.querySelector('#live-word').textContent.includes('ago')")
     assert page.text_content("#live-word") == "● live; the newest message is of 0.0 s, 59 s ago"
     page.close()
+
+
+def test_one_rule_is_removed_and_a_node_is_started_by_a_click(store, live, browser):
+    page = browser.new_page()
+    there = client(store)
+    rules = {name: {"name": name, "match": "all", "action": "drop"} for name in ("r1", "r2")}
+    asked = []
+
+    def answered(route):
+        path = route.request.url.removeprefix("http://127.0.0.1:1234")
+        if path.endswith("/control"):
+            asked.append(route.request.post_data_json)
+            route.fulfill(json={"result": rules.pop(asked[-1]["argument"], None)})
+        elif path.endswith("/state"):
+            route.fulfill(json=there.get(path).json() | {"rules": list(rules.values())})
+        else:
+            found = there.get(path)
+            route.fulfill(status=found.status_code, body=found.content, content_type=found.headers["content-type"])
+
+    page.route("**/*", answered)
+    page.goto(f"http://127.0.0.1:1234/run/{live.title}/live")
+    page.get_by_label("remove r1").click()
+    page.get_by_label("remove r1").wait_for(state="detached")
+    assert page.inner_text("#rules") == "r2: all drop remove"
+    page.get_by_text("start it").click()
+    page.get_by_text("is starting").wait_for()
+    assert [request["operation"] for request in asked] == ["remove", "start"]
+    page.unroute_all(behavior="ignoreErrors")
+    page.close()
+
+
+def test_the_server_traces_any_operation(store, live):
+    with live.history.open("ab") as file:
+        file.write(b'{"index":90,"time_ns":5000000,"process":7,"type":"invoke","f":"read","key":"k","node":"n1"}\n')
+        file.write(b'{"index":91,"time_ns":8000000,"process":7,"type":"ok","f":"read","key":"k","value":7}\n')
+    trace = client(store).get(f"/run/{live.title}/trace/90").json()
+    assert (trace["outcome"], [part["ms"] for part in trace["parts"]]) == ("ok: 7", [3])
+    assert client(store).get(f"/run/{live.title}/trace/91").status_code == 404
