@@ -40,7 +40,10 @@ class LogPath:
     def follow(self, trace: OperationTrace) -> bool:
         """Add the steps and parts of the operation, and return whether any message carries it."""
         call = trace.call
-        proposal, write = self._find_messages(call)
+        proposal, write = self._find_messages(call, call.end_ns)
+        if write is None and call.value is not None and call.outcome is not Outcome.FAIL:
+            # It may take effect after a timeout, and some systems respond before they replicate.
+            proposal, write = self._find_messages(call, NEVER)
         if write is not None:
             trace.entry = self._trace_entry(write, call)
             trace.steps += trace.entry.steps
@@ -52,13 +55,14 @@ class LogPath:
         first = trace.steps[0].message
         if first["time_ns"] > call.end_ns:
             seen = self._recording.format_time(first["time_ns"])
-            trace.explain_end(f"Its first message left {first['source']} only at {seen}.")
+            trace.remarks.append(f"Its first message left {first['source']} only at {seen}.")
         elif proposal is not None:
             self._add_forwarding(trace, proposal)
         elif trace.entry is not None:
             trace.add_part(Stage.REQUEST, first["time_ns"], f"{first['source']} sends entry {trace.entry.write.index}")
             self._add_replication(trace, trace.entry, first["source"])
-        trace.explain_end(self._describe_result(trace.entry))
+        if not call.is_answered or trace.entry is None or trace.entry.committed_by is None:
+            trace.remarks.append(self._describe_result(trace.entry))
         return True
 
     def _trace_entry(self, write: LoggedWrite, call: ClientCall) -> WriteTrace:
@@ -67,12 +71,11 @@ class LogPath:
         members = recording.members[write.group]
         return WriteTrace(recording.connection, write, recording.arrivals, members=members, until_ns=until_ns)
 
-    def _find_messages(self, call: ClientCall) -> tuple[sqlite3.Row | None, LoggedWrite | None]:
+    def _find_messages(self, call: ClientCall, until_ns: int) -> tuple[sqlite3.Row | None, LoggedWrite | None]:
         """Return the proposal that the operation's node forwarded, and its entry."""
         for key, value in _list_arguments(call):
-            is_over = call.outcome in (Outcome.OK, Outcome.FAIL) or value is None
             names = self._find_names(spell_as_recorded(str(key)))
-            parameters = (call.call_ns, call.end_ns if is_over else NEVER, str(key), names)
+            parameters = (call.call_ns, until_ns, str(key), names)
             rows = self._recording.connection.execute(_OF_KEY, parameters).fetchall()
             proposed = [row for row in rows if row["kind"] == "MsgProp" and call.node in (None, row["source"])]
             appended = [row for row in rows if row["kind"] == "MsgApp"]
@@ -149,7 +152,7 @@ class LogPath:
             trace.explain_end(f"No message shows that {node} knew of a commit in time.")
 
     def _describe_result(self, entry: WriteTrace | None) -> str:
-        """Say whether an operation without a result took effect."""
+        """Say what became of an operation's entry."""
         if entry is None:
             return "No leader sent an entry for it."
         for verb, message in (("committed", entry.committed_by), ("replaced", entry.replaced_by)):

@@ -130,7 +130,7 @@ class Inspector {
     this.subject = subject;
     this.subjectIds = new Set(messages.map((message) => message.id));
     this.chosen = null;
-    byId("only").checked = Boolean(subject?.operation);
+    byId("only").checked = Boolean(subject?.operation && messages.length);
     byId("selection").hidden = !subject?.find;
     if (subject?.find) {
       for (const id of Object.values(FILTERS)) byId(id).value = "";
@@ -140,7 +140,7 @@ class Inspector {
     showSubject(subject);
     this.refresh();
     if (!subject) return;
-    if (subject.operation) return diagram.scrollTo(0);
+    if (byId("only").checked) return diagram.scrollTo(0);
 
     const first = diagram.findTime(messages[0]?.t ?? subject.t);
     const spareRows = diagram.pageRows - (diagram.findTime((messages.at(-1)?.t ?? subject.t) + 4e-6) - first);

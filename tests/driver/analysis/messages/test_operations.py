@@ -119,6 +119,14 @@ def test_a_write_that_is_committed_after_its_timeout(trace):
     assert remarks.startswith("No majority acknowledged entry 5 to n1 in time. Its entry was committed by n1")
 
 
+def test_a_write_that_was_acknowledged_before_its_replication_and_then_replaced(trace):
+    ids, _, remarks = trace(
+        ("write", "n1", 5, 8, "ok"), carrying(append("n1", "n2", 2, 5), 9), append("n3", "n2", 3, 5)
+    )
+    assert ids == [1, 2]
+    assert remarks == "Its first message left n1 only at 0.005 s. Its entry was replaced by n3 at 0.015 s."
+
+
 @pytest.mark.parametrize("context", [9, 1], ids=["the read's id", "a counter"])
 def test_a_read_waits_for_the_previous_one_its_own_read_index_and_the_commit(trace, context):
     assert trace(
