@@ -31,8 +31,11 @@ _SIMILAR_OPTIONS = {
     "--node-count": "--nodes",
     "--bin": "--server",
     "--version": "--server",
+    "--type": "--kind",
+    "--filter": "--where",
+    "--tail": "--follow",
 }
-"""Options of Jepsen and Maelstrom whose values differ from those of ours."""
+"""Options of Jepsen, Maelstrom and other tools whose values differ from those of ours."""
 _COMMAND_HINTS = {
     "report": "each run writes its report, the newest to store/latest/report.html; `raftmon serve` shows them all",
     "completion": "write `raftmon --completion bash`, or zsh or fish",

@@ -42,7 +42,8 @@ def main(arguments: argparse.Namespace) -> int:
         output = {"path": row.path, "verdict": row.verdict, "how": replay.how}
         print_json({**output, "schedule": replay.schedule, "differences": replay.differences})
     else:
-        print(f"{row.verdict}: {row.sentence}\n  run  {row.path}")
+        label = f"{row.verdict}: "
+        print(f"{label}{str(row.sentence).removeprefix(label)}\n  run  {row.path}")
         print(f"{len(replay.differences)} differences:" if replay.differences else "nothing that is compared differed")
         for sentence in replay.differences:
             print(f"  {sentence}")

@@ -200,7 +200,7 @@ def _describe_raft(result: Result) -> Iterator[str]:
     yield from details.get("caveats", ())
     if unexercised := len(details.get("never_at_stake", ())):
         total = details.get("applicable_rules")  # unknown in older runs
-        rules = f"{unexercised} of {total} rules" if total else counted(unexercised, "rule")
+        rules = f"{unexercised} of Raft's {total} rules" if total else counted(unexercised, "rule")
         yield f"this run did not exercise {rules}"
 
 

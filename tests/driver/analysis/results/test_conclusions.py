@@ -47,7 +47,7 @@ def test_a_valid_run_has_four_labels():
     availability = measure(lambda node, at_s: node == "n3" and 2 <= at_s < 5)
     assert lines("valid", [availability, *HEALTHY], ended_ns=8 * S) == [
         "history       16,128 operations on 5 keys are linearizable",
-        "Raft          no violation in 92,279 messages; this run did not exercise 2 of 32 rules "
+        "Raft          no violation in 92,279 messages; this run did not exercise 2 of Raft's 32 rules "
         "(see `raftmon test raft`)",
         "replicas      n1, n2 and n3 hold the same data",
         "              the log's 5,555 committed writes and the history agree",
