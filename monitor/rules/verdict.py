@@ -58,6 +58,9 @@ class PlainWait(Verdict):
     __slots__ = ()
 
 
+Skim = Callable[[bytes, int, int], Verdict | None]
+"""Given an IP packet, the time, and when packet rules let it leave: ACCEPT, a PlainWait, or None if it cannot tell."""
+
 ACCEPT = Verdict((Copy(),))
 DROP = Verdict((), comment="drop")
 

@@ -87,6 +87,7 @@ class Flight:
         self.path = path
         self.acked = 0
         self.sent_end = 0
+        self.has_sack = True  # unless the handshake shows otherwise
         self.due_ns: int | None = None
         self._sent: OrderedDict[int, _Sent] = OrderedDict()  # by start, in the order of sending
         self._starts: list[int] = []  # their keys, sorted
@@ -94,6 +95,7 @@ class Flight:
         self._lost: list[Span] = []  # a heap
         self._serial = 0
         self._newest_arrived = 0  # a serial number
+        self._newest_sacked = 0  # the same, of the segments that arrived behind a gap
         self._narrowed_at = 0  # losses up to this serial number have narrowed the window already
         self._sacked_end = 0
         self._duplicates = 0
@@ -131,9 +133,10 @@ class Flight:
     def acknowledge(self, acked: int, blocks: Sequence[Span], now_ns: int, *, is_bare: bool) -> None:
         """Take the receiver's acknowledgement with its SACK blocks. ``is_bare`` is whether it came without data."""
         size_before = self._size
-        for start, end in ((0, acked), *blocks):
-            self._confirm(start, end, now_ns)
+        self._confirm(0, acked, now_ns)
+        for start, end in blocks:
             if end > acked:
+                self._newest_sacked = max(self._newest_sacked, self._confirm(start, end, now_ns))
                 self._sacked_end = max(self._sacked_end, end)
 
         if acked > self.acked or self._size < size_before:
@@ -142,7 +145,7 @@ class Flight:
             self._duplicates = self._timeouts = 0
             self._has_probed = False
             self.due_ns = None
-        elif is_bare and self._lacks_own_segment:
+        elif is_bare and not self.has_sack and self._lacks_own_segment:  # answers to probes look the same
             self._duplicates += 1
         self._detect_losses(now_ns)
 
@@ -177,33 +180,40 @@ class Flight:
         """Whether the receiver's next byte is in one of these segments, and not in one of the original sender."""
         return bool(self._starts) and self._starts[0] <= self.acked
 
-    def _confirm(self, left: int, right: int, now_ns: int) -> None:
-        """Forget the segments between two offsets, which have arrived."""
+    def _confirm(self, left: int, right: int, now_ns: int) -> int:
+        """Forget the segments between two offsets, which have arrived. Return their highest serial number, or 0."""
+        newest = 0
         index = bisect.bisect_left(self._starts, left)
         was_limited = 2 * self._size >= self.path.window
         segment = None
         while index < len(self._starts) and self._sent[self._starts[index]].end <= right:
             start = self._starts[index]
             segment = self._remove(start)
-            self._newest_arrived = max(self._newest_arrived, segment.serial)
+            newest = max(newest, segment.serial)
             self.path.note_arrived(segment.end - start, now_ns)
             if was_limited:
                 self.path.widen(segment.end - start)
+
+        self._newest_arrived = max(self._newest_arrived, newest)
         if segment is not None and not segment.is_repeated and segment.serial == self._newest_arrived:
             self.path.add_round_trip(now_ns - segment.sent_ns)
+        return newest
 
     def _detect_losses(self, now_ns: int) -> None:
-        if self._sacked_end:
-            while self._sent:
-                start, oldest = next(iter(self._sent.items()))
-                if oldest.serial > self._newest_arrived:
-                    break
-                self._mark_lost(start, now_ns)
-        elif self._lacks_own_segment:  # without SACK, only the first missing segment shows (RFC 6582)
-            first = self._sent[self._starts[0]]
-            is_overtaken = self._duplicates >= _DUPLICATES_FOR_LOSS and len(self._sent) > 1 and not first.is_repeated
-            if is_overtaken or first.serial < self._newest_arrived:
-                self._mark_lost(self._starts[0], now_ns)
+        while self._sent:
+            start, oldest = next(iter(self._sent.items()))
+            if oldest.serial > self._newest_sacked:
+                break
+            self._mark_lost(start, now_ns)
+        if not self._lacks_own_segment:
+            return
+
+        # A plain acknowledgement may be that of an earlier transmission, so it shows one loss at most (RFC 6582).
+        first = self._sent[self._starts[0]]
+        is_partial = first.serial <= self._narrowed_at < self._newest_arrived
+        is_overtaken = self._duplicates >= _DUPLICATES_FOR_LOSS and len(self._sent) > 1 and not first.is_repeated
+        if is_partial or is_overtaken:
+            self._mark_lost(self._starts[0], now_ns)
 
     def _mark_lost(self, start: int, now_ns: int) -> None:
         if self._sent[start].serial > self._narrowed_at:

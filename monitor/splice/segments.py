@@ -16,6 +16,7 @@ _END = 0
 _NOP = 1
 _MSS = 2
 _SCALE = 3
+_SACK_PERMITTED = 4
 _SACK = 5
 _TIMESTAMPS = 8
 _TCP_HEADER_BYTES = 20  # without options
@@ -90,6 +91,11 @@ def _parse_options(options: bytes) -> Iterator[tuple[int, int, bytes]]:
                 return
             yield offset, options[offset], options[offset + 2 : offset + size]
         offset += size
+
+
+def permits_sack(syn: OutgoingSegment) -> bool:
+    """Whether the sender of a SYN understands SACK blocks."""
+    return any(kind == _SACK_PERMITTED for _, kind, _ in _parse_options(syn.options))
 
 
 def options_with(options: bytes, sack: tuple[tuple[int, int], ...]) -> bytes:

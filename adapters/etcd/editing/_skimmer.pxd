@@ -10,11 +10,11 @@ cdef object _HEADERS, _FIRST_FIELDS, _SINGLE_PUT, _varint_values
 cdef class Skimmer:
     cdef dict _editors, _splices, _reverse_splices, _gatherings
     cdef object _bypass_acknowledgements, _matched, _preview, _reach, _bypass, _heartbeat_term, _keyed, _find_key_part
-    cdef object _always_complete, _open_gathering, _wait
+    cdef object _always_complete, _open_gathering, _wait, _departure_ns
     cdef int64_t _acknowledgements
 
     @cython.locals(version=int64_t, fragment=int64_t, words=int64_t, flags=int64_t, start=int64_t, payload=bytes)
-    cpdef skim(self, bytes packet, now_ns)
+    cpdef skim(self, bytes packet, now_ns, departure_ns=*)
     @cython.locals(is_continued=bint, body=bytes, first_end=int64_t)
     cdef _skim_frames(self, stream, scanner, ports, bytes packet, bytes payload, now_ns)
     cdef bint _begin_frame(self, scanner, bytes body) except -1

@@ -122,12 +122,13 @@ class Skimmer:
         self._reach = reach
         self._bypass = bypass
         self._acknowledgements = 0
+        self._departure_ns = 0  # of the packet at hand
         self._wait = ACCEPT  # the last verdict on a waiting segment, which the next ones share
         self._heartbeat_term = 0
         self._keyed = interest.keyed
         self._find_key_part = _compile_key_search(interest.key_parts).search
 
-    def skim(self, packet: bytes, now_ns: int) -> Verdict | None:
+    def skim(self, packet: bytes, now_ns: int, departure_ns: int = 0) -> Verdict | None:
         """Return the verdict on an IP packet that stays unchanged, or None if the link's editor must get it."""
         if len(packet) < _HEADERS.size:
             return None
@@ -158,6 +159,7 @@ class Skimmer:
         scanner = stream.scanner
         if scanner is None or seq != stream.next_seq or stream.skipped:
             return None
+        self._departure_ns = departure_ns
         payload = packet[start:]
         if len(payload) < scanner.missing:
             return self._defer(stream, ports, packet, payload, scanner.missing - len(payload), now_ns)
@@ -223,7 +225,7 @@ class Skimmer:
             gathering = self._open_gathering(ports) if is_first else self._gatherings[ports]
             if gathering.room.free <= 0:
                 return None
-            gathering.add(packet, payload, now_ns)
+            gathering.add(packet, payload, now_ns, self._departure_ns)
             if self._wait.waits is not gathering.attach:
                 self._wait = PlainWait(ACCEPT.copies, waits=gathering.attach)
 

@@ -27,8 +27,9 @@ class Path:
         self.received = bytearray()
         self.early, self.under_way = [], []
         self.splicer = Splicer(Pass(), Pass())
+        options = MSS_AND_SCALE + b"\1\1\4\2" * sack
         for forth, head in (True, FORTH), (False, BACK):
-            self.splicer.packet(forth, build(head, OutgoingSegment(-1, 0, SYN, 0xFFFF, b"", MSS_AND_SCALE)), 0)
+            self.splicer.packet(forth, build(head, OutgoingSegment(-1, 0, SYN, 0xFFFF, b"", options)), 0)
 
     def transfer(self, size):
         """Insert so many bytes, and return the ms until all are acknowledged."""
@@ -92,3 +93,13 @@ def test_a_bottleneck_with_a_short_queue_is_kept_busy():
 
     assert path.transfer(200 * MSS) < 240
     assert path.packets < 280
+
+
+def test_old_answers_that_a_busy_monitor_reads_late_are_no_loss():
+    path = Path(1)
+    path.transfer(2 * MSS)
+    path.round_trip_ns = 50 * MS
+    path.under_way = [(path.now_ns + 20 * MS, OutgoingSegment(0, 0, ACK, 0, b"\0", b""))] * 10
+
+    assert path.transfer(100 * MSS) < 110
+    assert path.packets <= 104

@@ -220,7 +220,7 @@ def test_duplicate_acknowledgements_cause_no_flood_of_inserted_bytes():
         return sum(len(segment.payload) for _, segment in talk.say(False, 5000, ack, window=60_000))
 
     assert sum(count_sent(1000) for _ in range(50)) < 100_000
-    assert 0 < count_sent(6000) <= 5000
+    assert 5000 < count_sent(6000) <= 10_000
 
 
 def test_the_senders_bytes_in_flight_delay_no_insertion():
