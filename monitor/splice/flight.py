@@ -10,11 +10,11 @@ from __future__ import annotations
 import bisect
 import heapq
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-_MIN_RTO_NS = 200_000_000  # Linux's minimum; a shorter one expires while acknowledgements wait in a busy queue
+_MIN_RTO_NS = 200_000_000  # as in Linux
 _MAX_BACKOFF_NS = 2_000_000_000
 _PROBE_MARGIN_NS = 10_000_000
 _FIRST_WINDOW = 64 << 10
@@ -28,6 +28,15 @@ _SIZE_LIMIT_NS = 60_000_000_000  # an outage also loses the large segments, so t
 
 Span = tuple[int, int]
 """The offsets at which some bytes begin and end."""
+HasReadUntil = Callable[[int], bool]
+"""Whether all packets that were queued before a time have been read. Until then, silence proves nothing."""
+RECHECK_NS = 2_000_000
+"""The time after which a timer asks that again."""
+
+
+def is_up_to_date(_time_ns: int) -> bool:
+    """The ``HasReadUntil`` of a caller without a queue."""
+    return True
 
 
 @dataclass(slots=True)
@@ -80,7 +89,7 @@ class _Sent(NamedTuple):
 class Flight:
     """The monitor's segments in one direction that are not known to have arrived.
 
-    The receiver has all before ``acked``, and nothing behind ``sent_end`` was sent. Call ``expire`` at ``due_ns``.
+    The receiver has all before ``acked``, and nothing behind ``sent_end`` was sent. Ask ``is_overdue`` at ``due_ns``.
     """
 
     def __init__(self, path: PathEstimate) -> None:
@@ -89,6 +98,7 @@ class Flight:
         self.sent_end = 0
         self.has_sack = True  # unless the handshake shows otherwise
         self.due_ns: int | None = None
+        self._deadline_ns = 0
         self._sent: OrderedDict[int, _Sent] = OrderedDict()  # by start, in the order of sending
         self._starts: list[int] = []  # their keys, sorted
         self._size = 0  # their bytes
@@ -153,7 +163,8 @@ class Flight:
         """Set ``due_ns``, unless an earlier timer runs."""
         round_trips_ns = 2 * (self.path.round_trip_ns or 0)
         if self.due_ns is None:
-            self.due_ns = now_ns + round_trips_ns + min(_MIN_RTO_NS << self._timeouts, _MAX_BACKOFF_NS)
+            timeout_ns = round_trips_ns + min(_MIN_RTO_NS << self._timeouts, _MAX_BACKOFF_NS)
+            self.due_ns = self._deadline_ns = now_ns + timeout_ns
             self._is_probe_due = False
 
         # A receiver may take its time to acknowledge a single segment, but not several, nor one that fills a gap.
@@ -161,8 +172,15 @@ class Flight:
         expects_answer = has_gap or (len(self._sent) > 1 and self.path.round_trip_ns is not None)
         probe_ns = now_ns + round_trips_ns + _PROBE_MARGIN_NS
         if expects_answer and not self._has_probed and probe_ns < self.due_ns:
-            self.due_ns = probe_ns
+            self.due_ns = self._deadline_ns = probe_ns
             self._is_probe_due = True
+
+    def is_overdue(self, now_ns: int, has_read_until: HasReadUntil) -> bool:
+        """Whether no answer has come in time, so that ``expire`` must be called."""
+        if self.due_ns is None or now_ns < self.due_ns:
+            return False
+        self.due_ns = now_ns + RECHECK_NS
+        return has_read_until(self._deadline_ns)
 
     def expire(self, now_ns: int) -> None:
         """Have a segment sent again, because no answer has come. Its answer shows which others are lost."""

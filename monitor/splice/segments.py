@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from raftmon.monitor.packets.headers import IPV6_HEADER_BYTES
 from raftmon.monitor.packets.view import ACK, TCP, URG, PacketView, repaired
@@ -21,6 +21,8 @@ _SACK = 5
 _TIMESTAMPS = 8
 _TCP_HEADER_BYTES = 20  # without options
 _MAX_SCALE = 14
+_STAMP_OPTION = struct.Struct("!4sII")
+_STAMP_OPTION_START = bytes((_NOP, _NOP, _TIMESTAMPS, 10))
 
 
 @dataclass(slots=True)
@@ -66,6 +68,11 @@ def parse(packet: bytes) -> OutgoingSegment | None:
 
     options = packet[view.transport_offset + _TCP_HEADER_BYTES : view.payload_offset]
     segment = OutgoingSegment(view.seq or 0, view.ack or 0, view.flags or 0, view.window or 0, view.payload, options)
+    if len(options) == _STAMP_OPTION.size and options.startswith(_STAMP_OPTION_START):  # as in most segments
+        _, value, echo = _STAMP_OPTION.unpack(options)
+        segment.stamps = (value, echo)
+        return segment
+
     for _, kind, body in _parse_options(options):
         if kind == _MSS and len(body) == 2:
             segment.mss = int.from_bytes(body, "big")
@@ -117,7 +124,7 @@ def sack_option(sack: Sequence[tuple[int, int]]) -> bytes:
 
 def stamp_option(stamps: tuple[int, int] | None) -> bytes:
     """Return the options of an own segment: timestamps, if the connection uses them."""
-    return b"" if stamps is None else struct.pack("!BBBBII", _NOP, _NOP, _TIMESTAMPS, 10, *stamps)
+    return b"" if stamps is None else _STAMP_OPTION.pack(_STAMP_OPTION_START, *stamps)
 
 
 def build(template: bytes, segment: OutgoingSegment) -> bytes:
@@ -146,4 +153,7 @@ def build_probe(packet: bytes) -> bytes:
     """
     segment = parse(packet)
     assert segment is not None
-    return build(packet, replace(segment, seq=segment.seq + _BEYOND_ANY_WINDOW, flags=ACK, payload=b"\0"))
+    segment.seq += _BEYOND_ANY_WINDOW
+    segment.flags = ACK
+    segment.payload = b"\0"
+    return build(packet, segment)

@@ -103,3 +103,10 @@ def test_old_answers_that_a_busy_monitor_reads_late_are_no_loss():
 
     assert path.transfer(100 * MSS) < 110
     assert path.packets <= 104
+
+
+def test_nothing_is_repeated_while_its_answer_may_wait_in_the_queue():
+    path = Path(500)
+    path.splicer.has_read_until = lambda time_ns: time_ns < path.now_ns - 500 * MS
+
+    assert (path.transfer(5 * MSS), path.packets) == (500, 5)

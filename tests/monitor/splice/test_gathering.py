@@ -83,9 +83,9 @@ def test_a_rule_acts_on_a_message_that_shares_a_waiting_segment_with_another(sys
 
 
 @every_system
-def test_a_monitor_with_unread_packets_waits_longer_but_not_for_ever(system):
+def test_a_monitor_with_unread_packets_reads_them_before_it_gives_up(system):
     transfer, data = begin(system, IDLE)
-    transfer.stage.room.has_backlog = lambda: True
+    transfer.stage.room.has_read_until = lambda time_ns: time_ns < transfer.now_ns - 40 * MS
     transfer.write(data[:2000], FULL)
 
     assert [transfer.run(30).stage.stats()["gathered_in_vain"] for _ in range(2)] == [0, 2]
