@@ -320,10 +320,16 @@ class Backups(Protocol):
         """Write a backup of a running node's data. Raises RaftmonError."""
 
     def restore_backup(self, backup: Path, node: Host, topology: Topology, data: Path, generation: int) -> None:
-        """Replace the ``data`` of a stopped node. Each ``generation`` is another cluster. Raises InputError."""
+        """Replace the ``data`` of a stopped node. Each ``generation`` is another cluster. Raises InputError.
+
+        The method may have an additional argument ``flags``, with those of ``cluster.restore``.
+        """
 
     def clear_keys(self, node: Host, pattern: str, timeout_s: float) -> int:
-        """Remove the keys that match a regular expression, with their history, and return their number."""
+        """Remove the keys that match a regular expression, with their history, and return their number.
+
+        Also end whatever would change the backup's data by itself, such as its leases.
+        """
 
 
 class Leadership(NamedTuple):

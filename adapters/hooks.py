@@ -97,6 +97,10 @@ class AdapterHooks:
     ``secret_options``
         an attribute of the class: the names of the options that are never recorded or printed, such as ``("token",)``;
         ``"user:password"`` stands for an option ``user`` in which only the part after the colon is secret
+    ``login_masks``
+        maps the bytes of a login on the wire to as many without the secret, which replace them in a run's recordings
+    ``inspect_restored(node, timeout_s)``
+        called with one node when a cluster serves the data of a backup, before any client works
     """
 
     nodes_needed: bool = True
@@ -124,6 +128,8 @@ class AdapterHooks:
     forcing_flags: Collection[str] = ()
     list_alarms: Any = lambda _node, _timeout_s: ()
     secret_options: Collection[str] = ()
+    login_masks: Mapping[bytes, bytes] = field(default_factory=dict)
+    inspect_restored: Any = lambda _node, _timeout_s: None
 
 
 def hooks(adapter: object) -> AdapterHooks:
@@ -136,6 +142,12 @@ def record_options(adapter: object, options: Mapping[str, Any]) -> dict[str, Any
     """Return an adapter's options as a run records them: without secrets, and complete enough for a replay."""
     settings = hooks(adapter).server_settings
     return hide_secrets(adapter, {**options, **settings.record()} if settings else options)
+
+
+def leave_backup_out(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return options without a backup and its user, for a test that must know every entry of the log."""
+    left_out = ("backup", "user") if options.get("backup") else ()
+    return {name: value for name, value in options.items() if name not in left_out}
 
 
 def nodes_needed(adapter: object) -> bool:

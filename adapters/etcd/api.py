@@ -15,6 +15,7 @@ import re
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
@@ -84,6 +85,7 @@ def watch_requests(
 
 
 _PAGE_KEYS = 10_000
+_REVOKED_AT_ONCE = 16
 _SHA256_BYTES = 32
 _SECTOR_BYTES = 512
 
@@ -336,6 +338,19 @@ class EtcdApi:
     def revoke(self, lease: int) -> None:
         """End a lease. Its keys are deleted."""
         self._call(self._lease.LeaseRevoke, rpc_pb2.LeaseRevokeRequest(ID=lease))
+
+    def revoke_all(self, leases: Iterable[int]) -> None:
+        """End leases, many at a time. Those that have ended already are no error."""
+
+        def revoke(lease: int) -> None:
+            try:
+                self.revoke(lease)
+            except EtcdRefused as error:
+                if error.code != "NOT_FOUND":
+                    raise
+
+        with ThreadPoolExecutor(_REVOKED_AT_ONCE) as pool:
+            list(pool.map(revoke, leases))
 
     def time_to_live(self, lease: int) -> int:
         """Return a lease's remaining time in seconds, or -1 if it does not exist."""

@@ -6,6 +6,7 @@ gRPC, so that the driver can ask members without gRPC's threads.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar
@@ -100,6 +101,19 @@ class Endpoint:
     def call(self, method: str, body: Mapping[str, Any], timeout_s: float) -> dict[str, Any]:
         """Call the JSON gateway as the user. Raises Definite or Indefinite."""
         return self.send_as_user(partial(self.post, method, body, timeout_s), timeout_s)
+
+    def list_login_masks(self) -> dict[bytes, bytes]:
+        """Return the login as protobuf and as JSON have it, each with the same bytes without the password."""
+        password = self._password.encode()
+        if not password:
+            return {}
+        size = len(password)
+        varint = bytes([size]) if size < 0x80 else bytes([size & 0x7F | 0x80, size >> 7])
+        forms = [(self.user.encode() + b"\x12" + varint, password)]  # the fields 1 and 2 of a request
+        for is_ascii in (True, False):
+            spelled = json.dumps(self._password, ensure_ascii=is_ascii)[1:-1].encode()
+            forms += [(b'"password":"', spelled), (b'"password": "', spelled)]
+        return {before + secret: before + b"*" * len(secret) for before, secret in forms}
 
 
 def find_endpoint(adapter: object, node: Host) -> Endpoint:

@@ -464,21 +464,23 @@ class TestCluster:
             adapter.save_backup(host, file, timeout_s)
         return path
 
-    def restore(self, backup: str | Path) -> None:
+    def restore(self, backup: str | Path, flags: str | Sequence[str] = ()) -> None:
         """End all nodes, start them as a new cluster from a backup, and wait until they serve.
 
-        If that undoes recorded writes, the checks of the history do not count.
+        ``flags`` are those of the tool that restores, such as ``--bump-revision=1000 --mark-compacted`` for etcd.
+        If the restore undoes recorded writes, the checks of the history do not count.
         """
         self._require_backups("cluster.restore")
         path = Path(backup).expanduser().absolute()
         self.spent = True
         while self._clients:
             self._clients.popitem()[1].close()
-        self.inner.restore(path)
+        self.inner.restore(path, shlex.split(flags) if isinstance(flags, str) else flags)
         self._down_as.clear()
         self.activity.undone_periods_ns.append((self._backups_ns.get(path, 0), time.monotonic_ns()))
         self.activity.used_plain_client |= path not in self._backups_ns
         self.inner.wait_ready(nodes=self.inner.topology.nodes)
+        self.inner.inspect_restored()
 
     def _require_backups(self, call: str) -> Backups:
         if not isinstance(self.inner.adapter, Backups):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,6 +20,7 @@ DEFAULT_NODES = 3
 SHORT_NAMES = ("system", "server", "system-option", "nodes", "client-hosts", "rules", "seed", "start-timeout", "store")
 INVOCATION = pytest.StashKey[str]()
 """In the stash of the configuration: the invocation of ``raftmon test`` that runs the tests, if one does."""
+_DIRECTED_TESTS = Path(__file__).resolve().with_name("scripts") / "raft"
 _ALIASES = pytest.StashKey[set[str]]()
 """The short names under which ``config.getoption`` returns raftmon's values."""
 _ADDITIVE = {"rule": "rule", "rule_option": "rule_option", "codecs": "codec", "server_flags": "server_flag"}
@@ -132,6 +134,7 @@ def _read_keyword(test: str, name: str, value: Any) -> Any:
 
 def cluster_options(node: pytest.Item | pytest.Collector) -> dict[str, Any]:
     """Return the options of a test's or a module's cluster, from the command line and the markers."""
+    from raftmon.adapters.hooks import leave_backup_out
     from raftmon.adapters.options import system_option
     from raftmon.adapters.registry import system_meant
 
@@ -140,6 +143,8 @@ def cluster_options(node: pytest.Item | pytest.Collector) -> dict[str, Any]:
     options = {name: getattr(given, f"raftmon_{name}") for name in names}
     options |= dict(map(system_option, given.raftmon_system_option))
     options["steered"] = "_steering" in getattr(node, "fixturenames", ())
+    if node.path.resolve().is_relative_to(_DIRECTED_TESTS):
+        options = leave_backup_out(options)
     options |= read_markers(node)
 
     for name, flag in _ADDITIVE.items():

@@ -15,10 +15,15 @@ from raftmon.setup.util.notices import announce
 
 def clear_workload_keys(cluster: Cluster, name: str, parameters: Mapping[str, Any]) -> None:
     """Delete the keys that a workload expects to be missing, if the cluster's data come from a backup."""
-    if not cluster.has_uncleared_backup:
+    if not cluster.restore_count:
         return
-    cluster.has_uncleared_backup = False
-    pattern = hooks(workload(name, parameters)).own_keys
+    own_keys = hooks(workload(name, parameters)).own_keys
+    if own_keys in cluster.cleared_patterns:
+        return
+    # What an earlier workload has written stays.
+    pattern = "".join(rf"(?!(?:{earlier})\Z)" for earlier in cluster.cleared_patterns) + f"(?:{own_keys})"
+    cluster.cleared_patterns.append(own_keys)
+
     node = cluster.topology.host(cluster.leader() or cluster.alive()[0])
     if count := cluster.capability(Backups).clear_keys(node, pattern, cluster.options.start_timeout_s):
         announce(f"deleted {counted(count, 'key')} from the copy of the backup, because the workload uses such names")

@@ -23,6 +23,7 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.health import has_lasting_rules, nodes_answering, quorum_answers
+from raftmon.driver.run.cluster.restored_keys import clear_workload_keys
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord, FaultRow, FaultWorkers
@@ -122,6 +123,7 @@ class FaultExecutor:
         config = _config_of_trial(self._plan.config, case.number)
         folder = RunFolder(self._folder / "trials" / f"{case.number:05}")
         folder.path.mkdir(parents=True)
+        clear_workload_keys(cluster, config.workload, config.workload_parameters())
 
         with contextlib.closing(open_store(cluster.folder.path / "messages.sqlite")) as database:
             start_mark = mark(database)

@@ -12,6 +12,7 @@ from typing import Any, NoReturn, TypeVar
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Inspect, Joinable, Leader, LocalRead
 from raftmon.adapters.hooks import CRASH, POWER_CUT, hooks, why_not_survived
+from raftmon.driver.run import final_reads
 from raftmon.driver.run.faults.injector import FaultInjector
 from raftmon.driver.testing.blocks import block
 from raftmon.driver.testing.client_host import stays_on_router
@@ -48,7 +49,6 @@ T = TypeVar("T")
 _REQUEST_S = 3.0
 _FOLLOWER_ATTEMPTS = 3
 _SILENT_TIMEOUTS = 1.5
-_MOST_KEYS = 10_000
 
 
 @stays_on_router(but=("client", "begin", "begin_write", "propose", "write", "read"))
@@ -526,7 +526,7 @@ class TestRaft(SteeredNetwork):
 
         def read_store() -> list[dict[str, Any]]:
             with contextlib.suppress(RaftmonError):
-                return [inner.capability(Inspect).contents(inner.topology.host(node), _MOST_KEYS, _REQUEST_S)]
+                return [dict(final_reads.stored(inner.capability(Inspect), inner.topology.host(node), _REQUEST_S))]
             return []
 
         (store,) = self.until(read_store, f"the store of {node}")

@@ -1,5 +1,6 @@
 """What operators rehearse: a restore, a forced new cluster, and a full quota."""
 
+import os
 import shutil
 import subprocess
 from types import SimpleNamespace
@@ -44,6 +45,25 @@ def test_the_keys_of_a_backup_disturb_no_workload(cluster, clients, history, nam
     assert cluster.client("n1").read("mine") == "saved"
 
 
+@pytest.mark.cluster(nodes=1, user="root:secret", server_flags="--bcrypt-cost=4")
+def test_a_restore_takes_flags_and_a_workload_ends_only_the_leases_of_the_backup(cluster, clients):
+    cluster.inner.adapter.enable_authentication(cluster.inner.topology.nodes[0], 30.0)
+    saved = cluster.client("n1").grant(600).lease
+    backup = cluster.backup()
+    for flags, reason in (("--wal-dir=elsewhere", "leave it out"), ("--bump", "unknown flag: --bump")):
+        with pytest.raises(InputError, match=reason):
+            cluster.restore(backup, flags=flags)
+
+    cluster.restore(backup, flags="--bump-revision 1000 --mark-compacted")
+
+    client = cluster.client("n1")
+    own = client.grant(600).lease
+    assert client.revision >= 1000
+    assert client.time_to_live(saved) > 0
+    clients.work(0.1, rate=50, at_least=5)
+    assert client.time_to_live(saved) < 0 < client.time_to_live(own)
+
+
 @pytest.mark.cluster(nodes=1)
 def test_a_damaged_backup_is_refused_and_the_data_stay(cluster):
     cluster.client("n1").write("key", "saved")
@@ -81,6 +101,12 @@ def test_a_run_starts_from_a_copy_of_what_etcdctl_has_saved(tmp_path):
 def test_another_file_is_refused_before_anything_starts():
     with pytest.raises(InputError, match="is not a backup of etcd"):
         make_plan(RunConfig(options={"backup": __file__}))
+
+
+def test_a_pipe_is_refused_without_waiting_for_its_writer(tmp_path):
+    os.mkfifo(tmp_path / "pipe")
+    with pytest.raises(InputError, match="not a regular file"):
+        make_plan(RunConfig(options={"backup": str(tmp_path / "pipe")}))
 
 
 def test_a_survivor_is_forced_into_a_new_cluster_only_once(cluster):

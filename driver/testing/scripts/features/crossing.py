@@ -14,7 +14,7 @@ import pytest
 
 from raftmon.adapters.base import Definite
 from raftmon.adapters.capabilities import Backups, Inspect
-from raftmon.adapters.hooks import hooks, why_not_survived
+from raftmon.adapters.hooks import hooks, leave_backup_out, why_not_survived
 from raftmon.adapters.polling import why_not_yet
 from raftmon.adapters.raft_traits import with_defaults, with_early_snapshots, with_required_flags
 from raftmon.driver.run.cluster.options import spoken_codec
@@ -72,8 +72,8 @@ def mark_event(
         given = with_early_snapshots(adapter, given) if early_snapshots else given
         if declared is None:
             return given
-        if isinstance(adapter, Backups):  # the tests must know every revision
-            given = {name: value for name, value in given.items() if name != "backup"}
+        if isinstance(adapter, Backups):
+            given = leave_backup_out(given)
         if early_purges and declared.log_files:
             given = with_required_flags(given, declared.log_files.options)
         return with_defaults(given, declared.options(adapter))

@@ -237,7 +237,7 @@ def late_clients(monkeypatch, tmp_path: Path) -> MagicMock:
     for name in ("new_violations", "hooks", "open_store", "mark"):
         monkeypatch.setattr(executor, name, MagicMock())
 
-    cluster = MagicMock()
+    cluster = MagicMock(restore_count=0)
     cluster.deaths.return_value = []
     cluster.why_monitor_died.return_value = None
     first_executor = executor.FaultExecutor(cluster, MagicMock(config=RunConfig(system="memory")), tmp_path)
