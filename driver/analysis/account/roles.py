@@ -121,8 +121,9 @@ def _split_into_lives(signs: Iterator[_Sign], downtimes: Sequence[Halt]) -> list
         first_life = life_by_channel.setdefault(sign.burst.channel, life)
         if sign.burst.has_waited:
             life = first_life
-            may_be_older = life > 0 and sign.earliest_ns < downtimes[life - 1].start_ns
-            if may_be_older and any(each.term >= sign.term for each in reversed(lives[life - 1])):
+            # Each candidacy raises the term, so a new process neither runs for an old term nor leads it.
+            may_be_older = life > 0 and sign.role in (Role.LEADER, Role.CANDIDATE)
+            if may_be_older and any(_rank(each) == _rank(sign) for each in reversed(lives[life - 1])):
                 life -= 1
 
         earliest_ns, latest_ns = sign.earliest_ns, sign.latest_ns
@@ -209,8 +210,9 @@ def _join_signs(traffic: GroupTraffic, signs: Sequence[_Sign], started_ns: int |
             is_brief = change.earliest_ns - changes[-1].latest_ns <= MOMENT_NS
             if is_brief or role is Role.CANDIDATE:  # a candidate enters its term as one
                 change.earliest_ns = min(change.earliest_ns, changes.pop().earliest_ns)
-        if changes and role is Role.FOLLOWER:
-            change.earliest_ns = _find_first_call_ns(traffic, change, changes[-1].last_sign_ns)
+        since_ns = changes[-1].last_sign_ns if changes else started_ns
+        if since_ns is not None and role is Role.FOLLOWER:
+            change.earliest_ns = _find_first_call_ns(traffic, change, since_ns)
         changes.append(change)
 
     for later, earlier in itertools.pairwise(reversed(changes)):

@@ -82,6 +82,7 @@ def _find_step_down(
         change.unheard_since_ns = _find_lost_majority_ns(traffic, leader, change.latest_ns, beat_ns)
 
     kept_term = following is not None and following.term == leader.term
+    kept_term |= _grants_pre_vote(traffic, leader, round(_PUNCTUAL_BEATS * beat_ns) + paused_ns, told_ns)
     if not news:
         kept_term |= status is not None and status.term == leader.term
         # Only a follower becomes a candidate, and it raises its term by one.
@@ -100,6 +101,13 @@ def _find_step_down(
         change.packet = together[0].packet
         change.earliest_ns = change.last_sign_ns = min(max(told_ns, leader.last_sign_ns), change.latest_ns)
     return change
+
+
+def _grants_pre_vote(traffic: GroupTraffic, leader: RoleChange, silent_ns: int, until_ns: int) -> bool:
+    """Whether a leader that had fallen silent supported a rival, before it was told of a newer term."""
+    later = walk_forward(traffic.sent[leader.node], leader.last_sign_ns + silent_ns)
+    meanwhile = itertools.takewhile(lambda burst: burst.seen_ns < until_ns, later)
+    return any(each.kind == "MsgPreVoteResp" and not each.reject and not each.has_waited for each in meanwhile)
 
 
 def _may_have_restarted(traffic: GroupTraffic, leader: RoleChange) -> bool:

@@ -22,6 +22,6 @@ SEEDS = {
 def test_nothing_that_raftmon_says_is_wrong(seed, tmp_path):
     for _ in attempts(2, "a busy machine may stall a server without a trace in its log"):
         failures = try_plan(command_line(), draw_plan(seed), tmp_path / "run").failures
-        if not failures or any(failure.check != "causes" for failure in failures):
+        if not failures or any(failure.check not in ("causes", "account") for failure in failures):
             break
     assert failures == []

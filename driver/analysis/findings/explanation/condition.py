@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
@@ -136,14 +135,14 @@ def _has_recovered(traffic: Traffic, trouble: Trouble) -> bool:
     if trouble.episodes > 1:
         return False
     if trouble.cause is Cause.MTU and trouble.symptom.link in traffic.links:
-        sent = traffic.links[trouble.symptom.link].during(Period(end_s - PROMPT_S, traffic.period.end_s))
-        return bool(sent[(sent.ip_size >= trouble.symptom.size_bytes) & (sent.wait_s < PROMPT_S)])
+        sent = traffic.links[trouble.symptom.link]
+        acked_s = sent.acked_s[sent.ip_size >= trouble.symptom.size_bytes]
+        return bool(((acked_s >= end_s - PROMPT_S) & (acked_s <= traffic.period.end_s)).any())
 
-    later_half_s = (start_s + end_s) / 2
-    return all(
-        end_s - PROMPT_S <= traffic.find_next_reply_s(member, min(later_half_s, end_s - STALL_S / 2)) < math.inf
-        and traffic.find_next_reply_s(member, end_s) < math.inf
-        for member in trouble.members
+    silent_since_s = min((start_s + end_s) / 2, end_s - STALL_S / 2)
+    were_silent = all(traffic.find_next_reply_s(each, silent_since_s) >= end_s - PROMPT_S for each in trouble.members)
+    return were_silent and all(
+        traffic.find_next_reply_s(each, end_s) <= traffic.period.end_s for each in trouble.members
     )
 
 

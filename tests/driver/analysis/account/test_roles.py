@@ -84,6 +84,12 @@ def test_a_newer_term_is_no_reason_if_the_leader_had_fallen_silent_before(read):
     assert tell(account) == ["n1 stopped leading between 1.00 s and 2.30 s: it sent its last heartbeat at 1.00 s"]
 
 
+def test_a_silent_leader_that_grants_a_pre_vote_has_given_up(read):
+    support = message("MsgPreVoteResp", "n1", "n2", 3, at_ms=2280)
+    account = read(support, *elect_n2(), message("MsgHeartbeat", "n2", "n1", 3, at_ms=2300))
+    assert tell(account) == ["n1 stepped down between 1.00 s and 2.30 s: it gave up by itself"]
+
+
 @pytest.mark.parametrize(("end", "words"), [(NodeKilled, "was killed"), (NodeDied, "ended by itself")])
 def test_a_leader_whose_process_ended_did_not_step_down(read, end, words):
     events = [end(node="n1", time_ns=1050 * MS), NodeStarted(node="n1", time_ns=2000 * MS)]
