@@ -22,8 +22,8 @@ def clear_workload_keys(cluster: Cluster, name: str, parameters: Mapping[str, An
         return
     # What an earlier workload has written stays.
     pattern = "".join(rf"(?!(?:{earlier})\Z)" for earlier in cluster.cleared_patterns) + f"(?:{own_keys})"
-    cluster.cleared_patterns.append(own_keys)
 
     node = cluster.topology.host(cluster.leader() or cluster.alive()[0])
     if count := cluster.capability(Backups).clear_keys(node, pattern, cluster.options.start_timeout_s):
         announce(f"deleted {counted(count, 'key')} from the copy of the backup, because the workload uses such names")
+    cluster.cleared_patterns.append(own_keys)
