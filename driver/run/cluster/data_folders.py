@@ -15,7 +15,7 @@ from pathlib import Path
 
 import psutil
 
-from raftmon.adapters.clients.leader_search import PROBE_KEY
+from raftmon.adapters.file_check import KEY_PREFIX
 from raftmon.driver.quantities import enumerated
 from raftmon.setup.process.node import NodeProcess
 from raftmon.setup.util.marked_values import find_marked
@@ -42,7 +42,7 @@ class DataFolders:
         return f"the nodes wrote nothing to their data folders. Do they share a folder elsewhere? {_ADVICE}"
 
     def describe_shared(self) -> str:
-        """Name the file that has raftmon's first write instead of the data folders, or return an empty text."""
+        """Name the file that has raftmon's first writes instead of the data folders, or return an empty text."""
         if not self.describe_unused():
             return ""
         # A server that closes its file after each write shows it only by the file's time.
@@ -112,7 +112,7 @@ def _walk(roots: Sequence[Path]) -> Iterator[Path]:
 
 
 def _has_probe(path: Path) -> bool:
-    """Whether the beginning or the end of a file has the value by which a node was found to be ready."""
+    """Whether the beginning or the end of a file has a value that the check of the TOML file wrote."""
     try:
         with path.open("rb") as file:
             content = file.read(_READ_BYTES)
@@ -120,4 +120,4 @@ def _has_probe(path: Path) -> bool:
             content += file.read(_READ_BYTES)
     except OSError:
         return False
-    return PROBE_KEY.encode() in dict(find_marked(content))
+    return any(key.startswith(KEY_PREFIX.encode()) for key, _ in find_marked(content))

@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftmon.adapters.clients.leader_search import PROBE_KEY
+from raftmon.adapters.file_check import KEY_PREFIX
 from raftmon.driver.run.cluster.data_folders import DataFolders
 from raftmon.setup.util.marked_values import mark_value
 
-WRITE = mark_value(PROBE_KEY, 0)
+WRITE = mark_value(f"{KEY_PREFIX}1", 0)
 
 
 def make_folders(root, files, pids=()):
