@@ -147,7 +147,7 @@ def _describe_origin(traffic: Traffic, trouble: Trouble, cause: str) -> str:
         cause = f"{crash.node} crashed with exit code {crash.exit_code}"
         if trouble.injections:
             cause += f", during or after {'; '.join(list_injections(trouble.injections))}"
-        return f"{cause}. Its last error: {crash.last_word}" if crash.last_word else f"{cause}."
+        return f'{cause}. Its last error is "{crash.last_word}".' if crash.last_word else f"{cause}."
     if trouble.origin is Origin.INJECTION:
         return f"injected by raftmon: {'; '.join(list_injections(trouble.injections))}. Effect: {cause}"
     if trouble.origin is Origin.MACHINE:
