@@ -109,6 +109,11 @@ def test_no_effect_is_said_only_of_a_rule_that_cost_nothing(cpu, absorbed, words
     assert words in describe_idle_rules(counters)["r1"]
 
 
+def test_a_rule_for_which_segments_waited_may_have_had_an_effect():
+    counters = measure("MsgApp value = absent drop", cpu=0.02) | {"messages": {"gathered": 7}, "message_rules": ["r1"]}
+    assert "may have delayed messages" in describe_idle_rules(counters)["r1"]
+
+
 def test_a_test_is_warned_of_an_idle_rule_once_although_the_load_changes():
     warnings = RunWarnings()
     warnings.check_rules(measure("loss 1%", cpu=0.02), (), is_final=True)
