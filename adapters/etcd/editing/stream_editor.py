@@ -233,7 +233,11 @@ class StreamEditor:
         """Read a segment that leaves no gap, and set ``edits``. Return its payload if that was edited in place."""
         fresh = payload[-distance(seq, self.next_seq) :]
         self.edits = []
-        if fresh:
+        if fresh and self._withheld and self.scanner is not None and len(fresh) < self.scanner.missing:
+            self.scanner.missing -= len(fresh)
+            self.defer(fresh, withholds=True)
+            self.edits = [Remove(len(fresh))]
+        elif fresh:
             earlier = b"".join(self.unscanned)
             self.unscanned.clear()
             self.tap.data(earlier + fresh, self._next_offset - len(earlier))

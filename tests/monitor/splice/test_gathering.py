@@ -61,6 +61,17 @@ def test_a_message_is_spliced_if_its_segments_cannot_all_wait(system, limit):
 
 
 @every_system
+def test_the_segments_of_a_spliced_message_share_their_probes(system):
+    transfer, _ = begin(system, IDLE, window=16)
+    messages = [(1, random.Random(1).randbytes(100_000))]
+
+    transfer.write(system.encode(messages, random.Random(1)), FULL).run(60)
+
+    assert (system.decode(transfer.received), transfer.retransmissions) == (messages, 0)
+    assert sum(parse(packet).payload == b"\0" for packet in transfer.left) < 15
+
+
+@every_system
 def test_after_a_spliced_message_the_next_travels_unchanged(system):
     transfer, data = begin(system, IDLE, window=2)
     transfer.write(data, FULL).run()
