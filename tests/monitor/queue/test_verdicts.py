@@ -5,6 +5,7 @@ import struct
 
 import pytest
 
+from raftmon.monitor.rules.verdict import ACCEPT, Copy, PlainWait, Verdict
 from raftmon.setup.network.nfqueue import REQUEST, attribute, message
 from tests.monitor.queue.bench import PEER, Bench, Packet
 
@@ -55,3 +56,30 @@ def test_a_batch_fits_into_the_sockets_buffer(bench):
     assert bench.kernel.recv(1 << 20) == 2 * encode(1, accepts=True, content=content)
     with pytest.raises(RuntimeError):
         packet.drop()
+
+
+@pytest.mark.parametrize("kind", [PlainWait, Verdict])
+@pytest.mark.parametrize(("passes", "given"), [(True, "accept"), (False, "drop")])
+def test_a_packet_that_waits_for_its_message_gets_its_verdict_later(kind, passes, given):
+    bench, packet, finishes = Bench("all drop"), Packet(PEER, 1), []
+    bench.handler._chains[bench.link_id("n1", "n2")] = lambda *_: kind(ACCEPT.copies, waits=finishes.append)
+
+    bench.callback(packet)
+    assert packet.verdict is None
+    finishes.pop()(passes, 0)
+
+    assert packet.verdict == given
+    assert not passes or packet.data == bench.book.present(PEER)
+
+
+@pytest.mark.parametrize(("is_lifted", "given"), [(False, None), (True, "accept")])
+def test_a_packet_that_has_waited_keeps_its_delay_unless_that_was_lifted(is_lifted, given):
+    bench, packet, finishes = Bench("all drop"), Packet(PEER, 1), []
+    bench.handler._chains[bench.link_id("n1", "n2")] = lambda *_: Verdict((Copy(1 << 60),), waits=finishes.append)
+    bench.callback(packet)
+
+    if is_lifted:
+        bench.delivery.flush()
+    finishes.pop()(True, 0)
+
+    assert packet.verdict == given
