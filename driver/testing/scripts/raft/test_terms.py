@@ -213,7 +213,10 @@ def test_old_candidate_refused(raft: TestRaft) -> None:
         responses += f" term <= {old_term}"
     if vote := raft.sent(responses, accepted, within_s=raft.quiet_s):
         raft.broken(f"{voter}, in term {later.term}, granted a request of an earlier term", later, vote)
-    raft.kept(f"{voter}, in term {later.term}, did not grant a request of an earlier term", later, raft.sent(responses))
+    refusal = raft.sent(f"{voter}->{candidate} MsgVoteResp")
+    if raft.has_calls and not raft.traits.refuses_silently:  # a server may discard a call whose caller has given up
+        raft.need(refusal, f"{voter} did not respond to the late request")
+    raft.kept(f"{voter}, in term {later.term}, did not grant a request of an earlier term", later, refusal)
 
 
 def test_old_vote_not_counted(raft: TestRaft) -> None:
