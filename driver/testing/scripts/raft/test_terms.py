@@ -117,6 +117,7 @@ def _check_follows_in_own_term(raft: TestRaft) -> None:
     term = choose_later_term(raft, behind=candidate)
     with raft.paused(candidate):
         elect_in_term(raft, winner, third, term, replication(winner, third))
+        raft.only(replication(winner, third))  # also responses without a term, or the winner may step down
     own = raft.expect(f"source {candidate} MsgVote term = {term}")
     raft.only(replication(winner, candidate, third))
 
