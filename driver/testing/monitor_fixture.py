@@ -11,7 +11,7 @@ from raftmon.driver.testing.hosts import resolve_host
 from raftmon.monitor.control.client import MonitorClient, Rule
 from raftmon.monitor.rules.sources import PythonRule, Subject, is_python
 from raftmon.monitor.stored_counters import RuleOwner
-from raftmon.setup.errors import RaftmonError
+from raftmon.setup.errors import InputError, RaftmonError
 
 
 class TestMonitor(MonitorClient):
@@ -81,6 +81,10 @@ class TestMonitor(MonitorClient):
             yield name
         finally:
             self.remove(name)
+
+    def start(self, node: str) -> None:
+        """Raise InputError, because a test starts its nodes with ``cluster.start``."""
+        raise InputError(f"monitor.start works only in raftmon run: call cluster.start({node!r})")
 
     def deliver(self, message: int, to: str | None = None) -> dict[str, Any]:
         """Deliver a recorded message once more, to its receiver or to the node ``to``.

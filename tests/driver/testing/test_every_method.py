@@ -34,7 +34,7 @@ WITHOUT_HOSTS = {
         wait_healthy find_leader query""",
     "members": "roles",
     "monitor": """acts begin close flush give heal held lift lose node notes pause release remove restore resume rules
-        start stats stop take_acts triggers variables watch""",
+        stats stop take_acts triggers variables watch""",
     "clients": "",
     "history": "operations assert_stores_equal assert_valid check",
     "load": "await_compaction await_recovery check_progress close restore_rules wait",
@@ -296,6 +296,7 @@ RAFT_ROWS = {
     ),
     "raft.crash": Row(lambda f, name: f.raft.crash(name), has_restarted),
     "raft.wait_started": Row(lambda f, name: f.raft.wait_started(name), lambda f, _: await_serving(f)),
+    "monitor.start": Row(lambda f, name: f.monitor.start(name)),
     "monitor.deliver": Row(replay_heartbeat, returns(lambda f, delivered: delivered["to"] == f.follower)),
     "raft.expect": selects_messages("expect", check=is_from_leader),
     "raft.sent": selects_messages("sent", check=lambda f, message: message is None or is_from_leader(f, message)),
