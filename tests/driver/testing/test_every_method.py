@@ -203,6 +203,7 @@ ROWS = {
     "members.names": Row(
         lambda f, name: f.cluster.members.names(name), returns(lambda f, names: sorted(names) == ["n1", "n2", "n3"])
     ),
+    "monitor.start": Row(lambda f, name: f.monitor.start(name)),
     "monitor.add": cuts_off_leader(lambda f, rule: f.monitor.add(rule)),
     "monitor.add_all": cuts_off_leader(lambda f, rule: f.monitor.add_all([rule])),
     "monitor.set": cuts_off_leader(lambda f, rule: f.monitor.set([rule])),
@@ -296,7 +297,6 @@ RAFT_ROWS = {
     ),
     "raft.crash": Row(lambda f, name: f.raft.crash(name), has_restarted),
     "raft.wait_started": Row(lambda f, name: f.raft.wait_started(name), lambda f, _: await_serving(f)),
-    "monitor.start": Row(lambda f, name: f.monitor.start(name)),
     "monitor.deliver": Row(replay_heartbeat, returns(lambda f, delivered: delivered["to"] == f.follower)),
     "raft.expect": selects_messages("expect", check=is_from_leader),
     "raft.sent": selects_messages("sent", check=lambda f, message: message is None or is_from_leader(f, message)),
