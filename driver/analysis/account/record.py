@@ -31,7 +31,7 @@ class Role(StrEnum):
 class Reason(StrEnum):
     """Why a node took a role."""
 
-    START = "start"  # a candidate, before the recording has a leader
+    START = "start"  # a candidate, before the recording has a leader or just after its own start
     SILENCE = "silence"  # a candidate whose election timer ran out
     TRANSFER = "transfer"  # a candidate that the leader chose
     ELECTED = "elected"

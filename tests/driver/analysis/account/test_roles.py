@@ -118,6 +118,11 @@ def test_a_pre_vote_may_state_the_term_of_its_sender(read):
     assert [each.term for each in account.raft.roles if each.role is Role.PRE_CANDIDATE] == [2]
 
 
+def test_a_node_that_has_just_joined_does_not_campaign_because_of_a_silence(read):
+    account = read(*lead("n1", ["n4"], 2, 900, 900), message("MsgVote", "n4", "n1", 3, at_ms=950), *elect_n2())
+    assert [each.candidacy.reason for each in account.raft.elections] == ["start", "silence"]
+
+
 def test_a_cluster_that_begins_anew_is_followed(read):
     account = read(*lead("n3", ["n1"], 1, 3000, 4500))
     assert [(each.node, each.term) for each in account.raft.leaders] == [("n1", 2), ("n3", 1)]
