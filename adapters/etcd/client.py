@@ -176,11 +176,11 @@ class EtcdClient:
         self._serializable = serializable
         self._is_broken = False
         self._login = login or self._endpoint
+        self._is_logged_in = self._login.renew(timeout_s)
         self._open()
 
     def _open(self) -> None:
-        """Log in if there is a user, and open a new channel."""
-        self._is_logged_in = self._login.renew(self._timeout_s)
+        """Open a new channel."""
         self._channel = open_channel(self._endpoint.target, self._endpoint.tls)
         self._kv = rpc_pb2_grpc.KVStub(self._channel)
         self._lease = rpc_pb2_grpc.LeaseStub(self._channel)
@@ -195,7 +195,7 @@ class EtcdClient:
             self._is_broken = False
             self._channel.close()
             self._open()
-        elif not self._is_logged_in:
+        if not self._is_logged_in:
             self._is_logged_in = self._login.renew(self._timeout_s)
 
     def _raise_outcome(self, error: grpc.RpcError, *, read: bool) -> NoReturn:
@@ -208,7 +208,7 @@ class EtcdClient:
         row = judge(ETCD, code, message)
         connection_broke = row is BROKEN
         self._is_broken = code == "DEADLINE_EXCEEDED" or connection_broke
-        if row is UNREACHABLE or needs_login(message):  # a member forgets its tokens when it restarts
+        if row in (UNREACHABLE, BROKEN) or needs_login(message):  # a member forgets its tokens when it restarts
             self._is_logged_in = False
         if row is UNREACHABLE or (read and connection_broke):
             raise NoConnection(f"{code}: {message}") from error

@@ -7,6 +7,7 @@ gRPC, so that the driver can ask members without gRPC's threads.
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar
@@ -54,6 +55,8 @@ class Endpoint:
         if user is not None and not colon:
             raise InputError(f"system etcd: the option user={user!r} has no password: give it as name:password")
         self.token = ""
+        self._renewal = threading.Lock()
+        self._is_renewed = False
 
     @classmethod
     def of_node(cls, node: Host, user: str | None = None, tls: TlsIdentity | None = None) -> Endpoint:
@@ -73,12 +76,23 @@ class Endpoint:
         self.token = str(response.get("token", ""))
 
     def renew(self, timeout_s: float) -> bool:
-        """Try ``log_in``, and return whether it succeeded."""
+        """Try ``log_in``, and return whether it succeeded. Threads share an attempt that is under way.
+
+        A member hashes the password even for a client that has given up, so many logins keep a busy one from serving.
+        """
+        if not self.user:
+            return True
+        if not self._renewal.acquire(blocking=False):
+            with self._renewal:
+                return self._is_renewed
         try:
             self.log_in(timeout_s)
+            self._is_renewed = True
         except LoginFailed:
-            return False
-        return True
+            self._is_renewed = False
+        finally:
+            self._renewal.release()
+        return self._is_renewed
 
     def send_as_user(self, send: Callable[[str], T], timeout_s: float) -> T:
         """Return ``send(token)``. Only if etcd refuses the token, log in and call it once more. Raises LoginFailed.
