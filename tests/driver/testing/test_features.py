@@ -167,7 +167,7 @@ def test_time_limits_grow_with_the_election_timeout():
 
 def test_only_an_adapter_that_declares_features_has_them():
     assert lacks_features(system("etcd")) is None
-    assert "TLS" in lacks_features(system("etcd", {"tls": "all"}))
+    assert lacks_features(system("etcd", {"tls": "all"})) is None
     assert "declares no features" in lacks_features(system("memory"))
     with pytest.raises(InputError, match="give FeatureSet"):
         features_of(SimpleNamespace(features=["watches"]))
