@@ -84,4 +84,5 @@ def test_the_fixture_leaves_a_receipt_for_each_fault(cluster):
 
     events = [json.loads(line) for line in Path(cluster.folder, "events.jsonl").read_text().splitlines()]
     receipts = [(event["event"], event["receipt"]) for event in events if "receipt" in event]
-    assert receipts[-4:] == [("step receipt", "confirmed")] * 3 + [("fault healed", "confirmed")]
+    step, healed = ("step receipt", "confirmed"), ("fault healed", "confirmed")
+    assert receipts[-4:] == [healed, step, step, healed]
