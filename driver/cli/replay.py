@@ -42,8 +42,8 @@ def main(arguments: argparse.Namespace) -> int:
         output = {"path": row.path, "verdict": row.verdict, "how": replay.how}
         print_json({**output, "schedule": replay.schedule, "differences": replay.differences})
     else:
-        label = f"{row.verdict}: "
-        print(f"{label}{str(row.sentence).removeprefix(label)}\n  run  {row.path}")
+        label = "" if row.verdict == "valid" else f"{row.verdict}: "  # a valid run's sentence names its verdict
+        print(f"{label}{row.sentence}\n  run  {row.path}")
         print(f"{len(replay.differences)} differences:" if replay.differences else "nothing that is compared differed")
         for sentence in replay.differences:
             print(f"  {sentence}")

@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.results.rule_outcomes import (
     Counters,
-    describe_idle_outcomes,
     describe_idle_rules,
     select_user_rules,
 )
@@ -57,7 +56,7 @@ class RunWarnings:
     sentences: list[str] = field(default_factory=list)
     _rules: dict[str, _WatchedRule] = field(default_factory=dict)
     _new: list[Notice] = field(default_factory=list)
-    _known_beginnings: set[str] = field(default_factory=set)  # of the warnings about idle rules
+    _reported_rules: set[str] = field(default_factory=set)  # the names of those that were reported as idle
     _known_sentences: set[str] = field(default_factory=set)
 
     def add(self, notice: Notice) -> None:
@@ -83,13 +82,12 @@ class RunWarnings:
 
         Unless ``is_final``, a rule that is in force may still act.
         """
-        outcomes = describe_idle_outcomes(counters)
         for name, sentence in describe_idle_rules(counters).items():
             is_over = is_final or counters["rules"].get(name, {}).get("removed")
-            if name in self.auxiliary_rules:
-                self._known_beginnings.add(outcomes[name])
-            elif is_over and not self._is_known(sentence):
-                self._known_beginnings.add(outcomes[name])
+            if name in self.auxiliary_rules or name in self._reported_rules:
+                self._known_sentences.add(sentence)  # its words change with the monitor's load
+            elif is_over:
+                self._reported_rules.add(name)
                 given, place = self._rules.get(name, (None, None))
                 self.add(Notice(sentence, place, _explain_rule(given, hosts)))
 
@@ -102,11 +100,8 @@ class RunWarnings:
     def add_missing(self, sentences: Iterable[str]) -> None:
         """Add those of a run's warnings that are not known yet."""
         for sentence in sentences:
-            if not self._is_known(sentence):
+            if sentence not in self._known_sentences:
                 self.add(Notice(sentence))
-
-    def _is_known(self, sentence: str) -> bool:
-        return sentence in self._known_sentences or sentence.startswith(tuple(self._known_beginnings))
 
     def take(self) -> list[Notice]:
         """Return the warnings since the last call. One that a loop has repeated is returned once."""

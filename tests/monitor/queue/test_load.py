@@ -117,7 +117,9 @@ def test_a_rule_for_which_segments_waited_may_have_had_an_effect():
 def test_a_test_is_warned_of_an_idle_rule_once_although_the_load_changes():
     warnings = RunWarnings()
     warnings.check_rules(measure("loss 1%", cpu=0.02), (), is_final=True)
-    warnings.add_missing(describe_idle_rules(measure("loss 1%", cpu=0.4)).values())
+    at_end = measure("loss 1%", cpu=0.4)
+    warnings.check_rules(at_end, (), is_final=True)
+    warnings.add_missing(describe_idle_rules(at_end).values())
     assert len(warnings.take()) == 1
 
 
