@@ -29,6 +29,7 @@ def recorded(cluster, sql, *values):
     return eventually(ask, sql, 10.0)
 
 
+@pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
 def test_messages_come_again_and_rules_know_roles_and_nodes(cluster, monitor):
     leader = cluster.leader()
     first, second = cluster.others(leader)

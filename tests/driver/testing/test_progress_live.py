@@ -25,6 +25,7 @@ def keep_after_heal(raft, monkeypatch, *allowed):
     monkeypatch.setattr(raft, "remove_rules", lambda: raft.only(*allowed))
 
 
+@pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
 def test_the_heal_ends_every_fault_but_the_loss_of_the_leader(raft):
     leader, paused, killed = raft.nodes
     term = raft.term
@@ -97,6 +98,8 @@ def test_silence_is_unknown(raft, monkeypatch):
     assert failure.value.ending is Ending.UNKNOWN
 
 
+@pytest.mark.filterwarnings("ignore:the fault cut showed no effect")
+@pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
 def test_the_oracle_counts_only_in_a_thorough_test_with_an_undisturbed_majority(cluster, monitor):
     progress = LoadProgress(cluster)
     assert progress.watch() is None

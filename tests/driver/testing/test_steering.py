@@ -59,6 +59,7 @@ def test_a_held_acknowledgement_commits_a_write_when_it_is_released(raft: TestRa
     assert not raft.has_applied(third, write.key)
 
 
+@pytest.mark.filterwarnings("ignore:rule r. matched nothing")  # it is only added, and need not act
 def test_failures_name_their_cause(raft: TestRaft) -> None:
     append = raft.expect("MsgApp entries > 0", after=0)
     raft.patience_s = 0.1
