@@ -57,6 +57,14 @@ def system_kind(name_or_path: str) -> SystemKind:
     return _KINDS.find(name_or_path, SYSTEMS, ", or the path of a .py file or a .toml file")
 
 
+def loads_user_code(name_or_path: str) -> bool:
+    """Whether a system brings a user's Python code, as its adapter or its codec. Raises InputError for a wrong file."""
+    if not name_or_path.endswith(".toml"):
+        return name_or_path not in SYSTEMS
+    has_own_codec: bool = by_name("raftmon.adapters.described.loader:has_own_codec")(name_or_path)
+    return has_own_codec
+
+
 def system(name_or_path: str, options: Mapping[str, Any] | None = None) -> Adapter:
     """Return the adapter of a system, by name or path. Raises InputError with the available names."""
     kind = system_kind(name_or_path)

@@ -14,7 +14,7 @@ from raftmon.adapters.described.description import Description
 from raftmon.adapters.described.templates import parse_command
 from raftmon.adapters.hooks import LOCAL_READS
 from raftmon.adapters.maelstrom.adapter import MaelstromAdapter
-from raftmon.monitor.raft.codecs.table import all_codecs
+from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.toml_files import read_typed_text
 
@@ -37,14 +37,24 @@ class DescribedMaelstromAdapter(MaelstromAdapter):
 
 def load_system(name: str) -> SystemKind:
     """Return the system that a file describes. Raises InputError if the file is missing or wrong."""
+    return _make_system(*_read_file(name))
+
+
+def has_own_codec(name: str) -> bool:
+    """Whether a file names a codec that is not built in. Raises InputError if the file is missing or wrong."""
+    codec = Description(*_read_file(name)).codec
+    return bool(codec) and codec_of(codec) is None
+
+
+def _read_file(name: str) -> tuple[Path, str]:
+    """Return a file's absolute path and its text."""
     path = Path(os.path.abspath(name))
     try:
-        text = read_typed_text(path)
+        return path, read_typed_text(path)
     except FileNotFoundError as error:
         raise InputError(f"the system {name!r} cannot be loaded: there is no file {path}") from error
     except (OSError, UnicodeDecodeError) as error:
         raise InputError(f"{path} cannot be read ({error}): give a TOML file in UTF-8") from error
-    return _make_system(path, text)
 
 
 @functools.lru_cache(maxsize=16)

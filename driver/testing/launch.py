@@ -18,7 +18,7 @@ import orjson
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.options import system_option
 from raftmon.adapters.raft_traits import traits_of
-from raftmon.adapters.registry import SYSTEMS, system_meant, with_server
+from raftmon.adapters.registry import loads_user_code, system_meant, with_server
 from raftmon.driver.quantities import plain_number
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing import scripts
@@ -123,7 +123,7 @@ def run_scripts(config: ScriptConfig, say: Callable[[str], None], poll: Callable
     Raises InputError if the configuration is invalid or selects no test.
     """
     # A fork spares the child its imports. It must inherit neither a user's code nor another session of pytest.
-    has_user_code = config.system not in SYSTEMS or config.rule_files or config.codecs
+    has_user_code = loads_user_code(config.system) or config.rule_files or config.codecs
     if not has_user_code and "pytest" not in sys.modules:
         with uncollected():
             preload(_SESSION)

@@ -9,7 +9,7 @@ import pytest
 
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import traits_of
-from raftmon.adapters.registry import SYSTEMS, system, with_server
+from raftmon.adapters.registry import loads_user_code, system, with_server
 from raftmon.driver.testing.options import cluster_options
 from raftmon.monitor.raft.codecs.table import ENTRY_POINTS, codec_of
 from raftmon.setup.disks import disk
@@ -30,7 +30,7 @@ def preload_for(test: pytest.Item) -> None:
 
     options = cluster_options(test)
     name = options["system"]
-    if name not in SYSTEMS:
+    if loads_user_code(name):
         return
     with contextlib.suppress(RaftmonError, ImportError, OSError):  # the tests report it
         adapter = system(name, with_server(name, options["server"], {}))
