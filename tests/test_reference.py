@@ -54,6 +54,12 @@ def test_a_class_lists_inherited_members_and_no_private_ones() -> None:
     assert not re.search(r"^- `_[a-z]", target, re.MULTILINE)
 
 
+def test_an_internal_member_is_left_out_of_its_class_and_of_subclasses() -> None:
+    page = generate_page("python-rules.md")
+    assert "- `stage: " in page
+    assert "- `terminal: " not in page
+
+
 def test_a_member_of_a_public_base_class_is_described_only_there() -> None:
     page = generate_page("python-checkers.md")
     counter = page.partition("## Counter\n")[2].partition("\n## ")[0]

@@ -16,6 +16,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.tools.reference.internal_members import INTERNAL_MEMBERS
 from tests.tools.reference.markdown import format_code, format_contents, format_docstring
 
 _ROOT = Path(__file__).parents[3]
@@ -84,7 +85,17 @@ def _describe_class(name: str, definition: Definition, on_page: Mapping[str, Def
 
     docstring, members = _move_field_descriptions(definition.docstring, members)
     yield format_docstring(docstring)
+    for internal in _list_internal_members(definition):
+        members.pop(internal, None)
     yield "\n".join(_format_member(member_name, member) for member_name, member in members.items())
+
+
+def _list_internal_members(definition: Definition) -> Iterator[str]:
+    """Yield the names of the members that the reference leaves out of a class and of its ancestors."""
+    if isinstance(definition.statement, ast.ClassDef):
+        yield from INTERNAL_MEMBERS.get(definition.statement.name, "").split()
+    for base in _list_bases(definition):
+        yield from _list_internal_members(base)
 
 
 def _omit_inherited(members: Mapping[str, Definition], of_base: Mapping[str, Definition]) -> dict[str, Definition]:
