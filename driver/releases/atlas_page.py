@@ -11,8 +11,7 @@ from raftmon.driver.quantities import counted
 from raftmon.driver.releases.tables import BAD, AtlasCell, AtlasRow, AtlasTable
 from raftmon.driver.scenarios.status import BugStatus, format_status, link_status
 
-_SINCE = ("first with it", "first without it")
-_FACTS = ("needs", "control", *_SINCE, "status")
+_FACTS = ("needs", "control", "first with it", "first without it", "status")
 _BUGS_LEGEND = (
     "A cell such as 2 of 3 counts the attempts that showed the bug. The status links to the fix, the report or the "
     "documentation. Not with TCP alone: no real network causes it. It needs raftmon to reorder or duplicate messages."
@@ -46,9 +45,9 @@ def _short(table: AtlasTable, column: str) -> str:
     return column.partition("@")[2] if table.system else column
 
 
-def _list_headings(table: AtlasTable, first: str, facts: Sequence[str] = _FACTS) -> list[str]:
+def _list_headings(table: AtlasTable, first: str) -> list[str]:
     """Return the headings of a table. ``first`` is that of its bugs."""
-    heads = [first, *facts] if table.system else ["system"]
+    heads = [first, *_FACTS] if table.system else ["system"]
     return heads + [_short(table, column) for column in table.columns]
 
 
@@ -102,21 +101,6 @@ def markdown(tables: Sequence[AtlasTable]) -> str:
             "",
         ]
     return "\n".join(lines)
-
-
-def format_measurements(table: AtlasTable) -> str:
-    """Return a table of bugs as Markdown, for a manual that has the legend and each bug's facts in other places."""
-    headings = [markdown_text(heading) for heading in _list_headings(table, "scenario", _SINCE)]
-    rows = ([markdown_code(row.name), *_format_first_releases(row), *_format_cells(table, row)] for row in table.rows)
-    _legend, method = _about(table)
-
-    paragraphs = [
-        f"## {markdown_text(table.title)}",
-        markdown_text(method),
-        "\n".join(markdown_table(headings, rows)),
-        "\n".join(_notes(table)),
-    ]
-    return "\n\n".join(paragraphs) + "\n"
 
 
 def _format_row(table: AtlasTable, row: AtlasRow) -> list[str]:

@@ -1,11 +1,11 @@
-"""Injects every fault, and lists in docs/results/faults-tried.md what was not confirmed (``make faults-table``).
+"""Injects every fault, and prints its receipt (``make faults-table``).
 
-    python -m tests.tools.faults_table [--system etcd]... [--fault jam]... [--missing] [--limit 150] [--write FILE]
+    python -m tests.tools.faults_table [--system etcd]... [--fault jam]... [--missing] [--limit 150] [--seen FILE]
 
 Faults run one after another in short runs; one that a system refuses before the run is *not applicable*, with the
 run's own reason, and the others are run without it. A cell is made of the fault's receipt, of the health after its heal
 and of what was left on the host (``tests.tools.leftovers``). ``tests/data/faults-seen.json`` keeps each cell's word
-and the sentence that says why; the page's list is made of that file. Only cells that were seen are changed.
+and the sentence that says why. Only cells that were seen are changed.
 """
 
 from __future__ import annotations
@@ -39,7 +39,6 @@ from tests.tools.faults_schedule import (
     schedule,
 )
 
-BEGIN, END = "<!-- faults seen: begin -->", "<!-- faults seen: end -->"
 SEEN = Path(__file__).parents[1] / "data" / "faults-seen.json"
 REFUSED = 64
 NOT_APPLICABLE = "n/a"
@@ -160,53 +159,19 @@ def keep(path: Path, found: Cells) -> Cells:
     return cells
 
 
-def exceptions(cells: Cells, names: Sequence[str]) -> list[str]:
-    """What is not plainly *confirmed*, a line for each: ``- `jam`, `mute`: n/a on nats``."""
-    alike: dict[str, list[str]] = {}
-    for name in names:
-        words: dict[str, list[str]] = {}
-        for system in SYSTEMS:
-            word = cells[name, system].word if (name, system) in cells else "not run"
-            if word != "confirmed":
-                words.setdefault(word, []).append(system)
-        if words:
-            told = "; ".join(f"{word} on {', '.join(systems)}" for word, systems in words.items())
-            alike.setdefault(told, []).append(f"`{name}`")
-    return [f"- {', '.join(faults)}: {told}" for told, faults in alike.items()]
-
-
-def written(text: str, cells: Cells, names: Sequence[str]) -> str:
-    """The page with the list made of ``cells``. Raises ValueError if it has no place for it."""
-    if BEGIN not in text or END not in text:
-        raise ValueError(f"the page has no lines {BEGIN} and {END}")
-    head, rest = text.split(BEGIN)
-    return f"{head}{BEGIN}\n" + "\n".join(exceptions(cells, names)) + f"\n{END}{rest.split(END)[1]}"
-
-
 def main() -> int:
     """Run them, print what was seen, and write it where asked."""
-    parser = argparse.ArgumentParser(
-        description="Run every fault on every system and list in docs/results/faults-tried.md what was not confirmed."
-    )
+    parser = argparse.ArgumentParser(description="Run every fault on every system, and print its receipt.")
     parser.add_argument("--system", action="append", choices=SYSTEMS, help="default: all")
     parser.add_argument("--fault", action="append", help="default: all")
     parser.add_argument("--together", type=int, default=6, help="how many faults a run has, one after another")
     parser.add_argument("--settle", type=float, default=15.0, metavar="S", help="what a run left has S seconds to go")
-    parser.add_argument("--write", type=Path, help="page whose list is to be made")
-    parser.add_argument(
-        "--seen", type=Path, help="file of what was seen (default with --write: tests/data/faults-seen.json)"
-    )
+    parser.add_argument("--seen", type=Path, help="the file that keeps what was seen")
     parser.add_argument("--missing", action="store_true", help="only cells that were not seen yet")
     parser.add_argument("--flawed", action="store_true", help="only cells that are not confirmed, but applicable")
     parser.add_argument("--limit", type=float, metavar="S", help="begin no run after S seconds; exit status 3 then")
-    parser.add_argument("--tables", action="store_true", help="run nothing; make the page of what was seen")
     arguments = parser.parse_args()
-    kept = arguments.seen or (SEEN if arguments.write else None)
-    cells = read_seen(kept)
-    status = 0 if arguments.tables else _fill(arguments, cells, kept)
-    if arguments.write:
-        arguments.write.write_text(written(arguments.write.read_text(), read_seen(kept), rows()))
-    return status
+    return _fill(arguments, read_seen(arguments.seen), arguments.seen)
 
 
 def _fill(arguments: argparse.Namespace, cells: Cells, kept: Path | None) -> int:

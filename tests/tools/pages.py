@@ -1,7 +1,7 @@
 """Writes what a program can write of the docs: ``python -m tests.tools.pages`` (``make docs``).
 
-``tests/tools/reference`` generates ``docs/reference/``. The pages in ``MADE`` have generated parts: the faults that
-were not confirmed, the rules of Raft, and the tables of bugs.
+``tests/tools/reference`` generates ``docs/reference/``. The pages in ``MADE`` have generated parts: the rules of
+Raft and the tables of bugs.
 """
 
 from __future__ import annotations
@@ -9,19 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.tools import bug_tables, faults_table, raft_rules_table
+from tests.tools import bug_tables, raft_rules_table
 from tests.tools.reference.pages import write_reference
 
 ROOT = Path(__file__).parents[2]
 
-
-def faults(page: str) -> str:
-    """``docs/results/faults-tried.md`` with today's list."""
-    return faults_table.written(page, faults_table.read_seen(faults_table.SEEN), faults_table.rows())
-
-
 MADE: dict[str, Callable[[str], str]] = {
-    "results/faults-tried.md": faults,
     "reference/raft-tests.md": raft_rules_table.write_rules,
     "results/atlas.md": bug_tables.atlas,
     "results/atlas-bugs.md": bug_tables.reproduced,

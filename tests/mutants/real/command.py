@@ -90,9 +90,7 @@ def _publish(report: SetReport, page: Path | None) -> None:
     print(f"\n{report.bug_set}\n{report.format_tables()}\n", flush=True)
     if page is not None:
         for section, shown in sections.items():
-            page.write_text(
-                replace_tables(page.read_text(), shown.format_tables(only_misses=section != UNSEEN), section)
-            )
+            page.write_text(replace_tables(page.read_text(), shown.format_tables(only_misses=True), section))
 
 
 def measure_real_bugs(arguments: argparse.Namespace, deadline_s: float) -> int:

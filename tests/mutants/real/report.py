@@ -43,11 +43,12 @@ class SetReport:
         """Return the share of bugs that were caught, the totals, and a row per bug or per miss."""
         counts = Counter(finding.detection for finding in self.findings)
         caught, total = counts[Detection.CAUGHT], len(self.findings)
+        control = "all tests passed"
+        if self.not_passed:
+            control = f"{self.tests - len(self.not_passed)} of its {self.tests} tests passed"
         share = (
             f"Of the set `{self.bug_set}`, `raftmon test all` caught **{caught} of {total}** bugs "
-            f"({caught / total:.0%}). "
-            f"With all bugs off, {self.tests - len(self.not_passed)} of its {self.tests} tests passed."
-            f" <!-- commit {self.commit} -->"
+            f"({caught / total:.0%}). With all bugs off, {control}. <!-- commit {self.commit} -->"
         )
         bugs = {bug.name: bug for bug in read_bugs(self.bug_set)}
         rows = []

@@ -209,8 +209,7 @@ def test_a_later_measurement_does_not_replace_the_share_of_unseen_bugs(bench: Fa
 
 def test_the_page_has_all_sections_and_the_kept_share_of_unseen_bugs() -> None:
     page = (CHECKOUT / "docs" / "results" / "mutants.md").read_text()
-    is_measured = command.FIRST_MEASUREMENT.exists()
-    unseen = report.SetReport.load(command.FIRST_MEASUREMENT).format_tables() if is_measured else "Not measured yet."
+    unseen = report.SetReport.load(command.FIRST_MEASUREMENT).format_tables(only_misses=True)
 
     assert all(f"<!-- written by make mutants: {name} -->" in page for name in SECTIONS)
     assert f": {command.UNSEEN} -->\n{unseen}\n<!-- end -->" in page

@@ -28,7 +28,7 @@ _DEFAULT_TITLES = ("positional arguments", "options")
 def describe_commands() -> Iterator[str]:
     """Yield the paragraphs of the page on commands."""
     yield "# Commands and their options"
-    yield "`raftmon COMMAND --help` has more examples. [Which command when](../which-command.md) helps you to choose."
+    yield "`raftmon COMMAND --help` has more examples."
 
     yield "\n".join(
         f"- To {group.purpose}: " + ", ".join(f"[{name}](#raftmon-{name})" for name in group.commands)
@@ -59,7 +59,8 @@ def describe_command(parser: argparse.ArgumentParser, shared: Mapping[str, Seque
     yield from map(format_prose, summary.splitlines())
     first, *others = textwrap.dedent(examples).splitlines()
     explained = [example for example in others if " # " in example]
-    yield format_code("\n".join([first, *explained]), "text")
+    if first != parser.prog or explained:
+        yield format_code("\n".join([first, *explained]), "text")
 
     elsewhere = {row for rows in shared.values() for row in rows}
     tables: dict[str, list[Row]] = {}

@@ -1,13 +1,12 @@
-"""The list of docs/results/faults-tried.md: made of what runs said, and of nothing else."""
+"""``make faults-table`` keeps what runs reported, and nothing else."""
 
 import pytest
 
 from raftmon.driver.run.faults.registry import catalogue
 from tests.tools import faults_table
-from tests.tools.faults_schedule import SYSTEMS, groups_of, rows, schedule
-from tests.tools.faults_table import BEGIN, END, SEEN, Seen, cell, read_seen, seen_in, write_seen, written
+from tests.tools.faults_schedule import groups_of, rows, schedule
+from tests.tools.faults_table import SEEN, Seen, cell, read_seen, seen_in, write_seen
 
-PAGE = f"before\n{BEGIN}\n{END}\nafter\n"
 GOOD = {"receipt": {"verdict": "confirmed", "sentence": "it was seen"}, "health_after": True}
 
 
@@ -41,24 +40,6 @@ def test_an_upgrade_has_a_run_of_its_own_and_the_leader_stands_for_all_selectors
     ]
     assert {"kill-leader", "defragment", "bit-flip"} <= set(rows())
     assert not {"kill-all", "pause-one", "defragment-leader"} & set(rows())
-
-
-def test_the_page_lists_what_was_not_confirmed():
-    cells = {
-        ("jam", "etcd"): Seen("confirmed", "queued 3"),
-        ("jam", "nats"): Seen("n/a", "no"),
-        ("mute", "nats"): Seen("n/a", "no"),
-        ("mute", "etcd"): Seen("inconclusive", "nothing was sent"),
-    }
-    page = written(PAGE, cells, ["jam", "mute"])
-    assert page.startswith("before\n")
-    assert page.endswith("after\n")
-    others = ", ".join(SYSTEMS[2:])
-    assert f"- `jam`: n/a on nats; not run on {others}\n" in page
-    assert f"- `mute`: inconclusive on etcd; n/a on nats; not run on {others}\n" in page
-    assert written(page, cells, ["jam", "mute"]) == page
-    with pytest.raises(ValueError, match="has no lines"):
-        written("nothing", {}, [])
 
 
 def test_what_was_seen_is_kept(tmp_path):
