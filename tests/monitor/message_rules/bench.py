@@ -92,8 +92,10 @@ class Bench(Playbook):
         self.now_ns = S
         self.after: list[bytes] = []
 
-    def load(self, *rules: str) -> None:
+    def load(self, *rules: str, catches_up: bool = True) -> None:
         self.engine.load(ruleset_from_items(list(rules), NAMES), 0)
+        if catches_up and self.stage.must_catch_up:  # as the loop does
+            self.stage.catch_up()
 
     def send(self, payload: bytes, flags: int = 16) -> Verdict:
         self.now_ns += 1_000_000

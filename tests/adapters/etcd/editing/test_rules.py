@@ -312,13 +312,42 @@ def test_an_added_rule_finds_the_index_of_an_empty_append_in_recent_packets(earl
     assert not bench.stage.must_catch_up
 
     bench.load("n1->n2 MsgApp hold")
-    assert bench.stage.must_catch_up
-    bench.stage.catch_up()
     bench.send(chunk(append_entries([], 11)))
     assert [held["index"] for held in bench.stage.held()] == [index]
 
-    bench.load("n1->n2 MsgApp drop")
+    bench.load("n1->n2 MsgApp drop", catches_up=False)
     assert not bench.stage.must_catch_up
+
+
+@pytest.mark.parametrize("earlier_rules", [[], ["n2->n1 MsgApp drop"]], ids=["unread", "skipped"])
+@pytest.mark.parametrize("later_batches", [0, 20])
+def test_an_added_rule_spares_the_retransmission_of_a_message_that_has_passed(earlier_rules, later_batches):
+    """Linux repeats its last segment if an acknowledgement is a few ms late. Its receiver has that message."""
+    bench = Bench(*earlier_rules)
+    for commit in 14, 15:
+        heartbeat = chunk(frame(raftpb(8, commit=commit)))
+        packet = bench.wire.packet("server", heartbeat)
+        if earlier_rules:
+            send_from(bench, "server", heartbeat)
+        bench.wire.seq["server"] += len(heartbeat)
+        bench.stage.observe(iter([PacketView(packet, LINKS[0])]), len(packet))
+    for _ in range(later_batches):
+        bench.stage.observe(iter([]), 1000)
+
+    bench.load("MsgHeartbeat delay 200ms")
+    assert bench.engine.chain(0)(packet, bench.now_ns) is ACCEPT
+    bench.send(chunk(frame(raftpb(8, commit=16))))
+    assert [body for _, body, _ in bench.agent.posted] == [raftpb(8, commit=16)]
+
+
+def test_a_message_is_forged_only_when_the_responses_come_to_the_queue():
+    bench = Bench()
+    bench.load("n1->n2 forge MsgTimeoutNow", catches_up=False)
+    assert bench.stage.must_catch_up
+    assert not bench.agent.posted
+
+    bench.stage.catch_up()
+    assert len(bench.agent.posted) == 1
 
 
 @pytest.mark.parametrize("action", ["drop", "duplicate"])
