@@ -31,6 +31,7 @@ from typing import Any, NoReturn
 from raftmon.setup.process.python_child import module_command
 
 _ARGUMENT_ADDRESSES = slice(45, 47)  # arg_start and arg_end, among the fields after the name (proc_pid_stat(5))
+_LOADED_LIBRARIES = os.environ.get("LD_PRELOAD")
 _main_by_program: dict[str, Callable[[list[str]], int]] = {}
 
 
@@ -46,7 +47,8 @@ def start_program(
     program: str, arguments: Sequence[str], *, pass_fds: Collection[int] = (), **options: Any
 ) -> subprocess.Popen[bytes]:
     """Start ``python -m program``. ``options`` are Popen's streams, ``preexec_fn`` and ``start_new_session``."""
-    if program in _main_by_program and _has_single_thread():
+    has_libraries = os.environ.get("LD_PRELOAD") == _LOADED_LIBRARIES  # a fork loads no others
+    if program in _main_by_program and has_libraries and _has_single_thread():
         sys.stdout.flush()  # or the fork would write the buffered text again
         # Popen forks and connects the streams. The function never returns, so the command is not executed.
         options["preexec_fn"] = partial(_run_in_fork, program, arguments, pass_fds, options.get("preexec_fn"))

@@ -1,11 +1,9 @@
 """A router, its hosts and a real monitor for the tests of this folder; inside a sandbox only."""
 
 import contextlib
-import os
 import socket
 import struct
 import subprocess
-import sys
 import threading
 import time
 from pathlib import Path
@@ -49,11 +47,7 @@ class Live:
         )
         path = self.folder / "monitor-config.json"
         path.write_bytes(config.to_json())
-        if "LD_PRELOAD" in os.environ:  # a fork would not load the library
-            command = [sys.executable, "-m", "raftmon.monitor", path]
-            self.process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
-        else:
-            self.process = start_program("raftmon.monitor", [str(path)], stderr=subprocess.PIPE, text=True)
+        self.process = start_program("raftmon.monitor", [str(path)], stderr=subprocess.PIPE, text=True)
         self._stack.callback(self._end)
         self.client = wait_until_ready(self.folder / "monitor.sock", "test", 60, lambda: self.process.poll() is None)
         return self
