@@ -67,7 +67,7 @@ class _Gap:
     newest: PacketView  # the sender's latest segment
     waiting: list[tuple[int, bytes, int]] = field(default_factory=list)  # a heap of (position, payload, flags)
     under_way: list[_Arrival] = field(default_factory=list)  # a heap
-    blocks: list[tuple[int, int]] = field(default_factory=list)  # what the sender is told of, the newest first
+    blocks: list[tuple[int, int]] = field(default_factory=list)  # what is reported to the sender, the newest first
 
     def locate(self, seq: int) -> int:
         """Return the position of a sequence number."""
