@@ -16,7 +16,7 @@ from dataclasses import replace
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.network.namespaces import in_namespace
 from raftmon.setup.process import sandbox
-from tests.bench.diagnosis.incidents.cases import HALVES, load_incidents
+from tests.bench.diagnosis.incidents.cases import SETS, load_incidents
 from tests.bench.diagnosis.incidents.lab import Lab
 from tests.bench.diagnosis.incidents.member import Member
 from tests.bench.diagnosis.incidents.record import SCRATCH, create_lab, record
@@ -53,7 +53,7 @@ def _follow(lab: Lab, advice: str) -> None:
 
 def main() -> int:
     """Stage one incident, and follow the advice."""
-    incidents = {incident.name: incident for half in HALVES for incident in load_incidents(half)}
+    incidents = {incident.name: incident for set_name in SETS for incident in load_incidents(set_name)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("name", choices=incidents, metavar="NAME", help="an incident, such as wrong-mtu")
     incident = incidents[parser.parse_args().name]

@@ -1,4 +1,4 @@
-"""The incidents and the healthy controls, in two halves: one to develop the diagnosis with, and one to measure it."""
+"""The incidents and the healthy controls: two halves of operators' reports, and a set of slow clusters."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ T = TypeVar("T")
 
 SEED = 1
 HALVES = ("development", "held-out")
+SETS = (*HALVES, "slowness")
 HEALTHY = "healthy"
 _VERSIONS = ("3.5.30", "3.5.30", "3.6.17", "3.7.4")
 
@@ -60,7 +61,7 @@ def draw_development_half(names: Iterable[str]) -> set[str]:
     return set(Random(SEED).sample(ordered, len(ordered) // 2))
 
 
-def load_incidents(half: str) -> list[Incident]:
-    """Read one of HALVES."""
-    tables = tomllib.loads(Path(__file__).with_name(f"{half}.toml").read_text())
+def load_incidents(set_name: str) -> list[Incident]:
+    """Read one of SETS."""
+    tables = tomllib.loads(Path(__file__).with_name(f"{set_name}.toml").read_text())
     return [Incident(name, **table) for name, table in tables.items()]

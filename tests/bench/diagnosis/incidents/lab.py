@@ -6,6 +6,7 @@ import contextlib
 import subprocess
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from random import Random
@@ -49,6 +50,8 @@ class Lab:
         self.authority = Authority(incident.draw("RSA", (True, False)))
         self.failures: list[str] = []
         """Why clients' requests failed."""
+        self.write_times_s: dict[Member, list[float]] = defaultdict(list)
+        """How long each write and the read after it took, by the member that served them."""
         self.powered_off: list[Member] = []
 
         count = incident.nodes + (incident.role == "new")
@@ -135,11 +138,13 @@ class Lab:
     def _use(self, member: Member, random: Random) -> None:
         time.sleep(random.uniform(0, 2 * self.incident.pause_s))
         key = f"/registry/leases/{random.randrange(20)}"
+        began_s = time.monotonic()
         try:
             member.write(key, "v" * int(self.incident.value_bytes * random.uniform(0.5, 1.5)))
             member.read(key)
         except RequestFailed as error:
             self.failures.append(str(error))
+        self.write_times_s[member].append(time.monotonic() - began_s)
 
     def fill(self, keys: int, value_bytes: int) -> None:
         """Write that many new keys. Raises RequestFailed."""

@@ -1,4 +1,4 @@
-"""Record the incidents: ``python -m tests.bench.diagnosis.incidents.record FOLDER [--half development]``.
+"""Record the incidents: ``python -m tests.bench.diagnosis.incidents.record FOLDER [--set development]``.
 
 Incidents that the folder already has are skipped. This needs tcpdump, iproute2, iptables, FUSE and /dev/net/tun.
 """
@@ -20,7 +20,7 @@ from typing import TypedDict
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.process import sandbox
 from tests.bench.diagnosis.incidents import steps
-from tests.bench.diagnosis.incidents.cases import HALVES, Incident, load_incidents
+from tests.bench.diagnosis.incidents.cases import SETS, Incident, load_incidents
 from tests.bench.diagnosis.incidents.lab import Lab, NoEffect
 from tests.bench.diagnosis.incidents.proofs import verify_quorum
 
@@ -121,13 +121,13 @@ def main() -> int:
     """Record the missing incidents. Return 1 if one could not be recorded."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
-    parser.add_argument("--half", choices=HALVES, help="default: both")
+    parser.add_argument("--set", choices=SETS, help="default: all")
     parser.add_argument("--only", nargs="+", metavar="NAME", help="incidents, such as host-powered-off")
     parser.add_argument("--jobs", type=int, default=6, help="clusters at a time")
     arguments = parser.parse_args()
 
-    halves = [arguments.half] if arguments.half else HALVES
-    incidents = {incident.name: incident for half in halves for incident in load_incidents(half)}
+    sets = [arguments.set] if arguments.set else SETS
+    incidents = {incident.name: incident for set_name in sets for incident in load_incidents(set_name)}
     names = arguments.only or list(incidents)
     if unknown := set(names) - set(incidents):
         parser.error(f"there is no incident {min(unknown)} (available: {', '.join(incidents)})")

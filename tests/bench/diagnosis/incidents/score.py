@@ -16,7 +16,7 @@ from typing import Any
 
 from raftmon.driver import cli
 from raftmon.driver.wrapping import print_columns
-from tests.bench.diagnosis.incidents.cases import HALVES, HEALTHY, Incident, load_incidents
+from tests.bench.diagnosis.incidents.cases import SETS, HEALTHY, Incident, load_incidents
 from tests.bench.diagnosis.incidents.record import Recording
 from tests.bench.diagnosis.incidents.scoring import Outcome, judge
 
@@ -81,15 +81,15 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("folder", type=Path)
     parser.add_argument("pattern", nargs="?", default="*", help="of the incidents' names, such as 'quota-*'")
-    parser.add_argument("--half", choices=HALVES, help="default: both")
+    parser.add_argument("--set", choices=SETS, help="default: all")
     parser.add_argument("--no-names", action="store_true", help="give no --node, so the members are not known")
     parser.add_argument("-v", "--verbose", action="store_true", help="also print the right cases")
     arguments = parser.parse_args()
 
     incidents = [
         incident
-        for half in ([arguments.half] if arguments.half else HALVES)
-        for incident in load_incidents(half)
+        for set_name in ([arguments.set] if arguments.set else SETS)
+        for incident in load_incidents(set_name)
         if fnmatch(incident.name, arguments.pattern) and (arguments.folder / f"{incident.name}.json").exists()
     ]
     if not incidents:

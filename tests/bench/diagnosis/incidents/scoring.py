@@ -14,6 +14,7 @@ ACCEPTED_CAUSES = {
     "process-down": {"dead"},
     "crash-loop": {"dead"},
     "frozen": {"paused"},
+    "pauses": {"paused", "slow-process"},
     "cpu": {"slow-process"},
     "slow-disk": {"slow-disk", "slow-leader-disk"},
     "no-space": {"alarm"},

@@ -11,7 +11,7 @@ import shutil
 import signal
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from raftmon.setup.disks.disk import Behaviour
 from raftmon.setup.process.clocks import ShiftedClocks
@@ -25,6 +25,8 @@ Steps = Iterator[str | None]
 
 _RESTART_S = 5.0
 """The pause of a service manager before it starts a process again."""
+_FELT_S = 0.25
+"""No write takes this long in a healthy cluster."""
 _UNREACHABLE = "i/o timeout|no route to host"
 
 
@@ -138,6 +140,43 @@ def slow_disk(lab: Lab, fsync_ms: int, jitter_ms: int) -> Steps:
     total_s, count = (retry(lambda name=name: lab.member.read_metric(name)) - before[name] for name in metrics)
     mean_ms = 1000 * total_s / max(count, 1)
     yield require(mean_ms >= 0.9 * fsync_ms, f"{lab.member.name} reports {mean_ms:.0f} ms per fsync of its log")
+
+
+def _recur(lab: Lab, switch: Callable[[bool], None], length_s: float, every_s: float) -> Steps:
+    """Switch a trouble on for ``length_s`` in every ``every_s``."""
+
+    def strike() -> None:
+        switch(True)
+        time.sleep(length_s)
+        switch(False)
+
+    yield None
+    lab.repeat(strike, every_s - length_s)
+    yield None
+    slowest_s = max(lab.write_times_s[lab.member])
+    yield require(slowest_s >= _FELT_S, f"a write through {lab.member.name} took {slowest_s * 1000:.0f} ms")
+
+
+def stall_disk(lab: Lab, length_s: float, every_s: float) -> Steps:
+    """Let an fsync take ``length_s`` now and then."""
+
+    def switch(is_on: bool) -> None:
+        for member in lab.culprits:
+            member.disk.behave(Behaviour(fsync_ms=1000 * length_s if is_on else 0))
+
+    return _recur(lab, switch, length_s, every_s)
+
+
+def stall_process(lab: Lab, length_s: float, every_s: float) -> Steps:
+    """Stop the process now and then."""
+    return _recur(
+        lab, lambda is_on: lab.member.send_signal(signal.SIGSTOP if is_on else signal.SIGCONT), length_s, every_s
+    )
+
+
+def spike_latency(lab: Lab, usual_ms: int, peak_ms: int, length_s: float, every_s: float) -> Steps:
+    """Raise the one-way delay of the member's packets now and then."""
+    return _recur(lab, lambda is_on: _set_delay(lab, peak_ms if is_on else usual_ms), length_s, every_s)
 
 
 def exceed_quota(lab: Lab) -> Steps:
