@@ -44,6 +44,7 @@ class Incident:
     """On each member. Each writes, reads, and then pauses for ``pause_s`` on average."""
     pause_s: float = 0.5
     value_bytes: int = 600
+    versions: Sequence[str] = _VERSIONS
 
     def draw(self, what: str, options: Sequence[T]) -> T:
         """Choose a circumstance that the report leaves open."""
@@ -52,7 +53,7 @@ class Incident:
     @property
     def version(self) -> str:
         """The release of etcd."""
-        return self.draw("version", _VERSIONS)
+        return self.draw("version", self.versions)
 
 
 def draw_development_half(names: Iterable[str]) -> set[str]:
@@ -64,4 +65,5 @@ def draw_development_half(names: Iterable[str]) -> set[str]:
 def load_incidents(set_name: str) -> list[Incident]:
     """Read one of SETS."""
     tables = tomllib.loads(Path(__file__).with_name(f"{set_name}.toml").read_text())
-    return [Incident(name, **table) for name, table in tables.items()]
+    defaults = tables.pop("defaults", {})
+    return [Incident(name, **defaults | table) for name, table in tables.items()]

@@ -16,7 +16,7 @@ from typing import Any
 
 from raftmon.driver import cli
 from raftmon.driver.wrapping import print_columns
-from tests.bench.diagnosis.incidents.cases import SETS, HEALTHY, Incident, load_incidents
+from tests.bench.diagnosis.incidents.cases import HEALTHY, SETS, Incident, load_incidents
 from tests.bench.diagnosis.incidents.record import Recording
 from tests.bench.diagnosis.incidents.scoring import Outcome, judge
 
