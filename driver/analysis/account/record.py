@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
 from raftmon.driver.analysis.diagnosis.evidence import LeaderOverlap
 from raftmon.driver.storage.stored_results import OutageRow
+from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
 
 MOMENT_NS = 100_000_000
@@ -159,6 +160,24 @@ class Fault(NamedTuple):
     receipt: str = ""
     first_rule_ns: int | None = None
     has_acted: bool = True  # False if its start failed
+    nodes: frozenset[str] = frozenset()  # empty if it may affect any
+    links: frozenset[str] = frozenset()  # such as ``n1->n2``; empty unless it is confined to them
+    mechanisms: frozenset[str] = frozenset()  # empty if it may have any effect
+    delay_s: float | None = None  # of a rule that only delays
+
+    @property
+    def kills(self) -> bool:
+        """Whether it ended the processes of its nodes."""
+        return Mechanism.KILL in self.mechanisms
+
+    def spares(self, link: tuple[str, str]) -> bool:
+        """Whether it acts on other links only."""
+        return bool(self.links) and self.links.isdisjoint(("->".join(link), "->".join(link[::-1])))
+
+    def may_act(self, nodes: Iterable[str], mechanisms: Collection[str]) -> bool:
+        """Whether it can affect one of some nodes, by one of the mechanisms if any are given."""
+        is_alike = not self.mechanisms or not mechanisms or not self.mechanisms.isdisjoint(mechanisms)
+        return is_alike and (not self.nodes or not self.nodes.isdisjoint(nodes))
 
     def overlaps(self, start_ns: int, stop_ns: int) -> bool:
         """Whether it was in force at some time in a period."""

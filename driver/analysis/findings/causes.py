@@ -156,7 +156,7 @@ class Cause(StrEnum):
         rank=31,
         role=Role.ROOT,
         symptom="could not exchange large messages with {peer}",
-        label="large packets vanish (MTU)",
+        label="MTU black hole",
         silences=False,
         mechanisms=(Mechanism.LOSS,),
     )
@@ -213,6 +213,7 @@ class Cause(StrEnum):
         symptom="had a slow link with {peer}",
         label="slow link",
         silences=False,
+        look_alikes=("packet-loss",),
         mechanisms=(Mechanism.DELAY, Mechanism.RATE),
     )
     SLOW_MONITOR = Traits(

@@ -27,7 +27,7 @@ def test_every_view_shows_a_crash_during_a_fault(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     run = Run(tmp_path / "store")
     assert main(["explain"]) == 0
-    assert "on purpose" in capsys.readouterr().out
+    assert "cause: raftmon injected" in capsys.readouterr().out
 
     run.edit("events.jsonl", crash_instead_of_kill)
     views = read_pages(run.folder)
@@ -36,7 +36,7 @@ def test_every_view_shows_a_crash_during_a_fault(tmp_path, monkeypatch, capsys):
         views.append(capsys.readouterr().out)
     for view in views:
         assert f"n3 ended with exit code 2: {PANIC} (log: store/{run.folder.title}/nodes/n3/stdout.log)" in view
-        assert "done on purpose" not in view
+        assert "cause: raftmon injected" not in view.lower()
 
 
 @pytest.mark.parametrize(

@@ -64,22 +64,6 @@ class Replication:
         """Return when the follower acknowledged each entry, or infinity."""
         return find_first_reaching(self.responses.time_s, self.responses.index, indexes)
 
-    @cached_property
-    def append_delays(self) -> Delays:
-        """From each append to its acknowledgement, which the follower sends after it has synced the entries."""
-        return measure_delays(self.appends, self.find_ack_times(self.appends.index))
-
-    @cached_property
-    def idle_heartbeat_delays(self) -> Delays:
-        """From each heartbeat to the next response, if the follower had no entry to write in between."""
-        heartbeats = self.requests[self.requests.is_heartbeat]
-        responses_s = self.responses.time_s[self.responses.is_heartbeat]
-        answered_s = np.append(responses_s, np.inf)[responses_s.searchsorted(heartbeats.time_s)]
-
-        written_s = np.append(-np.inf, self.find_ack_times(self.appends.index))
-        is_idle = written_s[self.appends.time_s.searchsorted(answered_s)] <= heartbeats.time_s
-        return measure_delays(heartbeats[is_idle], answered_s[is_idle])
-
 
 @dataclass(frozen=True)
 class Progress(Series):

@@ -159,11 +159,30 @@ class Delays(Series):
         """When each delay ended."""
         return Series(self.time_s + self.delay_s, self.packet)
 
+    @property
+    def span(self) -> Period:
+        """From the first start to the last end. The series must not be empty."""
+        return Period(float(self.time_s[0]), float(self.ends.time_s.max()))
+
+    def measure_covers_s(self, others: Delays) -> Column:
+        """Return for how long during each of the others at least one of these delays lasted."""
+        if not self or not others:
+            return np.zeros(len(others))
+        ends_s = np.maximum.accumulate(np.clip(others.span.end_s, self.time_s, self.ends.time_s))
+        starts_s = np.maximum(self.time_s, np.append(-np.inf, ends_s[:-1]))
+        edges_s = np.column_stack((starts_s, ends_s)).ravel()
+        totals_s = np.cumsum(np.column_stack((np.zeros(len(self)), ends_s - starts_s)))
+        return np.asarray(
+            np.interp(others.ends.time_s, edges_s, totals_s) - np.interp(others.time_s, edges_s, totals_s)
+        )
+
     def measure_cover_s(self, period: Period) -> float:
-        """Return for how long during a period at least one of the delays lasted."""
-        ends_s = np.clip(np.maximum.accumulate(self.time_s + self.delay_s), *period)
-        starts_s = np.maximum(self.time_s, np.append(period.start_s, ends_s[:-1]))
-        return float(np.maximum(ends_s - starts_s, 0).sum())
+        """Return ``measure_covers_s`` for one period."""
+        return float(self.measure_covers_s(to_delays([period]))[0])
+
+    def covers(self, others: Delays) -> Column:
+        """Return which of the others lie mostly within these delays."""
+        return np.asarray(self.measure_covers_s(others) > others.delay_s / 2)
 
     def find_slow_periods(self, limit_s: float, share: float) -> Iterator[Period]:
         """Yield the periods in which, second after second, at least this share of the delays exceeds the limit."""
@@ -177,6 +196,12 @@ class Delays(Series):
         for run in self[is_slow].split(np.inf, self[~is_slow & ~in_slow_second]):
             if len(run) > 1:
                 yield run.period
+
+
+def to_delays(periods: Iterable[Period]) -> Delays:
+    """Return periods as delays without packets."""
+    starts_s, ends_s = np.array(sorted(periods), float).reshape(-1, 2).T
+    return Delays(starts_s, np.zeros(len(starts_s), int), ends_s - starts_s)
 
 
 def merge_series(parts: Iterable[Series]) -> Series:

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Set
+from collections.abc import Collection, Sequence, Set
 from typing import NamedTuple
 
+from raftmon.driver.analysis.account.record import Fault
 from raftmon.driver.analysis.findings.causes import Cause, Role
 from raftmon.driver.analysis.findings.columns.series import Period
 from raftmon.driver.analysis.findings.explanation.sizes import find_held_packets, find_least_delay_s
 from raftmon.driver.analysis.findings.explanation.trouble import Origin
 from raftmon.driver.analysis.findings.symptoms.signs import Sign
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
-from raftmon.driver.analysis.findings.visibility.injections import Injection, select_injections
 from raftmon.driver.analysis.findings.visibility.sight import Sight
 from raftmon.driver.analysis.findings.visibility.timing import STALL_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.monitor.raft.treatment import Effect
 from raftmon.setup.util.mechanisms import Mechanism
 
+_AFTERMATH_NS = 2_000_000_000
+_ONSET_NS = 250_000_000  # a trouble is dated from the last sign of health, which precedes its cause
 _ON_PACKETS = frozenset({Mechanism.LOSS, Mechanism.DELAY, Mechanism.RATE})
 _OF_A_SLOW_MONITOR = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cause.ONE_WAY_LOSS)
 _NOT_IMITATED = (Cause.DEAD, Cause.NO_ENTRIES)  # held packets cannot look like these
@@ -37,7 +39,7 @@ class Reading(NamedTuple):
 
 def choose_causes(traffic: Traffic, symptom: Symptom) -> Reading:
     """Return the causes of a symptom's sign, unless the run's records show what produced it."""
-    causes = symptom.sign.causes
+    causes = symptom.causes
     if causes[0] is Cause.DEAD and _has_kept_running(traffic, symptom):
         causes = (Cause.UNREACHABLE, Cause.REFUSED)  # it closes all its connections when they time out
 
@@ -45,8 +47,6 @@ def choose_causes(traffic: Traffic, symptom: Symptom) -> Reading:
     is_guess = causes[0].traits.role is Role.ROOT and causes[0] not in _NOT_IMITATED and not symptom.is_logged
     if not is_guess or not traffic.run.injections or find_injections(traffic, reading, symptom.ends, symptom.period):
         return reading
-    if causes[0] in (Cause.SLOW_PROCESS, Cause.PAUSED) and _has_slowed_disk(traffic, symptom):
-        return Reading(symptom, (Cause.SLOW_DISK,))  # TLS hides whether it has anything to write
     if held := find_held_packets(traffic, symptom):
         return Reading(held, held.sign.causes)
     return reading
@@ -59,13 +59,7 @@ def _has_kept_running(traffic: Traffic, symptom: Symptom) -> bool:
     return all(traffic.to_period(halt.start_ns, halt.stop_ns).overlap_s(symptom.period) < -STALL_S for halt in own)
 
 
-def _has_slowed_disk(traffic: Traffic, symptom: Symptom) -> bool:
-    period = symptom.period
-    disks = select_injections(traffic.run.injections, symptom.ends, *traffic.to_ns(period), [Mechanism.DISK])
-    return any(traffic.to_period(each.start_ns, each.stop_ns).overlap_s(period) > period.length_s / 2 for each in disks)
-
-
-def find_injections(traffic: Traffic, reading: Reading, members: Set[str], period: Period) -> list[Injection]:
+def find_injections(traffic: Traffic, reading: Reading, members: Set[str], period: Period) -> list[Fault]:
     """Return what raftmon did to these members in a period, if it has the kind and the size of a symptom."""
     symptom = reading.symptom
     mechanisms = {each for cause in reading.causes for each in cause.traits.mechanisms}
@@ -103,3 +97,25 @@ def find_origin(traffic: Traffic, reading: Reading) -> Origin:
         return Origin.CLUSTER  # a disturbed monitor is late or loses some packets, but it does not lose all
     was_prompt = 0 < run.monitor_delay_s < find_least_delay_s(symptom)
     return Origin.MONITOR if run.disturbances or (run.is_own_cluster and not was_prompt) else Origin.CLUSTER
+
+
+def select_injections(
+    injections: Sequence[Fault], members: Collection[str], start_ns: int, end_ns: int, mechanisms: Collection[str] = ()
+) -> list[Fault]:
+    """Return what raftmon did to any of these members during a period, what began with the period first.
+
+    With ``mechanisms``, return only what can have acted in one of these ways.
+    """
+    matching = [each for each in injections if _coincides(each, start_ns, end_ns) and each.may_act(members, mechanisms)]
+    if list(mechanisms) == [Mechanism.KILL] and any(each.kills for each in matching):
+        matching = [each for each in matching if each.kills]
+    matching = [each for each in matching if each.mechanisms != {Mechanism.DUPLICATE}] or matching  # TCP ignores copies
+    if any(each.start_ns <= start_ns <= (each.stop_ns or start_ns) for each in matching):
+        matching = [each for each in matching if (each.stop_ns or start_ns) >= start_ns]  # not what was over by then
+    return sorted(matching, key=lambda each: (each.start_ns > start_ns + _ONSET_NS, abs(each.start_ns - start_ns)))
+
+
+def _coincides(injection: Fault, start_ns: int, end_ns: int) -> bool:
+    """Whether an injection acted during a period, or just before it. TCP backs off for as long as a fault lasted."""
+    stop_ns = injection.stop_ns or end_ns
+    return injection.start_ns < end_ns and start_ns <= stop_ns + min(stop_ns - injection.start_ns, _AFTERMATH_NS)

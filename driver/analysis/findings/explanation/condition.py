@@ -2,21 +2,25 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import NamedTuple
 
+import numpy as np
+
+from raftmon.driver.analysis.account.record import Fault
 from raftmon.driver.analysis.findings.causes import Cause
-from raftmon.driver.analysis.findings.columns.series import Period
+from raftmon.driver.analysis.findings.columns.series import Period, to_delays
+from raftmon.driver.analysis.findings.explanation.attribution import select_injections
 from raftmon.driver.analysis.findings.explanation.trouble import Course, Trouble
 from raftmon.driver.analysis.findings.explanation.troubles import explain_symptoms
 from raftmon.driver.analysis.findings.record import Condition
 from raftmon.driver.analysis.findings.symptoms.signs import Sign
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
-from raftmon.driver.analysis.findings.visibility.injections import Injection, select_injections
 from raftmon.driver.analysis.findings.visibility.run import Outage
 from raftmon.driver.analysis.findings.visibility.sight import Sight
-from raftmon.driver.analysis.findings.visibility.timing import KEEPALIVE_S, PROMPT_S, RETRY_S, STALL_S
+from raftmon.driver.analysis.findings.visibility.timing import KEEPALIVE_S, PROMPT_S, RELAPSE_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 
 
@@ -49,7 +53,7 @@ class Assessment:
     notes: list[Symptom]
     lost_quorum: LostQuorum | None
     outage: Outage | None  # the longest that no trouble covers
-    outage_injections: list[Injection]
+    outage_injections: list[Fault]
     doubt: Doubt | None
 
     @property
@@ -71,18 +75,33 @@ def assess(traffic: Traffic, symptoms: list[Symptom]) -> Assessment:
 
     leaderless = (each for each in symptoms if Cause.NO_LEADER in each.sign.causes)
     losses = filter(None, (_find_lost_quorum(traffic, each, troubles, len(members)) for each in leaderless))
-    uncovered = (each for each in traffic.run.outages if not _is_covered(each.period, troubles))
+    uncovered = (each for each in traffic.run.outages if not each.node and not _is_covered(each.period, troubles))
     outage = max(uncovered, key=lambda each: each.period.length_s, default=None)
     return Assessment(
         traffic=traffic,
         members=members,
         troubles=troubles,
-        notes=[each for each in symptoms if not each.sign.causes],
+        notes=list(_select_notes(traffic, symptoms, troubles)),
         lost_quorum=max(losses, key=lambda each: each.period.length_s, default=None),
         outage=outage,
         outage_injections=_find_outage_injections(traffic, outage) if outage else [],
         doubt=_find_doubt(traffic),
     )
+
+
+def _select_notes(traffic: Traffic, symptoms: list[Symptom], troubles: list[Trouble]) -> Iterator[Symptom]:
+    """Yield the symptoms without a cause. Of the waits, only those remain that are part of no trouble."""
+    for note in (each for each in symptoms if not each.sign.causes):
+        if note.waits is None:
+            yield note
+            continue
+        is_reported = np.zeros(len(note.waits), bool)
+        for number, member in enumerate(traffic.members):
+            periods = to_delays(each.period.widen(KEEPALIVE_S) for each in troubles if member in each.members)
+            is_involved = (member == note.member) | ((note.waits.peer == number) & ~note.waits.is_own)
+            is_reported |= is_involved & periods.covers(note.waits)
+        if stray := note.waits[~is_reported].drop_repeats():
+            yield replace(note, evidence=stray.cite(), delay_s=float(stray.delay_s.max()), waits=stray)
 
 
 def _find_lost_quorum(traffic: Traffic, leaderless: Symptom, troubles: list[Trouble], size: int) -> LostQuorum | None:
@@ -98,7 +117,8 @@ def _find_lost_quorum(traffic: Traffic, leaderless: Symptom, troubles: list[Trou
         is_general = any(len(each.members) == size for each in during)
         is_lost = left <= size // 2 or is_general or (is_lasting and bool(during))
     else:  # the members that are out of sight may have a leader, if they are a majority
-        without_leader = silent.union(map(shorten, leaderless.ends)) if is_lasting else silent
+        halted = {each.member for each in during if each.cause in (Cause.DEAD, Cause.PAUSED)}
+        without_leader = set(map(shorten, halted | leaderless.ends if is_lasting else halted))
         is_lost = size - len(without_leader) <= size // 2
     return LostQuorum(gap, max(left, 0), during) if is_lost else None
 
@@ -108,7 +128,7 @@ def _is_covered(outage: Period, troubles: list[Trouble]) -> bool:
     return any(each.period.overlap_s(outage) > (0 if each.injections else outage.length_s / 2) for each in troubles)
 
 
-def _find_outage_injections(traffic: Traffic, outage: Outage) -> list[Injection]:
+def _find_outage_injections(traffic: Traffic, outage: Outage) -> list[Fault]:
     injections = traffic.run.injections
     hosts = {host for each in injections for host in each.nodes}  # those of clients too
     return select_injections(injections, hosts, *traffic.to_ns(outage.period))
@@ -149,16 +169,27 @@ def _has_recovered(traffic: Traffic, trouble: Trouble) -> bool:
 def find_course(traffic: Traffic, trouble: Trouble) -> Course:
     """Return whether a trouble lasts until the recording ends, or is over."""
     quiet_s = traffic.period.end_s - trouble.period.end_s
-    if trouble.is_logged:
+    if trouble.is_logged or trouble.cause is Cause.NO_LEADER:
         return Course.OVER if quiet_s > 0 else Course.ONGOING
 
+    is_healed = bool(trouble.injections) and all(each.stop_ns for each in trouble.injections)
     is_exact = trouble.cause.traits.ends_with_recovery
     if quiet_s <= (PROMPT_S if is_exact else min(2 * STALL_S, trouble.period.length_s / 4)):
-        return Course.OVER if _has_recovered(traffic, trouble) else Course.ONGOING
-
-    afterwards = Period(trouble.period.end_s, traffic.period.end_s).clip(traffic.ending)
-    life = traffic.signs_of_life.get(trouble.member)
-    if not life or not life.during(afterwards) or trouble.episodes > 1:
+        if not _has_recovered(traffic, trouble):
+            return Course.ONGOING
+        is_exact = True
+    elif trouble.episodes > 1 or not _takes_part(traffic, trouble):
         return Course.UNCERTAIN
-    is_healed = bool(trouble.injections) and all(each.stop_ns for each in trouble.injections)
-    return Course.OVER if is_exact or is_healed or quiet_s > 2 * RETRY_S else Course.UNCERTAIN
+    is_final = is_exact and not trouble.symptom.waits  # stalls come back
+    return Course.OVER if is_final or is_healed or quiet_s > RELAPSE_S else Course.UNCERTAIN
+
+
+def _takes_part(traffic: Traffic, trouble: Trouble) -> bool:
+    """Whether a member answers a leader at the end. If the recording cannot show that, the member must keep running."""
+    afterwards = Period(trouble.period.end_s, traffic.period.end_s)
+    ending = afterwards.clip(traffic.ending)
+    if traffic.rhythms and traffic.shows_link(trouble.member, traffic.last_leader or trouble.member):
+        since_s = ending.start_s if traffic.is_etcd else afterwards.start_s
+        return traffic.find_next_reply_s(trouble.member, since_s) <= ending.end_s
+    life = traffic.signs_of_life.get(trouble.member)
+    return life is not None and bool(life.during(ending)) and afterwards.length_s >= KEEPALIVE_S

@@ -34,7 +34,7 @@ def _join_restarts(troubles: list[Trouble], member: str) -> list[Trouble]:
 def _join_slow_members(traffic: Traffic, troubles: list[Trouble], causes: tuple[Cause, ...]) -> list[Trouble]:
     """Join the slow disks, or the slow processes, of all members into one trouble with the first of the causes."""
     slow = [each for each in troubles if each.cause.traits.is_slowness and len(each.members) == 1]
-    slow = [each for each in slow if not {each.cause, *each.symptom.sign.causes}.isdisjoint(causes)]
+    slow = [each for each in slow if not {each.cause, *each.symptom.causes}.isdisjoint(causes)]
     if not slow:
         return troubles
     main = max(slow, key=lambda each: (len(each.causes) == 1, each.period.length_s))

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from raftmon.driver.analysis.findings.causes import Cause, Role
-from raftmon.driver.analysis.findings.columns.series import Period
+from raftmon.driver.analysis.findings.columns.series import Period, to_delays
 from raftmon.driver.analysis.findings.explanation.by_time import ByTime
 from raftmon.driver.analysis.findings.explanation.sizes import find_least_delay_s, is_due_to_held_messages
 from raftmon.driver.analysis.findings.explanation.trouble import Trouble
@@ -11,6 +13,7 @@ from raftmon.driver.analysis.findings.symptoms.signs import Sign
 from raftmon.driver.analysis.findings.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S, START_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 
+_OF_LATE_TCP = (Cause.SLOW_LINK, Cause.PACKET_LOSS)  # what remains if nothing else explains it
 _SILENCING_LOSS = 0.15  # a link that loses a smaller share does not fall silent for seconds
 
 
@@ -21,22 +24,22 @@ def drop_side_effects(traffic: Traffic, troubles: list[Trouble]) -> list[Trouble
     for trouble in sorted(troubles, key=lambda each: (each.cause.traits.rank, -each.period.length_s)):
         stays = trouble.cause.traits.role in (Role.OPERATION, Role.EFFECT) or trouble.cause is Cause.INJECTED
         if stays or not _is_explained(traffic, trouble, causes):
-            kept.append(trouble)
+            is_on_link = trouble.symptom.sign is Sign.LATE_DELIVERIES and not traffic.is_from_monitor
+            kept.append(replace(trouble, causes=_OF_LATE_TCP) if is_on_link else trouble)
             causes.add(trouble)
     return kept
 
 
 def _is_explained(traffic: Traffic, effect: Trouble, causes: ByTime[Trouble]) -> bool:
-    """Whether other troubles of the member, or of its link, cover most of the period."""
+    """Whether other troubles of the member, or of its link, cover most of its waits or its period."""
     near = [each for each in causes.find(effect.period.widen(RETRY_S)) if _concerns(each, effect)]
     if any(each.cause is Cause.REMOVED_MEMBER for each in near):
         return True  # it exits when it learns of that
 
-    covered_s = 0.0
-    for cause in near:
-        if _has_kind(cause, effect) and _has_size(traffic, cause, effect):
-            covered_s += max(_find_reach(cause, effect).overlap_s(effect.period), 0)
-    return covered_s > effect.period.length_s / 2
+    fitting = (each for each in near if _has_kind(each, effect) and _has_size(traffic, each, effect))
+    times = effect.symptom.waits or to_delays([effect.period])
+    covered_s = sum(times.measure_cover_s(_find_reach(each, effect)) for each in fitting)
+    return covered_s > times.measure_cover_s(times.span) / 2
 
 
 def _concerns(cause: Trouble, effect: Trouble) -> bool:
@@ -57,8 +60,6 @@ def _has_kind(cause: Trouble, effect: Trouble) -> bool:
     """Whether one kind of trouble can produce the other. What raftmon injected has no other cause."""
     if effect.is_logged or not cause.cause.traits.explains:
         return False
-    if cause.is_logged and effect.cause.traits.is_slowness:
-        return True  # afterwards it responds to its backlog, all late
     own = {each for each in effect.injections if each.mechanisms and effect.cause.traits.mechanisms}
     if own and own.isdisjoint(cause.injections):
         return False
@@ -86,5 +87,7 @@ def _find_reach(cause: Trouble, effect: Trouble) -> Period:
             return period.widen(RETRY_S)
         if cause.is_logged and set(effect.injections) <= set(cause.injections):  # its new process has yet to listen
             return Period(period.start_s - STALL_S, period.end_s + START_S)
+    if effect.cause is Cause.BEHIND and cause.cause.traits.silences and period.overlap_s(effect.period) > 0:
+        return Period(period.start_s - KEEPALIVE_S, period.end_s + max(period.length_s, RETRY_S))  # TCP backs off
     longest_s = STALL_S if effect.cause is Cause.SLOW_LINK else KEEPALIVE_S
     return period.widen(min(longest_s, period.length_s / 2))

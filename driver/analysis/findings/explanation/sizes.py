@@ -42,7 +42,7 @@ def find_held_packets(traffic: Traffic, symptom: Symptom) -> Symptom | None:
         return None
 
     holds = {link: measure_packet_holds(late) for link, late in held.items()}
-    if symptom.link and symptom.sign.causes[0].traits.mechanisms:
+    if symptom.link and symptom.causes[0].traits.mechanisms:
         is_enough = not symptom.loss or _outnumber(sum(map(len, held.values())), symptom)
     else:
         is_enough = _fill_waits(Delays.merge(list(holds.values())), symptom)

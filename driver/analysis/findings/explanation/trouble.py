@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
+from raftmon.driver.analysis.account.record import Fault
 from raftmon.driver.analysis.findings.causes import Cause
 from raftmon.driver.analysis.findings.columns.series import Period
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
-from raftmon.driver.analysis.findings.visibility.injections import Injection
 
 
 class Origin(Enum):
@@ -37,20 +37,16 @@ class Trouble:
     period: Period
     symptom: Symptom
     peers: tuple[str, ...] = ()  # the other ends of all links with this trouble
-    injections: tuple[Injection, ...] = ()
+    injections: tuple[Fault, ...] = ()
     origin: Origin = Origin.CLUSTER
     is_logged: bool = False  # ``period`` is exact
+    ignored_leader: str = ""  # that got no reply from the member during ``period``
     episodes: int = 1
 
     @property
     def cause(self) -> Cause:
         """The likeliest cause."""
         return self.causes[0]
-
-    @property
-    def is_blackout(self) -> bool:
-        """Whether its period is that in which a link delivered nothing."""
-        return self.symptom.loss == 1 and not self.is_logged
 
     @property
     def member(self) -> str:

@@ -20,9 +20,12 @@ from raftmon.driver.analysis.findings.explanation.ranking import rank_troubles
 from raftmon.driver.analysis.findings.explanation.side_effects import drop_side_effects
 from raftmon.driver.analysis.findings.explanation.slow_monitor import blame_slow_monitor
 from raftmon.driver.analysis.findings.explanation.trouble import Origin, Trouble
-from raftmon.driver.analysis.findings.members.roster import UNKNOWN_PEER, Link
+from raftmon.driver.analysis.findings.members.roster import UNKNOWN_PEER
+from raftmon.driver.analysis.findings.symptoms.debts import Debt
+from raftmon.driver.analysis.findings.symptoms.signs import Sign
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
-from raftmon.driver.analysis.findings.visibility.timing import RETRY_S, STALL_S
+from raftmon.driver.analysis.findings.symptoms.waits import Holdup, Waits
+from raftmon.driver.analysis.findings.visibility.timing import PROMPT_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.setup.util.events import NodeDied
 
@@ -37,36 +40,31 @@ def explain_symptoms(traffic: Traffic, symptoms: list[Symptom]) -> list[Trouble]
         member = reading.symptom.member or _choose_end(traffic, reading, everything)
         alike[member, reading.causes[0]].append(reading)
 
+    waits = {each.member: each.waits for each in symptoms if each.sign is Sign.STRAY_WAITS}
     troubles = []
     for (member, _), own in alike.items():
         for period, parts in _split_into_episodes(traffic, own):
             troubles.append(_make_trouble(traffic, member, period, parts))
     troubles = join_patterns(traffic, drop_side_effects(traffic, troubles))
     troubles = blame_slow_monitor(traffic, troubles)
-    return rank_troubles([_add_backoff(traffic, each) for each in troubles])
+    return rank_troubles([_add_silence(traffic, each, waits.get(each.member)) for each in troubles])
 
 
-def _add_backoff(traffic: Traffic, trouble: Trouble) -> Trouble:
-    """Let a blackout last until Raft's messages flow again. New connections work sooner than one that backed off."""
-    if not trouble.is_blackout:
+def _add_silence(traffic: Traffic, trouble: Trouble, waits: Waits | None) -> Trouble:
+    """Add the leader that waited throughout a trouble. A cut lasts until that wait ends, since TCP backs off."""
+    if waits is None:
         return trouble
     start_s, end_s = trouble.period
-    longest = Period(start_s, end_s + max(trouble.period.length_s, RETRY_S))  # TCP doubles its wait
-    if traffic.find_leaders(longest).isdisjoint((trouble.member, *trouble.peers)):
-        return trouble  # followers have nothing to say to each other
+    waits = waits[(waits.debt == Debt.REPLY) & (waits.time_s < end_s) & (waits.ends.time_s >= end_s - PROMPT_S)][-1:]
+    if not waits:
+        return trouble
 
-    contacts_s = (traffic.find_next_contact_s(trouble.member, peer, end_s - STALL_S / 2) for peer in trouble.peers)
-    contact_s = min(contacts_s, default=end_s)
-    is_stuck = any(_is_stuck(traffic, (trouble.member, peer), trouble.period, contact_s) for peer in trouble.peers)
-    if end_s < contact_s <= longest.end_s and is_stuck:
-        return replace(trouble, period=Period(start_s, contact_s))
+    is_cut = trouble.cause is Cause.REFUSED or (trouble.symptom.loss == 1 and waits.holdup[0] == Holdup.NETWORK)
+    if is_cut and not trouble.is_logged and waits.span.end_s <= end_s + max(trouble.period.length_s, RETRY_S):
+        trouble = replace(trouble, period=Period(start_s, max(end_s, waits.span.end_s)))
+    if waits.span.start_s <= start_s + PROMPT_S and waits.span.end_s <= trouble.period.end_s + STALL_S:
+        return replace(trouble, ignored_leader=traffic.members[waits.peer[0]])
     return trouble
-
-
-def _is_stuck(traffic: Traffic, link: Link, blackout: Period, until_s: float) -> bool:
-    """Whether data of a blackout, in either direction, was still unacknowledged shortly before a time."""
-    both = (traffic.links[each].during(blackout) for each in (link, link[::-1]) if each in traffic.links)
-    return any((sent.is_new_data & (sent.acked_s >= until_s - STALL_S / 2)).any() for sent in both)
 
 
 def _choose_end(traffic: Traffic, reading: Reading, everything: ByTime[Reading]) -> str:

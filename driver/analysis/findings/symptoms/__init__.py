@@ -11,5 +11,6 @@ To add one:
    may use. A new quantity needs a field in ``symptom.py``, and a name in ``../words/fields.py``.
 5. Try ``raftmon explain CAPTURE --findings``, and add the capture to ``TROUBLES`` in ``test_diagnose.py``.
 
+No detector decides that a member is late: ``lateness.py`` does, from the list in ``waits.py``.
 A detector need not rule out other troubles: ``../explanation/side_effects.py`` drops the side effects of each cause.
 """

@@ -1,7 +1,7 @@
 """Works out how far each new connection got.
 
 TLS hides what the ends say, but not how far they get. The dialler sends its hello, the listener its certificate, the
-dialler its own certificate and a request, and the listener a response. Whoever sends only an alert has objected.
+dialler its own certificate and a request, and the listener a response. An end that sends only an alert objects.
 """
 
 from __future__ import annotations

@@ -53,6 +53,8 @@ def _find_size_limits(
     for run in vanished.split(2 * RETRY_S, large):
         if blocked.during(run.period):
             continue  # something drops single connections, whatever the size of their packets
+        if not np.any(arrived.find_next_s(run.time_s) + STALL_S / 2 < run.acked_s):
+            continue  # no small packet overtook them, so the link was only slow
         start_s, last_s = run.period
         is_retransmitted = bool(np.all(run.is_repeat & (run.size >= LARGE_BYTES)))
         if is_retransmitted:

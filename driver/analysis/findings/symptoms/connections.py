@@ -75,10 +75,9 @@ def _classify_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterat
     has_exited = len(closed) >= STREAMS and period.length_s < START_S and period.end_s < traffic.period.end_s - PROMPT_S
     if alive and not has_exited:
         if period.length_s >= KEEPALIVE_S:
-            silence = _extend_to_response(traffic, member, period)
             yield Symptom(
                 Sign.REFUSES_WHILE_RUNNING,
-                silence,
+                period,
                 refused.cite(),
                 member=member,
                 link=link,
@@ -101,15 +100,6 @@ def _classify_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterat
         yield Symptom(Sign.REFUSES_IN_SILENCE, period, refused.cite(), member=member, peers=(dialler,), port=port)
 
 
-def _extend_to_response(traffic: Traffic, member: str, period: Period) -> Period:
-    """Extend a refusal to the follower's next response. A stream that broke can stay silent after the port is open."""
-    for each in traffic.replications:
-        if each.follower == member and each.requests.during(period) and not each.responses.during(period):
-            end_s = min(each.responses.find_after_s(period.end_s), each.requests.period.end_s)
-            return Period(period.start_s, max(end_s, period.end_s))
-    return period
-
-
 def find_filtered_ports(traffic: Traffic) -> Iterator[Symptom]:
     """Yield the periods in which a port did not respond, although other connections of the same hosts worked."""
     for (dialler, member), sent in traffic.links.items():
@@ -124,9 +114,8 @@ def find_filtered_ports(traffic: Traffic) -> Iterator[Symptom]:
             if may_be_chance or not is_lasting:
                 continue  # the link loses the packets of other ports too
             if ignored.is_repeat.sum() >= 2 and working.count_ticks(STALL_S) >= max(2, ignored.period.length_s / 3):
-                period = _extend_to_response(traffic, member, ignored.period)
                 yield Symptom(
-                    Sign.PORT_IGNORES, period, ignored.cite(), link=(dialler, member), port=int(ignored.port[0])
+                    Sign.PORT_IGNORES, ignored.period, ignored.cite(), link=(dialler, member), port=int(ignored.port[0])
                 )
 
 

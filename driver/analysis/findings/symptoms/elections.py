@@ -28,6 +28,8 @@ _ALONE_SHARE = 0.8  # of all requests for votes
 _PUNCTUAL_BEATS = 1.2  # the longest time between two punctual heartbeats, in intervals
 _RARE_HEARTBEAT_S = 0.95  # the default election timeout, less the error of the measurement
 _FAILOVER_BEATS = 25  # an election timeout is 10 to 20 heartbeats
+_REDIALS_PER_S = 10  # at least. etcd dials each of two failed streams every 100 ms
+_EVEN_DIALS_PER_S = 0.7  # less than one heartbeat per second
 _TRANSFER_CONTEXT = b"CampaignTransfer"
 
 
@@ -150,7 +152,7 @@ def find_missing_leaders(traffic: Traffic) -> Iterator[Symptom]:
         if _is_first_election(traffic, gap):
             continue
         if here := traffic.capture_point:
-            candidates = set(_list_lasting_candidates(traffic, gap))
+            candidates = {*_list_lasting_candidates(traffic, gap), *_list_leaderless_diallers(traffic, here, gap)}
             yield Symptom(Sign.NO_LEADER_HERE, gap, member=here, others=tuple(sorted(candidates - {here})))
         else:
             yield Symptom(Sign.NO_LEADER, gap, member=traffic.members[0], others=tuple(traffic.members[1:]))
@@ -163,6 +165,14 @@ def _list_lasting_candidates(traffic: Traffic, gap: Period) -> Iterator[str]:
         own = traffic.to_series([row for row in requests if row["source"] == member])
         if own.count_ticks(STALL_S) >= _MIN_CAMPAIGNS and own.period.length_s > gap.length_s / 2:
             yield member
+
+
+def _list_leaderless_diallers(traffic: Traffic, here: str, gap: Period) -> list[str]:
+    """Return all peers if they redial a member equally often. A leader would also dial for each heartbeat."""
+    received = {link[0]: sent.during(gap) for link, sent in traffic.links.items() if link[1] == here}
+    rates = [np.count_nonzero(sent.is_dial & sent.is_new) / gap.length_s for sent in received.values()]
+    is_even = len(rates) > 1 and min(rates) >= _REDIALS_PER_S and np.ptp(rates) < _EVEN_DIALS_PER_S
+    return list(received) if is_even and traffic.is_etcd else []
 
 
 def _is_first_election(traffic: Traffic, gap: Period) -> bool:

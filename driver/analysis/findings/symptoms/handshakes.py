@@ -13,7 +13,6 @@ from raftmon.driver.analysis.findings.members.roster import PAIR_S, Link
 from raftmon.driver.analysis.findings.symptoms.attempts import Attempts, End, classify_attempts
 from raftmon.driver.analysis.findings.symptoms.signs import Sign
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
-from raftmon.driver.analysis.findings.visibility.rhythm import select_streams
 from raftmon.driver.analysis.findings.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 
@@ -134,7 +133,7 @@ def find_unknown_callers(traffic: Traffic) -> Iterator[Symptom]:
         if (
             is_dialled
             or not sent.is_dial.any()
-            or any(each.period.length_s > STALL_S for each in select_streams(traffic.network, (peer, member)))
+            or any(each.data.period.length_s > STALL_S for each in traffic.streams[peer, member])
         ):
             continue
         attempts = classify_attempts(traffic, (member, peer))

@@ -61,40 +61,35 @@ def find_starved_followers(traffic: Traffic) -> Iterator[Symptom]:
 
 
 def find_stragglers(traffic: Traffic) -> Iterator[Symptom]:
-    """Yield the followers that left messages unanswered, or lacked committed entries."""
+    """Yield the followers that lacked committed entries for seconds."""
     for replication in traffic.replications:
         member, term = replication.follower, replication.requests.period
         link = (replication.leader, member)
-        for gap in replication.responses.find_gaps(term, traffic.silence_s):
-            ignored = replication.requests.during(gap)
-            if ignored.count_ticks(STALL_S) >= 3 and (traffic.is_etcd or replication.responses):
-                yield from _classify_lag(traffic, Sign.UNANSWERED_MESSAGES, link, gap, ignored)
-
         commits = traffic.commits.during(term)
         acked_s = np.minimum(traffic.matches[member].find_times(commits.index), term.end_s)
         is_late = acked_s - commits.time_s >= KEEPALIVE_S
         for late in commits[is_late].split(np.inf, commits[~is_late]):
             period = Period(late.period.start_s, float(acked_s[commits.index.searchsorted(late.index[-1])]))
             if period.length_s >= CATCH_UP_S and traffic.matches[member]:
-                yield from _classify_lag(traffic, Sign.LACKS_ENTRIES, link, period, late)
+                yield from classify_lag(traffic, Sign.LACKS_ENTRIES, link, period, late)
 
 
 def find_silent_members(traffic: Traffic) -> Iterator[Symptom]:
-    """Yield the members that keep connections to the leader, and send it no Raft message."""
+    """Yield the members that keep connections to the leader, and exchange no Raft message with it."""
     for (member, leader), sent in traffic.links.items():
         own = [each for each in traffic.rhythms if (each.leader, each.follower) == (leader, member)]
-        if member not in traffic.members or (own and traffic.replications):
+        if not {member, leader} <= set(traffic.members) or (own and traffic.replications):
             continue
-        led = merge_series(each.requests for each in traffic.rhythms if each.leader == leader)
-        for term in led.split(traffic.silence_s):
-            for gap in merge_series(each.replies for each in own).find_gaps(term.period, traffic.silence_s):
+        exchanged = merge_series(messages for each in own for messages in (each.requests, each.replies))
+        for term in traffic.requests[leader].split(traffic.silence_s):
+            for gap in exchanged.find_gaps(term.period, traffic.silence_s):
                 meanwhile = sent.during(gap)
                 is_lasting = gap.length_s >= CATCH_UP_S or gap.end_s >= traffic.period.end_s - STALL_S
                 if is_lasting and meanwhile and meanwhile.period.length_s >= gap.length_s / 2:
-                    yield from _classify_lag(traffic, Sign.NO_MESSAGES, (leader, member), gap, meanwhile)
+                    yield from classify_lag(traffic, Sign.NO_MESSAGES, (leader, member), gap, meanwhile)
 
 
-def _classify_lag(traffic: Traffic, sign: Sign, link: Link, period: Period, events: Series) -> Iterator[Symptom]:
+def classify_lag(traffic: Traffic, sign: Sign, link: Link, period: Period, events: Series) -> Iterator[Symptom]:
     """Yield a follower's lag, unless it is getting a snapshot. A decoded snapshot has its own detector."""
     leader, member = link
     if not (traffic.is_etcd and traffic.is_sending_bulk(link, period)):

@@ -39,14 +39,23 @@ def find_slow_links(traffic: Traffic) -> Iterator[Symptom]:
     usual_s = min((floors_s[link] + floors_s[link[::-1]] for link in floors_s if link[::-1] in floors_s), default=1.0)
     limit_s = min(SLOW_S, max(NOTICEABLE_S, CONTRAST * usual_s))
 
-    for link, trips in traffic.round_trips.items():
-        for period in trips.find_slow_periods(limit_s, LAST_DECILE):
-            slow = trips.during(period)
-            if period.length_s < _MIN_SLOW_PERIOD_S or slow.count_ticks() < MIN_SAMPLES:
-                continue
-            if _may_be_the_host(traffic, link, period, slow):
-                continue
-            yield _classify_slow_link(traffic, link, slow, usual_s)
+    for link, floor_s in floors_s.items():
+        is_distant = limit_s / 2 <= floor_s < traffic.beat_s  # then it is always slow, but it may also have spikes
+        if is_distant and (spikes := list(_select_slow_trips(traffic, link, 2 * floor_s + SLOW_S))):
+            yield from (_classify_slow_link(traffic, link, slow, floor_s) for slow in spikes)
+        else:
+            yield from (
+                _classify_slow_link(traffic, link, slow, usual_s) for slow in _select_slow_trips(traffic, link, limit_s)
+            )
+
+
+def _select_slow_trips(traffic: Traffic, link: Link, limit_s: float) -> Iterator[Delays]:
+    trips = traffic.round_trips[link]
+    for period in trips.find_slow_periods(limit_s, LAST_DECILE):
+        slow = trips.during(period)
+        is_lasting = period.length_s >= _MIN_SLOW_PERIOD_S and slow.count_ticks() >= MIN_SAMPLES
+        if is_lasting and not _may_be_the_host(traffic, link, period, slow):
+            yield slow
 
 
 def _is_distance(traffic: Traffic, link: Link, slow: Delays) -> bool:

@@ -12,7 +12,6 @@ from raftmon.driver.analysis.findings.columns.series import Citation, Period, Se
 from raftmon.driver.analysis.findings.members.roster import UNKNOWN_PEER, Link
 from raftmon.driver.analysis.findings.symptoms.signs import Sign
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
-from raftmon.driver.analysis.findings.visibility.rhythm import select_streams
 from raftmon.driver.analysis.findings.visibility.sight import Sight
 from raftmon.driver.analysis.findings.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
@@ -87,7 +86,7 @@ def find_moved_members(traffic: Traffic) -> Iterator[Symptom]:
                 peers=(peer,),
                 former_name=old[0],
             )
-        elif any(select_streams(traffic.network, (peer, member))):  # a peer that is starting serves no stream yet
+        elif traffic.streams[peer, member]:  # a peer that is starting serves no stream yet
             yield _classify_one_sided_calls(traffic, link, calls)
 
 

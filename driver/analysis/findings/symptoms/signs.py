@@ -24,6 +24,8 @@ class Sign(Enum):
     # halts.py
     LOGGED_DOWNTIME = (Cause.DEAD,)
     LOGGED_PAUSE = (Cause.PAUSED,)
+    SILENCE = (Cause.PAUSED,)
+    SILENCE_AFTER_EXIT = (Cause.DEAD,)
 
     # statements.py
     NOSPACE_ALARM = (Cause.ALARM,)
@@ -99,32 +101,15 @@ class Sign(Enum):
     QUEUE = (Cause.NARROW_LINK,)
     POLICER = (Cause.NARROW_LINK,)
 
-    # pauses.py
-    SILENCE = (Cause.PAUSED,)
+    # lateness.py
     BRIEF_SILENCE = (Cause.PAUSED, Cause.SLOW_DISK)
-    BRIEF_SILENCE_OF_LEADER = (Cause.PAUSED, Cause.SLOW_LEADER_DISK)
-    SILENCE_AFTER_EXIT = (Cause.DEAD,)
-    SILENCE_AFTER_READ_INDEX = (Cause.BEHIND,)
-
-    # hangs.py
-    FOLLOWER_STOPS_AT_WRITE = (Cause.SLOW_DISK,)
-    ONLY_KEEPALIVES = (Cause.SLOW_DISK,)
-    LEADER_STOPS_AT_WRITE = (Cause.SLOW_LEADER_DISK,)
-    LEADER_REPLACED = (Cause.BEHIND,)
-
-    # slowness.py
-    LATE_APPENDS_ONLY = (Cause.SLOW_DISK,)
-    LATE_APPENDS = (Cause.SLOW_DISK, Cause.SLOW_PROCESS)
-    LATE_COMMITS = (Cause.SLOW_LEADER_DISK,)
-    LATE_HEARTBEATS = (Cause.SLOW_PROCESS,)
-
-    # stalls.py
-    STALLS_WHILE_IDLE = (Cause.SLOW_PROCESS,)
-    STALLS_WITH_PROBES = (Cause.SLOW_PROCESS,)
+    FOLLOWER_STOPS = (Cause.SLOW_DISK,)
+    LEADER_STOPS = (Cause.SLOW_LEADER_DISK,)
+    STALLS_WITHOUT_DISK = (Cause.SLOW_PROCESS,)
     STALLS_AT_WRITES = (Cause.SLOW_DISK,)
     STALLS = (Cause.SLOW_DISK, Cause.SLOW_PROCESS)
-    LEADER_STALLS_AT_WRITES = (Cause.SLOW_LEADER_DISK,)
-    LEADER_STALLS = (Cause.SLOW_LEADER_DISK, Cause.SLOW_PROCESS)
+    LATE_DELIVERIES = (Cause.BEHIND,)
+    STRAY_WAITS = ()
 
     # snapshots.py
     SNAPSHOT_UNACKNOWLEDGED = (Cause.SNAPSHOT,)
@@ -146,5 +131,4 @@ class Sign(Enum):
     LEARNER_BEHIND = (Cause.LEARNER,)
     ONLY_HEARTBEATS = (Cause.NO_ENTRIES,)
     NO_MESSAGES = (Cause.BEHIND,)
-    UNANSWERED_MESSAGES = (Cause.BEHIND,)
     LACKS_ENTRIES = (Cause.BEHIND,)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from dataclasses import KW_ONLY, dataclass
 
+from raftmon.driver.analysis.findings.causes import Cause
 from raftmon.driver.analysis.findings.columns.series import Citation, Period
 from raftmon.driver.analysis.findings.members.roster import Link
 from raftmon.driver.analysis.findings.symptoms.signs import Sign
+from raftmon.driver.analysis.findings.symptoms.waits import Waits
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -35,10 +37,17 @@ class Symptom:
     bytes_per_s: float = 0.0
 
     # Further evidence
+    waits: Waits | None = None  # of which it consists
     proof: int = 0  # a packet that rules out another cause
     port: int = 0
     stated: str = ""  # what a server, a rule or the user stated, such as an error or the kind of a message
     action: str = ""  # of a rule
+
+    @property
+    def causes(self) -> tuple[Cause, ...]:
+        """Those of its sign. The disk of a leader is a cause of its own."""
+        disk = Cause.SLOW_LEADER_DISK if self.waits and self.waits.has_led else Cause.SLOW_DISK
+        return tuple(disk if each is Cause.SLOW_DISK else each for each in self.sign.causes)
 
     @property
     def is_logged(self) -> bool:

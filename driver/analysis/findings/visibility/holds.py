@@ -9,10 +9,10 @@ from typing import NamedTuple
 
 import numpy as np
 
+from raftmon.driver.analysis.account.record import Fault
 from raftmon.driver.analysis.findings.columns.series import Column, Delays, Series
 from raftmon.driver.analysis.findings.columns.tcp import Segments
 from raftmon.driver.analysis.findings.members.roster import Link
-from raftmon.driver.analysis.findings.visibility.injections import Injection
 from raftmon.driver.analysis.findings.visibility.timing import PROMPT_S
 from raftmon.monitor.raft.treatment import Effect
 from raftmon.setup.util.mechanisms import Mechanism
@@ -37,7 +37,7 @@ class HeldMessages(NamedTuple):
 
 
 def read_held_messages(
-    database: sqlite3.Connection, zero_ns: int, injections: Sequence[Injection]
+    database: sqlite3.Connection, zero_ns: int, injections: Sequence[Fault]
 ) -> Iterator[HeldMessages]:
     """Yield the messages that rules held back. One counts for its rule's delay, or until the next of its kind."""
     for source, target, kind, action in database.execute(_HELD_BACK).fetchall():
@@ -53,7 +53,7 @@ def read_held_messages(
         yield HeldMessages((source, target), kind, action, Delays(sent.time_s, packet, lengths_s)[is_held > 0])
 
 
-def _find_stated_delays(times_ns: Column, link: Link, injections: Sequence[Injection]) -> Column:
+def _find_stated_delays(times_ns: Column, link: Link, injections: Sequence[Fault]) -> Column:
     """Return for each time the longest delay of a rule on a link's messages, or 0."""
     delays_s = np.zeros(len(times_ns))
     for each in injections:

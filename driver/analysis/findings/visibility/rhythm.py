@@ -9,6 +9,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import numpy as np
 
@@ -28,10 +29,11 @@ from raftmon.driver.analysis.findings.columns.series import (
 from raftmon.driver.analysis.findings.columns.tcp import Segments
 from raftmon.driver.analysis.findings.members.network import Network
 from raftmon.driver.analysis.findings.members.roster import Link
+from raftmon.monitor.packets.view import SYN
 
 EARLIEST_REPLY = 0.9
 """A packet that follows a request within this share of the round trip answers an earlier one."""
-_KEEPALIVE_EVERY_S = 5 / 3
+KEEPALIVE_EVERY_S = 5 / 3
 _KEEPALIVE_JITTER_S = 0.04
 _LEADER_TICKS_PER_S = 2.5  # a candidate sends less often
 _MIN_INTERVAL_S = 0.004  # closer heartbeats are one burst
@@ -59,6 +61,14 @@ class Rhythm:
     entries: Series  # the appends that the follower must write to its disk
     replies: Series
     possible_entries: Series  # under TLS, also those that are hardly larger than empty appends
+    replication: Replication | None = None  # if the messages are decoded
+
+
+class Stream(NamedTuple):
+    """The packets with a stream's data, and the time in which its connection was open."""
+
+    data: Series
+    lifetime: Period
 
 
 @dataclass(frozen=True)
@@ -82,6 +92,7 @@ def read_rhythm(replication: Replication) -> Rhythm:
         entries=replication.appends,
         replies=replies,
         possible_entries=replication.appends,
+        replication=replication,
     )
 
 
@@ -119,6 +130,15 @@ def select_streams(network: Network, link: Link) -> Iterator[Segments]:
             yield sent[rows[group[asked:]]]  # without the handshake and the response's header
 
 
+def list_streams(network: Network, link: Link) -> Iterator[Stream]:
+    """Yield the streams of ``select_streams``. One that is older than the recording has no start."""
+    sent = network.links[link]
+    accepted = sent[sent.has(SYN)]
+    for data in select_streams(network, link):
+        opened_s = accepted.time_s[accepted.flow == data.flow[0]].max(initial=-np.inf)
+        yield Stream(Series(data.time_s, data.packet), Period(float(opened_s), float(data.closed_s[0])))
+
+
 def select_appends(network: Network, link: Link) -> Iterator[tuple[Segments, Column]]:
     """Yield each stream of appends that has a keepalive, and the sizes of its packets without TLS's overhead."""
     for stream in select_streams(network, link):
@@ -150,7 +170,7 @@ def _is_keepalive(stream: _Talk) -> Column:
     for rank, size in enumerate(np.unique(stream.size)[:2]):
         gaps_s = np.diff(stream.time_s[stream.size == size])
         gap_s = quantile(gaps_s, MEDIAN) if len(gaps_s) else np.inf
-        if abs(gap_s - _KEEPALIVE_EVERY_S) < _KEEPALIVE_JITTER_S or (
+        if abs(gap_s - KEEPALIVE_EVERY_S) < _KEEPALIVE_JITTER_S or (
             rank == 0 and size in _KEEPALIVE_BYTES and gap_s > 1
         ):
             sizes.append(size)

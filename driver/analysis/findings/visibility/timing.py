@@ -12,6 +12,8 @@ START_S = 10.0
 """The time that a member may take to start or to restart."""
 CATCH_UP_S = 5.0
 """The time that a member may take after its start to answer its leader and to get its entries."""
+RELAPSE_S = 20.0
+"""The stalls of a member belong together if they follow each other within this time."""
 RECURRENCE_S = 120.0
 """Rare events, such as resets and snapshots, belong together if they follow each other within this time."""
 DEFAULT_HEARTBEAT_S = 0.1
@@ -22,6 +24,8 @@ DRAIN_S = 0.2
 """A process that stops or resumes may send on some connections this much longer or earlier than on others."""
 PROMPT_S = 0.25
 """A host in order has acknowledged a packet by then. Linux delays an acknowledgement by at most 200 ms."""
+NOTICEABLE_WAIT_S = 0.04
+"""Longer than a process waits for its turn on a busy CPU."""
 BURST_S = 0.015
 """The packets of one batch of messages follow each other this closely."""
 HANDOVER_SHARE = 0.8

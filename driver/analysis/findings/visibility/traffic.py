@@ -14,12 +14,19 @@ import numpy as np
 from raftmon.driver.analysis.account.reading import read_waits_ns
 from raftmon.driver.analysis.findings.columns.payloads import Content, Sighting
 from raftmon.driver.analysis.findings.columns.replication import Progress, Replication, merge_progress
-from raftmon.driver.analysis.findings.columns.series import LOWER_QUARTILE, Delays, Period, Series, merge_series
+from raftmon.driver.analysis.findings.columns.series import LOWER_QUARTILE, Column, Delays, Period, Series, merge_series
 from raftmon.driver.analysis.findings.columns.tcp import Segments
 from raftmon.driver.analysis.findings.members.network import Network
 from raftmon.driver.analysis.findings.members.roster import UNKNOWN_PEER, Link
 from raftmon.driver.analysis.findings.visibility.holds import HeldMessages, read_held_messages
-from raftmon.driver.analysis.findings.visibility.rhythm import Rhythm, infer_rhythms, measure_interval_s, read_rhythm
+from raftmon.driver.analysis.findings.visibility.rhythm import (
+    Rhythm,
+    Stream,
+    infer_rhythms,
+    list_streams,
+    measure_interval_s,
+    read_rhythm,
+)
 from raftmon.driver.analysis.findings.visibility.run import Run
 from raftmon.driver.analysis.findings.visibility.sight import Sight, find_capture_gaps
 from raftmon.driver.analysis.findings.visibility.timing import (
@@ -137,6 +144,19 @@ class Traffic:
         if self.replications or not self.is_etcd:
             return [read_rhythm(replication) for replication in self.replications]
         return infer_rhythms(self.network)
+
+    @cached_property
+    def requests(self) -> dict[str, Series]:
+        """The appends and heartbeats of each member to all its followers."""
+        return {
+            name: merge_series(each.requests for each in self.rhythms if each.leader == name)
+            for name in self.signs_of_life
+        }
+
+    @cached_property
+    def streams(self) -> dict[Link, list[Stream]]:
+        """The streams on which the source of each link writes."""
+        return {link: list(list_streams(self.network, link)) for link in self.links}
 
     @cached_property
     def heartbeat_s(self) -> float | None:
@@ -276,29 +296,17 @@ class Traffic:
         """Return the members that sent appends or heartbeats in a period."""
         return {each.leader for each in self.rhythms if each.requests.during(period)}
 
-    def find_ignored_leader(self, member: str, period: Period) -> str | None:
-        """Return the leader whose decoded heartbeats a member left unanswered for a whole period."""
-        inner = period.widen(-PROMPT_S)
-        if any(each.follower == member and each.replies.during(inner) for each in self.rhythms):
-            return None
-        if member in self.find_leaders(Period(period.start_s - STALL_S, inner.start_s)):
-            return None  # there were no heartbeats to answer at first
-        followed = (each for each in self.replications if each.follower == member)
-        return next((each.leader for each in followed if each.requests.during(inner).is_heartbeat.any()), None)
-
     def find_next_reply_s(self, member: str, after_s: float) -> float:
         """Return when a member next answered a leader, or was answered as one. Infinity if it never did."""
         own = (each for each in self.rhythms if member in (each.follower, each.leader))
         return min((each.replies.find_after_s(after_s) for each in own), default=np.inf)
 
-    def find_next_contact_s(self, member: str, peer: str, after_s: float) -> float:
-        """Return when a member next sent a Raft message to a peer, or infinity."""
-        query = "SELECT MIN(time_ns) FROM messages WHERE source = ? AND target = ? AND time_ns > ?"
-        (time_ns,) = self.database.execute(query, (member, peer, self.zero_ns + round(after_s * 1e9))).fetchone()
-        return np.inf if time_ns is None else self.to_seconds(time_ns)
-
-    def was_deposed(self, leader: str, at_s: float) -> bool:
-        """Whether a leader was sent a later term when it fell silent. A pre-vote only proposes a term."""
+    def has_stopped_leading(self, leader: str, at_s: float) -> bool:
+        """Whether a leader fell silent at a later term or without a quorum. One that stalls wakes up as leader."""
+        silence = Period(at_s, self.find_next_message_s(leader, at_s + MOMENT_S))
+        votes = self.select_messages("MsgPreVote", "MsgVote", "MsgPreVoteResp", during=silence)
+        if any(row["source"] == leader for row in votes):
+            return True
         terms = [
             each.term for each in self.replications if each.leader == leader and each.requests.period.start_s <= at_s
         ]
@@ -316,11 +324,13 @@ class Traffic:
         """Return a quantile of a link's ``round_trips``. The upper quantiles include TCP's delayed acknowledgements."""
         return self.round_trips[link].during(period).quantile(share) if link in self.links else 0.0
 
-    def is_stream_stuck(self, link: Link, at_s: float) -> bool:
-        """Whether data that either end sent around a time was not acknowledged. No later message can overtake it."""
-        around = Period(at_s - STALL_S / 2, at_s + STALL_S / 2)
-        both = (self.links[each].during(around) for each in (link, link[::-1]) if each in self.links)
-        return any(np.any(sent.is_new_data & (sent.wait_s >= STALL_S) & (sent.closed_s > at_s)) for sent in both)
+    def measure_trips_s(self, link: Link, times_s: Column) -> Column:
+        """Return for each time the shortest of a link's ``round_trips`` in that second, or the last before it."""
+        trips = self.round_trips.get(link)
+        if not trips:
+            return np.zeros(len(times_s))
+        seconds, first = np.unique(np.floor(trips.time_s), return_index=True)
+        return np.asarray(np.minimum.reduceat(trips.delay_s, first)[seconds[1:].searchsorted(times_s, "right")])
 
     def is_sending_bulk(self, link: Link, period: Period) -> bool:
         """Whether a large transfer, such as a snapshot, still flows at the end of a period on a dialled connection."""

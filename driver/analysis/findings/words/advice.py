@@ -45,7 +45,6 @@ TRANSFER = (
 )
 PEER_URL = "Compare the address of {member} with its peer URL in `etcdctl member list`."
 QUOTA = "Check `etcdctl alarm list` and `etcdctl endpoint status`."
-ON_PURPOSE = "This was done on purpose. `raftmon timeline` shows how the cluster reacted."
 LESS_LOAD = "Repeat the run with less load on this machine."
 DISK_AND_CPU = f"{DISK} {CPU}"
 

@@ -5,12 +5,20 @@ from __future__ import annotations
 from raftmon.driver.analysis.findings.columns.series import Citation
 from raftmon.driver.analysis.findings.members.roster import ETCD_PEER_PORT
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
+from raftmon.driver.analysis.findings.symptoms.waits import Holdup
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.driver.analysis.findings.words.quantities import format_citation, format_delay, format_rate
 from raftmon.driver.quantities import enumerated
 from raftmon.setup.util.shell_commands import format_command
 
 _ACTED = {"drop": "dropped", "hold": "held", "delay": "delayed"}
+_HOLDUPS = {
+    Holdup.NETWORK: "the network",
+    Holdup.DISK: "its disk",
+    Holdup.PROCESS: "its process",
+    Holdup.UNDECIDED: "its disk or its process",
+    Holdup.OTHER: "something that the packets do not show",
+}
 _PING_HEADER_BYTES = {4: 28, 6: 48}  # IP and ICMP, by the version of IP
 
 
@@ -39,6 +47,7 @@ def collect_fields(traffic: Traffic, symptom: Symptom, member: str) -> dict[str,
         "stated": symptom.stated,
         "acted": _ACTED.get(symptom.action),
         "delay": format_delay(symptom.delay_s),
+        "holdup": symptom.waits and _HOLDUPS[symptom.waits.holdup[symptom.waits.delay_s.argmax()]],
         "usual": format_delay(symptom.usual_s),
         "instead": f" instead of {format_delay(symptom.usual_s)}" if is_unusual else "",
         "loss": f"{symptom.loss:.0%}",

@@ -2,27 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
+from collections.abc import Iterator, Mapping, Sequence
 
+from raftmon.driver.analysis.account.record import Fault
 from raftmon.driver.analysis.findings.causes import Cause, Role
 from raftmon.driver.analysis.findings.columns.series import Period
 from raftmon.driver.analysis.findings.explanation.condition import find_course
 from raftmon.driver.analysis.findings.explanation.trouble import Course, Origin, Trouble
 from raftmon.driver.analysis.findings.record import Finding
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
-from raftmon.driver.analysis.findings.visibility.timing import MOMENT_S, PROMPT_S
+from raftmon.driver.analysis.findings.visibility.timing import MOMENT_S, PROMPT_S, STALL_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.driver.analysis.findings.words import advice
 from raftmon.driver.analysis.findings.words.fields import collect_fields
-from raftmon.driver.analysis.findings.words.injections import list_injections
 from raftmon.driver.analysis.findings.words.quantities import format_delay, format_period, format_time_of_day
 from raftmon.driver.analysis.findings.words.wordings import WORDINGS
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import enumerated
 from raftmon.setup.util.events import NodeDied
 
-_SAY_MORE = (Cause.DEAD, Cause.MOVED, Cause.CLOCK)
+_MOST_QUOTED_CHARS = 240  # the rules of a directed test take more. The timeline has their texts
+_SAY_MORE = (Cause.DEAD, Cause.MOVED)
 """Their own effect says more than that heartbeats went unanswered."""
+_NOT_EVIDENT = (Cause.NO_ENTRIES, Cause.ALARM, Cause.MTU, Cause.SNAPSHOT, Cause.TRANSFER)
+"""An injection does not say how it led to these, so their findings keep the evidence."""
 _KEEP_ADVICE = (Cause.NO_ENTRIES, Cause.ALARM, Cause.INJECTED)
 """Their advice holds even if raftmon provoked them."""
 
@@ -40,19 +44,20 @@ def write_finding(traffic: Traffic, trouble: Trouble) -> Finding:
 
     subject = enumerated(sorted(map(shorten, trouble.members)))
     effect = _describe_effect(traffic, trouble, fields)
+    reason, next_step = _explain(traffic, trouble, fields)
     return Finding(
         cause=trouble.cause,
         member=shorten(trouble.member),
         start_ns=start_ns,
         end_ns=end_ns,
         symptom=f"{subject} {effect} {_describe_extent(traffic, trouble, period, ongoing=ongoing)}.",
-        reason=_describe_origin(traffic, trouble, _describe_cause(traffic, trouble, fields)),
-        advice=_advise(traffic, trouble, fields),
+        reason=reason,
+        advice=next_step,
         link=link and (shorten(link[0]), shorten(link[1])),
         alternatives=trouble.causes[1:],
         packets=tuple(filter(None, packets)),
         ongoing=ongoing,
-        injected=_quote_injections(trouble) or None,
+        injected=quote_injections(trouble.injections) or None,
         members=tuple(map(shorten, trouble.members)),
         time_of_day=format_time_of_day(traffic, period),
     )
@@ -69,28 +74,27 @@ def _is_general_slowness(trouble: Trouble) -> bool:
     return trouble.cause.traits.is_slowness and len(trouble.members) > 1
 
 
-def _quote_injections(trouble: Trouble) -> str:
-    return "; ".join(dict.fromkeys(each.text for each in trouble.injections))
+def quote_injections(injections: Sequence[Fault], most_chars: float = math.inf) -> str:
+    """Return each injection with what it did. If that takes too many characters, return only the names."""
+    texts = (
+        each.did if each.did.startswith((f"{each.name}:", "rule ")) else f"{each.name}: {each.did}"
+        for each in injections
+    )
+    text = "; ".join(dict.fromkeys(texts))
+    return text if len(text) <= most_chars else enumerated(list(dict.fromkeys(each.name for each in injections)))
 
 
 def _describe_effect(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
     shorten = traffic.network.roster.names.shorten
     if trouble.episodes > 1:
         return "kept restarting"
-    if trouble.cause is Cause.SLOW_MONITOR:
+    if trouble.cause is Cause.SLOW_MONITOR or _is_general_slowness(trouble):
         return trouble.cause.traits.symptom
-    if _is_general_slowness(trouble):
-        return "wrote entries late" if trouble.cause is Cause.SLOW_DISK else "kept stalling"
     if effect := WORDINGS[trouble.symptom.sign].effect:
         return effect.format_map(fields)
-    is_plain = trouble.cause not in _SAY_MORE and len(trouble.members) == 1
-    if trouble.is_blackout:  # the contact may return long before a leader does
-        replied_s = min(
-            traffic.find_next_reply_s(trouble.member, trouble.period.end_s - PROMPT_S), traffic.period.end_s
-        )
-        is_plain &= replied_s <= trouble.period.end_s + PROMPT_S or find_course(traffic, trouble) is Course.ONGOING
-    if is_plain and (leader := traffic.find_ignored_leader(trouble.member, trouble.period)):
-        return f"answered no heartbeat of {shorten(leader)}"
+    says_more = trouble.cause in _SAY_MORE or trouble.cause.traits.role in (Role.OPERATION, Role.EFFECT)
+    if trouble.ignored_leader and traffic.replications and len(trouble.members) == 1 and not says_more:
+        return f"answered no heartbeat of {shorten(trouble.ignored_leader)}"
     if trouble.cause is Cause.UNREACHABLE and trouble.peers:
         return trouble.cause.traits.symptom.format(peer=enumerated(list(map(shorten, trouble.peers))))
     return trouble.cause.traits.symptom.format_map(fields)
@@ -117,8 +121,8 @@ def _describe_cause(traffic: Traffic, trouble: Trouble, fields: Mapping[str, obj
         doubt = ", or else their CPUs" if len(trouble.causes) > 1 else ""
         return f"the {parts} of {whose} members are slow{doubt}. For example, {fact}."
 
-    is_guess = len(symptom.sign.causes) > 1 or trouble.cause.traits.role is Role.UNKNOWN
-    if trouble.cause not in symptom.sign.causes or (is_guess and (trouble.injections or trouble.is_logged)):
+    is_guess = len(symptom.causes) > 1 or trouble.cause.traits.role is Role.UNKNOWN
+    if trouble.cause not in symptom.causes or (is_guess and (trouble.injections or trouble.is_logged)):
         return f"{fact}."
 
     text = describe_symptom(symptom, fields)
@@ -141,45 +145,57 @@ def _find_crash(traffic: Traffic, trouble: Trouble) -> NodeDied | None:
     return None
 
 
-def _describe_origin(traffic: Traffic, trouble: Trouble, cause: str) -> str:
+def _explain(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> tuple[str, str]:
+    """Return the cause, and what to check next. An injected fault leaves nothing to check."""
     run = traffic.run
-    if crash := _find_crash(traffic, trouble):
-        cause = f"{crash.node} crashed with exit code {crash.exit_code}"
-        if trouble.injections:
-            cause += f", during or after {'; '.join(list_injections(trouble.injections))}"
-        return f'{cause}. Its last error is "{crash.last_word}".' if crash.last_word else f"{cause}."
-    if trouble.origin is Origin.INJECTION:
-        return f"injected by raftmon: {'; '.join(list_injections(trouble.injections))}. Effect: {cause}"
-    if trouble.origin is Origin.MACHINE:
-        return f"{cause} The nodes share this machine, so {trouble.member} may only have waited for a CPU."
-    if trouble.cause is Cause.SLOW_MONITOR and run.overload:
-        return f"{run.overload.words.sentence}. Effect: {cause}"
-    if trouble.origin is Origin.MONITOR and run.is_own_cluster:
-        why = "no rule on this link explains it"
-        if run.disturbances:
-            why = "; ".join(run.disturbances)
-        elif run.monitor_delay_s:
-            why += f", and the monitor was delayed by up to {format_delay(run.monitor_delay_s)} in this run"
-        return f"probably raftmon itself: {why}. Effect: {cause}"
-    return cause
-
-
-def _advise(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
-    if crash := _find_crash(traffic, trouble):
-        return f"Read nodes/{crash.log or crash.node} in the run's folder."
-    if trouble.origin is Origin.INJECTION and trouble.cause not in _KEEP_ADVICE:
-        return advice.ON_PURPOSE
-    if trouble.origin is Origin.MACHINE:
-        return f"No fault of this run explains it. {advice.LESS_LOAD}"
-    if trouble.cause is Cause.SLOW_MONITOR and traffic.run.overload:
-        return f"To avoid that, {traffic.run.overload.words.advice}."
-    if trouble.origin is Origin.MONITOR and traffic.run.is_own_cluster:
-        return advice.LESS_LOAD
-    if trouble.origin is Origin.MONITOR:
-        return f"raftmon itself may be the cause: {'; '.join(traffic.run.disturbances)}. {advice.LESS_LOAD}"
-
     wording = WORDINGS[trouble.symptom.sign]
-    check = wording.check.format_map(fields)
+    cause = _describe_cause(traffic, trouble, fields)
+    check = f"{wording.check.format_map(fields)} {wording.repair}".strip()
+    injected = quote_injections(trouble.injections, _MOST_QUOTED_CHARS)
+
+    if crash := _find_crash(traffic, trouble):
+        when = f", during or after {injected}" if injected else ""
+        error = f' Its last error is "{crash.last_word}".' if crash.last_word else ""
+        cause = f"{crash.node} crashed with exit code {crash.exit_code}{when}.{error}"
+        return cause, f"Read nodes/{crash.log or crash.node} in the run's folder."
+    if injected:
+        sentences = [f"raftmon injected {injected}.", *_describe_reaction(traffic, trouble)]
+        if trouble.cause in _NOT_EVIDENT or not trouble.injections[0].mechanisms:
+            sentences.insert(1, f"As a result, {cause}")
+        return " ".join(sentences), check if trouble.cause in _KEEP_ADVICE else ""
+    if trouble.origin is Origin.MACHINE:
+        cause += f" The nodes share this machine, so {trouble.member} may only have waited for a CPU."
+        return cause, f"No fault of this run explains it. {advice.LESS_LOAD}"
+    if trouble.cause is Cause.SLOW_MONITOR and run.overload:
+        return f"{run.overload.words.sentence}. As a result, {cause}", f"To avoid that, {run.overload.words.advice}."
+    if trouble.origin is Origin.MONITOR and run.is_own_cluster:
+        why = "; ".join(run.disturbances) or "no rule on this link explains it"
+        if run.monitor_delay_s and not run.disturbances:
+            why += f", and the monitor was delayed by up to {format_delay(run.monitor_delay_s)} in this run"
+        return f"probably raftmon itself: {why}. As a result, {cause}", advice.LESS_LOAD
+    if trouble.origin is Origin.MONITOR:
+        return cause, f"raftmon itself may be the cause: {'; '.join(run.disturbances)}. {advice.LESS_LOAD}"
     if _is_general_slowness(trouble):
-        return f"{check} Look for storage or a host that the members share."
-    return f"{check} {wording.repair}".strip()
+        check += " Look for storage or a host that the members share."
+    return cause, check
+
+
+def _describe_reaction(traffic: Traffic, trouble: Trouble) -> Iterator[str]:
+    """Yield whether an injected trouble changed the leader, and what the troubled member's clients saw."""
+    if trouble.cause.traits.role is Role.EFFECT:
+        return  # the finding of its cause says that
+    start_ns, end_ns = traffic.to_ns(trouble.period)
+    old = next((each for each in reversed(traffic.run.leaders) if each.latest_ns < start_ns), None)
+    new = next((each for each in traffic.run.leaders if each.latest_ns >= start_ns), None)
+    outlasted_s = (old.last_sign_ns - end_ns) / 1e9 if old else -math.inf
+    if new and (new.latest_ns <= end_ns or outlasted_s < STALL_S):  # a paused leader is deposed when it wakes up
+        when = f"{'at' if new.is_dated else 'by'} {traffic.to_seconds(new.latest_ns):z.1f} s"
+        yield f"{new.node} became the leader of term {new.term} {when}."
+    elif old and outlasted_s > -PROMPT_S:
+        yield f"{old.node} remained the leader."
+
+    own = [each for each in traffic.run.outages if each.node == trouble.member]
+    outage = max(own, key=lambda each: each.period.overlap_s(trouble.period), default=None)
+    if outage and outage.period.overlap_s(trouble.period) > 0 and not trouble.is_logged:
+        length = qualify(f"{outage.period.length_s:.1f} s", at_least=outage.is_cut_off)
+        yield f"The clients of {outage.node} got no answer for {length}."

@@ -13,7 +13,6 @@ from raftmon.driver.analysis.findings.record import NO_PROBLEM
 from raftmon.driver.analysis.findings.visibility.run import Outage
 from raftmon.driver.analysis.findings.visibility.sight import Sight
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
-from raftmon.driver.analysis.findings.words.injections import list_injections
 from raftmon.driver.analysis.findings.words.quantities import format_delay, format_period
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import enumerated
@@ -39,9 +38,9 @@ def write_headline(assessment: Assessment) -> str:
     if assessment.lost_quorum:
         word, text = "no quorum", _describe_lost_quorum(assessment, assessment.lost_quorum)
     elif assessment.troubles:
-        word, text = "degraded", f"{_list_troubles(traffic, assessment.troubles)}."
+        word, text = "degraded", _list_troubles(traffic, assessment.troubles)
     elif assessment.outage:
-        return f"degraded: {_name_injections(assessment)}no {_describe_outage(assessment, assessment.outage)}"
+        return f"degraded: no {_describe_outage(assessment, assessment.outage)}{_name_injections(assessment)}."
     elif assessment.doubt:
         doubt = _DOUBTS[assessment.doubt].format(
             length_s=traffic.period.length_s, members=enumerated(assessment.members)
@@ -50,13 +49,13 @@ def write_headline(assessment: Assessment) -> str:
     else:
         return _describe_health(traffic)
 
-    sentences = [f"{word}: {_name_injections(assessment)}{text}", _describe_course(traffic, assessment.troubles)]
+    sentences = [f"{word}: {text}{_name_injections(assessment)}.", _describe_course(traffic, assessment.troubles)]
     if traffic.last_leader:
         sentences.append(f"At the end, {_describe_leader(traffic)}.")
     elif not assessment.lost_quorum:
         sentences.append(_describe_missing_leader(traffic))
     if assessment.outage:
-        sentences.append(f"No {_describe_outage(assessment, assessment.outage)}")
+        sentences.append(f"No {_describe_outage(assessment, assessment.outage)}.")
     if traffic.is_encrypted and not assessment.lost_quorum:
         sentences.append(f"{_TLS_HIDES}.")
     return " ".join(filter(None, sentences))
@@ -66,8 +65,8 @@ def _name_members(traffic: Traffic, members: Iterable[str]) -> str:
     return enumerated(sorted(set(map(traffic.network.roster.names.shorten, members))))
 
 
-def _join_first(parts: list[str], separator: str) -> str:
-    return separator.join(parts if len(parts) <= _MOST_NAMED else [*parts[:_MOST_NAMED], "and more"])
+def _join_first(parts: list[str]) -> str:
+    return enumerated(parts if len(parts) <= _MOST_NAMED else [*parts[:_MOST_NAMED], "more"])
 
 
 def _name_injections(assessment: Assessment) -> str:
@@ -75,11 +74,11 @@ def _name_injections(assessment: Assessment) -> str:
         *assessment.outage_injections,
         *(each for trouble in assessment.troubles for each in trouble.injections),
     ]
-    if lost := assessment.lost_quorum:  # the line tells only of that, which nothing later has caused
+    if lost := assessment.lost_quorum:  # the line is only about that period
         _, end_ns = assessment.traffic.to_ns(lost.period)
         injections = [each for each in injections if each.start_ns < end_ns]
-    texts = list_injections(injections)
-    return f"raftmon injected {_join_first(texts, '; ')}. Effect: " if texts else ""
+    names = list(dict.fromkeys(each.name for each in injections))
+    return f", after raftmon injected {_join_first(names)}" if names else ""
 
 
 def _list_troubles(traffic: Traffic, troubles: list[Trouble]) -> str:
@@ -97,7 +96,7 @@ def _list_troubles(traffic: Traffic, troubles: list[Trouble]) -> str:
             and all(one.end_s < other.start_s for one, other in itertools.pairwise(periods))
         )
         parts.append(f"{_name_members(traffic, subjects)} ({label}{', one after the other' if is_in_turn else ''})")
-    return _join_first(parts, ", ")
+    return _join_first(parts)
 
 
 def _choose_label(traffic: Traffic, trouble: Trouble) -> str:
@@ -123,7 +122,8 @@ def _describe_course(traffic: Traffic, troubles: list[Trouble]) -> str:
     if ongoing:
         return f"It lasts to the end for {_name_members(traffic, (name for each in ongoing for name in each.members))}."
     last_s = max(trouble.period.end_s for trouble in troubles)
-    if Course.UNCERTAIN in courses.values():
+    own = [(each.member, each.cause) for each in troubles if not each.injections]
+    if Course.UNCERTAIN in courses.values() or len(set(own)) < len(own):
         return f"It was last seen at {last_s:z.1f} s, and may not be over."
     return f"It was over at {last_s:z.1f} s."
 
@@ -146,7 +146,7 @@ def _describe_missing_leader(traffic: Traffic) -> str:
 def _describe_outage(assessment: Assessment, outage: Outage) -> str:
     length = qualify(f"{outage.period.length_s:.1f} s", at_least=outage.is_cut_off)
     why = "" if assessment.outage_injections else ", and the packets between the members do not show why"
-    return f"operation succeeded for {length} from {outage.period.start_s:.1f} s on{why}."
+    return f"operation succeeded for {length} from {outage.period.start_s:.1f} s on{why}"
 
 
 def _describe_lost_quorum(assessment: Assessment, lost: LostQuorum) -> str:
@@ -159,12 +159,7 @@ def _describe_lost_quorum(assessment: Assessment, lost: LostQuorum) -> str:
         what = f"only {lost.left} of {size} members could take part"
     else:
         what = f"none of {size} members could take part"
-    text = f"{what}{when}: {_list_troubles(traffic, lost.troubles or assessment.troubles)}."
-
-    halted = {each.member for each in lost.troubles if each.cause in (Cause.DEAD, Cause.PAUSED)}
-    if traffic.capture_point and size - len({*halted, traffic.capture_point}) > size // 2:
-        return f"{text} The capture does not show whether the others reach each other."
-    return text
+    return f"{what}{when}: {_list_troubles(traffic, lost.troubles or assessment.troubles)}"
 
 
 def _describe_health(traffic: Traffic) -> str:
@@ -172,7 +167,7 @@ def _describe_health(traffic: Traffic) -> str:
     answered = [each for each in traffic.rhythms if each.replies.during(traffic.ending)]
     followers = {member for each in answered for member in (each.leader, each.follower) if member != leader}
     verb = "answers" if len(followers) == 1 else "answer"
-    evidence = f"{_describe_leader(traffic)}, and {_name_members(traffic, followers)} {verb} in time"
+    evidence = f"{_describe_leader(traffic)}, and {_name_members(traffic, followers)} {verb}"
 
     limits = [_TLS_HIDES] if traffic.is_encrypted else []
     if traffic.capture_point not in (None, leader):
@@ -181,7 +176,7 @@ def _describe_health(traffic: Traffic) -> str:
         limits.append(f"only {len(traffic.members)} members are seen: name all with --node")
     if traffic.gaps:
         limits.append(f"the capture misses {format_delay(sum(gap.length_s for gap in traffic.gaps))}")
-    if not limits:
-        return f"{NO_PROBLEM}: the cluster is healthy. {evidence}."
-    text = ", and ".join(limits)
-    return f"healthy as far as the capture shows: {evidence}. {text[0].upper()}{text[1:]}."
+    caveats = [f"{limit[0].upper()}{limit[1:]}." for limit in limits]
+    if traffic.is_etcd and not traffic.run.is_own_cluster:
+        caveats.append("A member may still serve no client: run `etcdctl endpoint health --cluster`.")
+    return " ".join([f"{NO_PROBLEM} between the members: {evidence}.", *caveats])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from raftmon.driver.analysis.findings.symptoms.signs import Sign
 from raftmon.driver.analysis.findings.words import advice
@@ -32,11 +32,14 @@ _RETRANSMISSIONS = "{source} retransmits without an acknowledgement ({seen})"
 _ROUND_TRIP = "TCP's round trip takes {delay}{instead} ({seen})"
 _SILENCE = "{member} sends nothing, while its kernel acknowledges data ({seen})"
 _STALLS = "{member} stalls for {delay}, while its kernel acknowledges in time ({seen})"
-_APPENDS = "{member} acknowledges appends after {delay} ({seen}), while TCP takes {usual}"
 _CALLS = "{target} keeps connections to {source} (packet {packet}), but gets none from {source}"
 _TRANSFER = "the leadership transfer from {peer} to {member} failed"
 _BLACK_HOLE = "large packets from {source} to {target} vanish (an MTU black hole)"
 _SNAPSHOT = "the snapshot that {source} sends to {member} does not complete"
+_CLOCK = Wording(fact="its responses to probes state the time ({seen})", check=advice.CLOCK)
+_BLACKOUT = Wording(
+    claim="packets between {source} and {target} are lost in both directions", fact=_RETRANSMISSIONS, check=advice.ROUTE
+)
 
 WORDINGS = {
     Sign.LOGGED_DOWNTIME: Wording(fact="{member} had no process", check=advice.DEAD),
@@ -63,16 +66,8 @@ WORDINGS = {
         check=advice.QUOTA,
         repair=advice.FREE_SPACE,
     ),
-    Sign.CLOCK_BEHIND: Wording(
-        claim="the clock of {member} is {delay} behind that of its peers",
-        fact="its responses to probes state the time ({seen})",
-        check=advice.CLOCK,
-    ),
-    Sign.CLOCK_AHEAD: Wording(
-        claim="the clock of {member} is {delay} ahead of that of its peers",
-        fact="its responses to probes state the time ({seen})",
-        check=advice.CLOCK,
-    ),
+    Sign.CLOCK_BEHIND: replace(_CLOCK, claim="the clock of {member} is {delay} behind that of its peers"),
+    Sign.CLOCK_AHEAD: replace(_CLOCK, claim="the clock of {member} is {delay} ahead of that of its peers"),
     Sign.HELD_MESSAGES: Wording(
         effect="had {stated} {acted} on its link with {peer}",
         fact="a rule {acted} {stated} from {source} to {target} ({seen})",
@@ -262,16 +257,8 @@ WORDINGS = {
         fact=_RETRANSMISSIONS,
         check=advice.ROUTE,
     ),
-    Sign.BLACKOUT_BOTH_WAYS: Wording(
-        claim="packets between {source} and {target} are lost in both directions",
-        fact=_RETRANSMISSIONS,
-        check=advice.ROUTE,
-    ),
-    Sign.BLACKOUT_WITH_DIALS: Wording(
-        claim="packets between {source} and {target} are lost in both directions",
-        fact=_RETRANSMISSIONS,
-        check=advice.ROUTE,
-    ),
+    Sign.BLACKOUT_BOTH_WAYS: _BLACKOUT,
+    Sign.BLACKOUT_WITH_DIALS: _BLACKOUT,
     Sign.NOTHING_LEAVES: Wording(
         claim="packets of {source} reach the host of {target}, but none leaves it",
         fact=_RETRANSMISSIONS,
@@ -352,114 +339,55 @@ WORDINGS = {
         fact=_SILENCE,
         check=advice.DISK_AND_CPU,
     ),
-    Sign.BRIEF_SILENCE_OF_LEADER: Wording(
-        claim="the process of {member} is paused or frozen, or waits for its disk",
-        fact=_SILENCE,
-        check=advice.DISK_AND_CPU,
-    ),
     Sign.SILENCE_AFTER_EXIT: Wording(
         claim="{member} restarted", fact="the connections of {member} closed at packet {packet}", check=advice.DEAD
     ),
-    Sign.SILENCE_AFTER_READ_INDEX: Wording(
-        effect="sent nothing",
-        fact="{member} gets late responses to requests for a read index that it repeated ({seen})",
-        remark="Its Raft loop is probably blocked: etcd waits for a second if no read needs such a response.",
-        check='Search the log of {member} for "timed out sending read state", and find what delayed them.',
-    ),
-    Sign.FOLLOWER_STOPS_AT_WRITE: Wording(
-        claim="the disk of {member} stalls",
-        fact="its responses stop at the write of an entry (packet {packet}), while its process keeps running "
-        "(packet {proof})",
+    Sign.FOLLOWER_STOPS: Wording(
+        effect="did not answer its leader",
+        claim="the disk of {member} probably stalls",
+        fact="its process keeps running (packet {proof}), but its Raft is silent from packet {packet} on",
         check=advice.DISK,
     ),
-    Sign.ONLY_KEEPALIVES: Wording(
-        effect="did not answer its leader {peer}",
-        claim="the disk of {member} probably hangs",
-        fact="its process keeps running (packet {proof}) and gets the messages of {peer} ({seen}), but its Raft is "
-        "silent",
-        check=advice.DISK,
-    ),
-    Sign.LEADER_STOPS_AT_WRITE: Wording(
+    Sign.LEADER_STOPS: Wording(
         claim="the disk of the leader {member} stalls",
         fact="its heartbeats stop at the write of an entry (packet {packet}), while its process keeps running "
         "(packet {proof})",
         check=advice.DISK,
     ),
-    Sign.LEADER_REPLACED: Wording(
-        effect="stopped leading",
-        claim="unknown",
-        fact="the heartbeats of {member} stop after packet {packet}, and another member is elected",
-        check=advice.LOGS,
+    Sign.LATE_DELIVERIES: Wording(
+        effect="waited for its link with {peer}",
+        fact="messages between {source} and {target} are under way for {delay} ({seen})",
+        check=advice.LATENCY,
     ),
-    Sign.LATE_APPENDS_ONLY: Wording(
-        effect="acknowledged the entries of {peer} late",
-        claim="the disk of {member} is slow",
-        fact=_APPENDS,
-        remark="Between writes, it answers heartbeats in time.",
-        check=advice.DISK,
+    Sign.STRAY_WAITS: Wording(
+        fact="{member} was late by up to {delay} ({seen})", remark="The longest wait was for {holdup}."
     ),
-    Sign.LATE_APPENDS: Wording(
-        effect="acknowledged the entries of {peer} late",
-        claim="the disk of {member} is slow, or else its CPU",
-        fact=_APPENDS,
-        remark="A write was always pending, so heartbeats do not separate the two.",
-        check=advice.DISK,
-    ),
-    Sign.LATE_COMMITS: Wording(
-        effect="committed entries late",
-        claim="the disk of the leader {member} is slow",
-        fact="{peer} acknowledges entries after {usual}, but {member} announces their commit {delay} later ({seen})",
-        check=advice.DISK,
-    ),
-    Sign.LATE_HEARTBEATS: Wording(
-        claim="the process of {member} is slow",
-        fact="with no write pending, {member} answers heartbeats after {delay} ({seen}), while TCP takes {usual}",
-        check=advice.CPU,
-    ),
-    Sign.STALLS_WHILE_IDLE: Wording(
-        effect="kept stalling",
-        claim="the process of {member} is slow, also with nothing to write",
-        fact=_STALLS,
-        check=advice.CPU,
-    ),
-    Sign.STALLS_WITH_PROBES: Wording(
-        effect="kept stalling",
+    Sign.STALLS_WITHOUT_DISK: Wording(
+        effect="kept responding late",
         claim="the process of {member} is slow",
         fact=_STALLS,
-        remark="It is also late with probes, which wait for no disk.",
+        remark="It is also late with messages that wait for no disk.",
         check=advice.CPU,
     ),
     Sign.STALLS_AT_WRITES: Wording(
-        effect="kept stalling",
+        effect="kept responding late",
         claim="the disk of {member} is slow",
         fact=_STALLS,
-        remark="The stalls begin at writes, and its other threads keep sending.",
+        remark="The stalls begin at writes, and messages that wait for no disk are in time.",
         check=advice.DISK,
     ),
     Sign.STALLS: Wording(
-        effect="kept stalling", claim="the disk or the CPU of {member} is slow", fact=_STALLS, check=advice.DISK_AND_CPU
-    ),
-    Sign.LEADER_STALLS_AT_WRITES: Wording(
-        effect="kept stalling",
-        claim="the disk of the leader {member} is slow",
-        fact=_STALLS,
-        remark="The stalls begin at writes, and its other threads keep sending.",
-        check=advice.DISK,
-    ),
-    Sign.LEADER_STALLS: Wording(
-        effect="kept stalling",
-        claim="the disk or the CPU of the leader {member} is slow",
+        effect="responded late",
+        claim="the disk or the CPU of {member} is slow",
         fact=_STALLS,
         check=advice.DISK_AND_CPU,
     ),
     Sign.SNAPSHOT_UNACKNOWLEDGED: Wording(
-        effect="waited for a snapshot",
         claim=_SNAPSHOT,
         fact="all {size} are sent ({seen}), but {member} does not acknowledge them",
         check=advice.SNAPSHOT,
     ),
     Sign.SNAPSHOT_INCOMPLETE: Wording(
-        effect="waited for a snapshot",
         claim=_SNAPSHOT,
         fact="its transfer begins ({seen}), and stops{after_size}",
         check=advice.SNAPSHOT,
@@ -471,13 +399,11 @@ WORDINGS = {
     ),
     Sign.SNAPSHOT_FLOWS: Wording(fact="{member} is behind while {source} sends it a snapshot, which keeps flowing"),
     Sign.CAMPAIGNS: Wording(
-        effect="kept starting elections",
         claim="the election timer of {member} keeps expiring",
         fact="it asks for votes ({seen})",
         check=advice.HEARTBEATS,
     ),
     Sign.CAMPAIGNS_AGAINST_LEADER: Wording(
-        effect="kept starting elections",
         claim="the election timer of {member} keeps expiring, although {peer} leads",
         fact="it asks for votes ({seen})",
         check=advice.HEARTBEATS,
@@ -494,13 +420,11 @@ WORDINGS = {
         remark="A member with the default election timeout of 1 s starts elections whenever nothing is written.",
     ),
     Sign.TRANSFER_LOST: Wording(
-        effect="failed to take over as the leader",
         claim=_TRANSFER,
         fact="{stated} is in packet {packet}, but {member} asked for votes and did not win",
         check=advice.TRANSFER,
     ),
     Sign.TRANSFER_IGNORED: Wording(
-        effect="failed to take over as the leader",
         claim=_TRANSFER,
         fact="{stated} is in packet {packet}, but no vote request of {member} followed",
         check=advice.TRANSFER,
@@ -514,7 +438,6 @@ WORDINGS = {
         claim="unknown", fact="{member} hears no leader, and no follower answers it", check=advice.LOGS
     ),
     Sign.LEARNER_BEHIND: Wording(
-        effect="did not catch up as a learner",
         claim="the learner {member} does not catch up",
         fact="it lacks committed entries, although the leader has sent to it since packet {packet}",
         check="Compare the write rate with the bandwidth and the disk of {member}.",
@@ -527,13 +450,10 @@ WORDINGS = {
         "hashicorp/raft also has such a deadlock: https://github.com/hashicorp/raft/issues/612",
     ),
     Sign.NO_MESSAGES: Wording(
-        effect="did not answer its leader {peer}",
+        effect="did not answer {peer}",
         claim="unknown",
         fact="{member} sends no Raft message to {peer} from packet {packet} on",
         check=advice.LOGS,
-    ),
-    Sign.UNANSWERED_MESSAGES: Wording(
-        claim="unknown", fact="{member} leaves messages unanswered ({seen})", check=advice.LOGS
     ),
     Sign.LACKS_ENTRIES: Wording(
         claim="unknown", fact="{member} lacks committed entries from packet {packet} on", check=advice.LOGS

@@ -27,7 +27,11 @@ def time_write_s(member: Member) -> float:
 
 def verify_slow(member: Member, least_s: float) -> str:
     """Five writes through the member take at least that long on average."""
-    mean_s = statistics.mean(time_write_s(member) for _ in range(5))
+    times_s = []
+    for _ in range(5):
+        times_s.append(time_write_s(member))
+        time.sleep(0.05)  # otherwise all fit into one turn of a throttled process
+    mean_s = statistics.mean(times_s)
     return require(mean_s >= least_s, f"a write through {member.name} takes {mean_s * 1000:.0f} ms")
 
 

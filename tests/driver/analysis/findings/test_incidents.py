@@ -21,6 +21,7 @@ TRUTHS = {
     "cert-expired-all": ("no-quorum", "certificate", [11, 12, 13], "all have expired"),
     "cert-expired": ("degraded", "certificate", [13], "openssl s_client -connect 10.9.0.13:2380"),
     "cert-not-for-clients": ("degraded", "certificate", [3], "not meant for clients"),
+    "renewed-only-one-on-member": ("degraded", "certificate", [11, 12], "10.9.0.13 rejects the certificate"),
     "cert-own": ("degraded", "certificate", [3], "rejects the certificate of 10.9.0.3"),
     "http-among-https": ("degraded", "tls-mismatch", [13], "answers in plain HTTP"),
     "https-among-http": ("degraded", "tls-mismatch", [3], "expects HTTPS"),
@@ -82,7 +83,7 @@ def test_under_tls_health_is_shown_by_the_rhythm_and_the_first_line_has_the_limi
     diagnosis = explain_json(incident("ok-tls"))
     assert (diagnosis["condition"], diagnosis["leader"], diagnosis["heartbeat_s"]) == ("healthy", "10.9.0.11", 0.1)
     assert "TLS hides" in diagnosis["headline"]
-    assert not diagnosis["headline"].startswith("no problem found")
+    assert diagnosis["headline"].startswith("no problem found between the members")
 
 
 def test_a_steady_round_trip_below_the_measured_heartbeat_interval_is_a_note(explain_json):

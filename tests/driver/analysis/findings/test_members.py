@@ -64,7 +64,7 @@ def test_one_request_for_votes_does_not_show_a_lost_quorum(explain_json):
 def test_a_gap_in_the_capture_is_no_outage(explain_json):
     diagnosis = explain_json(incident("ok-tcpdump-stalls"))
     assert diagnosis["condition"] == "healthy"
-    assert "the capture misses 3.6 s" in diagnosis["headline"]
+    assert "The capture misses 3.6 s" in diagnosis["headline"]
 
 
 @pytest.mark.parametrize(

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.analysis.findings.diagnose import diagnose_folder
+from tests.tools.soak_verdicts.recorded import unpack
 
 
 @pytest.fixture
@@ -51,3 +52,19 @@ def test_a_default_run_has_its_two_faults_and_only_a_leader_that_the_protocol_sh
     found = {(each.cause, str(each.injected).partition(":")[0]) for each in diagnosis.findings}
     assert found == {("unreachable", "partial-partition"), ("dead", "kill-leader")}
     assert diagnosis.headline.endswith(ending)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "reason"),
+    [
+        (
+            "logged-cut-follower",
+            "partial-partition: cut n1<->n3. n1 remained the leader. The clients of n3 got no answer for 6.9 s.",
+        ),
+        ("logged-paused-leader", "pause-leader: paused n1 (leader). n2 became the leader of term 4 at 4.3 s."),
+    ],
+)
+def test_the_finding_of_a_fault_has_two_lines_and_says_what_the_cluster_did(name, reason, tmp_path):
+    unpack(name, tmp_path)
+    assert diagnose_folder(tmp_path).findings[0].format_lines()[1:] == [f"  cause: raftmon injected {reason}"]

@@ -96,6 +96,9 @@ def test_of_a_peer_url_only_the_address_is_printed(explain_json, copy_capture):
     [
         ("ok-rolling-upgrade", "(restarted, one after the other). It was over at 21.8 s."),
         ("proxy-dead", "10.9.0.13 (dead). It lasts to the end."),
+        ("corrupt-after-outage", "10.9.0.13 (dead or refuses connections). It was last seen"),
+        ("renewed-only-one-on-member", "10.9.0.13 follows no leader; the others may have one."),
+        ("long-defrag-plain", "run `etcdctl endpoint health --cluster`."),
         ("uplink-full-on-follower", "the link between 10.9.0.11 and 10.9.0.12 (slow link)"),
     ],
 )
