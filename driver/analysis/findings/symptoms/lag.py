@@ -92,7 +92,9 @@ def find_silent_members(traffic: Traffic) -> Iterator[Symptom]:
 def classify_lag(traffic: Traffic, sign: Sign, link: Link, period: Period, events: Series) -> Iterator[Symptom]:
     """Yield a follower's lag, unless it is getting a snapshot. A decoded snapshot has its own detector."""
     leader, member = link
-    if not (traffic.is_etcd and traffic.is_sending_bulk(link, period)):
+    is_decoded = any(row["target"] == member for row in traffic.select_messages("MsgSnap"))
+    sees_all = traffic.run.is_own_cluster and bool(traffic.replications)  # then other bulk data is posted appends
+    if not (traffic.is_etcd and traffic.is_sending_bulk(link, period)) or (sees_all and not is_decoded):
         yield Symptom(sign, period, events.cite(), member=member, witness=leader)
-    elif not any(row["target"] == member for row in traffic.select_messages("MsgSnap")):
+    elif not is_decoded:
         yield Symptom(Sign.SNAPSHOT_FLOWS, period, member=member, link=link)

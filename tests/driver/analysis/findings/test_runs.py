@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.analysis.findings.diagnose import diagnose_folder
+from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from tests.tools.soak_verdicts.recorded import unpack
 
 
@@ -68,3 +69,10 @@ def test_a_default_run_has_its_two_faults_and_only_a_leader_that_the_protocol_sh
 def test_the_finding_of_a_fault_has_two_lines_and_says_what_the_cluster_did(name, reason, tmp_path):
     unpack(name, tmp_path)
     assert diagnose_folder(tmp_path).findings[0].format_lines()[1:] == [f"  cause: raftmon injected {reason}"]
+
+
+@pytest.mark.slow
+def test_posted_appends_are_no_snapshot_in_a_run_that_decodes_all_messages(tmp_path, monkeypatch):
+    unpack("logged-cut-follower", tmp_path)
+    monkeypatch.setattr(Traffic, "is_sending_bulk", lambda *_: True)
+    assert diagnose_folder(tmp_path).notes == []
