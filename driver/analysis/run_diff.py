@@ -9,6 +9,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
+from raftmon.driver.analysis.account.reading import read_raft_of_run
+from raftmon.driver.analysis.account.record import RaftAccount
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.raft.database.store import open_store
@@ -75,7 +77,7 @@ def _compare_messages(before: RunFolder, after: RunFolder) -> Iterator[str]:
             moved = [f"{old_name} of then is {name} now" for old_name, name in names.items() if old_name != name]
             if moved:
                 yield f"nodes swapped roles: {', '.join(moved)}"
-            yield from _compare_leaders(old, new, names)
+            yield from _compare_leaders(read_raft_of_run(before), read_raft_of_run(after), names)
             yield from _compare_sequences(list(_renamed(was, names)), now)
     except (RaftmonError, sqlite3.Error) as error:
         yield f"the messages could not be compared: {error}"
@@ -95,15 +97,14 @@ def _compare_sequences(old: Sequence[Message], new: Sequence[Message]) -> Iterat
             yield f"{kind}: {new_counts[kind]} messages, there were {old_counts[kind]}"
 
 
-def _compare_leaders(old: sqlite3.Connection, new: sqlite3.Connection, names: dict[str, str]) -> Iterator[str]:
-    query = "SELECT node, value FROM changes WHERE what = 'leader' ORDER BY rowid"
-    was = [(names.get(node, node), term) for node, term in old.execute(query)]
-    now = [tuple(row) for row in new.execute(query)]
+def _compare_leaders(old: RaftAccount, new: RaftAccount, names: dict[str, str]) -> Iterator[str]:
+    was = [(names.get(each.node, each.node), each.term) for each in old.leaders]
+    now = [(each.node, each.term) for each in new.leaders]
     if was != now:
         yield f"leaders: {_format_leaders(now)}; they were {_format_leaders(was)}"
 
 
-def _format_leaders(leaders: Sequence[tuple[str, ...]]) -> str:
+def _format_leaders(leaders: Sequence[tuple[str, int]]) -> str:
     return ", ".join(f"{node} in term {term}" for node, term in leaders[:8]) or "none"
 
 

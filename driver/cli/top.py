@@ -12,7 +12,7 @@ import contextlib
 import sqlite3
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from rich.console import Group, RenderableType
@@ -21,12 +21,13 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
+from raftmon.driver.analysis.account.present import PresentNode, read_present
+from raftmon.driver.analysis.account.record import Role
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.escaping import neutral
 from raftmon.driver.storage.run_folder import RunFolder, find_run, live_socket
 from raftmon.monitor.control.client import MonitorClient
-from raftmon.monitor.raft.database.query import cluster_now
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import InputError, RaftmonError
@@ -47,6 +48,8 @@ def screen(
     record: sqlite3.Connection | None = None,
     now_ns: int = 0,
     height: int | None = None,
+    *,
+    present: Sequence[PresentNode] = (),
 ) -> RenderableType:
     """Return a panel with nodes, links, rules and rare messages.
 
@@ -65,7 +68,7 @@ def screen(
     busiest = sorted(rates, key=lambda name: rates[name], reverse=True)
     rules = {name: rule for name, rule in (stats.get("rules") or {}).items() if not rule.get("removed")}
 
-    nodes = _render_nodes(record, now_ns)
+    nodes = _render_nodes(present, now_ns)
     parts: list[RenderableType] = [*_render_violations(record), nodes]
     messages = _list_rare_messages(record, now_ns)
 
@@ -102,30 +105,21 @@ def _make_table(columns: Iterable[str], rows: Iterable[Iterable[str | Text]]) ->
     return table
 
 
-def _render_nodes(record: sqlite3.Connection | None, now_ns: int) -> RenderableType:
+def _render_nodes(present: Sequence[PresentNode], now_ns: int) -> RenderableType:
     """Return a table of each node's role, term and indexes, and how long it has sent nothing."""
-    groups = {} if record is None else cluster_now(record)
-    if record is None or not any(group_state["nodes"] for group_state in groups.values()):
+    if not present:
         return Text("no Raft message decoded yet", style="dim")
 
-    last_sent_ns = dict(
-        record.execute(
-            "SELECT source, max(time_ns) FROM messages WHERE rowid > (SELECT max(rowid) FROM messages) - 5000 "
-            "GROUP BY source"
-        ).fetchall()
-    )
-
-    has_several_groups = len(groups) > 1
+    has_several_groups = len({node.group for node in present}) > 1
     rows = []
-    for group, group_state in sorted(groups.items()):
-        for node, state in sorted(group_state["nodes"].items()):
-            role = state["role"]
-            silent_s = (now_ns - last_sent_ns.get(node, now_ns)) / 1e9
-            row: list[str | Text] = [node, group] if has_several_groups else [node]
-            row.append(Text(f"{_SIGNS.get(role, ' ')} {role}", style=_STYLES.get(role, "")))
-            row += [str(state[name]) for name in ("term", "commit", "match")]
-            row.append(f"{silent_s:.0f} s" if silent_s >= _SILENT_S else "")
-            rows.append(row)
+    for node in present:
+        role = Role.DOWN if node.is_down else node.role
+        silent_s = (now_ns - (node.last_seen_ns or now_ns)) / 1e9
+        row: list[str | Text] = [node.name, node.group] if has_several_groups else [node.name]
+        row.append(Text(f"{_SIGNS.get(role, ' ')} {role}", style=_STYLES.get(role, "")))
+        row += map(str, (node.term, node.commit, node.match))
+        row.append(f"{silent_s:.0f} s" if silent_s >= _SILENT_S else "")
+        rows.append(row)
 
     name_columns = ["node", "group"] if has_several_groups else ["node"]
     return _make_table([*name_columns, "role", "term", "commit", "match", "silent"], rows)
@@ -211,7 +205,9 @@ def _render_frames(
 
             now_s = time.monotonic()
             elapsed_s = now_s - last_s if before else 0.0
-            yield screen(folder.title, stats, before, elapsed_s, record, time.monotonic_ns(), get_height())
+            present = [] if record is None else read_present(folder)
+            now_ns = time.monotonic_ns()
+            yield screen(folder.title, stats, before, elapsed_s, record, now_ns, get_height(), present=present)
             before = stats
             last_s = now_s
             time.sleep(interval_s)

@@ -13,7 +13,7 @@ from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.tls_identity import TlsIdentity
-from raftmon.driver.analysis.results.statistics import newest_term, outages
+from raftmon.driver.analysis.results.statistics import outages
 from raftmon.driver.analysis.results.verdict import check_history, judged
 from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.checkers.base import Result, Valid
@@ -30,7 +30,7 @@ from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.recorded_client import RecordedClient
 from raftmon.driver.workloads.registry import workload as make_workload
-from raftmon.monitor.raft.database.query import busiest_group
+from raftmon.monitor.raft.database.query import find_highest_term
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.binaries.servers import ServerMissing
@@ -138,7 +138,7 @@ class Stage:
         """Return the newest term of the recorded messages, or 0."""
         caught_up(self.inner.folder.path)
         with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as database:
-            return newest_term(database, busiest_group(database), time.monotonic_ns())
+            return find_highest_term(database)
 
     def outage_ms(self, from_ns: int, to_ns: int) -> float:
         """Return the longest time without a response to any client, between two times (CLOCK_MONOTONIC).

@@ -81,6 +81,7 @@ class StoredFault(TypedDict, total=False):
     recovered_ms: float | None
     receipt: ReceiptRow | None
     terms: list[int] | None
+    terms_at_least: bool
     hits: int
     mechanisms: list[str]
 

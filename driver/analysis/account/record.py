@@ -89,6 +89,14 @@ class KnownRole(NamedTuple):
     role: Role
 
 
+class TermStart(NamedTuple):
+    """A node entered a term between two times."""
+
+    term: int
+    earliest_ns: int
+    latest_ns: int
+
+
 class Election(NamedTuple):
     """A candidacy, from its last round of pre-votes on. ``winner`` is the leadership of its term."""
 
@@ -195,6 +203,7 @@ class RaftAccount:
     replacements: Sequence[Replacement] = ()
     overlaps: Sequence[LeaderOverlap] = ()
     first_commits_ns: dict[int, int] = field(default_factory=dict)  # by term of ``group``
+    terms: Sequence[TermStart] = ()  # of ``group``
     waits_ns: dict[int, int] = field(default_factory=dict)  # see ``Backlog``
 
     @property
@@ -215,6 +224,14 @@ class RaftAccount:
                 may_be_over = not change.is_dated and change.role is not Role.FOLLOWER and change.last_sign_ns < time_ns
                 yield KnownRole(group, node, time_ns, term, Role.UNKNOWN if may_be_over else change.role)
 
+    def find_newest_term(self, time_ns: int) -> int:
+        """Return the highest term that a node of ``group`` is known to have entered by a time, or 0."""
+        return max((each.term for each in self.terms if each.latest_ns <= time_ns), default=0)
+
+    def find_possible_term(self, time_ns: int) -> int:
+        """Return the highest term that a node may have entered by a time, while its messages waited or were lost."""
+        return max((each.term for each in self.terms if each.earliest_ns <= time_ns), default=0)
+
     def find_end(self, leadership: RoleChange) -> RoleChange | None:
         """Return the change that ended a leadership, or None."""
         return next((each for each in self.roles if each.ends is leadership), None)
@@ -222,7 +239,7 @@ class RaftAccount:
 
 @dataclass(frozen=True, kw_only=True)
 class Account:
-    """All that is told of a run. The seconds of outages count from ``zero_ns``. A capture has only ``raft``."""
+    """What happened in a run. The seconds of outages count from ``zero_ns``. A capture has only ``raft``."""
 
     zero_ns: int = 0
     raft: RaftAccount = field(default_factory=RaftAccount)

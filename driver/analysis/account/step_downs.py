@@ -72,17 +72,17 @@ def _find_step_down(
     if following is None and status is None and not news:
         return None
 
-    told_ns = news[0][0] if news else over_ns
-    paused_ns = _measure_pauses_ns(traffic, leader.node, leader.last_sign_ns, told_ns)
+    informed_ns = news[0][0] if news else over_ns
+    paused_ns = _measure_pauses_ns(traffic, leader.node, leader.last_sign_ns, informed_ns)
     # A process that resumes may give up its connections unread.
-    latest_ns = over_ns if paused_ns and over_ns < end_ns else min(told_ns, over_ns)
+    latest_ns = over_ns if paused_ns and over_ns < end_ns else min(informed_ns, over_ns)
     change = _follow(leader, leader.last_sign_ns, max(latest_ns, leader.last_sign_ns))
     beat_ns = _measure_heartbeat_ns(traffic, leader)
     if not paused_ns:
         change.unheard_since_ns = _find_lost_majority_ns(traffic, leader, change.latest_ns, beat_ns)
 
     kept_term = following is not None and following.term == leader.term
-    kept_term |= _grants_pre_vote(traffic, leader, round(_PUNCTUAL_BEATS * beat_ns) + paused_ns, told_ns)
+    kept_term |= _grants_pre_vote(traffic, leader, round(_PUNCTUAL_BEATS * beat_ns) + paused_ns, informed_ns)
     if not news:
         kept_term |= status is not None and status.term == leader.term
         # Only a follower becomes a candidate, and it raises its term by one.
@@ -93,18 +93,18 @@ def _find_step_down(
 
     # A leader without a majority may give up instead of its next heartbeat.
     punctual_ns = beat_ns * (_PUNCTUAL_BEATS if change.unheard_since_ns is None else 1)
-    if news and not kept_term and told_ns - paused_ns - leader.last_sign_ns <= punctual_ns:
+    if news and not kept_term and informed_ns - paused_ns - leader.last_sign_ns <= punctual_ns:
         together = [burst for time_ns, burst in news if time_ns <= change.latest_ns + MOMENT_NS // 2]
         change.deposers = tuple(dict.fromkeys(Deposer(each.kind, each.term, each.source) for each in together))
         change.reason = Reason.NEWER_TERM
         change.term = min(each.term for each in together)
         change.packet = together[0].packet
-        change.earliest_ns = change.last_sign_ns = min(max(told_ns, leader.last_sign_ns), change.latest_ns)
+        change.earliest_ns = change.last_sign_ns = min(max(informed_ns, leader.last_sign_ns), change.latest_ns)
     return change
 
 
 def _grants_pre_vote(traffic: GroupTraffic, leader: RoleChange, silent_ns: int, until_ns: int) -> bool:
-    """Whether a leader that had fallen silent supported a rival, before it was told of a newer term."""
+    """Whether a leader that had fallen silent supported a rival, before it learned of a newer term."""
     later = walk_forward(traffic.sent[leader.node], leader.last_sign_ns + silent_ns)
     meanwhile = itertools.takewhile(lambda burst: burst.seen_ns < until_ns, later)
     return any(each.kind == "MsgPreVoteResp" and not each.reject and not each.has_waited for each in meanwhile)

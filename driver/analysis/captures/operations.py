@@ -221,7 +221,7 @@ def _make_history(
 class Unexcused(NamedTuple):
     """The histories of the keys with excused results, as if a request changed only keys that it names.
 
-    ``requests`` are those that name no key. ``unwritten`` are the keys that then have a value which nobody wrote.
+    ``requests`` are those that name no key. ``unwritten`` are the keys that then have a value that no client wrote.
     """
 
     registers: History

@@ -47,7 +47,7 @@ def check_unnamed_keys(unexcused: Unexcused | None, check: Check) -> list[Result
 
 
 def _find_unwritten_value(unexcused: Unexcused) -> Operation | None:
-    """Return the operation that saw the last of the values which nobody wrote. Their invented writes end with it."""
+    """Return the operation that saw the last of the values that no client wrote. Invented writes end with it."""
     operations = [operation for operation in unexcused.registers if operation.key in unexcused.unwritten]
     invented = {(write.key, write.return_ns) for write in operations if write.node is None}
     seeing = [row for row in operations if row.node is not None and (row.key, row.return_ns) in invented]

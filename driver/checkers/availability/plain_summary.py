@@ -134,7 +134,7 @@ def describe_node_outage(outage: OutageRow) -> str:
 
 
 def _describe_nodes(outages: Sequence[OutageRow]) -> list[str]:
-    """Return a line for the longest outage of each node. That a dead or paused node serves nobody needs none."""
+    """Return a line for the longest outage of each node. The outage of a dead or paused node needs none."""
     longest: dict[str, OutageRow] = {}
     for outage in sorted(outages, key=lambda outage: -outage["ms"]):
         if outage.get("halted_ms", 0) < outage["ms"] / 2:

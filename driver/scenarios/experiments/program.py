@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
 import time
 from dataclasses import asdict
 from pathlib import Path
 
+from raftmon.driver.analysis.account.reading import require_raft_of_run
 from raftmon.driver.analysis.results.verdict import check_history
 from raftmon.driver.checkers.base import Valid, combine
 from raftmon.driver.histories.readers.formats import read_history
@@ -26,7 +26,6 @@ from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, Expe
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
-from raftmon.monitor.raft.database.store import open_store
 
 LEAD_S = 2.0
 """How long clients work before the cut."""
@@ -98,8 +97,7 @@ class ExperimentExecution(ScenarioExecution):
             return
 
         history = read_history(folder.path)
-        with contextlib.closing(open_store(folder.path / "messages.sqlite")) as messages:
-            measured = asdict(measure(successes(history), window, messages))
+        measured = asdict(measure(successes(history), window, require_raft_of_run(folder)))
 
         checks = check_history(folder, self.scenario.workload)
         verdict = combine(checks)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import Any, NamedTuple
@@ -11,10 +10,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from raftmon.adapters.registry import system_kind, system_names
-from raftmon.driver.analysis.results.statistics import newest_term
+from raftmon.driver.analysis.account.record import RaftAccount, RoleChange
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outages import find_answered, is_cut_off, longest_silence_ms
-from raftmon.monitor.raft.database.query import busiest_group
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import unknown
@@ -37,7 +35,8 @@ class Measurements:
       after the heal. ``worst_node_ms``: the same for the clients of the worst node, while links were cut
     - ``answered``: the operations that succeeded while links were cut. ``first_answer_ms``: from the heal to the first
       success
-    - ``terms``, ``terms_after``: the increase of the newest term while links were cut, and after the heal
+    - ``terms``, ``terms_after``: the increase of the newest term while links were cut, and after the heal. A node
+      counts as cut off until its messages pass again
     - ``elections``, ``won``: candidacies that began after the cut, and those that won. ``leaders``: how often a node
       became the leader in that time
     - ``outage_at_least``: ``outage_after_ms`` is a lower bound, because an outage had not ended when clients stopped
@@ -80,27 +79,24 @@ def successes(history: History) -> dict[str, NDArray[np.int64]]:
     return times_by_node
 
 
-def measure(by_node: Mapping[str, NDArray[np.int64]], window: CutWindow, wire: sqlite3.Connection) -> Measurements:
+def measure(by_node: Mapping[str, NDArray[np.int64]], window: CutWindow, raft: RaftAccount) -> Measurements:
     """Measure the outages, terms and elections while links were cut and after they were healed.
 
-    ``by_node`` has the times at which operations succeeded through each node. ``wire`` is the database of Raft
-    messages.
+    ``by_node`` has the times at which operations succeeded through each node.
     """
     no_times = np.array([], dtype=np.int64)
     success_times = np.sort(np.concatenate([no_times, *by_node.values()]))
     times_after_heal = success_times[success_times >= window.heal_ns]
     recovered_ns = min(int(times_after_heal[0]), window.end_ns) if len(times_after_heal) else window.end_ns
 
-    group = busiest_group(wire)
-    term_at_cut = newest_term(wire, group, window.cut_ns)
-    term_at_heal = newest_term(wire, group, window.heal_ns)
-    term_at_end = newest_term(wire, group, window.end_ns)
+    term_at_cut = raft.find_newest_term(window.cut_ns)
+    term_at_heal = raft.find_possible_term(window.heal_ns)
+    term_at_end = raft.find_possible_term(window.end_ns)
 
-    span = (group, window.cut_ns, window.end_ns)
-    count_elections = "SELECT count(*), count(winner) FROM elections WHERE grp = ? AND start_ns BETWEEN ? AND ?"
-    started, won = wire.execute(count_elections, span).fetchone()
-    count_leaders = "SELECT count(*) FROM changes WHERE grp = ? AND time_ns BETWEEN ? AND ? AND what = 'leader'"
+    def is_in_window(change: RoleChange) -> bool:
+        return change.group == raft.group and window.cut_ns <= change.latest_ns and change.earliest_ns <= window.end_ns
 
+    elections = [each for each in raft.elections if is_in_window(each.candidacy)]
     return Measurements(
         outage_ms=longest_silence_ms(success_times, window.cut_ns, window.heal_ns),
         outage_at_least=is_cut_off(success_times, window.heal_ns, window.end_ns),
@@ -113,9 +109,9 @@ def measure(by_node: Mapping[str, NDArray[np.int64]], window: CutWindow, wire: s
         first_answer_ms=(recovered_ns - window.heal_ns) / 1e6,
         terms=term_at_heal - term_at_cut,
         terms_after=term_at_end - term_at_heal,
-        elections=started,
-        won=won,
-        leaders=wire.execute(count_leaders, span).fetchone()[0],
+        elections=len(elections),
+        won=sum(each.victory is not None for each in elections),
+        leaders=sum(map(is_in_window, raft.leaders)),
     )
 
 

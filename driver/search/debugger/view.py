@@ -14,9 +14,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from raftmon.driver.analysis.account.present import read_present
 from raftmon.driver.search.messages.steps import AGAIN, DO, GIVE, LOSE
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import TakenMessage
-from raftmon.monitor.raft.database.query import cluster_now
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.recorder.leader_board import caught_up
 
@@ -195,29 +196,28 @@ def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[No
         contextlib.suppress(sqlite3.OperationalError),  # nothing was recorded yet
         contextlib.closing(open_store(folder / "messages.sqlite")) as record,
     ):
-        states = cluster_now(record)
+        present = read_present(RunFolder(folder))
         # ZooKeeper's elections appear as a second group. Show each of its nodes once, by the newest message.
-        is_one_cluster = states.keys() == _ONE_CLUSTER
+        is_one_cluster = {node.group for node in present} == _ONE_CLUSTER
         newest_group = dict(record.execute(_LATEST)) if is_one_cluster else {}
 
-        for group, state in states.items():
-            for name, node in sorted(state["nodes"].items()):
-                is_outdated = newest_group.get(name, group) != group
-                if is_outdated or not group.startswith(groups):
-                    continue
+        for node in present:
+            is_outdated = newest_group.get(node.name, node.group) != node.group
+            if is_outdated or not node.group.startswith(groups):
+                continue
 
-                vote = record.execute(_VOTE, (name, node["term"], group, is_one_cluster)).fetchone()
-                view = NodeView(
-                    name,
-                    alive=name in alive,
-                    role=node["role"],
-                    term=node["term"],
-                    vote=vote[0] if vote else None,
-                    log=node["match"],
-                    commit=node["commit"],
-                    group="" if groups or is_one_cluster else group,
-                )
-                views.append(view)
+            vote = record.execute(_VOTE, (node.name, node.term, node.group, is_one_cluster)).fetchone()
+            view = NodeView(
+                node.name,
+                alive=node.name in alive,
+                role=node.role.value,
+                term=node.term,
+                vote=vote[0] if vote else None,
+                log=node.match,
+                commit=node.commit,
+                group="" if groups or is_one_cluster else node.group,
+            )
+            views.append(view)
     return sorted(views, key=lambda view: (view.group, view.name))
 
 

@@ -107,6 +107,12 @@ def busiest_group(wire: sqlite3.Connection) -> str:
     return str(row[0]) if row else ""
 
 
+def find_highest_term(wire: sqlite3.Connection) -> int:
+    """Return the highest term that a node of the busiest group has sent as its own, or 0."""
+    query = "SELECT max(CAST(value AS INTEGER)) FROM changes WHERE grp = ? AND what = 'term'"
+    return int(wire.execute(query, (busiest_group(wire),)).fetchone()[0] or 0)
+
+
 def select_messages(
     connection: sqlite3.Connection, wanted: Filter, limit: int | None = None, zero_ns: int | None = None
 ) -> Iterator[sqlite3.Row]:

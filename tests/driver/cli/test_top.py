@@ -1,11 +1,16 @@
 """A live view is what the counters and the record say, and is drawn in one screen."""
 
 import io
+import json
 from pathlib import Path
 from typing import Any
 
+import pytest
+
+from raftmon.driver.analysis.account.present import read_present
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.cli.top import screen
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.tracker import Tracker
 from tests.monitor.raft.wire import message
@@ -33,9 +38,9 @@ def record(path: Path):
     return open_store(path)
 
 
-def drawn(*arguments: Any) -> str:
+def drawn(*arguments: Any, **options: Any) -> str:
     console = NeutralConsole(width=100, record=True, file=io.StringIO())
-    console.print(screen(*arguments))
+    console.print(screen(*arguments, **options))
     return console.export_text()
 
 
@@ -56,13 +61,26 @@ def test_rates_are_of_the_interval_and_removed_rules_are_left_out() -> None:
 
 
 def test_nodes_and_rare_messages_come_from_the_record(tmp_path: Path) -> None:
-    text = drawn("a run", STATS, BEFORE, 1.0, record(tmp_path / "m.sqlite"), 5_000_000_000)
+    messages = record(tmp_path / "messages.sqlite")
+    text = drawn("a run", STATS, BEFORE, 1.0, messages, 5_000_000_000, present=read_present(RunFolder(tmp_path)))
     assert [row[:4] for row in rows(text) if row[0] in ("n1", "n2")] == [
         ["n1", "★", "leader", "3"],
         ["n2", "follower", "3", "0"],
     ]
     assert ["MsgVote", "n1->n2", "3", "4.0", "s"] in rows(text)
     assert "MsgHeartbeat" not in text
+
+
+@pytest.mark.parametrize(
+    ("event", "role"),
+    [({"event": "node killed"}, "down"), ({"event": "status", "role": "follower", "term": 3}, "follower")],
+)
+def test_a_leader_that_ended_without_a_message_is_not_shown_as_one(tmp_path, event, role) -> None:
+    record(tmp_path / "messages.sqlite").close()
+    folder = RunFolder(tmp_path)
+    folder.events.write_text(json.dumps({"time_ns": 3_000_000_000, "node": "n1", **event}) + "\n")
+    text = drawn("a run", STATS, present=read_present(folder))
+    assert ["n1", role, "3", "0", "0"] in rows(text)
 
 
 def test_an_empty_view_can_be_drawn() -> None:

@@ -131,7 +131,7 @@ class Evidence:
         return Period(start_s, min(stop_s, start_s + TIMEOUT_S) if was_paused and request.outcome == "info" else stop_s)
 
     def measure_wait_s(self, silence: Period) -> float:
-        """Return for how long during a silence some client had been without an answer. 0 if none asked anew in vain."""
+        """Return for how long a client was without an answer during a silence. 0 if none asked again in vain."""
         asked = (each for each in self.requests if silence.start_s <= each.period.start_s < silence.stop_s)
         if all(each.is_answered and each.period.length_s < _PROMPT_S for each in asked):
             return 0.0

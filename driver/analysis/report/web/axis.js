@@ -129,7 +129,7 @@ function treatment(action, delivered) {
 function messagesOf(list, logIndex, callSeconds, returnSeconds = callSeconds) {
   const found = new Set();
   const acknowledged = new Set();
-  const told = new Set();
+  const informed = new Set();
   for (const one of list) {
     if (one.t < callSeconds - 0.5) continue;
     const carries = one.first !== null && one.first <= logIndex && logIndex <= one.last;
@@ -139,8 +139,8 @@ function messagesOf(list, logIndex, callSeconds, returnSeconds = callSeconds) {
       acknowledged.add(one.source);
       found.add(one.id);
     }
-    if (!/Resp/.test(one.kind) && one.commit >= logIndex && !told.has(one.target)) {
-      told.add(one.target);
+    if (!/Resp/.test(one.kind) && one.commit >= logIndex && !informed.has(one.target)) {
+      informed.add(one.target);
       found.add(one.id);
     }
     if (one.t > returnSeconds + 1) break; // what catches a node up later is another story

@@ -44,6 +44,16 @@ function showSubject(subject) {
   if (subject?.operation?.trace) showTrace(subject.operation.trace);
 }
 
+/** Insert an operation's call and response into the rows, and the notes between the two that are still missing. */
+function insertClientRows(rows, table, clientRows, notes) {
+  const [call, response] = clientRows;
+  const meanwhile = response ? notes.filter(({ t }) => t >= call.t && t <= response.t) : [];
+  const getTime = (row) => row.t ?? table.getTime(row);
+  for (const row of [...clientRows, ...meanwhile]) {
+    if (!rows.includes(row)) rows.splice(Axis.lowerBound(rows, getTime, row.t), 0, row);
+  }
+}
+
 function listFields(message, operations, run) {
   const { firstPacket, packet } = message;
   return [
@@ -107,9 +117,7 @@ class Inspector {
     const clientRows = this.subject?.clientRows ?? [];
     const folds = byId("fold").checked && !conditions.kind && !(isNarrowed && clientRows.length);
     const rows = buildRows(table, positions, positions.length ? this.context.notes : [], folds ? this.openFolds : null);
-    const getTime = (row) => row.t ?? table.getTime(row);
-    const meanwhile = this.context.notes.filter((note) => note.t >= clientRows[0]?.t && note.t <= clientRows[1]?.t && !rows.includes(note));
-    for (const row of [...clientRows, ...meanwhile]) rows.splice(Axis.lowerBound(rows, getTime, row.t), 0, row);
+    if (clientRows.length) insertClientRows(rows, table, clientRows, this.context.notes);
     const clientLanes = clientRows.slice(0, 1).map(({ arrow }) => ({ node: arrow.source, stretches: [] }));
 
     diagram.meanings = new Map(this.subject?.operation?.trace?.steps);

@@ -9,10 +9,14 @@
   const POLL_MS = 1500; // the recorder decodes at once only for 2 s after a request
   const FOLLOW_MS = 15000; // after a click
   const RESULTS = {
-    add: (name) => `rule ${name} is added`, remove: (_, name) => `rule ${name} is removed`, start: (_, name) => `${name} is starting`,
+    add: (name) => `rule ${name} is added`,
+    remove: (_, name) => `rule ${name} is removed`,
+    start: (_, name) => `${name} is starting`,
     heal: (count) => `healed: ${count} ${count === 1 ? "rule" : "rules"} removed`,
     release: (messages) => (messages.length ? "one message is released" : "no message is held"),
-    deliver: ({ to, text }) => `delivered again to ${to}: ${text}`, pause: () => "the rules are paused", resume: () => "the rules are active",
+    deliver: ({ to, text }) => `delivered again to ${to}: ${text}`,
+    pause: () => "the rules are paused",
+    resume: () => "the rules are active",
   };
   let clickedAt = -Infinity;
   let nextPoll = null; // null during a poll

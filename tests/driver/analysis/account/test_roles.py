@@ -150,3 +150,10 @@ def test_the_longest_outages_are_told_and_the_others_counted():
     told = outage_sentences(Account(outages=[{"start_s": 2.0 * number, "ms": 500.0 + number} for number in range(25)]))
     assert (len(told), told[-1]) == (21, "5 others were shorter.")
     assert told[0].startswith("From 10.0 s")
+
+
+@pytest.mark.parametrize(("term", "packet", "possible"), [(3, WAITED, 3), (3, 1, 2), (6, 1, 5)])
+def test_a_term_may_have_begun_before_its_request_for_votes_was_seen(read, term, packet, possible):
+    raft = read(message("MsgVote", "n3", "n2", term, at_ms=5000, packet=packet)).raft
+    assert [raft.find_newest_term(at_ms * MS) for at_ms in (4000, 5000)] == [2, term]
+    assert [raft.find_possible_term(at_ms * MS) for at_ms in (900, 4000)] == [2, possible]

@@ -1,13 +1,11 @@
 from __future__ import annotations
 
+from raftmon.driver.analysis.account.record import RaftAccount, TermStart
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import client_outages, operation_table, outages, with_terms
 from raftmon.driver.analysis.results.verdict import fault_windows
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
-from raftmon.monitor.raft.database.store import MessageStore
-from raftmon.monitor.raft.tracker import ClusterChange
-from tests.monitor.raft.wire import message
 
 MS = 1_000_000
 TIMEOUT = {"op_timeout_s": 2.0}
@@ -48,19 +46,17 @@ def test_only_faults_that_were_done_are_windows():
     assert (window.name, window.nodes, window.links) == ("halves", ("n1",), ("n1->n2",))
 
 
-def test_faults_have_the_newest_terms_of_their_beginning_and_their_end(tmp_path):
-    record = MessageStore(tmp_path / "messages.sqlite")
-    for at_ms, term in ((10, 2), (30, 5), (50, 7)):
-        record.add(message("MsgApp", "n1", "n2", term, entries=[(term, at_ms, b"")], at_ms=at_ms))
-        record.add_changes([ClusterChange(at_ms * MS, "", "term", "n1", term, 1)])
-    record.flush()
+def test_faults_have_the_newest_terms_of_their_beginning_and_their_end():
+    starts = [TermStart(2, 10 * MS, 10 * MS), TermStart(5, 30 * MS, 30 * MS), TermStart(7, 38 * MS, 50 * MS)]
+    raft = RaftAccount(terms=starts)
     cut = {"name": "cut", "did": "cut", "start_ns": 20 * MS, "stop_ns": 40 * MS}
     # The last was due long before it acted: the terms of its wait are not of its doing.
     late = {**cut, "start_ns": 11 * MS, "in_force_ns": 35 * MS, "stop_ns": 55 * MS}
     rows = [cut, {**cut, "stop_ns": None}, {**cut, "start_ns": 5 * MS}, {**cut, "did": None}, late]
-    found = with_terms(rows, tmp_path / "messages.sqlite", 60 * MS)
+    found = with_terms(rows, raft, 60 * MS)
     assert [row["terms"] for row in found] == [[2, 5], [2, 7], None, None, [5, 7]]
-    assert [row["terms"] for row in with_terms(rows[:1], tmp_path / "absent.sqlite", 60 * MS)] == [None]
+    assert [row["terms_at_least"] for row in found[:2]] == [True, False]
+    assert [row["terms"] for row in with_terms(rows[:1], RaftAccount(), 60 * MS)] == [None]
 
 
 def test_an_outage_of_rare_requests_lasts_only_while_they_wait():

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
-import sqlite3
 import xml.etree.ElementTree as ElementTree
 
 import numpy as np
 import pytest
 
+from raftmon.driver.analysis.account.record import Election, RaftAccount, Role, RoleChange, TermStart
 from raftmon.driver.cli import main
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -37,7 +36,6 @@ from raftmon.driver.scenarios.experiments.tables import (
     spread,
     write_csv,
 )
-from raftmon.monitor.raft.database.reading import TABLES
 from raftmon.setup.errors import InputError
 
 MS = 1_000_000
@@ -91,20 +89,20 @@ def test_an_unknown_experiment_and_an_unknown_system_are_refused():
 def test_outages_are_measured_within_the_cut_and_after_the_heal():
     times = {"n1": np.array([50, 120, 180, 260, 390], dtype=np.int64) * MS, "n2": np.array([150], dtype=np.int64) * MS}
     window = CutWindow(100 * MS, 200 * MS, 400 * MS)
-    wire = sqlite3.connect(":memory:")
-    with contextlib.closing(wire):
-        wire.executescript(TABLES)
-        for at, what, node, value in (
-            (90, "term", "n1", 2),
-            (150, "term", "n2", 5),
-            (151, "leader", "n2", 5),
-            (300, "term", "n1", 6),
-        ):
-            wire.execute("INSERT INTO changes VALUES (?, '', ?, ?, ?, 1)", (at * MS, what, node, str(value)))
-        wire.execute("INSERT INTO elections VALUES ('', 5, 'n2', ?, 'silence', 1, ?, 'n2', '{}', NULL)", (140 * MS, 1))
-        wire.execute("INSERT INTO elections VALUES ('', 6, 'n1', ?, 'silence', 1, NULL, NULL, '{}', NULL)", (290 * MS,))
-        wire.execute("INSERT INTO elections VALUES ('', 2, 'n1', ?, 'start', 1, ?, 'n1', '{}', NULL)", (10 * MS, 1))
-        found = measure(times, window, wire)
+
+    def take(role, node, term, earliest_ms, latest_ms):
+        times = {"earliest_ns": earliest_ms * MS, "latest_ns": latest_ms * MS, "last_sign_ns": latest_ms * MS}
+        return RoleChange(group="", node=node, role=role, term=term, **times)
+
+    first, second = take(Role.LEADER, "n1", 2, 11, 11), take(Role.LEADER, "n2", 5, 151, 151)
+    elections = [
+        Election(take(Role.CANDIDATE, "n1", 2, 10, 10), 10 * MS, (), first),
+        Election(take(Role.CANDIDATE, "n2", 5, 140, 140), 140 * MS, (), second),
+        Election(take(Role.CANDIDATE, "n1", 5, 95, 450), 95 * MS, (), second),  # its requests waited
+    ]
+    terms = [TermStart(2, 10 * MS, 10 * MS), TermStart(5, 95 * MS, 250 * MS), TermStart(6, 300 * MS, 300 * MS)]
+    raft = RaftAccount(roles=[first, second], elections=elections, terms=terms)
+    found = measure(times, window, raft)
     assert (found.outage_ms, found.outage_after_ms, found.worst_node_ms) == (30.0, 130.0, 60.0)
     assert not found.outage_at_least
     assert (found.answered, found.first_answer_ms) == (3, 60.0)
@@ -112,10 +110,7 @@ def test_outages_are_measured_within_the_cut_and_after_the_heal():
 
 
 def test_a_cluster_that_never_answered_again_is_as_long_without_answer_as_the_run():
-    wire = sqlite3.connect(":memory:")
-    with contextlib.closing(wire):
-        wire.executescript(TABLES)
-        found = measure({}, CutWindow(100 * MS, 200 * MS, 450 * MS), wire)
+    found = measure({}, CutWindow(100 * MS, 200 * MS, 450 * MS), RaftAccount())
     assert (found.outage_ms, found.outage_after_ms, found.first_answer_ms) == (100.0, 250.0, 250.0)
     assert found.outage_at_least
 

@@ -56,6 +56,7 @@ def check_account(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
     yield from compare_with_logs(evidence, raft)
     yield from _check_campaigns(evidence, outputs.findings)
     yield from _check_failovers(evidence, outputs.results["outages"])
+    yield from _check_terms(evidence, outputs.results["faults"])
 
 
 def compare_with_logs(evidence: Evidence, raft: RaftAccount) -> Iterator[Mistake]:
@@ -186,6 +187,24 @@ def _check_campaigns(evidence: Evidence, findings: list[dict[str, Any]]) -> Iter
             for end_s in period[:1] if finding["ongoing"] else period:
                 if not any(abs(start_s - end_s) <= _SLACK_S for start_s in starts_s):
                     yield Mistake("the log has no election at an end of a series", finding["symptom"])
+
+
+def _check_terms(evidence: Evidence, faults: list[dict[str, Any]]) -> Iterator[Mistake]:
+    """Check the newest terms at the start and at the heal of each fault."""
+    roles = [each for log in evidence.logs.values() for each in log.roles]
+
+    def find_newest_term(time_s: float) -> int:
+        return max((each.term for each in roles if each.start_s <= time_s), default=0)
+
+    for fault in faults:
+        if not fault["terms"] or not fault["stop_ns"]:
+            continue
+        period = evidence.convert(fault["in_force_ns"] or fault["start_ns"], fault["stop_ns"])
+        for term, time_s in zip(fault["terms"], period, strict=True):
+            is_too_low = term < find_newest_term(time_s - _SLACK_S) and not fault.get("terms_at_least")
+            if is_too_low or term > find_newest_term(time_s + _SLACK_S):
+                detail = f"{fault['name']} at {time_s:.2f} s: {term}, not {find_newest_term(time_s)}"
+                yield Mistake("the log has another newest term", detail)
 
 
 def _check_failovers(evidence: Evidence, outages: list[dict[str, Any]]) -> Iterator[Mistake]:

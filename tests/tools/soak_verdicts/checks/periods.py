@@ -11,9 +11,11 @@ from tests.tools.soak_verdicts.checks.base import Mistake
 from tests.tools.soak_verdicts.evidence import TIMEOUT_S, Evidence, Period
 from tests.tools.soak_verdicts.outputs import Outputs
 from tests.tools.soak_verdicts.plans import Effect
+from tests.tools.soak_verdicts.retransmissions import list_retransmissions
 
 _CERTAIN_OUTAGE_S = 0.52  # the manual's 500 ms, and rounding
 _ROUNDING_S = 0.003
+_CLOCKS_S = 0.02  # between the capture's clock and the run's
 _SIGNAL_S = 0.5  # between a signal and its record, or its effect
 _RESTART_S = 0.7  # between the launch of a process and the look that finds it
 _LOOK_S = 1.5  # between two looks at the processes, on a busy machine
@@ -22,6 +24,7 @@ _LOOK_S = 1.5  # between two looks at the processes, on a busy machine
 def check_periods(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
     yield from _check_outages(evidence, outputs.results["outages"])
     yield from _check_node_outages(evidence, outputs)
+    yield from check_backoffs(evidence, outputs.results.get("node_outages", []))
     yield from _check_service(evidence, outputs.results["checkers"]["availability"]["details"])
     yield from _check_faults(evidence, outputs.results["faults"])
     yield from _check_process_ends(evidence, outputs.commands["timeline"].text)
@@ -72,6 +75,18 @@ def _check_node_outages(evidence: Evidence, outputs: Outputs) -> Iterator[Mistak
         lost = (each.period for each in evidence.requests if not each.is_answered and each.period.overlaps(period))
         if "timeout_ms" in outage and not any(each.length_s >= 0.9 * outage["timeout_ms"] / 1000 for each in lost):
             yield Mistake("no request timed out in an outage that is put down to that", str(outage))
+
+
+def check_backoffs(evidence: Evidence, outages: list[dict[str, Any]]) -> Iterator[Mistake]:
+    """Check that a connection of the node sent no data from the heal until the stated time, and then retransmitted."""
+    stated = [outage for outage in outages if "backoff_ms" in outage]
+    retransmissions = list(list_retransmissions(evidence.folder, evidence.began_ns)) if stated else []
+    for outage in stated:
+        heal_s = outage["start_s"] + (outage["ms"] - outage["after_heal_ms"]) / 1000
+        own = (each for each in retransmissions if outage["node"] in each.nodes)
+        waits_s = [each.time_s - heal_s for each in own if each.previous_s <= heal_s + _CLOCKS_S]
+        if not any(abs(wait_s - outage["backoff_ms"] / 1000) <= _CLOCKS_S for wait_s in waits_s):
+            yield Mistake("the packets show no such backoff", str(outage))
 
 
 def _covers_wait(outage: Period, silence: Period, wait: Period) -> bool:

@@ -1,0 +1,72 @@
+"""Reads the end of a live run's account, quickly enough for every frame of a screen.
+
+Raft's order shows which role of a node is its last, even if messages waited. So this needs no packets and no dates.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from raftmon.driver.analysis.account.reading import open_messages, read_raft
+from raftmon.driver.analysis.account.record import Role, RoleChange
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.raft.database.query import cluster_now
+
+_MESSAGES_PER_NODE = 1000
+_COPY_NEWEST = "INSERT INTO newest SELECT * FROM messages WHERE +grp = ? AND +source = ? ORDER BY id DESC LIMIT ?"
+
+
+class PresentNode(NamedTuple):
+    """The last that is known of a node in a Raft group. If it ``is_down``, ``role`` is the one that it had before."""
+
+    group: str
+    name: str
+    role: Role
+    term: int
+    is_down: bool
+    commit: int
+    match: int
+    last_seen_ns: int | None  # of its messages
+
+
+def read_present(folder: RunFolder) -> list[PresentNode]:
+    """Return the nodes of each group, in the order of their names. Raises InputError without a message database."""
+    with open_messages(folder.path / "messages.sqlite") as wire:
+        groups = cluster_now(wire)
+        samples = {(group, name): sample for group in groups for name, sample in groups[group]["nodes"].items()}
+        _hide_older_messages(wire, samples)
+        last_seen_ns = dict(wire.execute("SELECT source, MAX(time_ns) FROM messages GROUP BY source").fetchall())
+        raft = read_raft(wire, None, folder.read_log())
+
+    roles: dict[tuple[str, str], list[RoleChange]] = defaultdict(list)
+    for change in raft.roles:
+        roles[change.group, change.node].append(change)
+
+    nodes = []
+    for (group, name), sample in sorted(samples.items()):
+        own = roles[group, name]
+        last = next((each for each in reversed(own) if each.role is not Role.DOWN), None)
+        node = PresentNode(
+            group,
+            name,
+            role=Role.UNKNOWN if last is None else last.role,
+            term=sample["term"] if last is None else last.term,
+            is_down=bool(own) and own[-1].role is Role.DOWN,
+            commit=sample["commit"],
+            match=sample["match"],
+            last_seen_ns=last_seen_ns.get(name),
+        )
+        nodes.append(node)
+    return nodes
+
+
+def _hide_older_messages(wire: sqlite3.Connection, senders: Iterable[tuple[str, str]]) -> None:
+    """Let a connection see only the newest messages of each (group, node), however long ago it sent them."""
+    wire.execute("CREATE TEMP TABLE newest AS SELECT * FROM messages LIMIT 0")
+    wire.executemany(_COPY_NEWEST, [(group, node, _MESSAGES_PER_NODE) for group, node in senders])
+    wire.execute("CREATE INDEX newest_by_id ON newest (id)")
+    wire.execute("DROP VIEW IF EXISTS temp.messages")  # of an older format
+    wire.execute("CREATE TEMP VIEW messages AS SELECT * FROM newest")
