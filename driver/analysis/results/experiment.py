@@ -18,9 +18,9 @@ from raftmon.driver.analysis.results.rule_outcomes import (
     Shortfall,
     describe_idle_rules,
     find_rule_shortfalls,
-    list_node_acts,
 )
 from raftmon.driver.checkers.availability.checker import answered, only_reads
+from raftmon.driver.checkers.availability.node_acts import list_node_acts
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.functions import MUTATING, TAKING, words
 from raftmon.driver.histories.history import NEVER, OUTCOMES, History

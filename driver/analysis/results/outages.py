@@ -110,6 +110,9 @@ def _ends_with_timeout(outage: OutageRow, account: Account, requests: _Requests,
         return False
 
     asked_ns = int(calls_ns[ends_it].min())
+    if any(asked_ns <= commit_ns <= stop_ns + MOMENT_NS for commit_ns in account.raft.first_commits_ns.values()):
+        return False  # that request had to wait for a failover
+
     earlier = calls_ns < asked_ns - MOMENT_NS
     if not earlier.any() or asked_ns - calls_ns[earlier].max() < _NOTABLE_NS or stop_ns - asked_ns > timeout_ns / 2:
         return False

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import cached_property
 
-from raftmon.driver.analysis.account.faults import list_faults
 from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.operations.log_path import LogPath, list_transaction_writes
@@ -30,10 +29,7 @@ class OperationTracer:
         assert source.folder is not None
         self._recording = Recording(source, arrivals)
         self._log_path = LogPath(self._recording, to_all_nodes=to_all_nodes)
-        folder = RunFolder(source.folder)
-        self._run_offset_ns = source.run_offset_ns
-        self._log = folder.read_log(source.run_offset_ns)
-        self._faults = list_faults(folder.results(), folder.read_log(), folder.counters())  # on the run's clock
+        self._log = RunFolder(source.folder).read_log(source.run_offset_ns)
 
     @cached_property
     def _read_path(self) -> ReadPath:
@@ -74,11 +70,9 @@ class OperationTracer:
         for halt in (*self._log.downtimes, *self._log.pauses):
             if halt.node in nodes and halt.overlaps(call.call_ns, call.end_ns + _LOGGING_NS):
                 yield f"At {self._recording.format_time(halt.start_ns)}, {halt.node} {halt.predicate}."
-        period_ns = (call.call_ns - self._run_offset_ns, call.end_ns - self._run_offset_ns)
-        for fault in self._faults:
-            if fault.has_acted and fault.overlaps(*period_ns):
-                effect = fault.did.removeprefix(f"{fault.name}: ")  # that of a rule begins with its name
-                yield f"Meanwhile, {fault.name} was in force: {effect}."
+        for fault in self._log.faults:
+            if fault.overlaps(call.call_ns, call.end_ns):
+                yield f"The fault {fault.started.fault} was in force: {fault.started.effect}."
 
     def _find_lost_leader(self, call: ClientCall) -> tuple[str, int] | None:
         """Return the last leader of the call's node and when it was last heard, if that was long before."""

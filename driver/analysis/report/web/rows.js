@@ -59,7 +59,7 @@ function listShortenings(text) {
 
 function makeFaultRow(page) {
   return makeBarRow(page, "Faults", page.story.faults.map(({ name, start, stop, did, receipt }) => ({
-    start, stop: stop ?? page.story.end, colour: "bad", texts: [...listShortenings(`${name}: ${did.replace(`${name}: `, "")}`), name],
+    start, stop: stop ?? page.story.end, colour: "bad", texts: [...listShortenings(did.startsWith(name) ? did : `${name}: ${did}`), name],
     subject: Subjects.fromMoment(`${name} begins`, start, [["until", stop && formatTime(stop)], ["effect", did], ["receipt", receipt]]),
   })));
 }

@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftmon.driver.analysis.account.faults import list_faults
 from raftmon.driver.analysis.account.record import Account, Fault, RaftAccount, Role, RoleChange, Stall
 from raftmon.driver.analysis.results import outages
 from raftmon.driver.analysis.results.results import RunFacts
@@ -9,6 +10,7 @@ from raftmon.driver.checkers.availability.plain_summary import describe_failover
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.util.run_log import RunLog
 
 MS = 1_000_000
 FACTS = RunFacts(began_ns=0, ended_ns=9000 * MS)
@@ -61,3 +63,17 @@ def test_the_failover_does_not_depend_on_the_clients(tmp_path, facts, wait_ms, o
     (outage,) = account.outages
     assert (outage["ms"], outage["failover_ms"], describe_failover(outage)) == (outage_ms, 860, clause)
     assert select_own(account.node_outages, account.outages) == []
+
+
+@pytest.mark.parametrize(("elected_ms", "is_blamed"), [(1850, True), (3380, False)])
+def test_a_timeout_is_not_blamed_if_the_next_request_waited_for_a_leader(tmp_path, elected_ms, is_blamed):
+    until_timeout = [each for each in ask("n1", 1000, 1860, wait_ms=2000) if each.call_ns < 3000 * MS]
+    history = History([*until_timeout, Operation(1, "read", "k", 1, 3100 * MS, 3400 * MS, Outcome.OK, node="n1")])
+    account = outages.add_outages(Account(raft=elect_n1(elected_ms)), RunFolder(tmp_path), history, FACTS)
+    assert ["timeout_ms" in each for each in account.node_outages] == [is_blamed]
+
+
+def test_a_kill_by_a_rule_is_a_fault():
+    counters = {"node_acts": [{"rule": "r1", "what": "killed", "node": "n2", "done_ns": 5 * MS}]}
+    faults = list_faults({"ended_ns": 9 * MS}, RunLog(), counters)
+    assert faults == [Fault("rule r1", 5 * MS, 9 * MS, "rule r1 killed n2", nodes=frozenset({"n2"}))]
