@@ -14,11 +14,10 @@ from raftmon.setup.util.run_log import RunLog
 
 _SILENCE_NS = 1_000_000_000
 """A leader that sends nothing for this long does not act as one."""
-_LEAST_MS = {"wire": 500.0, "status": 1000.0}
-"""The shortest overlap to report.
-
-A new leader begins before the old one has learned about it, and nodes are queried every 0.5 s.
-"""
+_LEAST_NS = 500_000_000
+"""The shortest overlap to report. A new leader begins before the old one has learned about it."""
+_QUERY_NS = 900_000_000
+"""From one query of the nodes' status to the next: a pause of 0.5 s, and up to 0.4 s for their responses."""
 _MAX_OVERLAPS = 20
 
 
@@ -32,7 +31,7 @@ class _Reign(NamedTuple):
 def find_leader_overlaps(
     groups: Sequence[GroupTraffic], roles: Sequence[RoleChange], log: RunLog
 ) -> list[LeaderOverlap]:
-    """Return up to 20 pairs of nodes that led at the same time for 0.5 s (in messages) or 1 s (by their reports)."""
+    """Return up to 20 pairs of nodes that led at the same time for 0.5 s or more."""
     overlaps: list[LeaderOverlap] = []
     for traffic in groups:
         leaders = (each for each in roles if each.group == traffic.name and each.role is Role.LEADER and each.term)
@@ -62,8 +61,9 @@ def _overlaps_in_reports(log: RunLog) -> Iterator[LeaderOverlap]:
     reigns = []
     for leadership in log.leaderships:
         stop_ns = min(leadership.stop_ns or NEVER, log.workload_end_ns or NEVER)
-        if leadership.start_ns < stop_ns < NEVER:
-            reigns.append(_Reign(leadership.node, leadership.term, leadership.start_ns, stop_ns))
+        claimed_ns = stop_ns - _QUERY_NS  # only the query before the end shows that it still led
+        if stop_ns < NEVER and leadership.start_ns < claimed_ns:
+            reigns.append(_Reign(leadership.node, leadership.term, leadership.start_ns, claimed_ns))
     yield from _find_overlaps(reigns, group="", witness="status")
 
 
@@ -75,6 +75,6 @@ def _find_overlaps(reigns: Iterable[_Reign], group: str, witness: str) -> Iterat
             if other.start_ns >= reign.stop_ns:
                 break
             stop_ns = min(reign.stop_ns, other.stop_ns)
-            if reign.node != other.node and (stop_ns - other.start_ns) / 1e6 >= _LEAST_MS[witness]:
+            if reign.node != other.node and stop_ns - other.start_ns >= _LEAST_NS:
                 terms = reign.term, other.term
                 yield LeaderOverlap((reign.node, other.node), terms, group, other.start_ns, stop_ns, witness)

@@ -58,7 +58,12 @@ def test_the_nodes_own_word_counts_where_no_message_tells():
         {"event": "workload ended", "time_ns": 30_000 * MS},
     ]
     (found,) = find_leader_overlaps([], [], parse_log(events))
-    assert (found.nodes, found.witness, found.ms) == (("n1", "n2"), "status", 15_100.0)
+    assert (found.nodes, found.witness, found.ms) == (("n1", "n2"), "status", 14_200.0)
+
+
+def test_the_first_report_of_a_follower_does_not_show_that_it_led_until_then():
+    events = [said(0, "n1", "leader"), said(2210, "n3", "leader"), said(3280, "n1", "follower")]
+    assert find_leader_overlaps([], [], parse_log([*events, said(8000, "n3", "silent")])) == []
 
 
 def test_one_that_was_asked_a_moment_earlier_than_the_other_is_none():
