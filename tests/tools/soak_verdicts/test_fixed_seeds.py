@@ -3,7 +3,7 @@
 import pytest
 
 from tests.command_line import command_line
-from tests.retries import attempts
+from tests.retries import record_retry
 from tests.tools.soak_verdicts.plans import draw_plan
 from tests.tools.soak_verdicts.trial import try_plan
 
@@ -20,8 +20,9 @@ SEEDS = {
 
 @pytest.mark.parametrize("seed", SEEDS, ids=SEEDS.values())
 def test_nothing_that_raftmon_says_is_wrong(seed, tmp_path):
-    for _ in attempts(2, "a busy machine may stall a server without a trace in its log"):
-        failures = try_plan(command_line(), draw_plan(seed), tmp_path / "run").failures
-        if not failures or any(failure.check not in ("causes", "account") for failure in failures):
-            break
+    failures = try_plan(command_line(), draw_plan(seed), tmp_path / "run").failures
+    if failures and all(failure.check in ("causes", "account") for failure in failures):
+        # A busy machine may stall a server without a trace in its log. But a rare fault of ours looks the same.
+        record_retry(f"look into {tmp_path / 'run'}: {failures}")
+        failures = try_plan(command_line(), draw_plan(seed), tmp_path / "again").failures
     assert failures == []
