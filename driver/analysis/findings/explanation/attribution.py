@@ -75,6 +75,11 @@ def find_injections(traffic: Traffic, reading: Reading, members: Set[str], perio
             fitting = [each for each in fitting if not each.mechanisms or not each.mechanisms <= _ON_PACKETS]
 
     found = select_injections(fitting, members, *traffic.to_ns(period), mechanisms)
+    if not found and reading.causes[0] is Cause.NO_LEADER:  # TCP may deliver a higher term long after the heal
+        since_s = traffic.find_oldest_campaign_s(Period(period.start_s - STALL_S / 2, period.start_s + STALL_S / 2))
+        if since_s is not None:
+            stall = Period(since_s, period.start_s)
+            return select_injections(fitting, traffic.members, *traffic.to_ns(stall), (Mechanism.LOSS,))
     if not found and reading.causes[0] is Cause.ELECTIONS:  # a member campaigns in vain if the others are silent
         onset = Period(period.start_s, period.start_s)
         return select_injections(

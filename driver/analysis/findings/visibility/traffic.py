@@ -281,6 +281,13 @@ class Traffic:
         waits_ns = read_waits_ns(self.database, self.capture) if requests else {}
         return [row for row in requests if row["last_packet"] not in waits_ns]
 
+    def find_oldest_campaign_s(self, during: Period) -> float | None:
+        """Return since when the requests for votes that were seen in a period can have waited. None if none did."""
+        requests = self.select_messages("MsgVote", during=during)
+        waits_ns = read_waits_ns(self.database, self.capture) if requests else {}
+        late = (row for row in requests if row["last_packet"] in waits_ns)
+        return min((self.to_seconds(row["time_ns"] - waits_ns[row["last_packet"]]) for row in late), default=None)
+
     def find_next_message_s(self, member: str, after_s: float) -> float:
         """Return when a member next sent a Raft message, or else when the recording ends."""
         query = "SELECT time_ns FROM messages WHERE time_ns > ? AND +source = ? ORDER BY time_ns LIMIT 1"

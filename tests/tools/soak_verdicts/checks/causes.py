@@ -11,6 +11,7 @@ from tests.tools.soak_verdicts.evidence import Act, Evidence, Period
 from tests.tools.soak_verdicts.outputs import Outputs
 from tests.tools.soak_verdicts.plans import Effect
 from tests.tools.soak_verdicts.processes import MONITOR
+from tests.tools.soak_verdicts.retransmissions import list_retransmissions
 
 _LOSING = Effect.DROP | Effect.NARROW  # a full queue drops packets
 _STALLING = Effect.DISK | Effect.MAINTENANCE
@@ -105,6 +106,8 @@ def _find_sources(finding: dict[str, Any], period: Period, members: list[str], e
         if period.stop_s > act.period.start_s - _MARGIN_S
         and period.start_s < act.period.stop_s + min(act.period.length_s, 2 * evidence.plan.election_s) + _MARGIN_S
     ]
+    if finding["cause"] == "no-leader" and finding["injected"]:
+        recent += _find_cuts_felt_until(period.start_s, evidence)
     if finding["cause"] in _CONSEQUENCES:
         return [act for act in recent if act.effect != Effect.CLIENTS]
 
@@ -112,6 +115,14 @@ def _find_sources(finding: dict[str, Any], period: Period, members: list[str], e
     for cause in (finding["cause"], *finding["alternatives"]):
         effects |= _EFFECTS_BEHIND.get(cause, Effect.NONE)
     return [act for act in recent if act.effect & effects and act.reaches(*members)]
+
+
+def _find_cuts_felt_until(time_s: float, evidence: Evidence) -> list[Act]:
+    """Return the cuts after whose heal a connection first retransmitted at about this time."""
+    retransmissions = list_retransmissions(evidence.folder, evidence.began_ns)
+    tries_s = [each.previous_s for each in retransmissions if abs(each.time_s - time_s) <= _MARGIN_S]
+    cuts = (act for act in evidence.acts if act.effect & Effect.DROP)
+    return [act for act in cuts if any(act.period.start_s < try_s < act.period.stop_s for try_s in tries_s)]
 
 
 def _was_overloaded(members: list[str], period: Period, evidence: Evidence) -> bool:
