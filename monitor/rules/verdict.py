@@ -58,11 +58,17 @@ class PlainWait(Verdict):
     __slots__ = ()
 
 
+def drop_at_once(finish: Callable[[bool, int], None]) -> None:
+    """End the wait of a packet whose bytes a splicer has taken. It is dropped without being lost."""
+    finish(False, 0)
+
+
 Skim = Callable[[bytes, int, int], Verdict | None]
-"""Given an IP packet, the time, and when packet rules let it leave: ACCEPT, a PlainWait, or None if it cannot tell."""
+"""Given an IP packet, the time, and when packet rules let it leave: ACCEPT, ABSORB, a PlainWait, or else None."""
 
 ACCEPT = Verdict((Copy(),))
 DROP = Verdict((), comment="drop")
+ABSORB = Verdict((), comment="spliced: acknowledges only inserted bytes", absorbed=True)
 
 
 class Task:

@@ -22,6 +22,8 @@ _MIN_WINDOW = 6 << 10
 _MAX_WINDOW = 6 << 20  # as in Linux
 _WINDOW_AFTER_LOSS = 0.7  # as in CUBIC
 _DUPLICATES_FOR_LOSS = 3
+_SEGMENTS_PER_ACK = 16  # of a burst; an acknowledgement costs more than a segment
+_BURST_NS = _PROBE_MARGIN_NS // 2
 _ANY_SIZE = 65_535
 _SMALLER_SIZES = (1428, 1208, 524)  # payloads that fit Ethernet, any path of IPv6, and any of IPv4
 _SIZE_LIMIT_NS = 60_000_000_000  # an outage also loses the large segments, so they are tried again
@@ -108,6 +110,8 @@ class Flight:
         self._newest_sacked = 0  # the same, of the segments that arrived behind a gap
         self._narrowed_at = 0  # losses up to this serial number have narrowed the window already
         self._sacked_end = 0
+        self._skipped_end = 0  # of the last acknowledgement that was skipped
+        self._progress_ns = 0  # when one last confirmed something
         self._duplicates = 0
         self._timeouts = 0  # since the last progress
         self._has_probed = False  # likewise
@@ -151,6 +155,7 @@ class Flight:
 
         if acked > self.acked or self._size < size_before:
             self.acked = acked
+            self._progress_ns = now_ns
             self.sent_end = max(self.sent_end, acked)
             self._duplicates = self._timeouts = 0
             self._has_probed = False
@@ -158,6 +163,18 @@ class Flight:
         elif is_bare and not self.has_sack and self._lacks_own_segment:  # answers to probes look the same
             self._duplicates += 1
         self._detect_losses(now_ns)
+
+    def skip_ack(self, acked: int, segment_size: int, now_ns: int) -> bool:
+        """Return whether an acknowledgement can be ignored, because it is one of a burst and more will follow."""
+        is_recovering = self._lost or self._sacked_end > self.acked or self._narrowed_at > self._newest_arrived
+        if is_recovering or now_ns - self._progress_ns > _BURST_NS:
+            return False
+        # At least as many segments stay under way as are skipped, and two of them draw another acknowledgement.
+        limit = min(self.acked + _SEGMENTS_PER_ACK * segment_size, (self.acked + self.sent_end) // 2 - segment_size)
+        if not max(self.acked, self._skipped_end) < acked < limit:
+            return False
+        self._skipped_end = acked
+        return True
 
     def start_timer(self, now_ns: int) -> None:
         """Set ``due_ns``, unless an earlier timer runs."""

@@ -15,6 +15,7 @@ cdef class Skimmer:
 
     @cython.locals(version=int64_t, fragment=int64_t, words=int64_t, flags=int64_t, start=int64_t, payload=bytes)
     cpdef skim(self, bytes packet, now_ns, departure_ns=*)
+    cdef _skim_spliced(self, ports, seq, bytes payload, now_ns, departure_ns)
     @cython.locals(is_continued=bint, body=bytes, first_end=int64_t)
     cdef _skim_frames(self, stream, scanner, ports, bytes packet, bytes payload, now_ns)
     cdef bint _begin_frame(self, scanner, bytes body) except -1

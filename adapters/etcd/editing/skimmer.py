@@ -21,10 +21,10 @@ from raftmon.adapters.etcd.editing.stream_editor import StreamEditor
 from raftmon.adapters.etcd.editing.streams import LinkStreams
 from raftmon.monitor.message_rules.interest import RuleInterest
 from raftmon.monitor.message_rules.reach import Reach
-from raftmon.monitor.packets.view import FIN, RST, SYN, TCP
+from raftmon.monitor.packets.view import ACK, FIN, RST, SYN, TCP
 from raftmon.monitor.raft.codecs.protobuf import VARINT, Malformed, Varints
 from raftmon.monitor.raft.message import KINDS, MessageHead
-from raftmon.monitor.rules.verdict import ACCEPT, PlainWait, Verdict
+from raftmon.monitor.rules.verdict import ABSORB, ACCEPT, PlainWait, Verdict, drop_at_once
 from raftmon.monitor.splice.gathering import Gathering
 from raftmon.monitor.splice.segments import reverse_ports
 from raftmon.setup.network.nftables import HTTP_STARTS
@@ -33,10 +33,13 @@ PACKETS_BEFORE_BYPASS = 64
 """Short exchanges are not worth a change of the kernel's table."""
 _PACKETS_BEFORE_RETRY = 1024  # the table is emptied whenever rules change
 
-_HEADERS = struct.Struct(">B5xHxB2x8s4sI4xBB")  # the fields of IPv4 and TCP that ``skim`` names
+_HEADERS = struct.Struct(">B5xHxB2x8s4sIIBB")  # the fields of IPv4 and TCP that ``skim`` names
 _IPV4_WITHOUT_OPTIONS = 0x45
 _IP_HEADER_BYTES = 20
 _FRAGMENT_BITS = 0x3FFF
+_OPTIONS_OFFSET = 40
+_NO_SACK = re.compile(rb"(?:\x01\x01\x08\x0a.{8})?", re.DOTALL).fullmatch  # TCP's options: at most a timestamp
+_TAKEN = PlainWait(ACCEPT.copies, waits=drop_at_once)
 _CONTROL = SYN | FIN | RST
 _ID = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 _FIRST_FIELDS = re.compile(
@@ -132,14 +135,17 @@ class Skimmer:
         """Return the verdict on an IP packet that stays unchanged, or None if the link's editor must get it."""
         if len(packet) < _HEADERS.size:
             return None
-        version, fragment, protocol, addresses, ports, seq, words, flags = _HEADERS.unpack_from(packet)
+        version, fragment, protocol, addresses, ports, seq, ack, words, flags = _HEADERS.unpack_from(packet)
         if version != _IPV4_WITHOUT_OPTIONS or protocol != TCP or fragment & _FRAGMENT_BITS or flags & _CONTROL:
             return None
 
-        if ports in self._splices or (self._reverse_splices and reverse_ports(ports) in self._reverse_splices):
-            return None
-
         start = _IP_HEADER_BYTES + (words >> 4) * 4  # of the payload; TCP counts its header in words of four bytes
+        if ports in self._splices:
+            return self._skim_spliced(ports, seq, packet[start:], now_ns, departure_ns) if flags == ACK else None
+        if self._reverse_splices and (splicer := self._reverse_splices.get(reverse_ports(ports))) is not None:
+            is_bare = flags == ACK and start == len(packet) and _NO_SACK(packet, _OPTIONS_OFFSET)
+            return ABSORB if is_bare and splicer.skip_ack(ack, now_ns) else None
+
         if start == len(packet):  # a bare acknowledgement
             self._acknowledgements += 1
             if not self._acknowledgements % PACKETS_BEFORE_BYPASS:
@@ -150,7 +156,9 @@ class Skimmer:
         if stream is None:
             return None
         # No rule concerns these streams. They pass unread, and the kernel is asked now and then to forward them.
-        if stream.may_skip(self._matched) and stream.is_at_rest and not packet.startswith(HTTP_STARTS, start):
+        is_wanted = stream.unscanned and "MsgApp" in self._matched  # spares most segments of large messages the call
+        may_skip = not is_wanted and stream.may_skip(self._matched)
+        if may_skip and stream.is_at_rest and not packet.startswith(HTTP_STARTS, start):
             stream.skipped += 1
             if stream.skipped % _PACKETS_BEFORE_RETRY == PACKETS_BEFORE_BYPASS:
                 self._bypass(addresses, ports)
@@ -169,6 +177,20 @@ class Skimmer:
             return self._skim_frames(stream, scanner, ports, packet, payload, now_ns)
         except Malformed:  # the editor knows how to go on
             return None
+
+    def _skim_spliced(self, ports: bytes, seq: int, payload: bytes, now_ns: int, departure_ns: int) -> Verdict | None:
+        """Give a splicer a segment from the middle of a message whose beginning it has taken."""
+        stream = self._editors[ports]
+        scanner = stream.scanner
+        if scanner is None or seq != stream.next_seq or not 0 < len(payload) < scanner.missing:
+            return None
+        if not stream.withheld or self._gatherings[ports].room.free <= 0:
+            return None
+        if not self._splices[ports].take_withheld(seq, len(payload), now_ns, departure_ns):
+            return None
+        scanner.missing -= len(payload)
+        stream.defer(payload, withholds=True)
+        return _TAKEN
 
     def _skim_frames(
         self, stream: StreamEditor, scanner: MessageScanner, ports: bytes, packet: bytes, payload: bytes, now_ns: int

@@ -1,7 +1,9 @@
 """A message on which no rule acts travels in its sender's own packets, unless its sender cannot go on."""
 
+import itertools
 import random
 from dataclasses import replace
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -9,7 +11,8 @@ from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.rules.actions.kinds import Drop, MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.rule import Rule
-from raftmon.monitor.splice.segments import parse
+from raftmon.monitor.splice.segments import distance, parse
+from raftmon.monitor.splice.splicer import Splicer
 from tests.monitor.message_rules import toy_protocol
 from tests.monitor.message_rules.lossy_link import MS, Network, Transfer
 from tests.monitor.message_rules.test_transparency import FEW, ROUGH, SEEDS, SYSTEMS, Etcd, connect, draw_messages
@@ -69,6 +72,33 @@ def test_the_segments_of_a_spliced_message_share_their_probes(system):
 
     assert (system.decode(transfer.received), transfer.retransmissions) == (messages, 0)
     assert sum(parse(packet).payload == b"\0" for packet in transfer.left) < 15
+
+
+@pytest.mark.parametrize("packet_rules", [[], ["tcp delay 3ms"]], ids=str)
+def test_most_packets_of_a_spliced_message_of_etcd_are_only_skimmed(monkeypatch, packet_rules):
+    system = Etcd("msgapp", "")
+    transfer, _ = begin(system, IDLE, *packet_rules, window=16)
+    messages = [(1, random.Random(1).randbytes(280_000))]
+    translate = create_autospec(Splicer.packet, side_effect=Splicer.packet)
+    monkeypatch.setattr(Splicer, "packet", translate)
+
+    transfer.write(system.encode(messages, random.Random(1)), FULL * 2).run()
+
+    assert (system.decode(transfer.received), transfer.retransmissions) == (messages, 0)
+    assert translate.call_count < 100  # of 200 segments and 200 acknowledgements
+    starts = [parse(packet).seq for packet in transfer.left if len(parse(packet).payload) > 1]
+    assert all(distance(later, earlier) > 0 for earlier, later in itertools.pairwise(starts))
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_large_messages_of_etcd_survive_a_rough_link(seed):
+    system, rng = Etcd("msgapp", ""), random.Random(seed)
+    messages = [(commit, rng.randbytes(60_000)) for commit in (1, 2, 3)]
+    transfer = connect(system, ROUGH, seed, "commit = 2 drop")
+
+    transfer.write(system.encode(messages, rng), FULL * 2).run()
+
+    assert system.decode(transfer.received) == messages[::2]
 
 
 @every_system
