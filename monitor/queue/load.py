@@ -27,8 +27,11 @@ MARKER_START = b"\0raftmon"  # no IP packet begins like this
 MARKER = struct.Struct("8sQ")  # with the time at which it was queued
 _MARKER_GAP_NS = 10_000_000
 
-BOUND_BUSY = 0.6
-"""The share of a second from which the loop limits the cluster. Packets then mostly find it occupied."""
+BOUND_BUSY = 0.55
+"""The share of a second from which the loop limits the cluster. Packets then mostly find it occupied.
+
+A busy etcd has then lost more than a third of its operations. With small values, a latency on all links stays below.
+"""
 BOUND_WAIT_NS = 20_000_000
 """The median wait during a second from which the loop limits the cluster."""
 

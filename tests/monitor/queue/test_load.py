@@ -58,7 +58,7 @@ def describe(counters):
 @pytest.mark.parametrize(
     "shares",
     [
-        pytest.param({"cpu": 0.4}, id="spare time"),
+        pytest.param({"cpu": 0.5}, id="spare time"),
         pytest.param({"cpu": 1, "wait_ms": 300, "seconds": 1}, id="a burst"),
         pytest.param({"cpu": 0.8, "handling": 0.01}, id="copies"),
         pytest.param({"cpu": 0.2, "handling": 0.8, "starved": 0.6, "wait_ms": 8}, id="a shared machine"),
