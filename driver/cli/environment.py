@@ -35,15 +35,23 @@ def ending_in_time(command: str) -> Iterator[None]:
 
     def give_up(why: str) -> None:
         os.write(2, f"raftmon {command}: ended at once ({why})\n".encode())
-        _kill_all()
-        remove_own()
 
-    interruption = Interruption(give_up).__enter__()  # it is never left: the process may not end by itself
+    # It is never left: the process may not end by itself.
+    interruption = Interruption(give_up, leave=_leave).__enter__()
     try:
         yield
     finally:
         if interruption.came:
             threading.Thread(target=_end_children, daemon=True).start()
+
+
+def _leave(status: int) -> None:
+    """End this process and its descendants at once."""
+    try:
+        _kill_all()
+        remove_own()
+    finally:
+        os._exit(status)
 
 
 def _end_children() -> None:
@@ -65,10 +73,22 @@ def _end_children() -> None:
 
 
 def _kill_all() -> None:
+    """Kill all descendants, and free the space that the nodes of this command's runs have preallocated."""
     import psutil
 
-    for process in psutil.Process().children(recursive=True):
-        _send(process, signal.SIGKILL)
+    descendants = psutil.Process().children(recursive=True)
+    for process in descendants:
+        _send(process, signal.SIGSTOP)  # they must not write meanwhile, and a run would log their end as a crash
+    try:
+        from raftmon.driver.storage.node_data import tidy
+        from raftmon.driver.storage.run_folder import list_held_runs
+
+        for process in (psutil.Process(), *descendants):
+            for folder in list_held_runs(process.pid):
+                tidy(folder, valid=False, keep=True, hurry=True)
+    finally:
+        for process in descendants:
+            _send(process, signal.SIGKILL)
 
 
 def _send(process: psutil.Process, number: signal.Signals) -> None:

@@ -72,7 +72,7 @@ class Interruption:
 
     A second signal, or ``END_S`` after the first one, calls ``give_up`` with the reason, on any thread. Then the
     process ends with EXIT_INTERRUPTED, and with it the sandbox. Signals that do not raise KeyboardInterrupt on entry
-    (SIGHUP under nohup) are ignored. Interruptions can be nested.
+    (SIGHUP under nohup) are ignored. A nested interruption ends the process by the outer one's ``leave``.
     """
 
     def __init__(
@@ -97,6 +97,8 @@ class Interruption:
             for number in SIGNALS:
                 handler: Any = signal.getsignal(number)
                 is_outer_interruption = getattr(handler, "__func__", None) is Interruption._on_signal
+                if is_outer_interruption:
+                    self._leave = handler.__self__._leave
                 if is_outer_interruption or handler is signal.default_int_handler:
                     self._previous_handlers[number] = signal.signal(number, self._on_signal)
         return self

@@ -11,11 +11,11 @@ from raftmon.adapters.registry import with_servers
 from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.plan import ClusterPlan
-from raftmon.driver.run.finish import tidy
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, Play
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, PlayResult
 from raftmon.driver.scenarios.scenario import CouldNotSetUp
 from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.storage.stored_results import ExplanationRow
 from raftmon.setup.binaries.servers import ServerMissing

@@ -409,6 +409,16 @@ def list_runs(store: Path) -> Iterator[RunFolder]:
     yield from sorted((run for run in folders if run.is_run), key=lambda run: run.path.name)
 
 
+def list_held_runs(pid: int) -> Iterator[RunFolder]:
+    """Yield the runs that a process holds: see ``is_held``."""
+    descriptors = Path(f"/proc/{pid}/fd")
+    for name in _names(descriptors):
+        with contextlib.suppress(OSError):  # it was just closed
+            file = (descriptors / name).readlink()
+            if file.name == MARK:
+                yield RunFolder(file.parent)
+
+
 def _names(folder: Path) -> list[str]:
     """Return the names in a folder. Empty if it does not exist or is not readable."""
     try:

@@ -17,7 +17,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from raftmon.driver.quantities import counted
-from raftmon.driver.run.finish import tidy
+from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.repetition import TEST
 from raftmon.driver.storage.run_folder import (
     CONFIG,

@@ -11,7 +11,6 @@ from raftmon.driver.analysis.results.verdict import check_history
 from raftmon.driver.checkers.base import Valid, combine
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
-from raftmon.driver.run.finish import tidy
 from raftmon.driver.scenarios.execution import ScenarioExecution
 from raftmon.driver.scenarios.experiments.published import (
     CutWindow,
@@ -25,6 +24,7 @@ from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario
 from raftmon.driver.scenarios.records import AttemptRequest, AttemptResult, ExperimentFindings, ExperimentSettings
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
+from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 
 LEAD_S = 2.0

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.driver.run.finish import tidy
+from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.run_folder import RunFolder
 
 

@@ -77,3 +77,4 @@ def test_a_second_signal_ends_it_at_once_with_a_line(working, tmp_path):
     assert "raftmon: interrupted, and aborted (a second SIGINT); what was recorded is in" in out
     found = results(tmp_path)
     assert (found["valid"], found["interrupted"]) == ("unknown", True)
+    assert sum(path.stat().st_blocks * 512 for path in tmp_path.rglob("wal/*")) < 30e6  # each node reserves 128 MB
