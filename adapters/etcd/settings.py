@@ -19,6 +19,7 @@ from raftmon.setup.errors import InputError
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380
+CLUSTER_TOKEN = "initial-cluster-token"
 WITHHELD = "(set aside)"
 """What a run records in place of the value of a setting that it has set aside."""
 
@@ -134,12 +135,14 @@ def _asks_for_tls(settings: SettingsByName, url_names: Iterable[str], port: int,
 def _fits(setting: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
     """Whether a setting has its effect on raftmon's nodes, and leaves them one cluster that raftmon can test."""
     name = setting.name
-    if name in _FOLDERS or writes_outside(setting) or _OF_OTHER_CLUSTER.fullmatch(name) or _SECRET.search(name):
-        return False
     if setting.value == WITHHELD:
         return False
+    if name == CLUSTER_TOKEN:  # one in the shell's variables is that of a real cluster
+        return _is_deliberate(setting, settings) and not setting.variable
+    if name in _FOLDERS or writes_outside(setting) or _OF_OTHER_CLUSTER.fullmatch(name) or _SECRET.search(name):
+        return False
     if _RESTRICTION.fullmatch(name):
-        return _is_meant_for_nodes(setting, settings, tls)
+        return _is_deliberate(setting, settings) and _can_restrict(setting, settings, tls)
     if name.startswith("listen-"):
         return _can_listen(setting, settings, tls)
     if name == "auth-token":
@@ -153,11 +156,18 @@ def _fits(setting: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
     return _fits_tls(setting, settings, tls)
 
 
-def _is_meant_for_nodes(restriction: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
-    """Whether a limit on who may connect was given on purpose, and not with a file or a pasted command."""
-    is_pasted = any(_IDENTITY.fullmatch(name) and not setting.place for name, setting in settings.items())
-    if restriction.place or is_pasted:
+def _is_deliberate(setting: Setting, settings: SettingsByName) -> bool:
+    """Whether a setting came neither from a file, nor with the other flags or variables of a real member."""
+    if setting.place:
         return False
+    identities = [other for name, other in settings.items() if _IDENTITY.fullmatch(name) and not other.place]
+    if setting.variable:
+        return not identities
+    return all(other.variable for other in identities)
+
+
+def _can_restrict(restriction: Setting, settings: SettingsByName, tls: EtcdTls) -> bool:
+    """Whether the nodes have the TLS that a limit on connections needs."""
     if restriction.name.startswith("peer-"):
         return tls.of_peers
     return restriction.name == "host-whitelist" or tls.of_clients or _has_own_tls_listener(settings)

@@ -58,6 +58,7 @@ class Manifests:
         self._launch = Launch(budget)
         self._containers: list[_Container] = []
         self._config_maps: dict[str, Value] = {}
+        self._mounted_maps: list[str] = []
         self._read_maps: set[str] = set()
         for document in documents:
             for manifest in document.find("items").items or [document]:
@@ -72,6 +73,7 @@ class Manifests:
             self._config_maps[manifest.find("metadata", "name").text] = manifest.find("data")
         elif containers := pod.find("spec", "containers").items:
             self._containers += [_Container(each.find("name").text, each) for each in containers]
+            self._mounted_maps += [each.find("configMap", "name").text for each in pod.find("spec", "volumes").items]
         else:
             self._launch.skip(f"the {kind} in line {manifest.line}")
 
@@ -86,7 +88,8 @@ class Manifests:
                 self._import_map(name, prefix="")
 
         settings = self._follow_config_file(self._launch.list_settings(command))
-        unread = [name for name in self._config_maps if name not in self._read_maps]
+        names = dict.fromkeys([*self._config_maps, *filter(None, self._mounted_maps)])
+        unread = [name for name in names if name not in self._read_maps]
         return [*settings, *(name_unread(f"the ConfigMap {name}") for name in unread)]
 
     def _define_variables(self, container: Value) -> None:

@@ -9,7 +9,7 @@ import itertools
 import os
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,8 +19,12 @@ from raftmon.adapters.etcd.settings_text import TextBudget, name_unread, read_te
 from raftmon.setup.errors import InputError
 
 _ASSIGNMENT = re.compile(r"\s*(?:export\s+)?([A-Za-z_][\w-]*)\s*=\s*(.*)")
-_REMARK = re.compile(r"\s*([#;].*|\[[\w -]+\]\s*)?")
-_INCLUSION = re.compile(r"\s*(\.|source|\.include)\s.*|\s*set\s+[-+]\w+")
+_REMARK = re.compile(r"\s*([#;].*|\[[\w :-]+\]\s*)?")
+_COMMAND = re.compile(r"\s*((\.|source|\.include|export|unset)\s.*|set\s+[-+]\w+|[A-Z_][A-Z\d_]*)")
+_OPEN_QUOTE = re.compile(r"""[\w\s]+=(?:(")[^"]*|(')[^']*)""")
+_FLAG_IN_VALUE = re.compile(r"(?<!\S)(--[a-z]|-[a-z]+-)")
+_VARIABLE_IN_VALUE = re.compile(r"(?<![$({\w])ETCD_\w+")
+_NEXT_ASSIGNMENT = re.compile(r"[^,;\s][\s;]+[A-Z_][A-Z\d_]*=")
 _BEFORE_COMMENT = re.compile(r"""(?:"(?:\\.|[^"\\])*"|'[^']*'|\S|\s(?!#))*""")
 _WHOLE_REFERENCE = re.compile(r"\$[{(]?([\w@*]+)[})]?")
 _BARE_FLAG = re.compile(r"--?[A-Za-z][\w.-]*")
@@ -28,6 +32,8 @@ _OPERATOR = re.compile(r"[|&;]|\d?[<>]")
 _CALL_OF_ETCD = re.compile(r"""(?<![^\s/])etcd(?=\s+["']?[-$]|$)""")
 _IMAGE = re.compile(r"(?:^|/)[\w-]{0,30}etcd[\w-]{0,30}:v?(\d+\.\d+(?:\.\d+)?)")
 _FLAG_VARIABLES = ("DAEMON_ARGS", "ETCD_ARGS", "ETCD_OPTS", "ETCD_OPTIONS")
+_RELEASE_VARIABLES = ("ETCD_VERSION", "ETCD_VER", "ETCD_IMAGE_TAG")
+_UNIT_LISTS = ("Environment", "EnvironmentFile")
 _SHELLS = ("sh", "bash", "ash", "dash")
 
 
@@ -77,7 +83,7 @@ class Launch:
             place = f"{path}, line {number}"
             if match := _ASSIGNMENT.match(line):
                 yield match[1], Word(match[2], place)
-            elif _INCLUSION.fullmatch(line):
+            elif _COMMAND.fullmatch(line):
                 self.skip(f"the command in line {number} of {path.name}")
             else:
                 raise InputError(f"{place}: this is not NAME=VALUE: correct the line, or begin it with #")
@@ -91,10 +97,18 @@ class Launch:
 
         variables = []
         for name, value in self._values.items():
-            if value.lstrip().startswith("--") or name in _FLAG_VARIABLES:
+            if name in _RELEASE_VARIABLES:
+                self.note_image(f"etcd:{value}")
+            elif name in _FLAG_VARIABLES or _FLAG_IN_VALUE.search(value):
                 if value and name not in mentioned:
                     self.skip(f"the flags in {name}")
-            elif name.startswith(ENVIRONMENT_PREFIX):
+            elif not name.startswith(ENVIRONMENT_PREFIX):
+                self.note_image(value)
+                if "-" in name or _VARIABLE_IN_VALUE.search(value):
+                    self.skip(f"the line of {name}")
+            elif _NEXT_ASSIGNMENT.search(value):
+                self.skip(f"the line of {name} (write one variable per line)")
+            else:
                 variables.append(parse_variable(f"{name}={value}", self._places[name]))
         return [*variables, *flags, *self._remarks]
 
@@ -173,7 +187,7 @@ def parse_environment(text: str, path: Path, budget: TextBudget) -> list[Setting
     launch = Launch(budget)
     files = []
     command: list[Word] = []
-    for name, value in launch.read_assignments(text, path):
+    for name, value in _apply_resets(launch.read_assignments(text, path)):
         if name == "Environment":
             for word in split_words(value):
                 variable, _, content = word.text.partition("=")
@@ -185,11 +199,18 @@ def parse_environment(text: str, path: Path, budget: TextBudget) -> list[Setting
         else:
             launch.define(name, _unquote(value), value.place)
 
-    for file in filter(None, files):  # they override Environment=, wherever they stand
+    for file in filter(None, files):  # they override Environment=, wherever they are in the unit
         launch.include(file, path.parent, "EnvironmentFile")
     if os.path.isdir(f"{path}.d"):
         launch.skip(f"the folder {path.name}.d")
     return launch.list_settings(command)
+
+
+def _apply_resets(assignments: Iterable[tuple[str, Word]]) -> list[tuple[str, Word]]:
+    """Return the assignments in effect. In a unit, an empty one discards the earlier ones of its list."""
+    lines = list(assignments)
+    resets = {name: index for index, (name, value) in enumerate(lines) if name in _UNIT_LISTS and not value.text}
+    return [(name, value) for index, (name, value) in enumerate(lines) if index >= resets.get(name, 0)]
 
 
 def parse_k3s_arguments(arguments: Sequence[Word]) -> list[Setting]:
@@ -224,9 +245,16 @@ def _name_reference(word: str) -> str:
 
 def _join_lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield each line that is no remark, with its number and its continuations."""
-    lines = ((number, line) for number, line in enumerate(text.split("\n"), 1) if not line.lstrip().startswith("#"))
+    numbered = enumerate(text.split("\n"), 1)
+    lines = ((number, line) for number, line in numbered if not line.lstrip().startswith(("#", ";")))
     for number, line in lines:
         parts = [line]
+        if opening := _OPEN_QUOTE.fullmatch(line):
+            quote = opening[1] or opening[2]
+            for _, following in lines:
+                parts.append(following if parts[-1].endswith("\\") else f" {following}")
+                if quote in following:
+                    break
         while parts[-1].endswith("\\"):
             parts.append(next(lines, (0, ""))[1])
         if not _REMARK.fullmatch(line):

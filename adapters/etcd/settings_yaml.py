@@ -19,6 +19,7 @@ _FLAG_OF_KEY = {"experimental-snapshot-catch-up-entries": "experimental-snapshot
 _IGNORED_KEYS = (*_FLAG_OF_KEY.values(), "config-file")
 _DURATION = re.compile(r"(?!heartbeat-interval|election-timeout|proxy-).*-(interval|timeout|time|duration)")
 """The keys whose number means nanoseconds, while their flag needs a unit."""
+_QUOTED_NAME = re.compile(r"(?:(?<=alias)|(?<=handle)) '.*")  # it may be a password that begins with * or !
 _WHOLE_FLOAT = re.compile(r"\d{1,20}((\.\d+)?[eE]\+?\d\d?|\.0+)")  # as templates write numbers
 
 
@@ -108,7 +109,8 @@ def parse_documents(text: str, origin: str, budget: TextBudget) -> list[Value]:
         has_unfinished_token = isinstance(error, yaml.scanner.ScannerError) and error.context_mark
         mark = error.context_mark if has_unfinished_token else error.problem_mark
         line = mark.line + 1 if mark else 1
-        raise InputError(f"{origin}, line {line}: this is not YAML ({error.problem}): correct the line") from error
+        problem = _QUOTED_NAME.sub("", error.problem or "")
+        raise InputError(f"{origin}, line {line}: this is not YAML ({problem}): correct the line") from error
     except yaml.reader.ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
         raise InputError(f"{origin}, line {line}: this is not text: {WANTED}") from error

@@ -39,7 +39,6 @@ def in_each_form(name, value):
         ("listen-metrics-urls", "unix:///srv/mine"),
         ("listen-client-urls", "http://mine:2379"),
         ("name", "mine"),
-        ("initial-cluster-token", "mine"),
         ("discovery-password", "mine"),
         ("auth-token", "jwt,priv-key=/srv/mine.key"),
         ("peer-cert-allowed-cn", "mine"),
@@ -70,6 +69,22 @@ def test_what_belongs_to_another_cluster_is_named_and_reaches_neither_node_nor_r
 def test_a_folder_outside_the_run_is_refused_where_it_is_not_set_aside(name, options):
     with pytest.raises(InputError, match="outside the run"):
         system(name, options)
+
+
+@pytest.mark.parametrize(
+    ("options", "is_used"),
+    [
+        ({"server_flags": ["--initial-cluster-token=mine"]}, True),
+        ({"server_flags": ["--initial-cluster-token=mine"], "environment": ["ETCD_NAME=a"]}, True),
+        ({"server_flags": ["--initial-cluster-token=mine", "--name=a"]}, False),
+        ({"environment": ["ETCD_INITIAL_CLUSTER_TOKEN=mine"]}, False),
+        ({"config": ["--initial-cluster-token=mine"]}, False),
+    ],
+)
+def test_the_clusters_token_is_used_and_recorded_only_if_it_is_given_on_purpose(options, is_used, tmp_path):
+    recorded = make_plan(RunConfig(options=options)).config.options
+    for seen in (make_command(options, tmp_path), recorded, make_command(recorded, tmp_path)):
+        assert ("=mine" in str(seen)) is is_used
 
 
 def test_a_file_that_would_replace_all_flags_is_refused():

@@ -71,6 +71,10 @@ def test_a_file_gives_its_tuning_however_it_is_saved(name, read):
         "token: hidden\netcd-arg: [max-wals=7]",
         "Environment=NONE=\nExecStart=etcd --cors ${NONE} --max-wals=7 ${NONE}",
         "etcd-arg: --max-wals=7",
+        'ETCD_OPTS="--name a\n--max-wals 7"',
+        "ExecStart=etcd \\\n; a comment\n --max-wals 7",
+        "Environment=ETCD_MAX_SNAPSHOTS=1\nEnvironment=\nEnvironment=ETCD_MAX_WALS=7",
+        "ETCD_VERSION=v3.4.1\nETCD_MAX_WALS=7",
         CONFIG_MAP % "ETCD_MAX_WALS: '7'",
         CONFIG_MAP % "MAX_WALS: '7'" + POD % "envFrom: [{prefix: ETCD_, configMapRef: {name: tuning}}]",
         CONFIG_MAP % "n: '7'"
@@ -103,6 +107,12 @@ def test_keys_that_differ_from_their_flags_are_used(read):
         ("ETCD_MAX_WALS=7\nOPTS=--election-timeout=5000", "the flags in OPTS"),
         ("ETCD_MAX_WALS=7\n. /etc/more", "line 2"),
         ("EnvironmentFile=missing\nExecStart=etcd --max-wals=7", "EnvironmentFile missing"),
+        ("ETCD_MAX_WALS=7\nETCD_ELECTION_TIMEOUT", "line 2"),
+        ("ETCD_MAX_WALS=7\nexport ETCD_LOG_LEVEL=info ETCD_ROOT_PASSWORD=hidden", "one variable per line"),
+        ("ETCD_MAX_WALS=7\nETCD_NAME=a etcd -election-timeout 5000", "the flags in ETCD_NAME"),
+        ("ETCD_MAX_WALS=7\nelection-timeout=5000", "election-timeout"),
+        ("PassEnvironment=ETCD_ELECTION_TIMEOUT\nExecStart=etcd --max-wals=7", "PassEnvironment"),
+        ("kind: Pod\nspec: {containers: [{args: [--max-wals=7]}], volumes: [{configMap: {name: x}}]}", "ConfigMap x"),
         ("ExecStart=etcd --max-wals=7 $MORE", "$MORE"),
         ("ExecStart=/opt/start.sh --max-wals=7", "start.sh"),
         (POD % "args: [--max-wals=7], envFrom: [{configMapRef: {name: tuning}}]", "envFrom tuning"),
@@ -162,6 +172,7 @@ def test_another_release_and_renamed_flags_are_named(read):
         "name: a\ninitial-cluster-token: 'hidden\nmax-wals: 7\n",
         "name: a\nmax-wals: {{ wals }}\n",
         "name: a\n\0",
+        "name: a\ninitial-cluster-token: *hidden\n",
     ],
 )
 def test_a_mistake_is_reported_with_its_line_and_without_secrets(text, read):
