@@ -13,10 +13,13 @@ from collections.abc import Iterable
 
 import orjson
 
+from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.etcd.adapter import CLIENT_PORT
 from raftmon.adapters.etcd.codec.raftpb import read_message
 from raftmon.adapters.etcd.codec.requests import published_name
 from raftmon.adapters.etcd.editing.agent import ETCD_PEER_PORT, EtcdPeers, encode_message
+from raftmon.adapters.etcd.endpoint import Endpoint, find_endpoint, needs_login
+from raftmon.adapters.hooks import hooks
 from raftmon.adapters.polling import http_date
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.run.cluster.cluster import Cluster
@@ -29,7 +32,7 @@ from raftmon.driver.search.messages.controlled_network import (
 from raftmon.driver.search.messages.steps import ADD, REMOVE
 from raftmon.monitor.control.client import TakenMessage, TakenMessages
 from raftmon.monitor.raft.message import KINDS
-from raftmon.setup.errors import RaftmonError
+from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.waiting import eventually
 
 HELD = "held"
@@ -97,7 +100,7 @@ def _encode_base64(text: str) -> str:
 
 _TIMEOUT_GROWTH = 1.3
 _NAMES_S = 30.0
-_UNUSED_KEY = "raftmon"  # a key
+_UNUSED_KEY = "raftmon"
 _SOON_S = 0.2
 _POLL_S = 0.005
 
@@ -107,6 +110,17 @@ def enters_name(proposal: TakenMessage) -> bool:
     entries = read_message(proposal.raw, 0, len(proposal.raw)).entries
     members = (published_name(operation) for entry in entries for operation in entry.operations)
     return any(member is not None and member[1] == proposal.source for member in members)
+
+
+def _refuse_users(member: Endpoint) -> None:
+    """Raise InputError if clients must log in. A login is an entry of the log, which would change each schedule."""
+    try:
+        member.post("kv/range", {"key": _encode_base64(_UNUSED_KEY), "serializable": True}, _NAMES_S)
+    except (Definite, Indefinite) as error:
+        if needs_login(str(error)):
+            raise InputError(
+                "messages cannot be delivered one by one while authentication is on: leave the backup out"
+            ) from error
 
 
 class EtcdNetwork(ControlledNetwork):
@@ -130,6 +144,9 @@ class EtcdNetwork(ControlledNetwork):
     """
 
     def __init__(self, cluster: Cluster, first: str = "n1") -> None:
+        if hooks(cluster.adapter).peers_use_tls or hooks(cluster.adapter).clients_use_tls:
+            raise InputError("messages cannot be delivered one by one with TLS: give --system-option tls=off")
+        _refuse_users(find_endpoint(cluster.adapter, cluster.topology.nodes[0]))
         super().__init__(cluster)
         self._addresses = {name: cluster.topology.host(name).address for name in self.nodes}
         self._peers = EtcdPeers({name: (address, ETCD_PEER_PORT) for name, address in self._addresses.items()})

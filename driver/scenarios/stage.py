@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.capabilities import Learners, Members, Native
-from raftmon.adapters.hooks import hooks
-from raftmon.adapters.tls_identity import TlsIdentity
 from raftmon.driver.analysis.results.statistics import outages
 from raftmon.driver.analysis.results.verdict import check_history, judged
 from raftmon.driver.analysis.results.wire import new_violations
@@ -45,7 +43,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-ETCD_CLIENT_PORT = 2379
 _READ_S = 5.0
 _STORES_S = 2.0
 _LOOK_AGAIN_S = 0.1
@@ -87,15 +84,13 @@ class Stage:
         return self.cluster.recorded(node, timeout_s)
 
     def etcd(self, node: str, timeout_s: float = 5.0) -> EtcdApi:
-        """Return a client for etcd's own API at a node."""
+        """Return a client for etcd's own API at a node, with the cluster's TLS and the option ``user``."""
         if not self.inner.adapter.name.startswith("etcd"):
             raise RaftmonError(f"{self.inner.adapter.name} has no etcd API: use stage.client")
 
         api_class = by_name("raftmon.adapters.etcd.api:EtcdApi")
-        tls = TlsIdentity.of_client(self.inner.folder.path) if hooks(self.inner.adapter).clients_use_tls else None
-
-        address = f"{self.address(node)}:{ETCD_CLIENT_PORT}"
-        client: EtcdApi = api_class(address, timeout_s, tls=tls)
+        find_endpoint = by_name("raftmon.adapters.etcd.endpoint:find_endpoint")
+        client: EtcdApi = api_class(find_endpoint(self.inner.adapter, self.inner.topology.host(node)), timeout_s)
         self._cleanup.callback(client.close)
         return client
 

@@ -13,8 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.adapters.api_spec import Api
-from raftmon.adapters.hooks import hooks
-from raftmon.adapters.registry import system, with_server
+from raftmon.adapters.registry import with_server
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.plan import ClusterPlan
 from raftmon.driver.search.api.executor import ProgramResult, ProgramRun
@@ -26,7 +25,7 @@ from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.pool import WorkerPool, WorkerSite
 from raftmon.driver.trials.sandbox_worker import SandboxWorker
-from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.errors import RaftmonError
 from raftmon.setup.network.namespaces import Network
 from raftmon.setup.plugins.registry import whole_path
 from raftmon.setup.process.python_child import wake_in_time
@@ -125,9 +124,6 @@ class ApiWorker:
     """Runs programs, each with its own objects. ``options`` are the adapter's, without a program's ``settings``."""
 
     def __init__(self, system_name: str, options: Mapping[str, Any], api: Api, folder: Path) -> None:
-        if "tls" in options and hooks(system(system_name, options)).clients_use_tls:
-            raise InputError("the clients of this search do not use TLS: give --system-option tls=peers")
-
         self.clusters = 0  # started so far
         self._system_name = system_name
         self._options = options

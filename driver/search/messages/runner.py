@@ -12,6 +12,7 @@ from typing import Any
 
 import psutil
 
+from raftmon.adapters.hooks import leave_backup_out
 from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minutes
 from raftmon.driver.search.engine.report import check_scenario_file, exit_status, write_scenario_file, written_if_room
@@ -129,12 +130,14 @@ def search_messages(config: MessageSearchConfig, say: Say = say_nothing) -> Mess
     """
     _check_system(config)
     seed = secrets.randbelow(1 << 32) if config.seed is None else config.seed
-    subject = Subject(config.system, config.server, config.options, tuple(config.codecs))
+    subject = Subject(config.system, config.server, leave_backup_out(config.options), tuple(config.codecs))
     output = Path(config.output or f"found-{subject.name}-{seed}.py")
     check_scenario_file(output)
     check_store(Path(config.store))
     cluster_options(subject, seed)  # installs the server once, before parallel workers need it
     say(f"seed {seed}")
+    if config.options.get("backup"):
+        say("this search leaves the backup out, because it must know every entry of the log")
 
     corpus_folder = Path(config.store, f"explore-{Path(config.system).stem}-register")
     corpus: Corpus[GeneratedSchedule] = Corpus.open(corpus_folder, None, fresh=config.fresh)

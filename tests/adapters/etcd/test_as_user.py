@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
 
 from raftmon.adapters.base import Definite
 from raftmon.adapters.etcd import http as etcd_http
 from raftmon.adapters.etcd.adapter import CLIENT_PORT, EtcdAdapter
 from raftmon.adapters.etcd.endpoint import Endpoint
+from raftmon.adapters.etcd.network import EtcdNetwork
+from raftmon.driver.scenarios.scenario import Scenario
+from raftmon.driver.scenarios.stage import Stage
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.waiting import eventually
@@ -41,6 +46,11 @@ def test_members_tell_their_state_and_clients_go_on_once_authentication_is_on(cl
     cluster.client("n2").write("x", 2)
     assert cluster.client("n3").read("x") == 2
     history.assert_valid()
+
+    with contextlib.closing(Stage(Scenario(), cluster.inner, "1")) as stage:
+        assert stage.etcd("n1", 30.0).get("x") == "2"
+    with pytest.raises(InputError, match="while authentication is on"):
+        EtcdNetwork(cluster.inner)
 
 
 def test_a_refused_request_is_made_again_with_a_new_token(monkeypatch):
