@@ -34,7 +34,8 @@ from raftmon.driver.scenarios.runner import (
 )
 from raftmon.driver.scenarios.tables import describe_scenarios, page, results, tabulate_scenarios, time_taken
 from raftmon.driver.search.api.report import check_scenario_report, report_scenario
-from raftmon.driver.storage.run_folder import check_store
+from raftmon.driver.storage.crashes import list_crashes
+from raftmon.driver.storage.run_folder import RunFolder, check_store
 from raftmon.setup.errors import EXIT_INVALID, InputError
 from raftmon.setup.plugins.registry import unknown
 from raftmon.setup.util.shell_commands import format_command
@@ -159,12 +160,22 @@ def _print_outcomes(outcomes: Reproductions, *, as_json: bool) -> None:
         return
 
     show(results(outcomes))
+    _print_crashes(outcomes)
     print(time_taken(outcomes))
     if len(outcomes) == 1:
         _, result = outcomes[0]
         run_with_bug = result.affected.folders.get(AttemptOutcome.SHOWN)
         if run_with_bug:
             print(f"the cause, with the evidence: {format_command('raftmon', 'explain', run_with_bug)}")
+
+
+def _print_crashes(outcomes: Reproductions) -> None:
+    """Print the crashes in the run that represents each version's result."""
+    for _, result in outcomes:
+        for version in (result.affected, result.control):
+            if version is not None and version.run is not None:
+                for crash in list_crashes(RunFolder(Path(version.run))):
+                    print(f"crash: {crash}")
 
 
 def _select_scenarios(arguments: argparse.Namespace) -> list[LoadedScenario]:

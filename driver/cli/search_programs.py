@@ -98,6 +98,8 @@ def _print_program(finding: FoundProgram) -> None:
         lines.append(("servers", _format_settings(program.settings)))
     lines += [(f"step {number}", str(step)) for number, step in enumerate(program.steps, 1)]
 
+    if finding.logs is not None:
+        lines.append(("logs", finding.logs))
     if finding.report_privately:
         lines.append(("private", "this may be a security problem: see docs/search.md before you publish it"))
     if finding.file is not None:

@@ -68,7 +68,7 @@ def _require_no_other_crash(bug: KnownBug, cluster: TestCluster) -> None:
     """Raise RuleBroken for a crash that is not the bug's, even if the scenario has taken it for its symptom."""
     for death in cluster.inner.lives.list_deaths():
         if death.exit_code != 0 and not bug.excuses_crash(death.last_word):
-            raise RuleBroken(f"in the scenario {bug.name}, {death.describe()}")
+            raise RuleBroken(f"in the scenario {bug.name}, {death.describe_with_log()}")
 
 
 def _choose_options(of_scenario: Mapping[str, Any]) -> dict[str, Any]:

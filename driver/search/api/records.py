@@ -52,6 +52,7 @@ class FoundProgram:
     after ``after_s``. It was confirmed after ``confirmed_s``, before the program was shortened.
 
     ``file`` is the scenario file, unless the disk was full. ``report`` is the report's path, or why there is none.
+    ``logs`` is the folder with each node's log, unless the nodes ran on another machine.
     """
 
     program: Program
@@ -71,6 +72,7 @@ class FoundProgram:
     confirmed_s: float = 0.0
     file: str | None = None
     report: str | None = None
+    logs: str | None = None
 
     @property
     def verdict(self) -> str:
@@ -88,7 +90,7 @@ class FoundProgram:
             "control": None if self.control is None else self.control.to_json(),
             "verdict": self.verdict,
         }
-        for optional in ("file", "report"):
+        for optional in ("file", "report", "logs"):
             if record[optional] is None:
                 del record[optional]
         return record

@@ -142,6 +142,7 @@ class ApiSearch(Search[ProgramCase, ProgramResult]):
         candidate = finding.candidate
         control = finding.case.control
         failure = worst(finding.result.failures)
+        logs = self.folder_of(candidate.number)
         return FoundProgram(
             program=finding.case.program,
             kind=failure.kind,
@@ -158,6 +159,7 @@ class ApiSearch(Search[ProgramCase, ProgramResult]):
             steps_before=len(candidate.case.program.steps),
             report_privately=is_private(self.api, failure.kind, finding.case.program),
             confirmed_s=round(candidate.confirmed_at - search_began_at, 1),
+            logs=str(logs) if any(logs.glob("*/*.log")) else None,
         )
 
     def folder_of(self, number: int) -> Path:

@@ -26,6 +26,7 @@ from raftmon.driver.search.faults.executor import FaultCase, FaultTrialResult
 from raftmon.driver.search.faults.generator import FaultGenerator, Schedule
 from raftmon.driver.search.faults.scenario_file import scenario_text
 from raftmon.driver.search.incidents import NOT_RECOVERED, Incident
+from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.oracle import Oracle
 from raftmon.driver.trials.pool import WorkerPool
@@ -130,6 +131,7 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
             if result.unrecovered:
                 sentence = f"after {schedule.text}: {result.trouble}"
                 self.incidents.append(Incident(kind=NOT_RECOVERED, rule="", sentence=sentence, run=result.cluster))
+            self._say_crashes(result)
             return None
 
         if failed_checkers in self._kinds_of_violation:
@@ -138,6 +140,7 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
             return None
 
         self._kinds_of_violation.add(failed_checkers)
+        self._say_crashes(result)
         return super().observe(trial)
 
     def is_finished(self, result: SearchResult[FaultCase, FaultTrialResult]) -> bool:
@@ -146,6 +149,11 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
 
     def describe_progress(self, result: SearchResult[FaultCase, FaultTrialResult]) -> None:
         """Return no message, because every trial has its own."""
+
+    def _say_crashes(self, result: FaultTrialResult) -> None:
+        if result.cluster is not None:
+            for crash in list_crashes(RunFolder(Path(result.cluster))):
+                self.say(f"      crash: {crash}")
 
     def _say_trial(self, trial: Trial[FaultCase, FaultTrialResult], new_states: int) -> None:
         states = f"{len(self.corpus.states)} states"

@@ -24,6 +24,7 @@ from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
 from raftmon.driver.search.messages.search import FixedSchedule, MessageSearch
 from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.search.messages.systems import cluster_options, searched_system
+from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.sandbox_worker import SandboxWorker
 from raftmon.driver.trials.worker import Say, Worker, WorkerSite
@@ -32,13 +33,14 @@ from raftmon.setup.errors import RaftmonError
 
 _NODES = 3
 _POLL_S = 0.1
+_SHOWN_CRASHES = 3  # each repetition of a schedule causes another one
 
 
 class MessageWorker(Worker[ClusterRequest, ClusterResult]):
     """Runs each request as a run with the name ``run_name``.
 
-    The run's folder is removed if all went well. It is kept if a rule of Raft was broken or the cluster did not
-    recover. It then has the messages, the nodes' logs and the last schedule (``steps.json``).
+    The run's folder is removed if all went well. It is kept if a node crashed, a rule of Raft was broken, or the
+    cluster did not recover. It then has the messages, the nodes' logs and the last schedule (``steps.json``).
     """
 
     def __init__(self, run_name: str, site: WorkerSite) -> None:
@@ -56,7 +58,10 @@ class MessageWorker(Worker[ClusterRequest, ClusterResult]):
         with nodes_in_memory(folder, keep=True):
             result = self._execute_in_sandbox(request, options, folder, say)
             result.incidents = self._list_incidents(result, folder)
-            if result.incidents or result.broke_rule:
+            crashes = [] if self._site.remote else list_crashes(folder)
+            for crash in crashes[:_SHOWN_CRASHES]:
+                say(f"crash: {crash}")
+            if crashes or result.incidents or result.broke_rule:
                 say(f"what its nodes did is kept in {folder.path}")
             else:
                 folder.remove()

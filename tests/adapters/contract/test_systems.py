@@ -103,7 +103,7 @@ def test_a_broken_promise_names_a_node_that_ended_by_itself(tmp_path):
         server.terminate()
         assert until(cluster.deaths, 30.0)
         (result,) = run_contract(Context(cluster, adapter, 1.0), checks=[fails])
-    assert result.sentence.startswith("no write; n3 ended by itself with exit code -15: ")
+    assert result.sentence.startswith("no write; n3 ended with exit code -15: ")
     assert "n2" not in result.sentence
 
 

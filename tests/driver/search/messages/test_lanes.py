@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,6 +15,7 @@ from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages import worker
 from raftmon.driver.search.messages.lanes import DaskLanes, LocalLanes
 from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, FoundSchedule, StopSignal
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.pool import WorkerPool, WorkerSite
 from raftmon.setup.errors import RaftmonError
 
@@ -86,6 +88,21 @@ def test_a_cluster_that_is_of_no_use_any_more_or_broke_a_rule_is_kept(
     logs = [(tmp_path / file).read_text() for file in sorted(tmp_path.glob("search/2*/nodes/n1.log"))]
     assert logs == (["its last word"] if stopped or broke else [])
     assert len(said) == 1 + len(logs)
+
+
+def test_the_log_of_a_crashed_node_is_named_and_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def crash(_worker: object, _request: object, _options: object, folder: RunFolder, _say: object) -> ClusterResult:
+        (folder.path / "nodes" / "n1.log").write_text("panic")
+        death = {"node": "n1", "exit_code": 2, "last_word": "panic", "log": "n1.log"}
+        folder.events.write_text(json.dumps({"event": "node died", "time_ns": 1, **death}) + "\n")
+        return ClusterResult()
+
+    said: list[str] = []
+    monkeypatch.setattr(worker.MessageWorker, "_execute_in_sandbox", crash)
+    monkeypatch.setattr(worker, "cluster_options", lambda _subject, _seed: ClusterOptions())
+    worker.MessageWorker("search", WorkerSite(tmp_path)).execute(ClusterRequest(ETCD, 3), said.append)
+    (log,) = tmp_path.glob("search/2*/nodes/n1.log")
+    assert f"crash: n1 ended with exit code 2: panic (log: {log})" in said
 
 
 def test_clusters_side_by_side_have_seeds_of_their_own_and_one_may_fail(tmp_path: Path) -> None:
