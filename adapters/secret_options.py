@@ -15,9 +15,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-import orjson
-
-from raftmon.adapters.options import system_option
+from raftmon.adapters.options import format_system_option, system_option
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE, SECRET_PREFIX, keep_secret, split_reference
 
@@ -49,8 +47,7 @@ def _hide_password(login: str) -> str:
 
 def _hide_value(name: str, value: Any) -> str:
     """Keep a value as it is written on the command line, so that it comes back with its type."""
-    is_plain_text = isinstance(value, str) and system_option(f"{name}={value}") == (name, value)
-    text = value if is_plain_text else orjson.dumps(value).decode()
+    text = format_system_option(name, value).removeprefix(f"{name}=")
     return keep_secret(text, SECRET_PREFIX + re.sub(r"[^A-Z0-9]", "_", name.upper()))
 
 

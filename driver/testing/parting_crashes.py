@@ -1,4 +1,4 @@
-"""Reports the known bugs by which a member crashes when it is removed. Its test has gone on to its end."""
+"""Reports the known bugs by which a member crashes when it is removed. Such a crash does not stop the test."""
 
 from __future__ import annotations
 

@@ -122,7 +122,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, Any]:
 
 
 def _conclude(item: pytest.Item) -> None:
-    """End a thorough directed test with a heal under the oracle of progress, and report the crashes that it bore."""
+    """End a thorough directed test with a heal under the oracle of progress, and report crashes of removed members."""
     raft = getattr(item, "funcargs", {}).get("_steering")
     if raft is not None and raft.cluster.thorough and not raft.has_recovered:
         raft.heal_at_end()

@@ -40,7 +40,7 @@ _DEFAULTS: Mapping[str, Any] = {
     "store": "store",
     "seed": None,
 }
-"""The plugin's options that define a test, each with the value that goes without saying."""
+"""The plugin's options that define a test, each with its default, which the command omits."""
 
 
 def format_selection(tests: Sequence[pytest.Item | pytest.Module]) -> list[str]:

@@ -8,11 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from raftmon.driver.analysis.results.rule_outcomes import (
-    Counters,
-    describe_idle_rules,
-    select_user_rules,
-)
+from raftmon.driver.analysis.results.rule_outcomes import Counters, describe_idle_rules, select_user_rules
 from raftmon.driver.run.faults.base import Effect, Receipt
 from raftmon.driver.testing.callers import Place, find_caller, is_own_file
 from raftmon.driver.testing.outcomes import RaftmonWarning

@@ -40,7 +40,7 @@ class SharedLoopback:
         self._forward(find_owners(declared))
 
     def add_listening(self, listening: Ports) -> None:
-        """Forward the ports on which the nodes listen, too. Some may stand only in a server's source."""
+        """Forward the ports on which the nodes listen, too. Some may appear only in a server's source."""
         # While a node is still starting, a port that all nodes use may seem to belong to one.
         if len({len(ports) for ports in listening.values()}) == 1:
             self._forward(find_owners(listening) | find_owners(self._declared))

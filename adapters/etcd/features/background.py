@@ -107,9 +107,8 @@ class WatchersAndLeases:
         for node in self._nodes:
             revisions.append(await_current(self._cluster, self._cluster.inner.topology.host(node.name)))
             missing = f"{node.name} did not return its keys"
-            cells = await_response(self._cluster, partial(read_contents, node, [self._name]), missing, ASK_S)[
-                self._name
-            ]
+            contents = await_response(self._cluster, partial(read_contents, node, [self._name]), missing, ASK_S)
+            cells = contents[self._name]
             if kept := [key for lease in self._revoked for key in _keys_of(lease) if key in cells]:
                 raise Anomaly("orphans", f"{node.name} keeps {name_keys(kept)}, whose lease has ended")
             if lost := [key for lease in self._held for key in _keys_of(lease) if cells.get(key, (0, 0))[1] != lease]:
