@@ -89,8 +89,8 @@ class Go:
         def say(lines: int, took_s: float) -> None:
             announce(f"building {name}: {lines:,} of up to {package_count:,} packages after {took_s:.0f} s")
 
-        # With -v, Go prints one line per compiled package.
-        command = [str(self._go), "build", "-v", *flags, "-o", str(program), package]
+        # With -v, Go prints one line per compiled package. Debug information would only cost time.
+        command = [str(self._go), "build", "-v", "-gcflags=all=-dwarf=false", *flags, "-o", str(program), package]
         with temporary_folder("raftmon-go-") as temporary:
             run_with_progress(command, f"build {name}", folder, self._environment() | {"GOTMPDIR": str(temporary)}, say)
 
@@ -109,6 +109,7 @@ class Go:
             "GOCACHE": str(self._folder / "go-compiled"),
             "GOFLAGS": " ".join([*flags, "-modcacherw"]),
             "GOWORK": "off",
+            "GOGC": os.environ.get("GOGC", "200"),  # the compiler collects garbage half as often
             "CGO_ENABLED": "0",
             **self._settings,
         }
