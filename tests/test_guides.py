@@ -47,7 +47,7 @@ class Expectation:
 
 EXPECTATIONS = {
     "README": [
-        Expectation("test sanity", "monitor changes nothing ok"),
+        Expectation("test sanity", "monitor changes nothing ok", shortened_by="-k monitor-changes-nothing"),
         Expectation("messages --where", r"MsgVoteResp [-n>\d ]+ granted"),
         Expectation("slow_link.py", r"slow_link: was called for \S+ packets, acted on [1-9]"),
     ],

@@ -61,9 +61,11 @@ def run_pytest(*words, **variables):
 
 
 def collect(*words):
+    """Return the selected tests, and the number of all tests."""
     done = run_pytest("--collect-only", "-q", *words)
     assert done.returncode == 0, done.stdout + done.stderr
-    return [line for line in done.stdout.splitlines() if line.startswith("tests/") and "::" in line]
+    selected = [line for line in done.stdout.splitlines() if line.startswith("tests/") and "::" in line]
+    return selected, int(re.search(r"(\d+) tests collected", done.stdout)[1])
 
 
 def read_selection(target):
@@ -75,10 +77,10 @@ def read_selection(target):
 @pytest.mark.extended
 @pytest.mark.slow
 def test_the_two_selections_are_the_whole_collection():
-    basic = collect("-m", read_selection("test"))
-    rest = collect("-m", read_selection("test-rest"))
+    basic, _ = collect("-m", read_selection("test"))
+    rest, total = collect("-m", read_selection("test-rest"))  # this selection ignores no file
 
-    assert sorted(basic + rest) == sorted(collect())
+    assert len(basic) + len(rest) == len({*basic, *rest}) == total
     assert [path for path in HEAVY if not (ROOT / path).is_file()] == []
     listed = [*WITHOUT_SERVERS, *(prefix for prefixes in ON_ETCD.values() for prefix in prefixes)]
     assert [prefix for prefix in listed if not any(test.startswith(prefix) for test in basic)] == []

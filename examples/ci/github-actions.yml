@@ -7,7 +7,7 @@ on: [push, pull_request]
 
 env:
   RAFTMON: git+https://github.com/OWNER/raftmon # replace this
-  TESTS: all # or: sanity, multi-client, restart, partition; "" for your own tests alone
+  TESTS: all # or any of: sanity multi-client restart partition; "" for your own tests alone
   SYSTEM: etcd # or the file of your own adapter
   SERVER: "" # what is tested: ./bin/my-server, or etcd@3.7 (default: the system's own)
   MINE: "" # your own pytest tests: a file or a folder
@@ -53,7 +53,7 @@ jobs:
         if: env.TESTS != ''
         run: |
           mkdir -p "$RUNS"
-          "$VENV/bin/raftmon" test "$TESTS" --system "$SYSTEM" ${SERVER:+--server "$SERVER"} \
+          "$VENV/bin/raftmon" test $TESTS --system "$SYSTEM" ${SERVER:+--server "$SERVER"} \
             --store "$RUNS" --junit results.xml
 
       - name: Run your own tests

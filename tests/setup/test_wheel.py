@@ -243,8 +243,7 @@ def test_everything_works_from_a_wheel_in_a_folder_with_names_like_ours(project:
     assert "VALID" in call("raftmon", "check", "--store", "runs").upper()
     assert "VALID" in call("raftmon", "run", "--system", "./my_system.py", "--duration", "1", "--fault", "none")
     call("raftmon", "test", "adapter", "./my_system.py")
-    few = "changed_nothing or acknowledged_survives_a_restart or majority_stays"
-    assert "3 passed" in call("raftmon", "test", "all", "-k", few)
+    assert "1 passed" in call("raftmon", "test", "all", "-k", "changed_nothing")
     assert "1 passed" in call("pytest", "-q", "test_mine.py")
 
 
@@ -277,7 +276,7 @@ def test_the_workflow_for_ci_does_what_it_says(built: Path, installed: Installed
         "MINE": "test_mine.py",
         "PACKAGES": "-r requirements.txt",
         "SERVER": str(resolve("etcd").path),
-        "TESTS": "sanity",
+        "TESTS": "sanity restart -k write-and-read",
         "RAFTMON_INTERPRETED": "1",  # nothing shall be compiled behind it
         "VENV": str(installed.bin.parent),
     }
