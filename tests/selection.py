@@ -71,6 +71,7 @@ HEAVY = (
     "tests/driver/histories/readers/test_porcupine.py",
     "tests/driver/histories/readers/test_results.py",
     "tests/driver/releases/test_atlas.py",
+    "tests/driver/releases/test_bayesian_search.py",
     "tests/driver/releases/test_bisecting.py",
     "tests/driver/releases/test_changes.py",
     "tests/driver/releases/test_commits.py",
