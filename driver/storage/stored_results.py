@@ -114,8 +114,9 @@ class OutageRow(TypedDict):
     failover_ms: NotRequired[float]  # until a new leader first committed an entry
     node: NotRequired[str]
     halted_ms: NotRequired[float]  # in which the node was down or paused
-    outlasted: NotRequired[str]  # the last fault, which was healed ``after_heal_ms`` before the end
+    outlasted: NotRequired[str]  # a fault that was healed ``after_heal_ms`` before the end
     after_heal_ms: NotRequired[float]
+    next_fault: NotRequired[str]  # a fault that began after that heal, and before the end
     backoff_ms: NotRequired[float]  # from that heal to TCP's next retransmission between the node and a leader
 
 

@@ -10,7 +10,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from raftmon.driver.analysis.account.reading import read_stalls
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Stall
+from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Fault, Stall
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import client_outages, find_request_outages
 from raftmon.driver.histories.history import NEVER, Columns, History, Integers
@@ -31,6 +31,15 @@ class _Requests(NamedTuple):
     call_ns: Integers
     return_ns: Integers
     is_answered: NDArray[np.bool_]
+
+
+class _Aftermath(NamedTuple):
+    """A time without any fault, from the heal of one to the start of the next or to the end of an outage."""
+
+    length_ns: int
+    heal_ns: int
+    healed_fault: str
+    next_fault: str = ""
 
 
 def add_outages(
@@ -122,17 +131,31 @@ def _ends_with_timeout(outage: OutageRow, account: Account, requests: _Requests,
 
 
 def _add_aftermath(outage: OutageRow, account: Account) -> None:
-    """Add for how long a node's process did not run, and by how much the outage outlasted its last fault."""
+    """Add for how long a node's process did not run, and by how much the outage outlasted a fault."""
     start_ns, stop_ns = account.locate(outage)
     halts = (each for each in (*account.log.downtimes, *account.log.pauses) if each.node == outage["node"])
     halted_ns = sum(max(min(each.stop_ns or stop_ns, stop_ns) - max(each.start_ns, start_ns), 0) for each in halts)
     outage["halted_ms"] = round(halted_ns / 1e6, 1)
 
-    faults = (each for each in account.faults if each.has_acted and each.overlaps(start_ns, stop_ns))
-    heal_ns, name = max(((each.stop_ns or NEVER, each.name) for each in faults), default=(NEVER, ""))
-    if stop_ns - heal_ns >= _NOTABLE_NS:
-        outage["outlasted"] = name
-        outage["after_heal_ms"] = round((stop_ns - heal_ns) / 1e6, 1)
+    faults = [each for each in account.faults if each.has_acted and each.overlaps(start_ns, stop_ns)]
+    longest = max(_list_aftermaths(faults, stop_ns), default=None)
+    if longest is None or longest.length_ns < _NOTABLE_NS:
+        return
+    outage["outlasted"] = longest.healed_fault
+    outage["after_heal_ms"] = round((stop_ns - longest.heal_ns) / 1e6, 1)
+    if longest.next_fault:
+        outage["next_fault"] = longest.next_fault
+
+
+def _list_aftermaths(faults: Sequence[Fault], stop_ns: int) -> Iterator[_Aftermath]:
+    """Yield the times after the faults of an outage that ends at ``stop_ns``."""
+    for fault in faults:
+        if (heal_ns := fault.stop_ns) is None:
+            continue
+        remaining = [(each.start_ns, each.name) for each in faults if (each.stop_ns or NEVER) > heal_ns]
+        until_ns, next_fault = min(remaining, default=(stop_ns, ""))
+        if until_ns > heal_ns:
+            yield _Aftermath(until_ns - heal_ns, heal_ns, fault.name, next_fault)
 
 
 def _add_backoff(outage: OutageRow, account: Account, stalls: Sequence[Stall]) -> None:

@@ -128,9 +128,14 @@ def describe_node_outage(outage: OutageRow) -> str:
 
     if "backoff_ms" in outage:
         text += f": TCP had backed off, and took {format_duration(outage['backoff_ms'])} to retransmit"
-        if not at_least and outage["after_heal_ms"] - outage["backoff_ms"] < _NOTABLE_MS:
-            return text
-    return f"{text}; {CUT_OFF}" if at_least else text + _describe_timeout(outage)
+    if "next_fault" in outage:
+        text += f"; {outage['next_fault']} began before it recovered"
+
+    if at_least:
+        return f"{text}; {CUT_OFF}"
+    if "backoff_ms" in outage and outage["after_heal_ms"] - outage["backoff_ms"] < _NOTABLE_MS:
+        return text
+    return text + _describe_timeout(outage)
 
 
 def _describe_nodes(outages: Sequence[OutageRow]) -> list[str]:

@@ -51,6 +51,22 @@ def test_an_outage_of_a_node_outlasts_its_fault(tmp_path, monkeypatch, stall, wh
     assert describe_node_outage(outage) == f"n3 served no client for 6.7 s, 3.3 s of it after cut had healed{why}"
 
 
+@pytest.mark.parametrize(
+    ("kill_ms", "clause"),
+    [
+        ((7000, 8000), "3.3 s of it after cut had healed; kill began before it recovered"),
+        ((4500, 5000), "2.7 s of it after kill had healed"),
+        ((4000, 8000), "during cut and kill"),
+    ],
+)
+def test_a_later_fault_does_not_hide_that_an_outage_outlasted_the_first(tmp_path, kill_ms, clause):
+    faults = [Fault("cut", 1000 * MS, 4400 * MS, "cut"), Fault("kill", kill_ms[0] * MS, kill_ms[1] * MS, "kill")]
+    history = History([*ask("n1"), *ask("n3", 1000, 7700)])
+    account = outages.add_outages(Account(raft=elect_n1(0), faults=faults), RunFolder(tmp_path), history, FACTS)
+
+    assert list(map(describe_node_outage, account.node_outages)) == [f"n3 served no client for 6.7 s, {clause}"]
+
+
 @pytest.mark.parametrize("facts", [FACTS, RunFacts()], ids=["ended", "live"])
 @pytest.mark.parametrize(
     ("wait_ms", "outage_ms", "clause"),
