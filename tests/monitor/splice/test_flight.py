@@ -7,6 +7,7 @@ import random
 import pytest
 
 from raftmon.monitor.packets.view import ACK, SYN
+from raftmon.monitor.splice.flight import Flight, PathEstimate
 from raftmon.monitor.splice.segments import OutgoingSegment, build, parse, sack_option
 from raftmon.monitor.splice.splicer import Splicer
 from tests.monitor.splice.model import Pass, template
@@ -110,3 +111,12 @@ def test_nothing_is_repeated_while_its_answer_may_wait_in_the_queue():
     path.splicer.has_read_until = lambda time_ns: time_ns < path.now_ns - 500 * MS
 
     assert (path.transfer(5 * MSS), path.packets) == (500, 5)
+
+
+def test_only_the_early_acknowledgements_of_a_burst_are_skipped_and_no_duplicate():
+    flight = Flight(PathEstimate())
+    for start in range(0, 1000, 100):
+        flight.add(start, start + 100, 0)
+
+    assert not flight.skip_ack(100, 100, now_ns=9_000_000)
+    assert [acked for acked in (100, 200, 200, 300, 900, 1000) if flight.skip_ack(acked, 100, 0)] == [100, 200, 300]

@@ -86,6 +86,14 @@ def test_most_packets_of_a_spliced_message_of_etcd_are_only_skimmed(monkeypatch,
 
     assert (system.decode(transfer.received), transfer.retransmissions) == (messages, 0)
     assert translate.call_count < 100  # of 200 segments and 200 acknowledgements
+
+
+@every_system
+def test_the_end_of_a_long_spliced_message_does_not_overtake_its_beginning(system):
+    transfer, _ = begin(system, IDLE, window=4)
+
+    transfer.write(system.encode([(1, random.Random(1).randbytes(20_000))], random.Random(1)), FULL).run()
+
     starts = [parse(packet).seq for packet in transfer.left if len(parse(packet).payload) > 1]
     assert all(distance(later, earlier) > 0 for earlier, later in itertools.pairwise(starts))
 
