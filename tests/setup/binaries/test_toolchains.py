@@ -61,4 +61,4 @@ def test_packages_are_counted_with_the_flags_of_the_build(tmp_path: Path, monkey
     monkeypatch.setenv("PATH", str(go.parent), prepend=os.pathsep)
     Go(tmp_path).build("x", ".", tmp_path, ["-tags", "two"], tmp_path / "x")
     asked = (tmp_path / "asked").read_text().splitlines()
-    assert asked == ["list -deps -tags two .", f"build -v -tags two -o {tmp_path}/x ."]
+    assert asked == ["list -deps -tags two .", f"build -v -gcflags=all=-dwarf=false -tags two -o {tmp_path}/x ."]
