@@ -34,15 +34,15 @@ def give_way() -> None:
 _WORKING = b"RD"  # runs or wants to, or waits for a disk
 _LOOK_S = 0.0002
 _NAP_S = 0.00002
-_CAREFUL_CHECKS = 5  # calls after another process has used the CPU, in which each thread is checked
+_CAREFUL_CHECKS = 5  # calls after another process has used the CPU, in which each thread is checked twice
 _CPU_CLOCK = 2  # clock_getcpuclockid(3): the CPU time of all threads of a process
 
 
 class QuiescenceWatcher:
     """Watches all threads of some processes. Call ``watch`` again if threads or processes may have been added.
 
-    Usually the state of each thread is read. There is a faster way if all share this process's only CPU and never wait
-    for a disk (``on_disk``). They then sleep if none of them runs while this thread sleeps.
+    Usually the state of each thread is read twice. There is a faster way if all share this process's only CPU and never
+    wait for a disk (``on_disk``). The states are then read only once, after none has run while this thread slept.
     """
 
     def __init__(self, *, on_disk: bool = True) -> None:
@@ -97,14 +97,15 @@ class QuiescenceWatcher:
             if turns == turns_before or self._used_ns() != used_ns:
                 return False
             # If this thread had to wait for the CPU, a foreign process had it, and may have kept a watched thread from
-            # running. The next few calls then also read the state of each thread.
+            # running. The next few calls then also wait longer.
             if waited_ns > waited_before_ns:
                 self._careful_checks_left = _CAREFUL_CHECKS
 
         if self._careful_checks_left:
             self._careful_checks_left -= 1
             return self._all_threads_sleep()
-        return True
+        # This thread displaces a foreign process of low priority without a wait, so only the states give certainty.
+        return not self._is_any_thread_working() and self._used_ns() == used_ns
 
     def _read_schedstat(self) -> tuple[int, int]:
         """Return how long this thread has waited for a CPU (ns), and how often it got one (schedstat)."""
@@ -124,18 +125,23 @@ class QuiescenceWatcher:
         """Whether every thread sleeps now and a little later, because one may have been about to wake another."""
         for _ in range(2):
             time.sleep(_LOOK_S)
-            for thread, file in self._stat_files.items():
-                try:
-                    text = os.pread(file, 48, 0)
-                except OSError:  # it has ended
-                    os.close(self._stat_files.pop(thread))
-                    return False
-
-                state = text[text.rindex(b")") + 2]  # the file begins with "PID (NAME) STATE"
-                if state in _WORKING:
-                    self._stat_files = {thread: file, **self._stat_files}  # check this thread first next time
-                    return False
+            if self._is_any_thread_working():
+                return False
         return True
+
+    def _is_any_thread_working(self) -> bool:
+        for thread, file in self._stat_files.items():
+            try:
+                text = os.pread(file, 48, 0)
+            except OSError:  # it has just ended
+                os.close(self._stat_files.pop(thread))
+                return True
+
+            state = text[text.rindex(b")") + 2]  # the file begins with "PID (NAME) STATE"
+            if state in _WORKING:
+                self._stat_files = {thread: file, **self._stat_files}  # check this thread first next time
+                return True
+        return False
 
     def close(self) -> None:
         """Stop watching, and close all files."""

@@ -27,6 +27,13 @@ while True:
     while time.perf_counter() < until: pass
     time.sleep(random.uniform(2e-5, 3e-4))
 """
+SPINS = "while True: pass"
+SPINS_WHEN_IDLE = f"""
+import os
+os.setsid()
+os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
+{SPINS}
+"""
 
 
 def seen_until_it_sleeps(*, on_disk: bool, times: int = 10) -> None:
@@ -51,13 +58,15 @@ def test_who_works_is_seen_until_it_sleeps(on_disk):
     seen_until_it_sleeps(on_disk=on_disk)
 
 
-@pytest.mark.parametrize("strangers", [0, 3])
+@pytest.mark.parametrize(
+    "strangers", [[], [COMES_AND_GOES] * 3, [SPINS, SPINS, SPINS_WHEN_IDLE]], ids=["alone", "busy", "idle policy"]
+)
 def test_who_works_on_our_processor_is_seen_until_it_sleeps(strangers):
     """As a stranger leaves the processor, either we or the busy one may be next."""
 
     def work() -> None:
         pin_to_one_cpu(1)
-        others = [subprocess.Popen([sys.executable, "-c", COMES_AND_GOES]) for _ in range(strangers)]
+        others = [subprocess.Popen([sys.executable, "-c", code]) for code in strangers]
         try:
             seen_until_it_sleeps(on_disk=False, times=20)
         finally:
