@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import subprocess
 import sys
@@ -26,13 +27,6 @@ while True:
     until = time.perf_counter() + random.uniform(2e-5, 3e-4)
     while time.perf_counter() < until: pass
     time.sleep(random.uniform(2e-5, 3e-4))
-"""
-SPINS = "while True: pass"
-SPINS_WHEN_IDLE = f"""
-import os
-os.setsid()
-os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-{SPINS}
 """
 
 
@@ -58,15 +52,13 @@ def test_who_works_is_seen_until_it_sleeps(on_disk):
     seen_until_it_sleeps(on_disk=on_disk)
 
 
-@pytest.mark.parametrize(
-    "strangers", [[], [COMES_AND_GOES] * 3, [SPINS, SPINS, SPINS_WHEN_IDLE]], ids=["alone", "busy", "idle policy"]
-)
+@pytest.mark.parametrize("strangers", [0, 3])
 def test_who_works_on_our_processor_is_seen_until_it_sleeps(strangers):
     """As a stranger leaves the processor, either we or the busy one may be next."""
 
     def work() -> None:
         pin_to_one_cpu(1)
-        others = [subprocess.Popen([sys.executable, "-c", code]) for code in strangers]
+        others = [subprocess.Popen([sys.executable, "-c", COMES_AND_GOES]) for _ in range(strangers)]
         try:
             seen_until_it_sleeps(on_disk=False, times=20)
         finally:
@@ -76,6 +68,17 @@ def test_who_works_on_our_processor_is_seen_until_it_sleeps(strangers):
 
     with ThreadPoolExecutor(1) as thread:  # which keeps its processor and its policy to itself
         thread.submit(work).result()
+
+
+def test_a_process_that_waits_for_the_cpu_is_not_idle(monkeypatch):
+    """The kernel gives these figures while a process of the policy SCHED_IDLE has the CPU during both naps."""
+    turns = itertools.count()
+    monkeypatch.setattr(QuiescenceWatcher, "_used_ns", lambda _: 0)
+    monkeypatch.setattr(QuiescenceWatcher, "_read_schedstat", lambda _: (0, next(turns)))
+
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(pin_to_one_cpu, 1).result()
+        thread.submit(seen_until_it_sleeps, on_disk=False).result()
 
 
 def test_a_cluster_keeps_to_one_processor_and_its_neighbour_to_another():
