@@ -143,7 +143,7 @@ def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str]
     path = folder.path / _MESSAGES
     if not path.is_file() or path.is_symlink():
         return
-    # A damaged database is left out. The file is written last and anew, so that no free page has an old row.
+    # A damaged database is left out. The file is written last and from scratch, so that no free page has an old row.
     with (
         contextlib.suppress(sqlite3.DatabaseError, InputError),
         contextlib.closing(open_store(path)) as source,

@@ -130,11 +130,12 @@ const Subjects = {
 
   fromElection(election) {
     const { candidate, winner, term, start, stop } = election;
+    const duration = formatDuration((stop - start) * 1000);
     return {
       title: `${candidate} ${winner === candidate ? "wins" : "runs for"} term ${term}`, t: start,
       fields: [
         ["started", formatTime(start)], ["cause", election.text],
-        ["result", winner ? `${winner} leads after ${formatDuration((stop - start) * 1000)}` : "no winner was seen"],
+        ["result", winner ? `${winner} leads after ${duration}, including any pre-vote` : "no winner was seen"],
       ],
       find: (table) => findElection(table, election),
     };
