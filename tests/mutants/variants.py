@@ -102,6 +102,15 @@ _RANKS_TERMS = (
         '@\n        if (request["lastLogTerm"], request["lastLogIndex"]) < (self.log[-1]["term"], self.last_index):\n'
         '            return {"term": self.term, "voteGranted": False}',
     ),
+    # A candidate that was refused for its log waits longer, as with Openraft's smaller_log_timeout. Otherwise its term,
+    # which no voter adopts, stays ahead, and its refusals depose each candidate that could win.
+    Edit(
+        'if reply["voteGranted"] and',
+        'if reply["term"] < request["term"]:\n'
+        "                    self.reset_timer()\n"
+        "                    self.election_due_s += 2 * ELECTION_S[1]\n"
+        "                @",
+    ),
 )
 _BISECTS_LOG = (
     Edit("        step = 1\n", "        next_index = max(1, next_index // 2)\n"),
