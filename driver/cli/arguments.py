@@ -9,7 +9,13 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NoReturn
 
-from raftmon.driver.cli.guesses import correct_values, hint_for_choice, hint_for_unrecognized, translate_options
+from raftmon.driver.cli.guesses import (
+    correct_values,
+    describe_foreign_login,
+    hint_for_choice,
+    hint_for_unrecognized,
+    translate_options,
+)
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.quantities import duration_s
 from raftmon.driver.wrapping import terminal_columns, wrap_line
@@ -113,6 +119,8 @@ class CommandParser(argparse.ArgumentParser):
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """Parse the arguments. If wanted, also list the options that the user wrote, in ``given_options``."""
         if args is not None and not self._takes_command_line:
+            if problem := describe_foreign_login(args, self._option_string_actions):
+                self.error(problem)
             args = translate_options(args, self._option_string_actions)
             if any(word.startswith("--system-option") for word in args):
                 from raftmon.adapters.registry import hide_in_command  # most commands need no system

@@ -8,6 +8,7 @@ import os
 from collections.abc import Collection, Sequence
 
 from raftmon.setup.errors import suggestion
+from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE
 from raftmon.setup.util.shell_commands import format_command
 
 SCRIPT_NAMES = (
@@ -36,6 +37,8 @@ _SIMILAR_OPTIONS = {
     "--tail": "--follow",
 }
 """Options of Jepsen, Maelstrom and other tools whose values differ from those of ours."""
+_LOGIN_OPTIONS = ("--user", "--password")
+"""Options of etcdctl whose values no error may repeat."""
 _COMMAND_HINTS = {
     "report": "each run writes its report, the newest to store/latest/report.html; `raftmon serve` shows them all",
     "completion": "write `raftmon --completion bash`, or zsh or fish",
@@ -60,6 +63,18 @@ def translate_options(words: Sequence[str], known: Collection[str]) -> list[str]
         is_foreign = name not in known and _SAME_OPTIONS.get(name) in known
         translated.append(f"{_SAME_OPTIONS[name]}{sign}{value}" if is_foreign else word)
     return [*translated, *words[len(own_words) :]]
+
+
+def describe_foreign_login(words: Sequence[str], known: Collection[str]) -> str:
+    """Return the error for a login in etcdctl's form, without its password, or an empty text."""
+    own_words = itertools.takewhile(lambda word: word != "--", words)
+    names = (word.partition("=")[0] for word in own_words)
+    option = next((name for name in names if name in _LOGIN_OPTIONS), None)
+    if option is None:
+        return ""
+    if "--system-option" not in known:
+        return f"there is no option {option}: leave it out"
+    return f"there is no option {option}: write --system-option user=NAME, and set {PASSWORD_VARIABLE}"
 
 
 def hint_for_unrecognized(command: str, words: Sequence[str], known: Collection[str]) -> str:

@@ -96,6 +96,22 @@ def test_another_guess_gets_the_right_command(capsys, words, hint):
     assert hint in refused(capsys, *words.split())
 
 
+@pytest.mark.parametrize(
+    ("words", "hint"),
+    [
+        ("run --user root:hunter2", "--system-option user=NAME"),
+        ("run --password=hunter2", "RAFTMON_PASSWORD"),
+        ("test --user root:hunter2 sanity", "--system-option user=NAME"),
+        ("timeline --user=root:hunter2", "leave it out"),
+    ],
+)
+def test_a_login_as_for_etcdctl_is_refused_without_its_password(capsys, words, hint):
+    error = refused(capsys, *words.split())
+
+    assert hint in error
+    assert "hunter2" not in error
+
+
 def test_the_hints_know_every_script():
     assert set(SCRIPT_NAMES) == {*SCRIPTS, "all"}
 
