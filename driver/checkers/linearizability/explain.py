@@ -114,6 +114,8 @@ def describe_violation(violation: ZoneConflict, columns: Columns, scale: Scale, 
             text = _describe_chain_order(operations, labels)
         case Conflict.ZONES:
             text = _describe_zone_conflict(operations, labels)
+        case Conflict.INITIAL if operations[-1].f == "read" and operations[-1].node is not None:
+            text = _describe_stale_read(operations[-1], operations[0], scale)
         case Conflict.INITIAL:
             text = f"{last} saw the initial value, though {first} had ended before it began"
     return on_key(key) + text

@@ -45,6 +45,11 @@ def test_a_stale_read_is_told_with_its_node_and_its_age(newer):
     assert find_offender(row["counterexample"])["index"] == READ.index
 
 
+def test_a_read_that_misses_the_first_write_has_the_same_sentence():
+    row = check(FIRST, op(1, "read", None, 50, "n2"))
+    assert row["text"] == "on key 'k3', a read through n2 returned null, although 6 had replaced it 39 ms earlier"
+
+
 def test_the_offender_of_a_read_from_the_future_is_the_read():
     row = check(op(0, "read", 6, 1, "n2"), op(1, "write", 6, 10, "n1"))
     assert find_offender(row["counterexample"])["f"] == "read"
