@@ -94,11 +94,14 @@ def main(middle, python, etcd, folder):
             )
         )
 
-    def appends():
+    def list_links():
+        """Return the links with appends, once there are two: a leader can be elected before the third node is up."""
         done = subprocess.run(
             [*command, "messages", str(out), "--kind", "MsgApp", "--format", "json"], capture_output=True
         )
-        return done.returncode == 0 and json.loads(done.stdout)
+        appends = json.loads(done.stdout) if done.returncode == 0 else []
+        links = sorted({f"{append['from']}->{append['to']}" for append in appends})
+        return links if len(links) >= 2 else None
 
     def delayed():
         done = subprocess.run([*command, "ctl", "--run", str(out), "--json", "stats"], capture_output=True)
@@ -106,9 +109,9 @@ def main(middle, python, etcd, folder):
         return stats and stats["messages"]["sent"] and stats["delayed"] and stats
 
     try:
-        found = until(appends, "appends in the record")
+        links = until(list_links, "appends on two links in the record")
         stats = until(delayed, "delayed messages and packets")
-        said = {"links": sorted({f"{m['from']}->{m['to']}" for m in found}), "failed": stats["messages"]["failed"]}
+        said = {"links": links, "failed": stats["messages"]["failed"]}
     finally:
         for process in servers:
             process.kill()
