@@ -9,15 +9,17 @@ import time
 from pathlib import Path
 
 import orjson
+from pyroute2 import IPRoute
 
 from raftmon.monitor.config import MonitorConfig
 from raftmon.monitor.control.client import wait_until_ready
 from raftmon.setup.network.firewall import Firewall
-from raftmon.setup.network.namespaces import Network, in_namespace
+from raftmon.setup.network.namespaces import Network, in_namespace, set_sysctls
 from raftmon.setup.process.forking import start_program
 from raftmon.setup.topology import Topology
 
 PORT = 2380
+_RTAX_RTO_MIN = 13  # linux/rtnetlink.h
 
 
 def until(condition, timeout_s=15.0):
@@ -145,6 +147,19 @@ def exchange(dialled, data):
         got += piece
     sender.join()
     return got
+
+
+def postpone_retransmissions(*namespaces):
+    """Let new connections of these hosts send no data twice within a minute, for tests that count packets.
+
+    Otherwise TCP repeats the last segment of a burst if the monitor has no CPU for a few ms, and any after 200 ms.
+    """
+    metrics = {"rto_min": 60_000, "lock": 1 << _RTAX_RTO_MIN}
+    for namespace in namespaces:
+        with in_namespace(namespace), IPRoute() as netlink:
+            set_sysctls(ipv4__tcp_early_retrans=0)
+            (route,) = netlink.get_default_routes(socket.AF_INET)
+            netlink.route("replace", dst="default", gateway=route.get_attr("RTA_GATEWAY"), metrics=metrics)
 
 
 def retransmitted(connection):

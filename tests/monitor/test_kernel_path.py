@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.machine import is_in_user_namespace, needs_compiler, skip_without_kernel_path
-from tests.monitor.live import Live, echo, exchange, retransmitted, until
+from tests.monitor.live import Live, echo, exchange, postpone_retransmissions, retransmitted, until
 
 pytestmark = [pytest.mark.net, pytest.mark.programs("tshark")]
 
@@ -81,6 +81,7 @@ def test_a_rule_holds_from_the_moment_it_is_there_and_on_its_link_alone(live):
 
 def test_the_record_has_everything_in_the_order_in_which_it_happened(live):
     """One direction is judged, the other passes: each answer must stand behind what it answers."""
+    postpone_retransmissions("n1", "n2")
     dialled, accepted = live.connect()
     echo(accepted)
     live.client.add("n2 -> n1 accept")
@@ -106,6 +107,7 @@ def test_steps_of_the_wall_clock_disturb_neither_the_order_nor_the_verdict(tmp_p
 
     with Live(tmp_path, leave_to_kernel=True) as live, steps.open("ab", buffering=0) as step_times:
         monkeypatch.undo()
+        postpone_retransmissions("n1", "n2")
         dialled, accepted = live.connect()
         echo(accepted)
         live.client.add("n2 -> n1 accept")

@@ -14,7 +14,7 @@ from raftmon.monitor.control.client import MonitorClient
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.network.namespaces import in_namespace
 from tests.machine import has_ipv6
-from tests.monitor.live import PORT, Live, echo, exchange, retransmitted, tshark, until
+from tests.monitor.live import PORT, Live, echo, exchange, postpone_retransmissions, retransmitted, tshark, until
 
 pytestmark = pytest.mark.net
 
@@ -100,6 +100,7 @@ def test_a_drop_rule_cuts_one_direction_at_once_and_its_packets_say_so(live):
 
 @pytest.mark.programs("tshark")
 def test_a_delayed_packet_takes_that_long_and_is_not_late(live):
+    postpone_retransmissions("n1", "n2")
     dialled, accepted = live.connect()
     echo(accepted)
     live.client.add("n1->n2 delay 40ms")

@@ -11,7 +11,7 @@ from raftmon.monitor.attach.chains import parse_hosts, plan
 from raftmon.monitor.config import MonitoredHost
 from raftmon.monitor.control.client import MonitorClient, wait_until_ready
 from raftmon.setup.errors import InputError
-from tests.monitor.live import tshark, until
+from tests.monitor.live import postpone_retransmissions, tshark, until
 
 RAFTMON = [sys.executable, "-c", "import sys; from raftmon.driver.cli import main; sys.exit(main())"]
 
@@ -169,6 +169,7 @@ def attached(folder, *options, prefix=()):
 @pytest.mark.net
 @pytest.mark.programs("ip", "tshark")
 def test_traffic_in_namespaces_raftmon_did_not_make_is_judged_and_recorded(foreign, tmp_path):
+    postpone_retransmissions("a")
     router = ("ip", "netns", "exec", "r")
     before = chains(*router)
     a = Node("192.168.1.2", 2380, "ip", "netns", "exec", "a")
