@@ -15,6 +15,7 @@ from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.clients.plan import ClientPlan
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Topology
+from raftmon.setup.util.waiting import eventually
 
 
 @pytest.fixture
@@ -39,6 +40,15 @@ def run(fleet, duration_s=0.3):
     fleet.start()
     fleet.wait_connected()
     fleet.begin(time.monotonic_ns(), duration_s)
+    return fleet.join()
+
+
+def run_operations(fleet, least_ok=200):
+    fleet.start()
+    fleet.wait_connected()
+    fleet.begin(time.monotonic_ns(), 3600)
+    eventually(lambda: fleet.stats().ok >= least_ok, f"{least_ok} successful operations", 60)
+    fleet.stop()
     return fleet.join()
 
 
@@ -67,7 +77,7 @@ def system_file(tmp_path, client_body):
 
 @pytest.mark.slow
 def test_every_event_is_paired_and_counted(fleets, tmp_path):
-    stats = run(fleets())
+    stats = run_operations(fleets())
     seen = events(tmp_path)
     kinds = Counter(event["type"] for event in seen)
     assert kinds["invoke"] == kinds["ok"] + kinds["fail"] + kinds["info"] > 100
@@ -90,7 +100,7 @@ def test_several_hosts_share_the_slots_and_one_history(fleets, tmp_path):
 
 @pytest.mark.slow
 def test_a_process_does_one_thing_at_a_time_and_no_id_comes_back_after_info(fleets, tmp_path):
-    run(fleets(options={"lie": "timeout-lost", "lie_probability": 0.2}))
+    run_operations(fleets(options={"lie": "timeout-lost", "lie_probability": 0.2}))
     ended, busy = set(), set()
     for event in sorted(events(tmp_path), key=lambda event: (event["time_ns"], event["type"] == "invoke")):
         process = event["process"]
@@ -119,14 +129,7 @@ def test_a_system_without_nodes_runs(fleets, tmp_path):
 
 @pytest.mark.slow
 def test_a_rate_is_kept_and_not_passed(fleets, tmp_path):
-    fleet = fleets("nothing", rate=200.0)
-    fleet.start()
-    fleet.wait_connected()
-    fleet.begin(time.monotonic_ns(), 3600)
-    while fleet.stats().ok < 200:
-        time.sleep(0.01)
-    fleet.stop()
-    fleet.join()
+    run_operations(fleets("nothing", rate=200.0))
 
     # Each of the four clients has an operation due every 20 ms. It may be late, but skips none and is never early.
     calls = [event for event in events(tmp_path) if event["type"] == "invoke"]
@@ -222,7 +225,7 @@ def test_hosts_end_when_the_driver_is_gone(fleets):
 
 @pytest.mark.slow
 def test_the_lies_told_are_in_the_runs_folder(fleets, tmp_path):
-    run(fleets(options={"lie": "lost-write,phantom-read", "lie_probability": 0.2}))
+    run_operations(fleets(options={"lie": "lost-write,phantom-read", "lie_probability": 0.2}))
     lies = [json.loads(line) for line in (tmp_path / "lies.jsonl").read_text().splitlines()]
     assert {lie["lie"] for lie in lies} == {"lost-write", "phantom-read"}
     done = {(event["process"], event["f"], event["key"], str(event["value"])) for event in events(tmp_path)}
