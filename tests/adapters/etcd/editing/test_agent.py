@@ -86,7 +86,8 @@ def agent(peer: Peer, closed_port) -> Any:
 
 def test_the_first_message_to_a_restarted_node_arrives(peer: Peer, agent: PostAgent) -> None:
     agent.post("n1", b"before")
-    eventually(lambda: peer.got == [b"before"], "the first message")
+    eventually(lambda: ended(agent) == 1, "the response to the first message")
+    assert peer.got == [b"before"]
     with started_again(peer) as again:
         agent.post("n1", b"after")
         eventually(lambda: ended(agent) == 2, "the second message")
@@ -96,7 +97,8 @@ def test_the_first_message_to_a_restarted_node_arrives(peer: Peer, agent: PostAg
 
 def test_a_message_is_made_anew_for_a_member_that_was_replaced(peer: Peer, agent: PostAgent) -> None:
     agent.post("n1", lambda ids: str(ids["n1"]).encode())
-    eventually(lambda: peer.got == [b"7"], "the first message")
+    eventually(lambda: ended(agent) == 1, "the response to the first message")
+    assert peer.got == [b"7"]
     with started_again(peer, member=8) as again:
         again.refuses = 8
         agent.post("n1", lambda ids: str(ids["n1"]).encode())
@@ -107,7 +109,8 @@ def test_a_message_is_made_anew_for_a_member_that_was_replaced(peer: Peer, agent
 def test_a_member_whose_name_a_restarted_node_has_not_read_yet_keeps_its_id(peer: Peer, agent: PostAgent) -> None:
     peer.members["n2"] = 9
     agent.post("n1", lambda ids: str(ids["n2"]).encode())
-    eventually(lambda: peer.got == [b"9"], "the first message")
+    eventually(lambda: ended(agent) == 1, "the response to the first message")
+    assert peer.got == [b"9"]
     with started_again(peer) as again:
         agent.post("n1", lambda ids: str(ids["n2"]).encode())
         eventually(lambda: ended(agent) == 2, "the second message")
