@@ -35,9 +35,9 @@ class Isolate:
 """
 
 
-def run(store, *options, **how):
+def run(store, *options, duration_s=2, **how):
     """Return the finished process and the folder of a short run."""
-    done = raftmon("run", "--duration", 2, "--rate", 20, "--seed", 14, "--store", store, *options, **how)
+    done = raftmon("run", "--duration", duration_s, "--rate", 20, "--seed", 14, "--store", store, *options, **how)
     return done, RunFolder((store / "latest").resolve())
 
 
@@ -115,12 +115,13 @@ cluster.recorded("n1").write("x", 1)
 
 
 def halt_by_fault(store):
-    run(store, "--fault", "kill-n2@0.2s..0.6s,pause-n2@1.4s..1.7s")
+    # The kill may wait 0.7 s for a health check, and n2 must run again before it is paused.
+    run(store, "--fault", "kill-n2@0.2s..0.6s,pause-n2@3s..3.3s", duration_s=5)
 
 
 def halt_by_rule(store):
     rules = ("--rule", "n1->n2 pause n2 300ms @0.2s..", "--rule", "n1->n2 kill n2 @1.5s..")
-    run(store, "--fault", "none", "--leader", "n1", *rules)
+    run(store, "--fault", "none", "--leader", "n1", *rules, duration_s=4)
 
 
 def halt_in_test(store):
