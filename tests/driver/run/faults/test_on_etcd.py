@@ -34,8 +34,10 @@ def test_members_change_while_clients_work_and_nothing_is_lost(cluster, clients,
 def test_followers_join_anew_as_learners_and_vote_in_the_end(cluster, clients, history):
     node = cluster.inner.topology.host(cluster.leader())
     before = cluster.inner.capability(Members).members(node, 5.0)
-    with clients.working(at_least=50, rate=RATE), cluster.fault("join-as-learners") as effect:
-        assert set(effect.nodes) == set(cluster.followers())
+    with clients.working(at_least=50, rate=RATE):
+        followers = cluster.followers()  # the fault kills them in the background
+        with cluster.fault("join-as-learners") as effect:
+            assert set(effect.nodes) == set(followers)
     members = etcd_http.call(f"{node.address}:{CLIENT_PORT}", "cluster/member/list", {}, 5.0)["members"]
     assert {one["name"] for one in members if one["ID"] != before[one["name"]]} == set(effect.nodes)
     assert not any(one.get("isLearner") for one in members)
