@@ -16,12 +16,15 @@ from tests.tools.leftovers import added, take
 pytestmark = pytest.mark.servers
 
 GOOD = """
+from raftmon.testing import eventually
+
 def test_a_write_survives_the_leader(cluster):
     cluster.client("n1").write("x", 1)
     old = cluster.leader()
     cluster.kill(old)
     rest = cluster.others(old)
     assert cluster.leader() in rest
+    eventually(lambda: cluster.answering() == rest, "both other nodes serving requests")
     assert cluster.client(rest[0]).read("x") == 1
 
 def test_clients_and_a_rule(cluster, monitor, clients, history):
