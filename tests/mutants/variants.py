@@ -61,6 +61,8 @@ _FOLLOWER_STORES_LATER = (
 )
 _LEADER_STORES_LATER = (*_COUNTS_STORED_ENTRIES, Edit("        self.persist(self.last_index)\n", ""))
 _STORED = "min(self.stored, previous + len(entries))"
+# A call must stay open while a test holds its response and takes further steps.
+_PATIENT_CALLS = Edit("CALL_S = 0.5", "CALL_S = 5.0")
 
 
 def _report(field: str, value: str) -> Edit:
@@ -165,7 +167,7 @@ LEGAL = {
     "reports_stored_match": ServerVariant(
         "a follower responds at once with its last stored entry as matchIndex, and stores in the background",
         _OF_ACKS,
-        [*_FOLLOWER_STORES_LATER, _report("matchIndex", _STORED), _count('reply["matchIndex"]')],
+        [*_FOLLOWER_STORES_LATER, _report("matchIndex", _STORED), _count('reply["matchIndex"]'), _PATIENT_CALLS],
     ),
     "reports_stored_end": ServerVariant(
         "the same, with the field lastLogIndex (libraft)",
