@@ -159,6 +159,7 @@ def test_a_report_with_an_origin_of_its_own_draws_all_that_it_has(browser, serve
         for name, canvas in (("its report", "#rows"), ("its linearization", "#canvas")):
             page.goto(server[0] + server[1][name])
             page.locator(canvas).wait_for()
+            page.evaluate("() => new Promise(requestAnimationFrame)")  # a page may load before it paints
             points = "canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height).data"
             drawn = f"(canvas => {points}.some(one => one))"
             assert page.evaluate(f"{drawn}(document.querySelector('{canvas}'))"), name
