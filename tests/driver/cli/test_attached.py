@@ -32,7 +32,8 @@ def test_a_cluster_of_somebody_else_is_decoded_ruled_and_asked(tmp_path):
         command = command_line("monitor", "--queue", 7, "--system", "etcd", "--install", "--record", out, *nodes)
         monitor = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, cwd=tmp_path)
         stack.callback(monitor.kill)
-        eventually((out / "monitor.sock").exists, "the control socket")
+        assert any("are installed" in line for line in monitor.stdout)  # it sees no packet until then
+        assert (out / "monitor.sock").exists()
         second = raftmon("monitor", "--queue", "7", "--install", "--record", tmp_path / "second", *nodes)
         assert second.returncode != 0
         assert "queue" in second.stderr
@@ -56,8 +57,11 @@ def test_a_cluster_of_somebody_else_is_decoded_ruled_and_asked(tmp_path):
         delivered = raftmon("ctl", "--run", out, "deliver", message["id"])
         assert delivered.returncode == 0, delivered.stderr
         client.write("x", 2)
-        stats = json.loads(raftmon("ctl", "--run", out, "--json", "stats").stdout)
-        assert stats["rules"]["r1"]["hits"] > 0
+
+        def count_hits():
+            return json.loads(raftmon("ctl", "--run", out, "--json", "stats").stdout)["rules"]["r1"]["hits"]
+
+        eventually(count_hits, "a dropped heartbeat")
         refused = raftmon("ctl", "--run", out, "add", "kill n1")
         assert (refused.returncode, "did not start the nodes" in refused.stderr) == (64, True)
         assert raftmon("timeline", out).returncode == 0
