@@ -129,12 +129,18 @@ class Survey:
             if is_lasting and not self._has_stalled(streak[0].time_s):
                 return FileReport(rows, mistake=self._describe_mistake(streak, rows))
 
-        # During an election, all nodes refuse alike, and there is nothing to compare.
-        is_idle = bool(self._list_lost()) and len(self._list_stored()) < _WRITES_PER_ROUND
-        self._idle_rounds += is_idle and are_ready
-        is_settled = not any(suspects) and (not is_idle or self._idle_rounds >= _MOST_IDLE_ROUNDS)
+        self._idle_rounds += are_ready and bool(self._list_lost())
+        is_settled = not any(suspects) and not self._awaits_leader()
         other_status = self._find_other_status(self._select(Meaning.NOT_LEADER))
         return FileReport(rows, warning=self._describe_missing(), is_settled=is_settled, other_status=other_status)
+
+    def _awaits_leader(self) -> bool:
+        """Whether an election seems to go on. All nodes refuse alike then, and there is nothing to compare."""
+        if len(self._list_stored()) >= _WRITES_PER_ROUND:
+            return False
+        if self._list_lost():  # these may be refusals, or writes that the server loses
+            return self._idle_rounds < _MOST_IDLE_ROUNDS
+        return bool(self._select(Meaning.NOT_LEADER))
 
     def _probe(self, node: Host, pending_keys: Sequence[str]) -> list[Probe]:
         """Send one round's requests to a node, until one gets no response. Also look for writes of the last round."""

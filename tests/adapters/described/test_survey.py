@@ -130,6 +130,21 @@ def test_a_cluster_that_stops_committing_is_no_mistake_of_the_file(tmp_path):
     assert not check(tmp_path, servers, are_ready=False).mistake
 
 
+def test_the_check_goes_on_while_all_nodes_say_that_they_do_not_lead(tmp_path):
+    lines = ["not_leader = ': 2'"]
+    servers = make_numeric_server()
+    respond = servers.respond
+    requests = itertools.count()
+    refusal = Response(True, with_status(2))
+    servers.respond = lambda *request: refusal if next(requests) < 90 else respond(*request)
+
+    report = check(tmp_path, servers, lines)
+
+    assert report.is_settled
+    assert report.other_status
+    assert report.other_status == check(tmp_path, make_numeric_server(), lines, rounds=1).other_status
+
+
 def test_the_proposed_patterns_take_no_other_status_for_a_success_or_a_missing_key(tmp_path):
     lines = list_lines(check(tmp_path, make_numeric_server()).mistake)
     patterns = Description(tmp_path / "mine.toml", REQUIRED + "\n".join(lines)).patterns
