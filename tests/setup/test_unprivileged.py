@@ -79,6 +79,7 @@ def test_make_run_works_from_a_fresh_clone_without_root(user):
     assert "VALID" in run.stdout
     assert "compiling faster modules into its cache" in run.stderr
     assert as_user(user, ".venv/bin/python", "-c", "import netfilterqueue").returncode == 0
+    end_all_of(entry.pw_uid)  # or the compiler removes its temporary files while they are examined
     assert not Path(entry.pw_dir, ".cache").exists()
     files = [path for folder in ("store", ".venv", ".cache") for path in (clone / folder).rglob("*")]
     assert files
