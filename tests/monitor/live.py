@@ -149,6 +149,12 @@ def exchange(dialled, data):
     return got
 
 
+def exchange_many(dialled):
+    """Exchange so many packets that one preemption of the monitor does not decide its time at p99."""
+    for _ in range(500):
+        exchange(dialled, b"x")
+
+
 def postpone_retransmissions(*namespaces):
     """Let new connections of these hosts send no data twice within a minute, for tests that count packets.
 

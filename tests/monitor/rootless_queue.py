@@ -10,7 +10,7 @@ from pathlib import Path
 
 import orjson
 
-from tests.monitor.live import Live, echo, exchange, until
+from tests.monitor.live import Live, echo, exchange, exchange_many, until
 
 FIRST_BURST = 10_000  # packets; doubled until the socket's buffer, whose size the system decides, has no room left
 
@@ -21,6 +21,7 @@ def quiet(folder):
         dialled, accepted = live.connect()
         echo(accepted)
         exchange(dialled, b"x" * 10_000)
+        exchange_many(dialled)
         return live.finish()
 
 
