@@ -197,7 +197,10 @@ class ScheduleExecutor:
         start = self._network.start
         flight = InFlightMessages(RelativeNames(start.term, start.index), beats=self._network.beats)
         flight.leaders[start.leader] = start.term
-        deadline_ns = result.began_ns + round(self._network.lasts_s * 1e9)
+
+        # Nodes with their own heartbeats have received all messages until now, so their election timers are fresh.
+        silent_since_ns = time.monotonic_ns() if self._network.beats else result.began_ns
+        deadline_ns = silent_since_ns + round(self._network.lasts_s * 1e9)
 
         try:
             while len(result.steps) < most_steps and time.monotonic_ns() < deadline_ns:

@@ -43,6 +43,20 @@ def test_each_step_leads_to_messages_and_answers() -> None:
     assert (played.wrong, played.missed) == (None, 0)
 
 
+@pytest.mark.parametrize(("beats", "steps"), [(True, WRITE), (False, [])])
+def test_late_messages_use_up_the_time_of_a_schedule_only_if_they_are_dropped(monkeypatch, beats, steps) -> None:
+    network = FakeNetwork()
+    network.beats = beats
+    executor = ScheduleExecutor(network)
+    clock_ns = time.monotonic_ns
+
+    def take_an_hour() -> None:
+        monkeypatch.setattr(time, "monotonic_ns", lambda: clock_ns() + 3600 * 10**9)
+
+    monkeypatch.setattr(executor, "_clear_late_messages", take_an_hour)
+    assert executor.play(RecordedSteps(WRITE)).steps == steps
+
+
 def test_terms_and_indexes_count_from_the_start() -> None:
     player = ScheduleExecutor(FakeNetwork())
     first, second = player.play(RecordedSteps(WRITE)), player.play(RecordedSteps(WRITE))
