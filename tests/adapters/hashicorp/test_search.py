@@ -28,8 +28,9 @@ class OldestFirst:
 def acknowledged(network: SplicedNetwork, times: int) -> None:
     """Play that until the write was acknowledged so often; every node has the same each time.
 
-    A schedule is over before a node could stand, so where the machine stood still a while, the answer is missing.
+    Where the machine stood still a while, a node may start an election, and the answer is missing.
     """
+    network.lasts_s = 10.0  # no message is withheld, so the schedule need not end within an election timeout
     with contextlib.closing(network), contextlib.closing(ScheduleExecutor(network)) as player:
         for _ in range(3 * times):
             played = player.play(OldestFirst())
