@@ -146,6 +146,21 @@ def test_a_refusal_has_the_grounds_that_messages_show(read):
     )
 
 
+@pytest.mark.parametrize(
+    ("asked_ms", "grounds"),
+    [(2001, "voted for itself"), (2015, "the log of n3 is behind: it ends at entry 10 of term 2")],
+)
+def test_an_append_that_may_have_overtaken_a_refusal_is_not_its_ground(read, asked_ms, grounds):
+    account = read(
+        message("MsgVote", "n2", "n1", 3, index=10, log_term=2, at_ms=2000),
+        message("MsgVote", "n3", "n2", 3, index=10, log_term=2, at_ms=asked_ms),
+        message("MsgVoteResp", "n1", "n2", 3, at_ms=2005),
+        message("MsgApp", "n2", "n1", 3, index=10, log_term=2, entries=[(3, 11, b"")], at_ms=2010),
+        message("MsgVoteResp", "n2", "n3", 3, reject=True, at_ms=2020),
+    )
+    assert describe_refusals(account.raft.refusals) == f"n3 is refused a vote for term 3 by n2 ({grounds})"
+
+
 def test_the_longest_outages_are_told_and_the_others_counted():
     told = outage_sentences(Account(outages=[{"start_s": 2.0 * number, "ms": 500.0 + number} for number in range(25)]))
     assert (len(told), told[-1]) == (21, "5 others were shorter.")
