@@ -161,6 +161,16 @@ def test_an_append_that_may_have_overtaken_a_refusal_is_not_its_ground(read, ask
     assert describe_refusals(account.raft.refusals) == f"n3 is refused a vote for term 3 by n2 ({grounds})"
 
 
+@pytest.mark.parametrize(("delay_ms", "refused_ms"), [(300, 2300), (1, 2800)])
+def test_a_late_refusal_has_waited_for_tcp_only_on_a_slow_link(read, monkeypatch, delay_ms, refused_ms):
+    monkeypatch.setattr(reading.Arrivals, "find_time_ns", lambda _, row: row["time_ns"] + delay_ms * MS)
+    account = read(
+        message("MsgVote", "n3", "n2", 3, index=9, log_term=2, at_ms=2000),
+        message("MsgVoteResp", "n2", "n3", 3, reject=True, at_ms=2800),
+    )
+    assert [refusal.time_ns for refusal in account.raft.refusals] == [refused_ms * MS]
+
+
 def test_the_longest_outages_are_told_and_the_others_counted():
     told = outage_sentences(Account(outages=[{"start_s": 2.0 * number, "ms": 500.0 + number} for number in range(25)]))
     assert (len(told), told[-1]) == (21, "5 others were shorter.")
