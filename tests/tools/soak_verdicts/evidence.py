@@ -51,7 +51,7 @@ class Period(NamedTuple):
 class Act(NamedTuple):
     """A fault or a rule as it was carried out. Without ``nodes`` it may have reached any.
 
-    ``links`` are those that a fault has recorded.
+    ``links`` are those that a fault has recorded. Its injection took the first ``injection_s`` of the period.
     """
 
     name: str
@@ -60,6 +60,7 @@ class Act(NamedTuple):
     nodes: frozenset[str]
     is_rule: bool = False
     links: frozenset[str] = frozenset()
+    injection_s: float = 0.0
 
     def reaches(self, *nodes: str) -> bool:
         return not self.nodes or not self.nodes.isdisjoint(nodes)
@@ -198,8 +199,14 @@ def _list_acts(plan: Plan, records: Sequence[dict[str, Any]], began_ns: int, end
         if record["start_ns"] is not None and not record["unavailable"]:
             nodes = {*record["nodes"], *(node for link in record["links"] for node in link.split("->"))}
             period = _convert(began_ns, record["start_ns"], record["stop_ns"])
+            in_force_ns = record.get("in_force_ns") or record["start_ns"]
             yield Act(
-                record["name"], effects[record["name"]], period, frozenset(nodes), links=frozenset(record["links"])
+                record["name"],
+                effects[record["name"]],
+                period,
+                frozenset(nodes),
+                links=frozenset(record["links"]),
+                injection_s=(in_force_ns - record["start_ns"]) / 1e9,
             )
     for rule in plan.rules:
         period = Period(-math.inf if rule.start_s is None else rule.start_s, rule.stop_s or ended_s)

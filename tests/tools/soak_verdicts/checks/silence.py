@@ -49,7 +49,8 @@ def check_silence(evidence: Evidence, outputs: Outputs) -> Iterator[Mistake]:
 
 def _find_certain_period(evidence: Evidence, act: Act) -> Period:
     """Return when an act was in force while the clients worked."""
-    return Period(max(act.period.start_s, 0), min(act.period.stop_s, evidence.plan.duration_s))
+    in_force_s = act.period.start_s + act.injection_s
+    return Period(max(in_force_s, 0), min(act.period.stop_s, evidence.plan.duration_s))
 
 
 def _list_due(evidence: Evidence, act: Act, period: Period) -> Iterator[_Due]:
