@@ -13,7 +13,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from concurrent.futures import CancelledError
+from concurrent.futures import CancelledError, Future
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -98,10 +98,10 @@ class _WorkerProxy(Worker[Request, Response]):
         # Dask would rebuild the dataclasses and containers among a task's arguments. It leaves a partial as it is.
         task = partial(_execute_on_host, self._name, start, self._site, request)
         future = self._submit(task)
-        self._wait_for_task(future)
+        future.add_done_callback(lambda _future: self._wake_up.set())
+        self._wait_for_task(future, lambda: future.status in ("finished", "error"))
 
-        response: Response
-        response, self.reusable = future.result()
+        response, self.reusable = self._fetch_result(future)
         if self._placement.move_to_unused_host(self._site.number):
             self.reusable = False  # the pool starts the next worker there
         return response
@@ -130,10 +130,24 @@ class _WorkerProxy(Worker[Request, Response]):
             if self._host is None:
                 self._pause()
 
-    def _wait_for_task(self, future: Any) -> None:
-        """Wait until a task has ended. Raises WorkerLost if its host dies, for which Dask would wait forever."""
-        future.add_done_callback(lambda _future: self._wake_up.set())
-        while future.status not in ("finished", "error"):
+    def _fetch_result(self, future: Any) -> tuple[Response, bool]:
+        """Return the result of a task that has ended. It lies on the host, which may still die."""
+        fetched: Future[tuple[Response, bool]] = Future()
+
+        def fetch() -> None:
+            try:
+                fetched.set_result(future.result())
+            except BaseException as error:  # the waiting thread raises it
+                fetched.set_exception(error)
+            self._wake_up.set()
+
+        threading.Thread(target=fetch, daemon=True).start()
+        self._wait_for_task(future, fetched.done)
+        return fetched.result()
+
+    def _wait_for_task(self, future: Any, is_done: Callable[[], bool]) -> None:
+        """Wait for a step of a task. Raises WorkerLost if its host dies, for which Dask would wait forever."""
+        while not is_done():
             if future.cancelled() or self._host not in self._placement.list_hosts():
                 future.cancel()
                 raise WorkerLost(f"{self._host} gave no result: this worker of Dask is gone")

@@ -43,6 +43,26 @@ def test_two_workers_one_killed_every_run_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+def test_a_run_is_repeated_if_its_host_dies_before_the_result_is_fetched(tmp_path: Path, monkeypatch) -> None:
+    import distributed
+
+    pool = DaskWorkers("local:1", lambda _text: None)
+    pids = list(pool.client.run(os.getpid).values())
+    fetch = distributed.Future.result
+
+    def kill_and_fetch(future, *arguments):
+        if pids:
+            assert future.status == "finished"
+            os.kill(pids.pop(), signal.SIGKILL)
+        return fetch(future, *arguments)
+
+    monkeypatch.setattr(distributed.Future, "result", kill_and_fetch)
+    with contextlib.closing(pool):
+        row = pool.once(["--system", "memory", "--duration", "1s", "--fault", "none"], tmp_path, timeout_s=60)
+    assert (row.verdict, pids) == ("valid", [])
+
+
+@pytest.mark.slow
 def test_what_fails_on_a_worker_is_given_back_and_closing_ends_a_run(tmp_path: Path) -> None:
     pool = DaskWorkers("local:1", lambda _text: None)
     with ThreadPoolExecutor(1) as threads, contextlib.closing(pool):
