@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.registry import with_server
 from raftmon.adapters.tls_identity import TlsIdentity
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
@@ -39,7 +38,7 @@ def test_ports_demand_a_certificate_and_values_are_not_on_the_wire(mode, tls_por
     with Cluster.star(folder, options, 3) as cluster:
         node = cluster.topology.host("n1")
         with closing(cluster.adapter.connect(node, 10.0)) as client:
-            eventually(lambda: client.write("x", MARKER) is None, "a write", not_yet=(Definite, Indefinite))
+            eventually(lambda: client.write("x", MARKER) is None, "a write")
 
         identity = TlsIdentity.of_client(folder.path)
         for port in tls_ports:
