@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import time
 
 import pytest
 
@@ -12,7 +11,7 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.run.clients.fleet import ClientFleet
 from raftmon.driver.run.clients.plan import ClientPlan
 from raftmon.setup.topology import Topology
-from raftmon.setup.util.waiting import eventually
+from tests.driver.run.clients.test_fleet import run_operations
 
 
 def judged(tmp_path, lie, probability, least_ok):
@@ -22,23 +21,18 @@ def judged(tmp_path, lie, probability, least_ok):
         Topology.star(1), tmp_path, plan, lambda _host, argv, **options: subprocess.Popen(argv, **options)
     )
     try:
-        fleet.start()
-        fleet.wait_connected()
-        fleet.begin(time.monotonic_ns(), 3600)
-        eventually(lambda: fleet.stats().ok >= least_ok, f"{least_ok} successful operations", 60)
-        fleet.stop()
-        assert fleet.join().ok > 100
+        assert run_operations(fleet, least_ok).ok > 100
     finally:
         fleet.close()
-    told = [json.loads(line) for line in (tmp_path / "lies.jsonl").read_text().splitlines()]
-    return RegisterChecker().check(read_history(tmp_path / "history.jsonl")), told
+    lies = [json.loads(line) for line in (tmp_path / "lies.jsonl").read_text().splitlines()]
+    return RegisterChecker().check(read_history(tmp_path / "history.jsonl")), lies
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lie", ["stale-read", "lost-write", "dirty-cas", "phantom-read", "false-fail"])
 def test_a_lie_is_found_and_an_operation_it_was_about_is_named(tmp_path, lie):
-    result, told = judged(tmp_path, lie, 0.02, least_ok=3000)  # a single lie may go unobserved
-    assert told
+    result, lies = judged(tmp_path, lie, 0.02, least_ok=3000)  # a single lie may go unobserved
+    assert lies
     assert result.valid is Valid.NO
     named = {
         (operation.key, str(value))
@@ -47,15 +41,15 @@ def test_a_lie_is_found_and_an_operation_it_was_about_is_named(tmp_path, lie):
     }
     about = {
         (entry["key"], str(value))
-        for entry in told
+        for entry in lies
         for value in ([entry["found"], *entry["value"]] if lie == "dirty-cas" else [entry["value"]])
     }
-    assert named & about, (result.sentence, told[:3])
+    assert named & about, (result.sentence, lies[:3])
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("outcome", ["timeout-applied", "timeout-lost", "timeout-applied,timeout-lost"])
 def test_unknown_outcomes_alone_leave_a_history_right(tmp_path, outcome):
-    result, told = judged(tmp_path, outcome, 0.2, least_ok=500)
-    assert told == []
+    result, lies = judged(tmp_path, outcome, 0.2, least_ok=500)
+    assert lies == []
     assert result.valid is Valid.YES, result.sentence
