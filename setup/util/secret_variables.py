@@ -6,12 +6,13 @@ than raftmon's own, because it may come from the run of a stranger.
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import re
 import shlex
 from collections.abc import Callable, Sequence
-from urllib.parse import quote, quote_plus
+from urllib.parse import quote, quote_plus, unquote
 
 PASSWORD_VARIABLE = "RAFTMON_PASSWORD"
 SECRET_PREFIX = "RAFTMON_SECRET_"
@@ -28,6 +29,9 @@ _SPELLINGS: dict[str, Callable[[str], str]] = {
 """How an argument may spell a secret, by the suffix of the reference."""
 _INNER_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern})({'|'.join(_SPELLINGS)})>", re.ASCII)
 """Stands anywhere in an argument. It differs from a shell's syntax, so the variables of a script stay the shell's."""
+_BASE64_WORD = re.compile(r"[A-Za-z0-9+/]{4,}={0,2}")
+_BASE64_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern}):base64,([\w%.~:,-]*)>", re.ASCII)
+"""Stands for a text in Base64. It lists the parts around the secret: ``$<RAFTMON_PASSWORD:base64,root:,>``."""
 _ORDINARY_WORD = re.compile(r"[a-z]{1,7}|\w{1,3}")
 _BEFORE_PASSWORD = re.compile(r"([:=]\s*|\s-[pwa]\s*|(pass|pw|secret|token|auth)[\w-]*\s+)['\"]?\Z", re.IGNORECASE)
 
@@ -83,10 +87,38 @@ def hide_in_argument(argument: str, previous: str = "") -> str:
         return references.get(text, text)
 
     longest_first = map(re.escape, sorted(references, key=len, reverse=True))
-    already_hidden = (_INNER_REFERENCE.pattern, _VARIABLE.pattern)
-    hidden = re.sub("|".join([*already_hidden, *longest_first]), hide, argument)
+    already_hidden = (_INNER_REFERENCE.pattern, _BASE64_REFERENCE.pattern, _VARIABLE.pattern)
+    hidden = _BASE64_WORD.sub(_hide_in_base64, argument)
+    hidden = re.sub("|".join([*already_hidden, *longest_first]), hide, hidden)
     plain = _INNER_REFERENCE.sub(r"$\1", hidden)
     return plain if reveal_in_argument(plain) == argument else hidden
+
+
+def _hide_in_base64(match: re.Match[str]) -> str:
+    """Return a reference for a word that encodes a text with a secret, as HTTP's Basic login does, or else the word."""
+    word = match[0]
+    try:
+        text = base64.b64decode(word).decode()
+    except ValueError:
+        return word
+
+    if _encode_base64(text) == word:
+        for variable, secret in list_secrets().items():
+            if secret and secret in text:
+                parts = ",".join(quote(part, safe=":") for part in text.split(secret))
+                return f"$<{variable}:base64,{parts}>"
+    return word
+
+
+def _reveal_in_base64(match: re.Match[str]) -> str:
+    variable, parts = match.groups()
+    if variable not in os.environ:
+        return match[0]
+    return _encode_base64(os.environ[variable].join(map(unquote, parts.split(","))))
+
+
+def _encode_base64(text: str) -> str:
+    return base64.b64encode(text.encode(errors="surrogateescape")).decode()
 
 
 def _list_references() -> dict[str, str]:
@@ -119,7 +151,7 @@ def reveal_in_argument(argument: str) -> str:
     if reference is not None and " " not in argument and reference[1] in os.environ:
         before, variable = reference
         argument = f"{before}$<{variable}>"
-    return _INNER_REFERENCE.sub(reveal, argument)
+    return _INNER_REFERENCE.sub(reveal, _BASE64_REFERENCE.sub(_reveal_in_base64, argument))
 
 
 def hide_in_program(command: str) -> str:

@@ -1,5 +1,6 @@
 """A secret option reaches its adapter, and nothing that is recorded or printed."""
 
+import base64
 import json
 import os
 import shlex
@@ -132,3 +133,27 @@ def test_a_password_is_hidden_anywhere_in_an_argument_and_comes_back_exactly(pas
 
     sweep = Matrix(options=("--client", shlex.join(words), "--system-option", f"user=root:{password}"))
     assert "iger" not in f"{recorded} {sweep} {format_command('--client', shlex.join(words))}"
+
+
+def encode(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+@pytest.mark.parametrize("password", ["tiger", "Tiger7", "tiger @/$'\"é"])
+@pytest.mark.parametrize("text", ["{}", "root:{}", "<{0}>, {0} 100%"])
+@pytest.mark.parametrize("argument", ["{}", "Authorization: Basic {}", "--token={}", '{{"password": "{}"}}'])
+def test_a_password_in_base64_is_hidden_and_comes_back_exactly(password, text, argument):
+    encoded = encode(text.format(password))
+    words = ["app", argument.format(encoded), encode("root:another")]
+    config = RunConfig(options={"user": f"root:{password}"}, faults="none", programs=(shlex.join(words),))
+    recorded = shlex.split(*make_plan(make_plan(config).config).config.programs)
+
+    assert encoded not in recorded[1]
+    assert "iger" not in recorded[1]
+    assert recorded[2] == words[2]
+    assert list(map(reveal_in_argument, recorded)) == words
+
+
+def test_the_recorded_form_of_a_basic_login_stays_readable(monkeypatch):
+    monkeypatch.setenv("RAFTMON_PASSWORD", "tiger")
+    assert reveal_in_argument("Basic $<RAFTMON_PASSWORD:base64,root:,>") == "Basic cm9vdDp0aWdlcg=="
