@@ -241,6 +241,8 @@ class Account:
     log: RunLog = field(default_factory=RunLog)
     faults: Sequence[Fault] = ()
     capture: Path | None = None
+    has_gaps: bool = False
+    """Whether the recording may lack messages, so that a silence in ``raft`` proves nothing."""
 
     def locate(self, outage: Outage) -> tuple[int, int]:
         """Return the start and the end of an outage."""

@@ -89,7 +89,7 @@ def add_outages(
         return Downtime()
 
     members = list(folder.read(CONFIG).get("nodes") or ())
-    if folder.counters().get("copies_lost"):  # a gap in the recording would look like a leader without a majority
+    if account.has_gaps:  # a gap would look like a leader without a majority
         account = replace(account, raft=RaftAccount())
     if not account.raft.tenures:
         recoveries_ns = [account.locate(each)[1] for _, each in found if each.node is None and not each.at_least]
