@@ -8,7 +8,6 @@ heartbeats, if other processes watch this one. PIPE is the descriptor for the li
 from __future__ import annotations
 
 import faulthandler
-import gc
 import os
 import signal
 import sys
@@ -22,7 +21,7 @@ from raftmon.monitor.recorder.process import RecorderProcess
 from raftmon.setup.errors import EXIT_INTERNAL, InputError, RaftmonError
 from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.process.forking import preload
-from raftmon.setup.process.limits import uncollected
+from raftmon.setup.process.limits import lasting_imports
 from raftmon.setup.util.optional_imports import hide_module
 
 
@@ -45,12 +44,11 @@ def main(argv: Sequence[str]) -> int:
             if not any(map(is_file, config.codecs)):  # a user's codec gets a new interpreter
                 preload("raftmon.monitor.recorder")  # the monitor needs most of its modules too
             recorder = RecorderProcess(Path(argv[0]), config.record_backlog_bytes, beats)
-        with uncollected():
+        with lasting_imports():
             from raftmon.monitor.process import Monitor
 
             with hide_module("rich"):  # structlog needs it only for a terminal, and it doubles the import's time
                 import_module("structlog")
-            gc.freeze()  # the collection before the first packet need not scan the modules
 
         shown = None
         if len(argv) > 2:

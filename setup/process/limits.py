@@ -25,6 +25,17 @@ def uncollected() -> Iterator[None]:
             gc.enable()
 
 
+@contextlib.contextmanager
+def lasting_imports() -> Iterator[None]:
+    """Hide all that exists after a block of imports from the garbage collector, also when Python exits.
+
+    Only for the start of raftmon's own programs: a user's open file in a hidden cycle would never be flushed.
+    """
+    with uncollected():
+        yield
+        gc.freeze()
+
+
 START_S = 60.0
 """How long the nodes of a cluster may take to start by default (``--start-timeout``)."""
 _LONGEST_START_S = 3600.0
