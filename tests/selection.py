@@ -5,6 +5,8 @@
 Those of ``LONG`` also get the marker ``long``. ``make which TESTS=PATH`` shows the result.
 """
 
+import os
+import re
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
@@ -67,7 +69,10 @@ LONG = (
 )
 """Prefixes of the tests of ``make test-long``, for which CI has no time."""
 
-_MARKS_WHOLE_FILE = b"\npytestmark = pytest.mark.extended\n"
+_LISTED = (*WITHOUT_SERVERS, *sum(ON_ETCD.values(), ()))
+_MARKS_OF_FILE = re.compile(r"^pytestmark = .*", re.MULTILINE)
+_WITHOUT_EXTENDED = re.compile(r"not extended( and not \w+)*|not \((\w+ or )*extended\)")
+"""The Makefile's expressions of markers that select no extended test."""
 _TARGET = pytest.StashKey["Target"]()
 
 
@@ -97,11 +102,21 @@ def pytest_addoption(parser):
     parser.addoption("--which", action="store_true", help="run nothing, and say which target of make runs the tests")
 
 
+def is_all_extended(path: str, source: str) -> bool:
+    """Whether the markers of a whole file keep each of its tests out of ``make test``."""
+    markers = set(re.findall(r"pytest\.mark\.(\w+)", "".join(_MARKS_OF_FILE.findall(source))))
+    if "extended" in markers:
+        return True
+    is_listed = any(path.startswith(prefix) or prefix.startswith(path) for prefix in _LISTED)
+    return not is_listed and choose_target(path, markers).name != "check"
+
+
 def pytest_ignore_collect(collection_path, config):
-    """Spare ``make test`` the import of the files that it does not run."""
-    if config.option.markexpr != "not extended" or not collection_path.match("test_*.py"):
+    """Spare each worker of ``make test`` and ``make check`` the import of the files that it does not run."""
+    if not _WITHOUT_EXTENDED.fullmatch(config.option.markexpr) or not collection_path.match("test_*.py"):
         return None
-    return True if _MARKS_WHOLE_FILE in collection_path.read_bytes() else None
+    path = os.path.relpath(collection_path, config.rootpath)
+    return True if is_all_extended(path, collection_path.read_text(encoding="utf-8")) else None
 
 
 @pytest.hookimpl(trylast=True)  # after tests/tiers.py, which derives markers from fixtures

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.selection import LONG, ON_ETCD, WITHOUT_SERVERS, choose_target
+from tests.selection import LONG, ON_ETCD, WITHOUT_SERVERS, choose_target, is_all_extended
 
 ROOT = Path(__file__).parents[1]
 
@@ -103,6 +103,21 @@ def test_the_selections_are_the_whole_collection():
 )
 def test_make_test_has_the_fast_and_the_listed_tests(test_id, markers, belongs):
     assert (choose_target(test_id, markers).name != "test-rest") == belongs
+
+
+@pytest.mark.parametrize(
+    ("path", "line", "is_left_out"),
+    [
+        ("tests/driver/search/test_x.py", "pytestmark = [pytest.mark.net, pytest.mark.servers]", True),
+        ("tests/driver/search/test_x.py", 'pytestmark = pytest.mark.filterwarnings("error")', False),
+        ("tests/driver/search/test_x.py", "@pytest.mark.slow", False),
+        ("tests/monitor/test_x.py", "pytestmark = pytest.mark.slow", False),
+        ("tests/monitor/test_x.py", "pytestmark = pytest.mark.extended", True),
+        ("tests/driver/run/test_real.py", "pytestmark = pytest.mark.servers", False),  # single tests are listed
+    ],
+)
+def test_make_test_imports_no_file_of_which_it_runs_nothing(path, line, is_left_out):
+    assert is_all_extended(path, f"import pytest\n\n{line}\n") == is_left_out
 
 
 @pytest.mark.slow
