@@ -1,6 +1,7 @@
 """A public method has a docstring, unless a base class or a protocol that its class implements has one for it."""
 
 import ast
+from collections import defaultdict
 from pathlib import Path
 
 import pytest
@@ -23,10 +24,16 @@ def list_methods(definition):
 def find_undocumented(classes):
     """Yield ``Class.method`` for each public method that nothing documents."""
 
+    classes_by_name = defaultdict(list)
+    for definition in classes:
+        classes_by_name[definition.name].append(definition)
+
     def collect_methods(definition):
-        bases = set(list_bases(definition)) - {definition.name}
-        inherited = [method for base in classes if base.name in bases for method in collect_methods(base)]
-        return list_methods(definition) + inherited
+        methods = list_methods(definition)
+        for name in set(list_bases(definition)) - {definition.name}:
+            for base in classes_by_name[name]:
+                methods += collect_methods(base)
+        return methods
 
     protocols = [collect_methods(definition) for definition in classes if "Protocol" in list_bases(definition)]
     for definition in classes:

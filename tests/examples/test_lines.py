@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 from pathlib import Path
 
 import pytest
 
 from tests.command_line import raftmon
+from tests.go_programs import GO_SETTINGS
 
 FOLDER = Path(__file__).parents[2] / "examples" / "lines"
 PROGRAMS = {"js": "node", "java": "javac", "go": "go"}
@@ -24,7 +26,8 @@ def test_clients_and_nodes_understand_each_other(language: str, tmp_path: Path) 
     if shutil.which(PROGRAMS[language]) is None:
         pytest.skip(f"there is no {PROGRAMS[language]} here")
     system = ["--system", FOLDER / "line_system.py", "--system-option", f"run={language}"]
-    done = raftmon("run", *system, "--fault", "restart-n1@1s..2s", "--duration", 3, "--store", tmp_path)
+    plan = ["--fault", "restart-n1@1s..2s", "--duration", 3, "--rate", 100, "--keys", 1]
+    done = raftmon("run", *system, *plan, "--store", tmp_path, env=os.environ | GO_SETTINGS)
     assert done.returncode == 0, done.stdout + done.stderr
     (results,) = tmp_path.glob("*/*/results.json")
     found = json.loads(results.read_text())

@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import http.server
 import json
+import os
 import socket
 import socketserver
 import subprocess
@@ -18,6 +19,7 @@ import pytest
 from raftmon.monitor.raft.codecs.table import load_named_codec
 from raftmon.setup.util.waiting import until
 from raftmon.systems import raft_by_names
+from tests.go_programs import GO_SETTINGS
 from tests.monitor.message_rules.relay import Relay
 from tests.monitor.raft.codecs.test_grpc_calls import DESCRIPTOR, Answer, Ask
 
@@ -167,7 +169,8 @@ TRANSPORTS = {
 @pytest.fixture(scope="module")
 def go_program(tmp_path_factory):
     program = tmp_path_factory.mktemp("go") / "votes"
-    subprocess.run(["go", "build", "-o", program, Path(__file__).with_name("votes.go")], check=True)
+    command = ["go", "build", "-o", program, Path(__file__).with_name("votes.go")]
+    subprocess.run(command, env=os.environ | GO_SETTINGS, check=True)
     return program
 
 
