@@ -99,7 +99,8 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     made = tmp_path_factory.mktemp("manual")
     with pytest.MonkeyPatch.context() as patch, (made / "run.log").open("wb") as log:
         patch.chdir(made)
-        process = subprocess.Popen(command_line("run", "--fault", "none", "--duration", 4), stdout=log, stderr=log)
+        command = command_line("run", "--fault", "none", "--duration", 4, "--rate", 100)
+        process = subprocess.Popen(command, stdout=log, stderr=log)
         try:
             began = "workload began"
             eventually(

@@ -173,6 +173,8 @@ def test_a_run_is_made_of_all_of_them_and_their_checker_judges_it(raftmon, tmp_p
         "their-topology:mars",
         "--duration",
         "3",
+        "--rate",
+        "100",
         "--store",
         str(tmp_path),
         "--json",

@@ -21,7 +21,8 @@ def test_the_codec_is_short() -> None:
 def test_a_run_of_the_toy_is_read_ruled_and_valid(tmp_path: Path) -> None:
     system = ["--system", EXAMPLES / "systems" / "toy_system.py", "--codec", CODEC]
     rules = ["--rule", "MsgAppResp drop 5%", "--rule", "MsgHeartbeat delay 5ms 20%"]
-    done = raftmon("run", *system, *rules, "--duration", 3, "--fault", "kill-leader", "--store", tmp_path)
+    plan = ["--duration", 3, "--rate", 100, "--fault", "kill-leader"]
+    done = raftmon("run", *system, *rules, *plan, "--store", tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
     (folder,) = tmp_path.glob("*/*/results.json")
     found = json.loads(folder.read_text())

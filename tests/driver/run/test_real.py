@@ -25,6 +25,9 @@ from tests.driver.run.faults.tcpdump import tcpdump
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 
+RATE = 200.0
+"""Operations a second, where the load is not the subject. A run's size and cost are then alike on all machines."""
+
 
 class Quiet:
     """A progress that nobody looks at."""
@@ -126,13 +129,14 @@ def test_a_run_without_faults_disturbs_nothing(tmp_path: Path):
 
 @pytest.mark.parametrize("nodes", [1, 9])
 def test_other_sizes_run_too(nodes: int, tmp_path: Path):
-    _, results = run(config(nodes=nodes), tmp_path, Quiet())
+    _, results = run(config(nodes=nodes, rate=RATE), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
 
 
 def test_faults_are_done_and_healed_and_the_verdict_stands(tmp_path: Path):
     faults = "partial-partition@0.5s..2s,kill-leader@2.5s..3.5s"
-    folder, results = run(config(faults=faults, duration_s=4.5, clients=6, client_hosts=2), tmp_path, Quiet())
+    settings = config(faults=faults, duration_s=4.5, rate=RATE, clients=6, client_hosts=2)
+    folder, results = run(settings, tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
     cut, kill = results.facts.faults
     assert cut["did"].startswith("cut n")
@@ -145,7 +149,7 @@ def test_faults_are_done_and_healed_and_the_verdict_stands(tmp_path: Path):
 
 
 def test_transparent_nodes_know_each_other_by_their_real_addresses(tmp_path: Path):
-    folder, results = run(config(transparent=True, nodes=5), tmp_path, Quiet())
+    folder, results = run(config(transparent=True, nodes=5, rate=RATE), tmp_path, Quiet())
     assert results.valid is Valid.YES, results.reasons
     assert results.monitor["packets"] > 0
     assert b"10.78." not in (folder.path / "nodes" / "n1" / "stdout.log").read_bytes()
@@ -159,7 +163,8 @@ def test_transparent_nodes_know_each_other_by_their_real_addresses(tmp_path: Pat
     ],
 )
 def test_cap_choice_of_etcd_is_seen(options: dict[str, Any], verdict: str, label: str, tmp_path: Path):
-    settings = config(options=options, faults="full-partition@1s..6s", duration_s=7.0, clients=9, op_timeout_s=0.25)
+    faults = "full-partition@1s..6s"
+    settings = config(options=options, faults=faults, duration_s=7.0, rate=RATE, clients=9, op_timeout_s=0.25)
     _, results = run(settings, tmp_path, Quiet())
     assert results.valid.value == verdict, results.sentences
     assert results.checkers["availability"]["details"]["label"] == label

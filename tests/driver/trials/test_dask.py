@@ -16,7 +16,7 @@ from raftmon.driver.trials.sweep import open_sweep
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.waiting import until
 
-MATRIX = Matrix(systems=("memory",), repeat=4, options=("--duration", "1s", "--clients", "2"))
+MATRIX = Matrix(systems=("memory",), repeat=4, options=("--duration", "1s", "--rate", "100", "--clients", "2"))
 
 
 @pytest.mark.slow
