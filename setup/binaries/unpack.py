@@ -20,6 +20,7 @@ from pathlib import Path
 from raftmon.setup.binaries.deb_files import download_packages, extract_package
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.commands import step, try_command
+from raftmon.setup.process.environment import build_installer_environment
 from raftmon.setup.util.cache import file_lock
 
 MIRROR_VARIABLE = "RAFTMON_DEBIAN_MIRROR"
@@ -188,7 +189,7 @@ def library(folder: Path, requirement: str, *options: str) -> Origin:
     """
     command = [sys.executable, "-m", "pip", "install", "-q", "--no-deps", "--no-compile", "--no-user", *options]
     command += ["--disable-pip-version-check", "--target", str(folder), requirement]
-    step(command, f"download {requirement}", longest_s=_LONGEST_DOWNLOAD_S)
+    step(command, f"download {requirement}", environment=build_installer_environment(), longest_s=_LONGEST_DOWNLOAD_S)
     return Origin(f"PyPI's {requirement}")
 
 

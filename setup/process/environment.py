@@ -14,6 +14,8 @@ _PROXIES = ("http_proxy", "https_proxy", "all_proxy", "grpc_proxy", "ftp_proxy",
 """In any letter case. Servers and clients would dial each other through a proxy that no host can reach."""
 _OF_SYSTEMD = ("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "LISTEN_FDS", "LISTEN_PID", "JOURNAL_STREAM")
 """A node would take itself for the service, such as a CI runner, that has started raftmon."""
+_OF_DEBUGGING = ("PYTHONWARNINGS", "PYTHONINSPECT")
+"""They are meant for the user's own code, and would make pip or the build of a package fail."""
 _SET_ASIDE = "RAFTMON_OUTSIDE_"
 _FROM_SHELL = dict(os.environ)
 
@@ -42,3 +44,9 @@ def build_environment(own: Mapping[str, str] | None = None, ignored_prefix: str 
         if not is_ignored and not name.startswith(_SET_ASIDE):
             environment[name] = value
     return environment | dict(own or {})
+
+
+def build_installer_environment(own: Mapping[str, str] | None = None) -> dict[str, str]:
+    """Return the environment of a program that downloads or builds something, with the variables ``own``."""
+    inherited = {name: value for name, value in os.environ.items() if name not in _OF_DEBUGGING}
+    return inherited | dict(own or {})

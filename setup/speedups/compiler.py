@@ -27,6 +27,7 @@ from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
 from raftmon.setup.plugins.names import by_name
 from raftmon.setup.process import ownership, sandbox
 from raftmon.setup.process.commands import step
+from raftmon.setup.process.environment import build_installer_environment
 from raftmon.setup.process.python_child import module_command
 from raftmon.setup.speedups import loader
 from raftmon.setup.util.cache import cache_home
@@ -100,7 +101,7 @@ def compile_missing(say: Callable[[str], None] = announce) -> None:
         folder.mkdir(parents=True, exist_ok=True)
         with temporary_folder(".new-", folder) as scratch:
             # The tools' temporary files and Cython's bytecode stay in the cache too.
-            environment = os.environ | {"TMPDIR": str(scratch), "PYTHONPYCACHEPREFIX": str(scratch)}
+            environment = build_installer_environment({"TMPDIR": str(scratch), "PYTHONPYCACHEPREFIX": str(scratch)})
             environment.pop("PYTHONDONTWRITEBYTECODE", None)
             for number, name in enumerate(names, 1):
                 if name in loader.missing():

@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from raftmon.adapters.clients.command_line import CommandLine
+from raftmon.setup.host import Machine
 from raftmon.setup.process import environment
 from raftmon.setup.process.sandbox import sandboxed
 
@@ -46,6 +47,15 @@ def test_a_tool_gets_the_settings_of_a_test_but_not_those_of_the_shell(monkeypat
     assert "ETCDCTL_USER=tester" in variables
     assert "production" not in variables
     assert "production" in CommandLine(["env"], 60.0)()
+
+
+def test_a_build_that_warns_succeeds_whatever_the_shell_makes_of_warnings(monkeypatch):
+    monkeypatch.setenv("PYTHONWARNINGS", "error")
+    monkeypatch.setenv("PYTHONINSPECT", "1")
+    monkeypatch.setenv("CFLAGS", "-O1")
+    build = "import os, sys, warnings; warnings.warn('old'); print(os.environ['CFLAGS']); sys.exit(0)"
+    status, output = Machine().run([sys.executable, "-S", "-c", build])
+    assert (status, "-O1" in output.split()) == (0, True), output
 
 
 @pytest.mark.sandbox
