@@ -9,8 +9,6 @@ import os
 import platform
 import re
 import shutil
-import socket
-import struct
 import subprocess
 import sys
 import sysconfig
@@ -26,12 +24,8 @@ _CLONE_NEWUSER = 0x10000000
 _CLONE_NEWNET = 0x40000000
 
 
-@functools.cache
-def has_namespaces():
-    """Whether a process of this user can get a network namespace, with a user namespace or without.
-
-    Under Ubuntu's restriction a user namespace can be created, but has no capabilities, not even to map its user.
-    """
+def _succeeds_in_namespace(statements=""):
+    """Whether a process gets a network namespace of its own, and then runs these statements without an error."""
     program = f"""
 import ctypes, os, pathlib, sys
 unshare, uid = ctypes.CDLL(None).unshare, os.geteuid()
@@ -40,8 +34,18 @@ if unshare({_CLONE_NEWNET}):
         sys.exit(1)
     pathlib.Path("/proc/self/setgroups").write_text("deny")
     pathlib.Path("/proc/self/uid_map").write_text(f"0 {{uid}} 1")
+{statements}
 """
     return subprocess.run([sys.executable, "-S", "-c", program], capture_output=True, check=False).returncode == 0
+
+
+@functools.cache
+def has_namespaces():
+    """Whether a process of this user can get a network namespace, with a user namespace or without.
+
+    Under Ubuntu's restriction a user namespace can be created, but has no capabilities, not even to map its user.
+    """
+    return _succeeds_in_namespace()
 
 
 def is_in_user_namespace():
@@ -64,17 +68,21 @@ def has_ipv6():
     return Path("/proc/net/if_inet6").exists()
 
 
+@functools.cache
 def has_nftables():
-    """Whether the kernel responds to a request of nftables. The caller needs CAP_NET_ADMIN, as in a sandbox."""
-    request = struct.Struct("=IHHII4x")
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
-        kernel.send(request.pack(request.size, _NFT_GET_GENERATION, _NLM_F_REQUEST, 1, 0))
-        _, response_type = struct.unpack_from("=IH", kernel.recv(4096))
-    return response_type != _NLMSG_ERROR
+    """Whether the kernel responds to a request of nftables. Without root, it does so only in the user's namespace."""
+    return _succeeds_in_namespace(f"""
+import socket, struct
+request = struct.Struct("=IHHII4x")
+kernel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, {_NETLINK_NETFILTER})
+kernel.send(request.pack(request.size, {_NFT_GET_GENERATION}, {_NLM_F_REQUEST}, 1, 0))
+_, response_type = struct.unpack_from("=IH", kernel.recv(4096))
+assert response_type != {_NLMSG_ERROR}
+""")
 
 
 def skip_without_kernel_path():
-    """Skip a test in a sandbox if this Linux cannot forward and log links without the queue."""
+    """Skip a test if this Linux cannot forward and log links without the queue."""
     version = tuple(map(int, re.findall(r"\d+", platform.release())[:2]))
     if version < (5, 18) or not has_nftables():
         pytest.skip("needs Linux 5.18 with nftables")
