@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from raftmon.adapters.clients.command_line import CommandLine
-from raftmon.setup.host import Machine
+from raftmon.setup.host import ROOT, Machine
 from raftmon.setup.process import environment
 from raftmon.setup.process.sandbox import sandboxed
 
@@ -93,3 +93,12 @@ def test_a_limit_that_keeps_a_node_from_starting_is_named(tmp_path):
     process = run(f"ulimit -v 8000000; {RAFTMON} run --duration 1 --fault none", tmp_path)
     assert process.returncode == 70
     assert "`ulimit -v` limits its address space to 8,192 MB" in process.stderr
+
+
+@pytest.mark.slow
+def test_the_scripts_are_found_in_a_folder_with_brackets(tmp_path):
+    checkout = tmp_path / "raftmon [old]"
+    checkout.symlink_to(ROOT)
+    process = run(f"{RAFTMON} test sanity raft --list", tmp_path, PYTHONPATH=str(checkout))
+    assert process.returncode == 0, process.stdout + process.stderr
+    assert {"write-and-read", "no_vote_for_shorter_log"} <= set(process.stdout.split())

@@ -16,7 +16,7 @@ fi
 [ -n "$python" ] || echo "This uses the system's Python. For another one, set OTHER_PYTHON or install micromamba."
 
 # A download without .git, in an awkward path. One link is lost, and one was followed.
-project="$home/Übungen 1/raftmon-main"
+project="$home/Übungen [1]/raftmon-main"
 temporary="$home/scratch/users/a-rather-long-user-name/jobs/1234567/temporary-files"
 mkdir -p "$project" "$temporary"
 git -C "$checkout" archive HEAD | tar -xC "$project"
@@ -33,7 +33,7 @@ as_user() {
         HOME="$home" USER=nobody SHELL=/bin/sh PATH=/usr/bin:/bin RAFTMON_PYTHON="$python" \
         TMPDIR="$temporary" XDG_CACHE_HOME="$home/cache" LC_ALL=C TZ=Asia/Kolkata \
         TERM=xterm-256color FORCE_COLOR=1 COLUMNS=70 PIP_USER=1 PYTEST_ADDOPTS='-x --lf' PYTHONSAFEPATH=1 \
-        ETCD_NAME=mine ETCDCTL_ENDPOINTS=127.0.0.1:9 "${@:2}" \
+        PYTHONWARNINGS=error ETCD_NAME=mine ETCDCTL_ENDPOINTS=127.0.0.1:9 "${@:2}" \
         script -qec "stty cols 211 rows 52; $1" /dev/null </dev/null
 }
 
