@@ -108,3 +108,14 @@ def test_a_rule_that_changes_payloads_does_not_count_acknowledgements(rules):
 
     counts = engine.stats()[f"r{len(rules)}"]
     assert (counts["packets"], counts["changed"]) == (10, 5)
+
+
+def test_the_flows_of_forgotten_segments_are_forgotten(monkeypatch):
+    monkeypatch.setattr(matched_bytes, "_MAX_SEGMENTS", 2)
+    matched = matched_bytes.MatchedBytes()
+    views = [PacketView(craft(THERE, ports=(port, 2379), payload=PUT, seq=100)) for port in range(40000, 40003)]
+    for view in views:
+        matched.add(view, 0)
+
+    assert [matched.find_remaining_ns(view) is not None for view in views] == [False, True, True]
+    assert len(matched._segments) == len(matched._ends) == 2

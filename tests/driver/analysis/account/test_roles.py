@@ -1,8 +1,10 @@
 """Roles and their reasons on small conversations. n1 leads term 2, and is answered for one second."""
 
+from types import SimpleNamespace
+
 import pytest
 
-from raftmon.driver.analysis.account import reading
+from raftmon.driver.analysis.account import reading, statistics
 from raftmon.driver.analysis.account.reading import read_waits_ns
 from raftmon.driver.analysis.account.record import Account, Role
 from raftmon.driver.analysis.account.words import (
@@ -13,7 +15,7 @@ from raftmon.driver.analysis.account.words import (
 from raftmon.driver.analysis.messages.voters import Voters
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
-from raftmon.setup.util.events import NodeDied, NodeKilled, NodeStarted, SendersCut, SendersJoined
+from raftmon.setup.util.events import NodeDied, NodeKilled, NodeStarted, RunStarted, SendersCut, SendersJoined
 from raftmon.setup.util.run_log import RunLog
 from tests.monitor.raft.wire import message
 
@@ -99,6 +101,36 @@ def test_a_leader_whose_process_ended_did_not_step_down(read, end):
 def test_in_a_capture_a_leader_with_new_connections_may_have_been_restarted(read):
     account = read(message("MsgPreVote", "n1", "n2", 3, at_ms=3000, stream="new"))
     assert tell(account)[0] == "n1 stopped leading between 1.00 s and 3.00 s: it sent its last heartbeat at 1.00 s"
+
+
+def test_in_a_run_a_leader_with_new_connections_has_given_up(read):
+    account = read(message("MsgPreVote", "n1", "n2", 3, at_ms=3000, stream="new"), events=[RunStarted(config={})])
+    assert tell(account)[0] == "n1 stepped down between 1.00 s and 3.00 s: it gave up by itself"
+
+
+def test_the_statistics_have_the_silence_before_an_election_and_its_result(read, monkeypatch):
+    raft = read(*elect_n2()).raft
+    monkeypatch.setattr(statistics, "read_raft_of_source", lambda _source: raft)
+    found = {"nodes": {}}
+
+    statistics.add_account(found, SimpleNamespace(zero_ns=0))
+
+    (election,) = found["elections"]
+    assert (election["at_s"], election["silent_ms"]) == (2.29, 1290)
+    assert (election["candidate"], election["votes"], election["winner"]) == ("n2", ["n3"], "n2")
+
+
+def test_the_loser_of_an_election_has_the_winner_of_its_term(read):
+    account = read(message("MsgVote", "n1", "n3", 3, at_ms=2292), *elect_n2(), *lead("n3", ["n2"], 4, 7000, 7100))
+    winners = {each.candidacy.node: each.winner.node for each in account.raft.elections if each.candidacy.term == 3}
+    assert winners == {"n1": "n2", "n2": "n2"}
+
+
+def test_a_former_candidate_follows_since_the_first_call_after_its_last_request(read):
+    rivalry = [message("MsgVote", "n1", "n3", 3, at_ms=2292), message("MsgVote", "n2", "n1", 3, at_ms=2291)]
+    account = read(*rivalry, *elect_n2(), *lead("n2", ["n1"], 3, 2400, 2500))
+    last = [each for each in account.raft.roles if each.node == "n1"][-1]
+    assert (last.role, last.term, last.earliest_ns) == (Role.FOLLOWER, 3, 2400 * MS)
 
 
 def test_a_pre_vote_may_state_the_term_of_its_sender(read):

@@ -3,6 +3,7 @@
 import orjson
 import pytest
 
+from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.driver.analysis.account import reading
 from raftmon.driver.analysis.faults import list_faults
 from raftmon.driver.analysis.report import message_list, timeline
@@ -11,8 +12,10 @@ from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.monitor.raft.database.store import MessageStore
 from tests.driver.analysis.report.failover import record_failover, unpack_column
 from tests.driver.analysis.report.test_report import MS, whole_run
-from tests.monitor.raft.wire import message
+from tests.monitor.raft.wire import message, put
 from tests.run_logs import parse_log
+
+LOG_INDEX = 9  # the column of an operation's row
 
 
 def record(folder, count, *, dropped=()):
@@ -83,6 +86,24 @@ def test_of_a_live_run_the_newest_part_is_read(tmp_path, monkeypatch):
     whole = build_story(tmp_path, {})
     assert 10 < found["operations"]["count"] < whole["operations"]["count"] == 300
     assert found["operations"]["rows"][-1][0] == whole["operations"]["rows"][-1][0]
+
+
+def test_a_write_leads_to_its_entry_and_a_read_of_its_value_does_not(tmp_path):
+    events = [("invoke", "write", 7), ("ok", "write", 7), ("invoke", "read", None), ("ok", "read", 7)]
+    lines = [
+        orjson.dumps({"process": 0, "type": kind, "f": f, "key": "k1", "value": value, "time": number * MS})
+        for number, (kind, f, value) in enumerate(events, 1)
+    ]
+    (tmp_path / "history.jsonl").write_bytes(b"\n".join(lines) + b"\n")
+    store = MessageStore(tmp_path / "messages.sqlite")
+    append = message("MsgApp", index=4, entries=[(2, 5, put(b"k1", b"7"))], at_ms=1.5)
+    append.entries[0].reader = read_entry_data
+    store.add(append)
+    store.flush()
+
+    write, read = build_story(tmp_path, {"began_ns": 0})["operations"]["rows"]
+
+    assert (write[LOG_INDEX], read[LOG_INDEX]) == (5, None)
 
 
 def test_an_operation_of_a_counterexample_is_marked(tmp_path):
