@@ -70,6 +70,7 @@ LONG = (
 """Prefixes of the tests of ``make test-long``, for which CI has no time."""
 
 _LISTED = (*WITHOUT_SERVERS, *sum(ON_ETCD.values(), ()))
+_LONG_STRING = re.compile(r"(\"{3}|'{3}).*?\1", re.DOTALL)
 _MARKS_OF_FILE = re.compile(r"^pytestmark = .*", re.MULTILINE)
 _WITHOUT_EXTENDED = re.compile(r"not extended( and not \w+)*|not \((\w+ or )*extended\)")
 """The Makefile's expressions of markers that select no extended test."""
@@ -104,7 +105,8 @@ def pytest_addoption(parser):
 
 def is_all_extended(path: str, source: str) -> bool:
     """Whether the markers of a whole file keep each of its tests out of ``make test``."""
-    markers = set(re.findall(r"pytest\.mark\.(\w+)", "".join(_MARKS_OF_FILE.findall(source))))
+    code = _LONG_STRING.sub("", source)  # a test may have the text of another test file
+    markers = set(re.findall(r"pytest\.mark\.(\w+)", "".join(_MARKS_OF_FILE.findall(code))))
     if "extended" in markers:
         return True
     is_listed = any(path.startswith(prefix) or prefix.startswith(path) for prefix in _LISTED)

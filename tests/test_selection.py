@@ -111,6 +111,7 @@ def test_make_test_has_the_fast_and_the_listed_tests(test_id, markers, belongs):
         ("tests/driver/search/test_x.py", "pytestmark = [pytest.mark.net, pytest.mark.servers]", True),
         ("tests/driver/search/test_x.py", 'pytestmark = pytest.mark.filterwarnings("error")', False),
         ("tests/driver/search/test_x.py", "@pytest.mark.slow", False),
+        ("tests/driver/search/test_x.py", 'SAMPLE = """\npytestmark = pytest.mark.slow\n"""', False),
         ("tests/monitor/test_x.py", "pytestmark = pytest.mark.slow", False),
         ("tests/monitor/test_x.py", "pytestmark = pytest.mark.extended", True),
         ("tests/driver/run/test_real.py", "pytestmark = pytest.mark.servers", False),  # single tests are listed
