@@ -11,22 +11,21 @@ import pytest
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.setup.util.waiting import until
 from tests.command_line import command_line, raftmon
+from tests.open_ended_runs import run_operations
 from tests.verdicts import VERDICT_BY_STATUS, ask_verdicts, assert_verdict_everywhere
 
-IN_MEMORY = ("--system", "memory", "--rate", "60", "--seed", "3", "--fault", "none")
+IN_MEMORY = ("--system", "memory", "--rate", "60", "--seed", "3")
+LYING = ("--lie", "stale-read,lost-write", "--system-option", "lie_probability=0.5")
 RAISING_RULE = "def packet(view):\n    raise KeyError('no such field')\n"
 
 
 @pytest.mark.sandbox
-@pytest.mark.parametrize(
-    ("options", "verdict", "reason"),
-    [((), "valid", None), (("--lie", "stale-read,lost-write"), "invalid", "on key 'k")],
-)
+@pytest.mark.parametrize(("options", "verdict", "reason"), [((), "valid", None), (LYING, "invalid", "on key 'k")])
 def test_a_finished_run(tmp_path, options, verdict, reason):
-    done = raftmon("run", *IN_MEMORY, "--duration", "2", "--store", tmp_path, *options)
+    done = run_operations(100, *IN_MEMORY, *options, cwd=tmp_path)
     assert VERDICT_BY_STATUS[done.returncode] == verdict
     assert f"─ {verdict.upper()} ─" in done.stdout
-    assert_verdict_everywhere(tmp_path / "latest", verdict, *filter(None, [reason]))
+    assert_verdict_everywhere(tmp_path / "store" / "latest", verdict, *filter(None, [reason]))
 
 
 @pytest.mark.sandbox
@@ -44,7 +43,7 @@ def test_a_run_whose_rule_raised(tmp_path):
 @pytest.mark.sandbox
 def test_an_interrupted_run(tmp_path):
     history = tmp_path / "latest" / "history.jsonl"
-    words = command_line("run", *IN_MEMORY, "--duration", "600", "--store", tmp_path)
+    words = command_line("run", *IN_MEMORY, "--fault", "none", "--duration", "600", "--store", tmp_path)
     with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         try:
             assert until(lambda: history.exists() and b'"ok"' in history.read_bytes(), 120)
