@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import bisect
 import contextlib
-import math
 import sqlite3
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -33,7 +32,7 @@ from raftmon.driver.workloads.base import hooks
 from raftmon.driver.workloads.registry import parameters_of
 from raftmon.driver.workloads.registry import workload as make_workload
 from raftmon.driver.workloads.values import UniformWorkload
-from raftmon.monitor.fidelity import find_disturbances
+from raftmon.monitor.fidelity import has_gaps
 from raftmon.monitor.raft.checks import count_occasions, describe_coverage, list_never_at_stake, said_of_rules_not_asked
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
@@ -455,7 +454,7 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
     connection = open_store(path)
     try:
         unread_bytes = sum(int(decoder_counts.get(name) or 0) for name in ("unparsed_bytes", "hole_bytes"))
-        lossy = not live and any(disturbance.leaves_gaps for disturbance in find_disturbances(counters, math.inf))
+        lossy = not live and (has_gaps(counters) or not counters.get("finished"))
         codec_error = str(decoder_counts.get("unparsed_first") or "")
         obstacle = _why_log_is_not_comparable(connection) if workload in _COMPARED_WORKLOADS else ""
         has_writes = obstacle and any(operation.f == "write" and operation.ok for operation in history)
