@@ -285,6 +285,8 @@ class DryRun:
     def _evaluate_sample(self, sample: Sample | MessageSample) -> ReplayResult | MessageResult:
         if isinstance(sample, MessageSample):
             return self._evaluate_on_link(sample) if self.applies_link_rules else self._stage.evaluate(sample)
+        if sample.number is None:  # a unit test repeats a packet to try the rule on it again
+            self._engine.forget_matched_bytes()
         chain = self._engine.chain(self.links.index(sample.link))
         return ReplayResult(sample, ACCEPT if chain is None else chain(sample.data, sample.time_ns))
 

@@ -158,9 +158,13 @@ def add_operations(head: MessageHead, operations: Sequence[LoggedOperation]) -> 
 
 
 def parse_samples(items: Iterable[str | Sample | MessageSample]) -> list[Sample | MessageSample]:
-    """Parse the lines among the items. A line without a time has that of the item before. Raises InputError."""
+    """Parse the lines among the items. A line without a time has that of the item before. Raises InputError.
+
+    A packet continues the sequence numbers of its flow, unless it repeats an earlier line's packet.
+    """
     samples: list[Sample | MessageSample] = []
-    sent_bytes: Counter[Link] = Counter()  # so that no packet is a retransmission of another
+    sent_bytes: Counter[bytes] = Counter()  # by flow
+    numbers: dict[bytes, int] = {}  # the sequence number of each distinct packet
     for item in items:
         if not isinstance(item, str):
             samples.append(item)
@@ -171,7 +175,9 @@ def parse_samples(items: Iterable[str | Sample | MessageSample]) -> list[Sample 
         if cursor.here.kind == "name" and kinds_named(cursor.here.text):
             samples.append(MessageSample(link, time_ns, _parse_message(cursor)))
         else:
-            packet = parse_packet(item, time_ns, _FIRST_SEQ + sent_bytes[link])
-            sent_bytes[link] += PacketView(packet.data).payload_size
-            samples.append(packet)
+            view = PacketView(parse_packet(item).data)
+            if view.data not in numbers:
+                numbers[view.data] = _FIRST_SEQ + sent_bytes[view.flow]
+                sent_bytes[view.flow] += view.payload_size
+            samples.append(parse_packet(item, time_ns, numbers[view.data]))
     return samples

@@ -89,3 +89,11 @@ def test_a_rules_file_acts_only_in_its_window(tmp_path, hook, sample, window, ac
 def test_a_wrong_window_of_a_rules_file_is_refused(window):
     with pytest.raises(InputError, match=r"the time of mine\.py is wrong"):
         replay(f"mine.py{window}", "n1->n2")
+
+
+def test_a_line_continues_its_flow_unless_it_repeats_a_packet():
+    lines = ['n1->n2 "ab"', 'n1->n2 "cde"', 'n1->n2 5->6 "ab"', 'n2->n1 "ab"', '1s n1->n2 "cde"', 'n1->n2 "f"']
+
+    numbers = [PacketView(result.sample.data).seq for result in replay("accept", lines)]
+
+    assert numbers == [1000, 1002, 1000, 1000, 1002, 1005]
