@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeVar
 
 from raftmon.adapters.hooks import CRASH, POWER_CUT
 from raftmon.driver.checkers.availability.rule_windows import describe_rules, describe_window, in_force_ns
@@ -14,7 +14,16 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.events import NodeDied, NodeKilled, NodePaused, NodeStopped, RuleSignalled
+from raftmon.setup.util.events import (
+    NodeDied,
+    NodeKilled,
+    NodePaused,
+    NodeStopped,
+    RuleSignalled,
+    RulesPaused,
+    RulesResumed,
+    WorkloadBegan,
+)
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
 
@@ -22,6 +31,13 @@ _LONGEST_START_NS = 500_000_000  # from a fault's first rule to its record
 _LONGEST_TITLE = 70
 _OF_A_DEAD_NODE = "dead-"  # these rules only silence its host
 _VERBS: dict[type, str] = {NodeKilled: "kill", NodeStopped: "stop", NodePaused: "pause"}
+
+
+class InForce(NamedTuple):
+    """A time in which a fault or a rule was in force without a break. ``stop_ns`` is None if it never ended."""
+
+    start_ns: int
+    stop_ns: int | None
 
 
 class Cut(NamedTuple):
@@ -33,7 +49,7 @@ class Cut(NamedTuple):
 
 
 class Fault(NamedTuple):
-    """A fault, a step of a test or a rule, from its first act to its end."""
+    """A fault, a step of a test or a rule, from its first act to its end. ``periods`` has its breaks, too."""
 
     name: str
     start_ns: int
@@ -47,7 +63,14 @@ class Fault(NamedTuple):
     delay_s: float | None = None  # if it only delays
     cuts: tuple[Cut, ...] = ()
     is_setup: bool = False  # a rule of the topology or of ``--leader``
-    ends_with_hit: bool = False  # it is a rule in Python or with a count, and ``stop_ns`` is its last hit
+    ends_with_hit: bool = False  # it is a rule that stayed in force, and ``stop_ns`` is its last hit
+    is_in_monitor: bool = False  # rules carry it out, so a pause of the rules interrupts it
+    in_force: tuple[InForce, ...] | None = None  # None: from ``start_ns`` to ``stop_ns``
+
+    @property
+    def periods(self) -> tuple[InForce, ...]:
+        """When it was in force: within its window, until it was healed, and while the rules were not paused."""
+        return (InForce(self.start_ns, self.stop_ns),) if self.in_force is None else self.in_force
 
     @property
     def quote(self) -> str:
@@ -61,10 +84,9 @@ class Fault(NamedTuple):
         return self.did if len(self.did) <= _LONGEST_TITLE else self.name
 
     @property
-    def repeated_cuts(self) -> list[tuple[int, int | None]]:
-        """The period of each cut of an intermittent fault. Empty for other faults."""
-        periods = [cut[:2] for cut in self.cuts if cut.ends == self.cuts[0].ends]
-        return periods if self.links and len(periods) > 1 and (periods[0][1] or NEVER) < periods[-1][0] else []
+    def repeated_cuts(self) -> tuple[InForce, ...]:
+        """The period of each cut of an intermittent or paused fault. Empty for other faults."""
+        return self.periods if self.cuts and len(self.periods) > 1 else ()
 
     @property
     def kills(self) -> bool:
@@ -85,15 +107,20 @@ class Fault(NamedTuple):
         return self.start_ns < stop_ns and start_ns <= (self.stop_ns or stop_ns)
 
 
+_Timed = TypeVar("_Timed", Fault, Cut, InForce)
+
+
 def read_faults(folder: RunFolder, offset_ns: int = 0) -> list[Fault]:
     """Return those of ``list_faults`` that had an effect, with ``offset_ns`` added to their times."""
 
-    def shift(period: Fault | Cut) -> dict[str, Any]:
-        return {"start_ns": period.start_ns + offset_ns, "stop_ns": period.stop_ns and period.stop_ns + offset_ns}
+    def shift(period: _Timed) -> _Timed:
+        stop_ns = period.stop_ns and period.stop_ns + offset_ns
+        return period._replace(start_ns=period.start_ns + offset_ns, stop_ns=stop_ns)
 
     faults = (each for each in list_faults(folder.results(), folder.read_log(), folder.counters()) if each.has_acted)
     return [
-        each._replace(**shift(each), cuts=tuple(cut._replace(**shift(cut)) for cut in each.cuts)) for each in faults
+        shift(each)._replace(cuts=tuple(map(shift, each.cuts)), in_force=tuple(map(shift, each.periods)))
+        for each in faults
     ]
 
 
@@ -108,9 +135,9 @@ def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -
     steps = list(_list_logged_steps(log))
     rules = []
     with contextlib.suppress(TypeError, KeyError):  # counters that raftmon did not write
-        rules = list(_list_rules(counters))
+        rules = list(_list_rules(counters, log))
         steps += [
-            _read_rule({**row, "name": "cut" if row["links"] else row["name"], "did": row["rule"]})
+            _read_window({**row, "name": "cut" if row["links"] else row["name"], "did": row["rule"]}, log)
             for row in counters.get("rule_windows") or ()
             if is_fault_rule(counters, row["name"]) and not row["name"].startswith(_OF_A_DEAD_NODE)
         ]
@@ -121,7 +148,46 @@ def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -
         own = {step: None for step in steps if _is_part_of(step, fault, row.get("start_ns") or fault.start_ns)}
         steps = [step for step in steps if step not in own]
         faults.append(_add_steps(fault, list(own), row))
-    return sorted([*faults, *rules, *(step for step in steps if step.cuts)], key=lambda each: each.start_ns)
+    faults += [*rules, *(step for step in steps if step.cuts)]
+    pauses = list(_list_pauses(log))
+    faults = [_leave_out(pauses, each) if each.is_in_monitor else each for each in faults]
+    return sorted(faults, key=lambda each: each.start_ns)
+
+
+def _list_pauses(log: RunLog) -> Iterator[tuple[int, int]]:
+    """Yield the times in which the monitor let all packets pass its rules."""
+    paused_ns = None
+    for event in log.events:
+        if isinstance(event, RulesPaused) and paused_ns is None:
+            paused_ns = event.time_ns
+        elif isinstance(event, RulesResumed) and paused_ns is not None:
+            yield paused_ns, event.time_ns
+            paused_ns = None
+    if paused_ns is not None:
+        yield paused_ns, NEVER
+
+
+def _leave_out(pauses: Sequence[tuple[int, int]], fault: Fault) -> Fault:
+    """Return a fault without the times of some pauses. A pause that lasts until the fault's end is its end."""
+
+    def split(period: _Timed) -> Iterator[_Timed]:
+        for paused_ns, resumed_ns in pauses:
+            if paused_ns < (period.stop_ns or NEVER) and period.start_ns < resumed_ns:
+                if period.start_ns < paused_ns:
+                    yield period._replace(stop_ns=paused_ns)
+                period = period._replace(start_ns=resumed_ns)
+        if period.start_ns < (period.stop_ns or NEVER):
+            yield period
+
+    periods = tuple(part for each in fault.periods for part in split(each))
+    if not periods or periods == fault.periods:
+        return fault
+    return fault._replace(
+        start_ns=max(fault.start_ns, periods[0].start_ns),
+        stop_ns=min(filter(None, (fault.stop_ns, periods[-1].stop_ns)), default=None),
+        cuts=tuple(part for each in fault.cuts for part in split(each)),
+        in_force=periods,
+    )
 
 
 def _read_row(row: Mapping[str, Any]) -> Fault:
@@ -139,17 +205,34 @@ def _read_row(row: Mapping[str, Any]) -> Fault:
         nodes=frozenset(row.get("nodes") or ()).union(*(link.split("->") for link in links)),
         links=links,
         mechanisms=frozenset(mechanisms),
-        delay_s=_read_delay_s(row["rule"]) if row.get("rule") else None,
+        delay_s=_read_delay_s(row["rule"]) if row.get("rule") else row.get("longest_delay_s"),
     )
 
 
-def _read_rule(window: Mapping[str, Any]) -> Fault:
-    return _read_row(window)._replace(cuts=_list_cuts([window], window["links"]))
+def _read_window(window: Mapping[str, Any], log: RunLog) -> Fault:
+    """Return a row of ``rule_windows``. A rule behind an ``accept`` has no cuts, because packets could pass it."""
+    rule = _read_row(window)._replace(is_in_monitor=True)
+    if window.get("leaky") and not any(rule.overlaps(*pause) for pause in _list_pauses(log)):
+        return rule
+    return rule._replace(cuts=_list_cuts(rule.periods, window["links"]))
 
 
-def _list_cuts(periods: Iterable[Mapping[str, Any]], links: Iterable[str]) -> tuple[Cut, ...]:
+def _read_hits(span: Mapping[str, Any], log: RunLog) -> Fault:
+    """Return a row of ``rule_hits``. If the rule began before the clients, or outlasted them, its hits date it."""
+    in_force = InForce(span.get("start_ns", span["first_ns"]), span.get("stop_ns", span["last_ns"]))
+    was_early = any(in_force.start_ns <= each.begin_ns for each in log.select(WorkloadBegan))
+    has_stayed = "stop_ns" not in span or (in_force.stop_ns or NEVER) >= (log.workload_end_ns or NEVER)
+    period = {
+        "start_ns": span["first_ns"] if was_early else in_force.start_ns,
+        "stop_ns": span["last_ns"] if has_stayed else in_force.stop_ns,
+    }
+    rule = _read_row({**span, **period, "name": f"rule {span['name']}", "did": describe_rules([span])})
+    return rule._replace(ends_with_hit=has_stayed, is_in_monitor=True, in_force=(in_force,))
+
+
+def _list_cuts(periods: Iterable[InForce], links: Iterable[str]) -> tuple[Cut, ...]:
     pairs = dict.fromkeys(frozenset(link.split("->")) for link in sorted(links))
-    return tuple(Cut(period["start_ns"], period["stop_ns"], pair) for period in periods for pair in pairs)
+    return tuple(Cut(*period, pair) for period in periods for pair in pairs)
 
 
 def _read_delay_s(rule: str) -> float | None:
@@ -164,16 +247,14 @@ def _read_delay_s(rule: str) -> float | None:
     return (action.ms + action.jitter_ms) / 1000 if isinstance(action, Delay) else None
 
 
-def _list_rules(counters: StoredCounters) -> Iterator[Fault]:
+def _list_rules(counters: StoredCounters, log: RunLog) -> Iterator[Fault]:
     for row in counters.get("rule_windows") or ():
         if not is_fault_rule(counters, row["name"]):
-            rule = _read_rule({**row, "name": f"rule {row['name']}", "did": describe_window(counters, row)})
+            rule = _read_window({**row, "name": f"rule {row['name']}", "did": describe_window(counters, row)}, log)
             yield rule._replace(has_acted=bool(row["hits"]), is_setup=not is_user_rule(counters, row["name"]))
     for span in counters.get("rule_hits") or ():
         if is_user_rule(counters, span["name"]):
-            period = {"start_ns": span["first_ns"], "stop_ns": span["last_ns"]}
-            rule = _read_row({**span, **period, "name": f"rule {span['name']}", "did": describe_rules([span])})
-            yield rule._replace(ends_with_hit=True)
+            yield _read_hits(span, log)
 
 
 def _list_logged_steps(log: RunLog) -> Iterator[Fault]:
@@ -188,7 +269,8 @@ def _list_logged_steps(log: RunLog) -> Iterator[Fault]:
             yield Fault(name, *cut[:2], did, nodes=cut.ends, mechanisms=frozenset([mechanism]), cuts=(cut,))
     for each in log.sender_cuts:
         did = f"cut {', '.join(each.links)} at the sender"
-        yield _read_rule({**vars(each), "name": "cut", "did": did, "mechanisms": [Mechanism.LOSS]})
+        fault = _read_row({**vars(each), "name": "cut", "did": did, "mechanisms": [Mechanism.LOSS]})
+        yield fault._replace(cuts=_list_cuts(fault.periods, each.links))
 
 
 def _is_part_of(step: Fault, fault: Fault, requested_ns: int) -> bool:
@@ -202,12 +284,20 @@ def _is_part_of(step: Fault, fault: Fault, requested_ns: int) -> bool:
 
 def _add_steps(fault: Fault, steps: list[Fault], row: Mapping[str, Any]) -> Fault:
     """Give a fault the times of the signals and rules that carried it out."""
-    cuts = _list_cuts(row.get("cuts") or (), fault.links) or tuple(cut for step in steps for cut in step.cuts)
+    periods = tuple(_read_repeated_cut(cut, steps) for cut in row.get("cuts") or ())
     if Mechanism.MEMBERS in fault.mechanisms and "completed_ns" not in row:  # earlier releases dated it by its end
         fault = fault._replace(start_ns=row["start_ns"])
     delays_s = [step.delay_s or 0 for step in steps]
     return fault._replace(
         start_ns=min(each.start_ns for each in (fault, *steps)),
-        cuts=cuts,
+        cuts=_list_cuts(periods, fault.links) or tuple(cut for step in steps for cut in step.cuts),
         delay_s=max(delays_s) if delays_s and all(delays_s) else None,
+        is_in_monitor=bool(steps) and all(step.is_in_monitor for step in steps),
+        in_force=periods or None,
     )
+
+
+def _read_repeated_cut(cut: Mapping[str, Any], steps: Sequence[Fault]) -> InForce:
+    """Return one cut of an intermittent fault. It ends early if the user has removed its rules."""
+    removals_ns = (step.stop_ns for step in steps if step.stop_ns and step.stop_ns > cut["start_ns"])
+    return InForce(cut["start_ns"], min(filter(None, (cut["stop_ns"], *removals_ns)), default=None))
