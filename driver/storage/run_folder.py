@@ -28,7 +28,7 @@ from raftmon.driver.storage.older_runs import upgrade_event, upgrade_results
 from raftmon.driver.storage.stored_results import StoredResults, TestRow
 from raftmon.monitor.stored_counters import COUNTERS_FILE, StoredCounters
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
-from raftmon.setup.process.sandbox import enter, inside, own_to_caller
+from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_caller
 from raftmon.setup.util.events import WorkloadBegan
 from raftmon.setup.util.format_versions import is_run_config, run_config
 from raftmon.setup.util.json_lines import json_lines as json_lines
@@ -105,10 +105,15 @@ class RunFolder:
     def create(cls, store: Path, name: str, *, is_latest: bool = True) -> RunFolder:
         """Create a folder under ``store``, and let ``store/latest`` refer to it if it ``is_latest``.
 
-        Raises InputError if the store cannot be written, or if the name is invalid or a symbolic link, and OSError if
-        the disk is full.
+        Raises InputError if the store cannot be written or would not last, or if the name is invalid or a symbolic
+        link, and OSError if the disk is full.
         """
         check_name(name)
+        if is_private(store):
+            raise InputError(
+                f"the store {store} is in the sandbox's private /run, where the run would be lost: "
+                "give --store an existing folder below /run, or a folder elsewhere"
+            )
         if (store / name).is_symlink():
             raise InputError(f"{store / name} is a symbolic link, which runs do not follow: give --name another name")
 

@@ -29,7 +29,7 @@ from raftmon.driver.testing.relay import DUMP_STACKS, END, Kind, find_junit_writ
 from raftmon.driver.testing.reports import SEED, complete_reports, fail_by_repetition, fold_reports, summarize
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.errors import InputError
-from raftmon.setup.process import sandbox_init
+from raftmon.setup.process import sandbox, sandbox_init
 from raftmon.setup.process.python_child import end_with_parent, fork, how_it_ended
 from raftmon.setup.util import syscalls
 
@@ -92,6 +92,7 @@ def _prepare(item: pytest.Item) -> int:
     stores = item.session.stash.setdefault(_STORES, set())
     if (store := str(options["store"])) not in stores:
         stores.add(store)
+        sandbox.keep_visible(Path(store))
         compact_abandoned(Path(store))
     item.stash[NO_SERVER] = fetch_server(str(options["system"]), options["server"])
     return int(options["attempts"])

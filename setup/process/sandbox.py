@@ -31,6 +31,22 @@ def inside() -> bool:
         return False
 
 
+def keep_visible(path: Path) -> None:
+    """Let later sandboxes see a path below /run, of which they otherwise have a private and empty version."""
+    if folders := sandbox_init.find_run_folders([os.path.abspath(path)]):
+        kept = os.environ.get(sandbox_init.KEPT_VARIABLE, "").split(os.pathsep)
+        os.environ[sandbox_init.KEPT_VARIABLE] = os.pathsep.join(sorted({*kept, *folders}))
+
+
+def is_private(path: Path) -> bool:
+    """Whether this process runs in a sandbox, and what it creates at ``path`` would end with that sandbox."""
+    if not inside():
+        return False
+    resolved = Path(os.path.realpath(path))
+    existing = next(filter(os.path.exists, [resolved, *resolved.parents]))
+    return existing.stat().st_dev == os.stat(sandbox_init.MARKER_FILE).st_dev
+
+
 def sandboxed(argv: Sequence[str]) -> list[str]:
     """Return the argument vector that runs ``argv`` in its own sandbox, for subprocess or exec."""
     return [sys.executable, "-I", "-S", sandbox_init.__file__, "--", *argv]

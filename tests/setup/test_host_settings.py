@@ -16,6 +16,7 @@ from raftmon.setup.process.sandbox import sandboxed
 NOWHERE = "http://of-this-test@127.0.0.1:9"  # unlike any proxy of the shell
 PROXIES = dict.fromkeys(("http_proxy", "HTTP_PROXY", "https_proxy", "ALL_PROXY", "grpc_proxy"), NOWHERE)
 RAFTMON = f"{shlex.quote(sys.executable)} -m raftmon"
+SHORT_RUN = f"{RAFTMON} run --nodes 1 --fault none --duration 1 --rate 10"
 PRINT_VARIABLES = """
 import json, os
 from raftmon.setup.process.environment import build_environment, read_variable
@@ -26,6 +27,11 @@ print(json.dumps([dict(os.environ), build_environment({"https_proxy": "mine"}), 
 def run(command, folder, **variables):
     argv = ["sh", "-c", command] if isinstance(command, str) else command
     return subprocess.run(argv, cwd=folder, env=os.environ | variables, capture_output=True, text=True, check=False)
+
+
+def run_with_empty_run_folder(script, folder):
+    """Run a shell script as on a host whose /run is empty, and writable."""
+    return run(sandboxed(["sh", "-c", f"mount -t tmpfs none /run && {script}"]), folder)
 
 
 @pytest.mark.sandbox
@@ -59,13 +65,35 @@ def test_a_build_that_warns_succeeds_whatever_the_shell_makes_of_warnings(monkey
 
 
 @pytest.mark.sandbox
-@pytest.mark.parametrize("folder", ["/run/user/1000", "/run/media/me/disk", "/run/scratch"])
-def test_the_users_folders_below_run_stay_visible(tmp_path, folder):
+@pytest.mark.parametrize(
+    ("folder", "variable"),
+    [("/run/user/1000", ""), ("/run/media/me/disk", ""), *(("/run/own", name) for name in ("TMPDIR", "TMP", "TEMP"))],
+)
+def test_the_users_folders_below_run_stay_visible(tmp_path, folder, variable):
     inner = shlex.join(sandboxed(["sh", "-c", f"touch {folder}/written; ls /run"]))
-    host = f"mount -t tmpfs none /run && mkdir -p {folder} /run/service && {inner} && ls {folder}"
-    listed = run(sandboxed(["sh", "-c", host]), tmp_path, TMPDIR="/run/scratch").stdout.split()
+    script = f"mkdir -p {folder} /run/service && {variable or 'OTHER'}={folder} {inner} && ls {folder}"
+    listed = run_with_empty_run_folder(script, tmp_path).stdout.split()
     assert "written" in listed
     assert "service" not in listed
+
+
+@pytest.mark.sandbox
+@pytest.mark.servers
+@pytest.mark.parametrize("command", [SHORT_RUN, f"{shlex.quote(sys.executable)} -m pytest -q test_it.py"])
+def test_a_store_below_run_is_kept(tmp_path, command):
+    (tmp_path / "test_it.py").write_text("def test_it(cluster):\n    assert False\n")
+    (tmp_path / "link").symlink_to("/run/results")
+    script = f"mkdir /run/results; {command} --store link/store; ls /run/results/store/latest/"
+    process = run_with_empty_run_folder(script, tmp_path)
+    assert "results.json" in process.stdout.split(), process.stdout + process.stderr
+
+
+@pytest.mark.sandbox
+@pytest.mark.servers
+def test_a_store_that_would_end_with_the_sandbox_is_refused(tmp_path):
+    process = run_with_empty_run_folder(f"{SHORT_RUN} --store /run/new", tmp_path)
+    assert process.returncode == 64
+    assert "where the run would be lost" in process.stderr
 
 
 @pytest.mark.sandbox
