@@ -148,6 +148,7 @@ class StoredCounters(TypedDict, total=False):
     queue_user_dropped: int | None
     load: LoadCounts
     whole_segments: bool
+    socket_limit_bytes: int | None
 
     # The processes and the traffic.
     stalls_ms: dict[str, float]

@@ -25,7 +25,15 @@ from raftmon.setup.binaries import servers
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.network.firewall import Firewall
 from raftmon.setup.network.namespaces import Network, in_namespace
-from raftmon.setup.network.nfqueue import NetfilterQueue, ResentPacket, bind_queue, content_can_be_replaced
+from raftmon.setup.network.nfqueue import (
+    BURST_BYTES,
+    NetfilterQueue,
+    ResentPacket,
+    bind_queue,
+    content_can_be_replaced,
+    find_socket_limit,
+    has_room_for_bursts,
+)
 from raftmon.setup.network.nftables import PassingLinks, kernel_can
 from raftmon.setup.process import sandbox_init
 from raftmon.setup.process.refusals import CONTAINER_OPTIONS, diagnose, name_raftmon
@@ -296,6 +304,16 @@ def _probe_tcp() -> str:
     return f"rewritten both ways, {round_trip_us[0]:.0f} us per round trip"
 
 
+def _probe_socket_buffers() -> str:
+    limit = find_socket_limit()
+    if limit is None:
+        return "as large as the monitor asks for"
+    size = f"net.core.rmem_max allows {limit >> 10:,} KiB"
+    if limit < BURST_BYTES:
+        raise RaftmonError(f"{size}: a burst of large values can overflow the queue, which disturbs the times")
+    return size
+
+
 def _probe_forwarding() -> str:
     """Say whether the kernel can forward links without rules. Raise RaftmonError if all packets are queued."""
     if not kernel_can():
@@ -307,6 +325,8 @@ def _probe_forwarding() -> str:
         ).close()
     except PermissionError as error:
         raise RaftmonError("this kernel lets no sandbox of this user change packets: every packet is queued") from error
+    if not has_room_for_bursts():
+        raise RaftmonError("the socket buffers are too small for its copies: every packet is queued")
     return "links without rules are left to the kernel"
 
 
@@ -361,6 +381,7 @@ IN_SANDBOX: tuple[Probe, ...] = (
     Probe("raw sockets", _probe_raw_sockets),
     Probe("NFQUEUE", _probe_queue),
     Probe("presented TCP", _probe_tcp),
+    Probe("socket buffers", _probe_socket_buffers, essential=False),
     Probe("kernel forwarding", _probe_forwarding, essential=False),
 )
 
@@ -405,8 +426,11 @@ def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
         )
     if name == "server binary":
         return f"run `{name_raftmon()} servers install etcd`, or give --server the path of one"
+    if name == "socket buffers":
+        host = "the container's host" if facts.container else "the host"
+        return f"nothing need be changed, but root of {host} can run `sysctl net.core.rmem_max={BURST_BYTES}`"
     if name == "kernel forwarding":
-        return "nothing need be changed, but runs are faster as root, with --transparent, or on another kernel"
+        return "nothing need be changed, but runs are faster as root, or with large socket buffers and --transparent"
     if name == "disk":
         if answer.errno in (errno.EACCES, errno.EROFS):
             return "run in a folder that you can write, or give --store one"

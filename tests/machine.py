@@ -9,6 +9,7 @@ import os
 import platform
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import sysconfig
@@ -20,6 +21,7 @@ _NETLINK_NETFILTER = 12
 _NFT_GET_GENERATION = 10 << 8 | 16  # NFNL_SUBSYS_NFTABLES, NFT_MSG_GETGEN
 _NLM_F_REQUEST = 1
 _NLMSG_ERROR = 2
+_SO_RCVBUFFORCE = 33
 _CLONE_NEWUSER = 0x10000000
 _CLONE_NEWNET = 0x40000000
 
@@ -50,6 +52,10 @@ def has_namespaces():
 
 def is_in_user_namespace():
     return Path("/proc/self/uid_map").read_text().split() != ["0", "0", "4294967295"]
+
+
+def is_host_root():
+    return os.geteuid() == 0 and not is_in_user_namespace()
 
 
 def has_libfuse():
@@ -86,6 +92,16 @@ def skip_without_kernel_path():
     version = tuple(map(int, re.findall(r"\d+", platform.release())[:2]))
     if version < (5, 18) or not has_nftables():
         pytest.skip("needs Linux 5.18 with nftables")
+
+
+def measure_socket_bytes(wanted):
+    """Return how much of this receive buffer the caller gets. Only root may exceed ``net.core.rmem_max``."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+        try:
+            probe.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, wanted)
+        except PermissionError:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, wanted)
+        return probe.getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF) // 2
 
 
 def can_raise_priority():

@@ -21,13 +21,12 @@ from raftmon.monitor.packets.view import FIN, PSH, TCP, completed
 from raftmon.monitor.queue.kernel_path import find_networks, find_passable_routes
 from raftmon.monitor.splice.segments import build, parse
 from raftmon.setup.network.firewall import choose_content_queue
-from raftmon.setup.network.nfqueue import PreviewQueue, QueueInPython, can_make_room, content_can_be_replaced
+from raftmon.setup.network.nfqueue import PreviewQueue, QueueInPython, content_can_be_replaced, has_room_for_bursts
 from raftmon.setup.network.nftables import SegmentLinks
 
 _SOL_PACKET = 263
 _PACKET_VNET_HDR = 15
 _SEND_BUFFER_BYTES = 4 << 20
-_MIN_SOCKET_BYTES = 4 << 20  # for a burst of whole segments
 # linux/virtio_net.h: flags, kind of GSO, size of all headers, payload per packet, start and offset of the checksum.
 _OFFLOAD_HEADER = struct.Struct("=BBHHHH")
 _NO_OFFLOAD = bytes(_OFFLOAD_HEADER.size)
@@ -104,7 +103,7 @@ class SegmentPath:
                 self.sender = opened.enter_context(contextlib.closing(SegmentSender(mtu)))
                 self._table = SegmentLinks(None)
             opened.callback(self._table.close)
-            if content_can_be_replaced() or can_make_room(_MIN_SOCKET_BYTES):  # root's verdicts go by id
+            if content_can_be_replaced() or has_room_for_bursts():  # root's verdicts go by id
                 self.queue = QueueInPython(whole_segments=True)
             else:
                 self.queue = PreviewQueue(choose_content_queue(queue_num))

@@ -35,8 +35,11 @@ def test_an_undisturbed_run_has_no_reasons():
     [
         ({"finished": False}, "did not end properly"),
         ({"queue_kernel_dropped": 3}, "dropped 3 packets"),
-        ({"queue_user_dropped": 4}, "4 packets were lost"),
-        ({"queue_id_gaps": 4}, "4 packets never reached"),
+        ({"queue_user_dropped": 4}, "dropped 4 packets"),
+        ({"queue_id_gaps": 4}, "dropped 4 packets"),
+        ({"queue_kernel_dropped": 3, "queue_user_dropped": 4, "queue_id_gaps": 7}, "dropped 7 packets"),
+        ({"copies_lost": 5}, "5 packets passed whose copies never reached"),
+        ({"gap_dropped": 2}, "dropped 2 segments"),
         ({"truncated": 1}, "were truncated"),
         ({"packets": 9, "recorder": {"finished": True, "packets": 7}}, "2 packets are missing in the record"),
         ({"messages": {"lateness_ms": {"p99": 21.0}}}, "delayed messages left 21.0 ms late"),
@@ -79,6 +82,14 @@ def test_counts_the_machine_does_not_give_are_no_reason():
     assert disturbances({**GOOD, "queue_kernel_dropped": None, "queue_user_dropped": None}) == []
 
 
+@pytest.mark.parametrize("loss", ["queue_user_dropped", "copies_lost"])
+def test_a_full_socket_names_the_hosts_limit_only_if_that_applied(loss):
+    (limited,) = find_disturbances({**GOOD, loss: 3, "socket_limit_bytes": 212_992})
+    (unlimited,) = find_disturbances({**GOOD, loss: 3, "socket_limit_bytes": None})
+    assert "raise net.core.rmem_max, which limits its sockets to 208 KiB" in limited.advice
+    assert "rmem_max" not in unlimited.sentence + unlimited.advice
+
+
 def test_of_few_queued_packets_the_slowest_hundredth_is_no_reason():
     slow = {"own_time_us": {"p99": 39_241.0, "max": 60_000.0}, "packets": 19_287}
     assert disturbances({**GOOD, **slow, "passed": 19_218}) == []
@@ -96,7 +107,8 @@ def test_of_few_queued_packets_the_slowest_hundredth_is_no_reason():
         ({"stalls_ms": {"monitor": 1900.0}}, Spoils.TIMES),
         ({"stalls_ms": {"monitor": 2100.0}}, Spoils.RECORD),
         ({"recorder": {"finished": True, "lag_ms": {"max": 31_000}}}, Spoils.TIMES),
-        ({"queue_user_dropped": 1}, Spoils.RECORD),
+        ({"queue_user_dropped": 1}, Spoils.TIMES),
+        ({"copies_lost": 1}, Spoils.RECORD),
         ({"truncated": 1}, Spoils.RECORD),
         ({"rules_hung": ["r1"]}, Spoils.RECORD),
     ],

@@ -59,7 +59,7 @@ def test_without_privilege_lost_packets_are_counted_by_the_socket_they_found_no_
     assert overrun["queue_user_dropped"] > 0
     assert overrun["links"]["n1->n2"] + overrun["queue_user_dropped"] == overrun["sent"]
     assert overrun["queue_id_gaps"] == overrun["queue_user_dropped"]
-    assert any("lost between" in reason for reason in overrun["disturbed"])
+    assert any("queue was full" in reason and "net.core.rmem_max" in reason for reason in overrun["disturbed"])
 
 
 @pytest.mark.sandbox

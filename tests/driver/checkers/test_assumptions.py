@@ -121,12 +121,16 @@ def test_a_broken_assumption_outweighs_what_a_checker_found(tmp_path):
 
 
 SLOW = {"finished": True, "hold_lateness_ms": {"p99": 170.0}, "own_time_us": {"p99": 40_000.0}}
-LOSSY = {"finished": True, "queue_user_dropped": 3}
+LOSSY = {"finished": True, "copies_lost": 3}
 STALE = [*WROTE, event(1, "invoke", "read", None, 3), event(1, "ok", "read", None, 4)]
 
 
 def test_a_slow_monitor_is_a_slow_network(tmp_path):
     assert assumed(tmp_path, WROTE, monitor=SLOW, config=RUN).valid is Valid.YES
+
+
+def test_a_full_queue_is_a_lossy_network(tmp_path):
+    assert assumed(tmp_path, WROTE, monitor={"finished": True, "queue_user_dropped": 3}, config=RUN).valid is Valid.YES
 
 
 def test_what_is_found_wrong_stands_though_the_monitor_lost_packets(tmp_path):

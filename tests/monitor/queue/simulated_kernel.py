@@ -69,6 +69,7 @@ class SimulatedKernel:
 
         fakes = {
             "kernel_can": lambda: True,
+            "has_room_for_bursts": lambda: True,
             "PassingLinks": self.links.create,
             "PassingFlows": self.flows.create,
             "PacketLog": lambda _group: self.log,

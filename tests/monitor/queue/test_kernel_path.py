@@ -57,6 +57,13 @@ def test_an_old_kernel_is_refused(kernel, monkeypatch):
         KernelPath(BOOK.by_pair)
 
 
+def test_small_sockets_are_refused_before_anything_is_forwarded(kernel, monkeypatch):
+    monkeypatch.setattr(kernel_path, "has_room_for_bursts", lambda: False)
+    with pytest.raises(OSError, match=r"net\.core\.rmem_max"):
+        KernelPath(BOOK.by_pair)
+    assert not hasattr(kernel.links, "networks")
+
+
 def test_a_refused_table_leaves_no_socket_open(kernel):
     kernel.links.refuses = True
     with pytest.raises(OSError, match="refused"):

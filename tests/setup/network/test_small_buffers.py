@@ -11,8 +11,9 @@ from pyroute2 import IPRoute
 
 from raftmon.setup.network.firewall import Firewall
 from raftmon.setup.network.namespaces import Network, in_namespace
-from raftmon.setup.network.nfqueue import PreviewQueue, QueueInPython, bind_queue, can_make_room
+from raftmon.setup.network.nfqueue import PreviewQueue, QueueInPython, bind_queue, find_socket_limit
 from raftmon.setup.topology import Topology
+from tests.machine import measure_socket_bytes
 from tests.monitor.live import until
 
 USUAL_RMEM_MAX = 212_992
@@ -68,8 +69,8 @@ def test_only_previews_of_a_burst_fit_into_the_socket(ends, make_queue, has_room
 
 @pytest.mark.net
 def test_a_buffer_that_the_kernel_limits_is_noticed():
-    assert can_make_room(4096)
-    assert not can_make_room(1 << 30)  # twice this is beyond root's limit too
+    granted = measure_socket_bytes(64 << 20)
+    assert find_socket_limit() == (granted if granted < 64 << 20 else None)
 
 
 @pytest.mark.filterwarnings("error")

@@ -121,6 +121,17 @@ def test_a_python_rule_may_have_killed_a_node_by_itself(exit_code, valid):
     assert result.valid is valid
 
 
+@pytest.mark.parametrize("counter", ["queue_user_dropped", "queue_kernel_dropped", "queue_id_gaps", "gap_dropped"])
+def test_a_silence_that_the_monitors_own_drops_may_explain_is_unknown(counter):
+    monitor = {"finished": True, counter: 9}
+    valid, sentence = judged(served=False, monitor=monitor)
+    assert valid is Valid.UNKNOWN
+    assert "no quorum served clients within 60 s, which packets that the monitor itself dropped may explain" in sentence
+    assert "--allow-crash" not in sentence
+    assert judged(monitor=monitor) == (None, "")
+    assert judged(ended=[("n2", 4)], monitor=monitor)[0] is Valid.NO, "a server has to survive lost packets"
+
+
 def test_a_silence_that_something_explains_accuses_nobody():
     assert judged(served=False, running=["n1"]) == (None, "")
     assert judged(fault("halves", error="it could not be healed"), served=False) == (None, "")
@@ -128,6 +139,6 @@ def test_a_silence_that_something_explains_accuses_nobody():
     window = {"name": "r1", "rule": "* drop", "start_ns": 1, "stop_ns": None, "hits": 7, "links": []}
     assert judged(served=False, monitor={"finished": True, "rule_windows": [window]}) == (None, "")
     assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop"]) == (None, "")
-    assert judged(served=False, monitor={"finished": True, "queue_id_gaps": 9}) == (None, "")
+    assert judged(served=False, monitor={"finished": True, "copies_lost": 9}) == (None, "")
     assert judged(served=False, monitor={"finished": True}, rules=["n1->n2 drop @0s..2s"])[0] is Valid.NO
     assert recovery_result(RunFacts(), {"config": {}, "nodes": {"n1": {}}}, None) == [], "an older run"
