@@ -64,7 +64,7 @@ LONG = (
     f"{_SCRIPT_ON}[galera",
     f"{_SCRIPT_ON}[rabbitmq",
     f"{_SCRIPT_ON}[zookeeper",
-    # CI installs and runs raftmon without root in `make test-elsewhere`.
+    # CI installs and runs raftmon without root in `make test-as-user`.
     "tests/setup/test_unprivileged.py",
 )
 """Prefixes of the tests of ``make test-long``, for which CI has no time."""
@@ -87,7 +87,7 @@ class Target(NamedTuple):
 def choose_target(test_id: str, markers: set[str]) -> Target:
     if test_id.startswith(LONG):
         return Target("test-long", "listed in tests/selection.py")
-    if excluding := markers & {"extended", "browser", "compiled", "programs"}:
+    if excluding := markers & {"extended", "browser", "compiled", "programs", "root"}:
         return Target("test-rest", f"marked {min(excluding)}")
     needs = markers.intersection(NOT_FAST)
     if not needs:

@@ -13,7 +13,7 @@ from _pytest import runner
 
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.util.cache import cache_home
-from tests.machine import can_use_compiled_modules, has_namespaces, has_program
+from tests.machine import can_use_compiled_modules, has_namespaces, has_program, is_host_root
 
 NEED_NAMESPACES = ("net", "sandbox", "servers")
 NOT_FAST = (*NEED_NAMESPACES, "browser", "slow")
@@ -59,6 +59,8 @@ def pytest_run_without_sandbox(item, nextitem):
 def pytest_runtest_setup(item):
     if item.get_closest_marker("compiled") and not can_use_compiled_modules():
         pytest.skip("needs a C compiler and Python's headers, and no RAFTMON_INTERPRETED")
+    if item.get_closest_marker("root") and not is_host_root():
+        pytest.skip("needs the host's root")
     for marker in item.iter_markers("programs"):
         if missing := [name for name in marker.args if not has_program(name)]:
             pytest.skip(f"needs {' and '.join(missing)}")

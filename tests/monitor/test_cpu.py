@@ -194,6 +194,7 @@ print(os.sched_getscheduler(0))
 """
 
 
+@pytest.mark.root
 def test_an_inherited_priority_is_not_taken_for_a_privilege():
     """A service with Nice=-10 and User= is started like this."""
     if not can_raise_priority():

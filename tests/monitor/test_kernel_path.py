@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.machine import is_in_user_namespace, needs_compiler, skip_without_kernel_path
+from tests.machine import is_in_user_namespace, measure_socket_bytes, needs_compiler, skip_without_kernel_path
 from tests.monitor.live import Live, echo, exchange, postpone_retransmissions, retransmitted, until
 
 pytestmark = [pytest.mark.net, pytest.mark.programs("tshark")]
@@ -23,6 +23,8 @@ both_ways = pytest.mark.parametrize("live", [False, True], ids=["presented", "tr
 @pytest.fixture(autouse=True)
 def _kernel_path():
     skip_without_kernel_path()
+    if measure_socket_bytes(4 << 20) < 4 << 20:
+        pytest.skip("needs root, or a net.core.rmem_max of 4 MiB")
 
 
 @pytest.fixture

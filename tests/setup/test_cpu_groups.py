@@ -35,6 +35,7 @@ def test_the_nearest_ancestor_that_hands_out_cpu_is_found_in_version_2(tmp_path)
     assert cpu_parent("0::/user.slice/user-1.slice/run.scope\n", mounts, writable=True) is None
 
 
+@pytest.mark.root
 @pytest.mark.skipif(not can_set_cpu_quota(), reason="needs the right to set a CPU quota")
 def test_a_process_is_held_back_and_the_group_leaves_nothing(monkeypatch):
     parent = cpu_parent()

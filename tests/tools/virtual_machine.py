@@ -31,8 +31,6 @@ def create_image(root: Path, image: Path, script: str, user: str) -> None:
         f"""#!/bin/sh
 export PATH=/usr/sbin:/usr/bin LANG=C.UTF-8
 ip link set lo up
-# An emulated monitor waits seconds for a processor, and its sockets must hold the packets meanwhile.
-echo 4194304 >/proc/sys/net/core/rmem_max
 mkdir -p /dev/shm
 mount -t tmpfs tmpfs /dev/shm
 {{

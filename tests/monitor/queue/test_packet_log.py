@@ -54,6 +54,7 @@ def test_reading_continues_after_lost_copies_but_not_after_other_errors(kernel):
 
 
 @pytest.mark.net
+@pytest.mark.root
 def test_a_free_link_passes_a_real_firewall_and_its_copy_wakes_the_loop(tmp_path):
     skip_without_kernel_path()
     topology = Topology.star(2, transparent=True)

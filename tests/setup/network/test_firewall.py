@@ -87,7 +87,7 @@ def _ask(source, target, address, queue, descriptor):
 
 @pytest.mark.net
 @BACKENDS
-@pytest.mark.extended  # needs root
+@pytest.mark.root
 def test_presented_traffic_passes_only_through_the_queue(backend):
     with monitored(backend) as exchange:
         assert exchange("n1", "n2", "10.78.2.2") == (b"ask answer", 2)
@@ -96,7 +96,7 @@ def test_presented_traffic_passes_only_through_the_queue(backend):
 
 @pytest.mark.net
 @BACKENDS
-@pytest.mark.extended  # needs root
+@pytest.mark.root
 def test_clients_and_the_driver_are_left_alone_unless_asked(backend):
     with monitored(backend) as exchange:
         assert exchange("c1", "n2", "10.77.2.2") == (b"ask answer", 0)
@@ -108,7 +108,7 @@ def test_clients_and_the_driver_are_left_alone_unless_asked(backend):
 
 @pytest.mark.net
 @BACKENDS
-@pytest.mark.extended  # needs root
+@pytest.mark.root
 def test_transparent_traffic_is_queued_under_real_addresses(backend):
     with monitored(backend, TRANSPARENT) as exchange:
         assert exchange("n1", "n2", "10.77.2.2") == (b"ask answer", 2)
@@ -117,7 +117,7 @@ def test_transparent_traffic_is_queued_under_real_addresses(backend):
 
 @pytest.mark.net
 @BACKENDS
-@pytest.mark.extended  # needs root
+@pytest.mark.root
 def test_ipv6_gets_the_same_rules_when_asked(backend):
     with monitored(backend, ipv6=True) as exchange:
         assert exchange("n1", "n2", "fd78:0:0:2::2") == (b"ask answer", 2)

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.setup.process import ownership, sandbox
+from raftmon.setup.process import ownership
 from raftmon.setup.util import cache
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0 or sandbox.inside(), reason="needs the host's root")
+pytestmark = pytest.mark.root
 
 ROOT = Path(__file__).parents[3]
 OWNER = 12345

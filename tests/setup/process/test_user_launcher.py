@@ -4,7 +4,6 @@ import subprocess
 import pytest
 
 from raftmon.driver.run.applications.users import User, prepare_launcher
-from raftmon.setup.process import sandbox
 from raftmon.setup.process.user_launcher import swap_with_root
 
 
@@ -22,7 +21,7 @@ def test_only_root_and_the_user_change_their_ids(parent, new_id, rows):
 
 
 @pytest.mark.sandbox
-@pytest.mark.skipif(os.geteuid() != 0 or sandbox.inside(), reason="needs the host's root")
+@pytest.mark.root
 def test_under_sudo_the_program_reaches_the_callers_private_folder(tmp_path):
     home = tmp_path / "home"
     home.mkdir(mode=0o700)
