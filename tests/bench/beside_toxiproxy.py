@@ -33,7 +33,7 @@ from raftmon.setup.binaries.toolchains import Go
 from raftmon.setup.util.cache import cache_home, ensure_entry
 from raftmon.setup.util.temporary_folder import temporary_folder
 from raftmon.setup.util.waiting import eventually
-from tests.bench.runs import Outcome, format_share, run_as
+from tests.bench.runs import Account, Outcome, format_share, run_as
 
 _TOXIPROXY = "github.com/Shopify/toxiproxy/v2/cmd/server"
 _MODULES = (f"{_TOXIPROXY}@v2.11.0", "go.etcd.io/etcd/client/v3@v3.5.30")
@@ -42,6 +42,7 @@ _LOADS = ("64:256:0", "64:10000:0", "64:256:5", "64:10000:5", "8:500000:5", "64:
 _NODES = ("n1", "n2", "n3")
 _LOOPBACK = "127.0.0.1"
 _START_S = 30
+_USUAL_SOCKET_BYTES = 208 << 10
 _DIRECT, _PROXIED = "no proxy", "toxiproxy"
 
 
@@ -149,7 +150,7 @@ def measure_on_loopback(options: argparse.Namespace, load: Load, column: str) ->
     return Outcome(_read_rate(output, f"{load}, {column}"), is_limited=False)
 
 
-def measure_in_raftmon(options: argparse.Namespace, load: Load, column: str, user: pwd.struct_passwd) -> Outcome:
+def measure_in_raftmon(options: argparse.Namespace, load: Load, column: str, account: Account) -> Outcome:
     """Run the nodes and the client by ``raftmon run``, with its defaults."""
     program = shlex.quote(str(options.programs / "etcd-writers"))
     script = f"exec {program} $RAFTMON_ENDPOINTS {load.writers} {load.value_bytes} {options.seconds}"
@@ -158,7 +159,7 @@ def measure_in_raftmon(options: argparse.Namespace, load: Load, column: str, use
         arguments += ["--rule", f"*<->* delay {load.delay_ms}ms"]
 
     with tempfile.TemporaryDirectory(prefix="raftmon-bench-") as folder:
-        run, facts = run_as(user, options.raftmon, arguments, folder)
+        run, facts = run_as(account, options.raftmon, arguments, folder)
         rate = _read_rate((run.path / "clients/c1/stdout.log").read_bytes(), f"{load}, {column}", facts)
         return Outcome(rate, is_limited=get_bottleneck(run.counters()) is not None)
 
@@ -170,16 +171,21 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=4, help="of each run")
     parser.add_argument(
-        "--without-root", action="store_true", help="as root: also run as nobody, who must be able to read the checkout"
+        "--without-root",
+        action="store_true",
+        help="as root: also run as ordinary users, who must be able to read the checkout",
     )
     parser.add_argument("--raftmon", type=Path, default=Path(sys.executable).with_name("raftmon"), help="the command")
     options = parser.parse_args()
     options.server = with_server("etcd", None, {})["server"]
     options.programs = build_programs()
     loads = options.loads or list(map(Load.parse, _LOADS))
-    users = {"raftmon": pwd.getpwuid(os.geteuid())}
-    if options.without_root and os.geteuid() == 0:
-        users["without root"] = pwd.getpwnam("nobody")
+    caller = pwd.getpwuid(os.geteuid())
+    users = {"raftmon": Account(caller)}
+    if options.without_root and caller.pw_uid == 0:
+        users["user, 208 KiB"] = Account(pwd.getpwnam("nobody"), _USUAL_SOCKET_BYTES)
+        users["user on an older kernel, 208 KiB"] = Account(caller, _USUAL_SOCKET_BYTES)
+        users["user on an older kernel, 4 MiB"] = Account(caller, 4 << 20)
 
     print(machine(), flush=True)
     outcomes: defaultdict[tuple[Load, str], list[Outcome]] = defaultdict(list)
@@ -190,8 +196,8 @@ def main() -> None:
         for _ in range(options.rounds):
             for baseline in baselines:
                 outcomes[load, baseline].append(measure_on_loopback(options, load, baseline))
-            for column, user in users.items():
-                outcomes[load, column].append(measure_in_raftmon(options, load, column, user))
+            for column, account in users.items():
+                outcomes[load, column].append(measure_in_raftmon(options, load, column, account))
 
     print(f"\n| load | beside | its writes a second | {' | '.join(users)} |\n|---|---|---|{'---|' * len(users)}")
     for load, baseline in rows:

@@ -19,7 +19,7 @@ from raftmon.adapters.registry import with_server
 from raftmon.driver.cli.console import machine
 from raftmon.driver.storage.run_folder import json_lines
 from raftmon.monitor.bottleneck import get_bottleneck
-from tests.bench.runs import Outcome, format_share, run_as
+from tests.bench.runs import Account, Outcome, format_share, run_as
 
 _LOSS = ("--link-loss", "0.001%")
 _BY_KEY = ("--rule", "MsgApp key = absent drop")
@@ -54,7 +54,7 @@ def measure(options: argparse.Namespace, column: Column, rule: str, seed: int) -
     with tempfile.TemporaryDirectory(prefix="raftmon-bench-") as folder:
         for function in ("packet", "message"):
             Path(folder, f"{function}.py").write_text(f"def {function}(view):\n    return None\n")
-        run, facts = run_as(column.user, options.raftmon, arguments, folder)
+        run, facts = run_as(Account(column.user), options.raftmon, arguments, folder)
         operations = sum(event.get("type") == "ok" for event in json_lines(run.path / "history.jsonl"))
         counters = run.counters()
 

@@ -11,9 +11,21 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.fidelity import count_queue_drops
 from raftmon.setup.errors import EXIT_UNKNOWN
 
 _PATIENCE_S = 300
+_SMALL_SOCKETS = Path(__file__).parents[1] / "tools" / "small_sockets.c"
+
+
+class Account(NamedTuple):
+    """The user who starts a run, and the ``net.core.rmem_max`` that is imitated, if any.
+
+    With such a limit, root stands for an ordinary user on a kernel that forwards that user's packets.
+    """
+
+    user: pwd.struct_passwd
+    socket_bytes: int | None = None
 
 
 class Outcome(NamedTuple):
@@ -23,14 +35,19 @@ class Outcome(NamedTuple):
     is_limited: bool
 
 
-def run_as(user: pwd.struct_passwd, raftmon: Path, options: Sequence[object], folder: str) -> tuple[RunFolder, str]:
+def run_as(account: Account, raftmon: Path, options: Sequence[object], folder: str) -> tuple[RunFolder, str]:
     """Run etcd without faults in ``folder``. Return the run, and a line about its monitor. Exit if it fails."""
     command = [str(raftmon.absolute()), "run", "--fault", "none", "--store", "store", *map(str, options)]
     environment = dict(os.environ)
+    user = account.user
     if user.pw_uid != os.geteuid():
         shutil.chown(folder, user.pw_uid, user.pw_gid)
         command = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups", *command]
         environment = {"PATH": os.environ["PATH"], "HOME": folder}
+    if account.socket_bytes:
+        library = environment["LD_PRELOAD"] = f"{folder}/small_sockets.so"
+        compiler = ["gcc", "-O", "-shared", "-fPIC", f"-DLIMIT_BYTES={account.socket_bytes}"]
+        subprocess.run([*compiler, "-o", library, _SMALL_SOCKETS], check=True)
 
     ended = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, timeout=_PATIENCE_S)
     if ended.returncode not in (0, EXIT_UNKNOWN):  # a monitor that loses packets makes the verdict unknown
@@ -41,6 +58,8 @@ def run_as(user: pwd.struct_passwd, raftmon: Path, options: Sequence[object], fo
     facts = [f"{counters['packets'] - counters['passed']:,} of {counters['packets']:,} queued"]
     if "load" in counters:
         facts.append(f"up to {counters['load']['busy_most']:.0%} busy")
+    if dropped := count_queue_drops(counters):
+        facts.append(f"{dropped:,} dropped by the queue")
     if not counters["compiled"]:
         facts.append("not compiled")
     if ended.returncode:

@@ -7,7 +7,10 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static const int LIMIT = 212992;
+#ifndef LIMIT_BYTES
+#define LIMIT_BYTES 212992
+#endif
+static const int LIMIT = LIMIT_BYTES;
 
 /* raftmon learns the limit by getsockopt. Go's programs, which do not load this, leave their buffers alone. */
 int setsockopt(int fd, int level, int name, const void *value, socklen_t size) {
