@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.tools import bug_page, bug_tables, raft_rules_table
+from tests.tools import bug_page, raft_rules_table
 from tests.tools.reference.pages import write_reference
 from tests.tools.reference.registries import write_checkers
 
@@ -18,7 +18,6 @@ ROOT = Path(__file__).parents[2]
 MADE: dict[str, Callable[[str], str]] = {
     "reference/checkers.md": write_checkers,
     "reference/raft-tests.md": raft_rules_table.write_rules,
-    "results/atlas.md": bug_tables.atlas,
     "results/atlas-bugs.md": bug_page.write_bugs,
 }
 """By page, what it is to be, given what it is."""

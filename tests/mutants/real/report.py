@@ -47,7 +47,7 @@ class SetReport:
         if self.not_passed:
             control = f"{self.tests - len(self.not_passed)} of its {self.tests} tests passed"
         share = (
-            f"Of the set `{self.bug_set}`, `raftmon test all` caught **{caught} of {total}** bugs "
+            f"Of the set `{self.bug_set}`, `raftmon test all` caught {caught} of {total} bugs "
             f"({caught / total:.0%}). With all bugs off, {control}. <!-- commit {self.commit} -->"
         )
         bugs = {bug.name: bug for bug in read_bugs(self.bug_set)}

@@ -104,7 +104,7 @@ def test_a_bug_runs_on_the_tests_that_reach_it_until_one_fails(bench: FakeBench,
 
     assert bench.measure("described") == 1
     assert [bench.tests_of(bug) for bug in BUGS[BugSet.DESCRIBED]] == [list(REACHED)[:2], ["a::test_two"], []]
-    assert "**1 of 3** bugs (33%)" in bench.read_section("described")
+    assert "1 of 3 bugs (33%)" in bench.read_section("described")
     assert "| 3 | caught | `two` |" in capsys.readouterr().out
     assert "`common`" not in bench.read_section("described")
     assert "| 1 | passed |" in bench.read_section("described")
@@ -201,8 +201,8 @@ def test_a_later_measurement_does_not_replace_the_share_of_unseen_bugs(bench: Fa
     bench.fail("secret", "a::test_one")
     assert bench.measure("held-back", "--again") == 0
     assert command.FIRST_MEASUREMENT.read_text() == first
-    assert "`held-back`, `raftmon test all` caught **0 of 1**" in bench.read_section("unseen")
-    assert "`held-back`, `raftmon test all` caught **1 of 1**" in bench.read_section("held-back")
+    assert "`held-back`, `raftmon test all` caught 0 of 1" in bench.read_section("unseen")
+    assert "`held-back`, `raftmon test all` caught 1 of 1" in bench.read_section("held-back")
     assert "commit 1111" in bench.read_section("unseen")
     assert "commit 2222" in bench.read_section("held-back")
 
@@ -211,7 +211,7 @@ def test_a_set_without_a_section_is_only_printed(bench: FakeBench, capsys) -> No
     bench.page.write_text("no section")
     bench.measure("described")
 
-    assert "**0 of 3** bugs" in capsys.readouterr().out
+    assert "0 of 3 bugs" in capsys.readouterr().out
     assert bench.page.read_text() == "no section"
 
 
