@@ -41,7 +41,6 @@ from raftmon.driver.run.faults.base import (
     receipt_of,
     started,
 )
-from raftmon.driver.run.faults.disks import PowerCut
 from raftmon.driver.run.faults.grudges import between
 from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
 from raftmon.driver.run.faults.injector import FaultInjector
@@ -124,6 +123,7 @@ class TestCluster:
         self.inner = cluster
         self.activity = Activity(time.monotonic_ns())
         cluster.begin_clock(self.activity.began_ns)
+        cluster.own_client_hosts.clear()
         self.spent = False
         self.thorough = False  # whether the test's marker has ``thorough=True``
         self.final_reads = FinalReads()
@@ -132,7 +132,6 @@ class TestCluster:
         self.members = TestMembers(self)
         self._random: Random | None = None
         self._clients: dict[tuple[str | None, str], Client] = {}  # by client host and node
-        self._former_clients: list[Client] = []  # the test may still hold these
         self._down_as: dict[str, list[str]] = {}  # the nodes that were killed or stopped by their role
         self._paused_as: dict[str, list[str]] = {}
         self._injector = FaultInjector(cluster)
@@ -274,6 +273,7 @@ class TestCluster:
         client: Client = compatible_call(self.inner.adapter.connect, server, timeout_s, topology=topology)
         if (host := find_client_host()) is not None:
             keep_on_host(client, host)
+        self.inner.own_client_hosts.add(host)
         return client
 
     def leader(self, timeout_s: float = 30.0) -> str:
@@ -619,10 +619,6 @@ class TestCluster:
         if receipt and effect and (effect.links or isinstance(fault, NodeFault) or receipt.verdict == "mismatch"):
             self.activity.warnings.check_fault(record.planned.name, effect, receipt, place, self.inner.topology)
 
-        if effect and isinstance(fault, PowerCut):  # nothing tells a client that its connection is gone
-            for key in [key for key in self._clients if key[1] in effect.nodes]:
-                self._former_clients.append(self._clients.pop(key))
-
         record.stop(fault, target)
         self.inner.log.record(record.to_heal_event(receipt))
 
@@ -659,7 +655,7 @@ class TestCluster:
         with contextlib.suppress(RaftmonError):  # the monitor has died
             for name in list(self._cuts):
                 self._check_cut(name, of_rules(self.inner, name))
-        for client in (*self._clients.values(), *self._former_clients, *self._recorded):
+        for client in (*self._clients.values(), *self._recorded):
             client.close()
         if self._events is not None:
             self._events.close()

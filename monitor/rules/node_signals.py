@@ -20,7 +20,7 @@ from typing import Protocol
 
 from raftmon.monitor.rules.actions.kinds import Freeze, Kill, Pause
 from raftmon.monitor.rules.rule import RuleSet
-from raftmon.setup.errors import InputError
+from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util import syscalls
 from raftmon.setup.util.numeric_order import sort_numerically
 
@@ -79,9 +79,15 @@ def start_ticks(pid: int) -> int:
 
 
 class NodeSignals:
-    """Sends signals to nodes, if their pids will be reported (``possible``). A thread of its own calls ``on_act``."""
+    """Sends signals to nodes, if their pids will be reported (``possible``). A thread of its own calls ``on_act``.
 
-    def __init__(self, *, possible: bool, on_act: Callable[[NodeAct], None]) -> None:
+    ``silence`` is called with a node just before its kill, so that its peers do not see its connections close.
+    """
+
+    def __init__(
+        self, *, possible: bool, on_act: Callable[[NodeAct], None], silence: Callable[[str], None] = lambda _node: None
+    ) -> None:
+        self._silence = silence
         self._possible = possible
         self._on_act = on_act
         self._pidfds: dict[str, int] = {}
@@ -175,6 +181,9 @@ class NodeSignals:
 
         kills = isinstance(action, Kill)
         with self._lock:
+            if kills and not self.ended(node) and self._send(node, signal.SIGSTOP):
+                with contextlib.suppress(OSError, RaftmonError):  # it must not stay stopped
+                    self._silence(node)
             if not self._send(node, signal.SIGKILL if kills else signal.SIGSTOP):
                 return False
             done_ns = time.monotonic_ns()

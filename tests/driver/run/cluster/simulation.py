@@ -32,6 +32,12 @@ def list_node_events(cluster):
     return [event["event"].replace("node", event["node"]) for event in events if "node" in event]
 
 
+def leave_hosts_alone(monkeypatch):
+    """Let kills and starts work on nodes that have no network namespaces."""
+    monkeypatch.setattr("raftmon.driver.run.cluster.cluster.silence_toward_nodes", lambda _host: None)
+    monkeypatch.setattr(lifecycle, "power_on", lambda _host: None)
+
+
 class SimulatedNode(NodeProcess):
     """Listens from ``listens_at_s`` on, and is polled without real pauses."""
 
@@ -68,6 +74,7 @@ class Simulation:
         self._cleanup.callback(self.monitor.signals.close)
 
         monkeypatch.setattr("raftmon.setup.network.namespaces.Network", lambda _topology: self._hold("network"))
+        leave_hosts_alone(monkeypatch)
         monkeypatch.setattr(lifecycle, "Firewall", self._make_firewall)
         monkeypatch.setattr(lifecycle, "MonitorProcess", self._make_monitor_process)
         monkeypatch.setattr(lifecycle, "NodeDisk", self._make_disk)

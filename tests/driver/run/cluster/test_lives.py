@@ -29,10 +29,16 @@ from raftmon.monitor.rules.actions.kinds import Kill, Pause
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.waiting import until
+from tests.driver.run.cluster.simulation import leave_hosts_alone
 
 SERVER = ["sleep", "600"]
 CRASH = signal.SIGUSR1  # it leaves no core file
 QUERIES = ("acts", "alive", "crashes", "stayed_down", "restarted")
+
+
+@pytest.fixture(autouse=True)
+def no_namespaces(monkeypatch):
+    leave_hosts_alone(monkeypatch)
 
 
 class Game:

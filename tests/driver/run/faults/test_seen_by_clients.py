@@ -1,13 +1,16 @@
-"""What plain sockets on a client host see of a fault. A rule on their link must change nothing."""
+"""What plain sockets on a client host or on a peer see of a fault. A rule on their link must change nothing."""
 
 import contextlib
+import os
+import signal
 import socket
+import sys
 
 import pytest
 
 from raftmon.setup.network import host_power
 from raftmon.setup.process.node import is_paused
-from raftmon.setup.util.waiting import until
+from raftmon.setup.util.waiting import eventually, until
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 
@@ -15,6 +18,19 @@ PATIENCE_S = 30
 SILENCE_S = 0.3
 """A busy machine can only prolong a silence, so only the other outcomes need patience."""
 REQUEST = b"GET /version HTTP/1.1\r\nHost: n1\r\n\r\n"
+IDLE_PROGRAM = """
+import os, select, signal, socket
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
+connection = socket.create_connection(tuple(os.environ["RAFTMON_ENDPOINTS"].split(":")))
+print("connected")
+signal.sigwait([signal.SIGUSR1])
+print("readable" if select.select([connection], [], [], 0)[0] else "silent")
+try:
+    connection.sendall(b"x")
+    connection.recv(1)
+except ConnectionResetError:
+    print("reset")
+"""
 
 
 @pytest.fixture(params=["", "c1<->n1 delay 1ms"], ids=["no rule", "delay"])
@@ -83,9 +99,58 @@ def test_a_host_without_power_sends_nothing_and_forgets_its_connections(cluster,
 
 
 @pytest.mark.cluster(nodes=1, disks=True)
-def test_it_forgets_them_on_a_kernel_that_cannot_destroy_sockets(cluster, monkeypatch):
-    monkeypatch.setattr(host_power, "_destroy_connections", lambda: None)
-    check_power_cut(cluster, "power-cut")
+def test_own_clients_reconnect_after_a_power_cut_and_a_program_beside_them_gets_its_reset(cluster):
+    with cluster.on("c1"):
+        remote = cluster.recorded("n1")
+    with contextlib.closing(cluster.connect("n1")) as connected:
+        clients = [remote, connected, cluster.recorded("n1"), cluster.client("n1")]
+        for client in clients:
+            assert client.read("a") is None
+        program = cluster.spawn("c1", [sys.executable, "-uc", IDLE_PROGRAM])
+        eventually(lambda: "connected" in program.output(), "the program's connection")
+
+        with cluster.fault("wal-unsynced", node="n1"):
+            cluster.wait_healthy()
+            assert [client.read("a") for client in clients] == [None] * 4
+    os.kill(program.pids[0], signal.SIGUSR1)
+    eventually(lambda: not program.alive, "the program's end")
+    assert program.output().split()[-2:] == ["silent", "reset"]
+
+
+def kill_by_fault(cluster, _monitor):
+    cluster.kill("n1")
+
+
+def kill_by_click(cluster, _monitor):
+    cluster.inner.monitor.kill("n1", "kill-n1")
+
+
+def kill_by_rule(cluster, monitor):
+    with monitor.rule("n1->n2 kill source"):
+        eventually(lambda: "n1" not in cluster.inner.alive(), "the kill")
+
+
+@pytest.mark.cluster(nodes=2)
+@pytest.mark.parametrize("kill", [kill_by_fault, kill_by_click, kill_by_rule])
+def test_a_killed_node_sends_its_peers_nothing_but_a_reset_at_its_restart(cluster, monitor, kill):
+    n1 = cluster.inner.topology.host("n1")
+    with cluster.on("n1"):
+        listener = socket.create_server((n1.address, 0))
+    with listener, cluster.on("n2"):
+        peer = socket.create_connection((n1.presented, listener.getsockname()[1]), PATIENCE_S)
+        of_node, _ = listener.accept()
+
+    with peer:
+        kill(cluster, monitor)
+        with of_node:  # it stands for a socket of the node, which the kernel closes with data in it
+            of_node.sendall(b"undelivered")
+        assert_silent(peer)
+
+        cluster.start("n1")
+        peer.settimeout(PATIENCE_S)
+        with pytest.raises(ConnectionResetError):
+            peer.recv(1)
+    cluster.wait_healthy()
 
 
 @pytest.mark.cluster(nodes=2, disks=True)
