@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol
 
@@ -53,6 +53,9 @@ class CallStage(Protocol):
 
     def note_lost(self, direction: CallDirection, messages: list[RaftMessage]) -> None:
         """Record that messages are lost because their call has failed."""
+
+    def note_unwanted(self, lane: Iterable[WaitingPiece]) -> None:
+        """Record that the waiting messages of a call are lost."""
 
 
 class CallDirection:
@@ -199,6 +202,8 @@ class CallDirection:
         A lane is the pieces of one call, which keep their order.
         """
         waiting = WaitingPiece(self, piece)
+        if piece.cancels:
+            self._owner.note_unwanted(self.reverse.lanes.get(piece.lane, ()))
         if piece.lane in self._lost_lanes:
             self._owner.note_lost(self, messages)
         else:

@@ -173,6 +173,12 @@ class CallRules(SplicingRules):
         for head in self._read_heads(messages, direction.bytes_to_end, direction.earlier_messages):
             self._note_step(Effect.DROP, head)
 
+    def note_unwanted(self, lane: Iterable[WaitingPiece]) -> None:
+        """Record that the waiting messages of a call are lost, because it has failed or its caller has given up."""
+        for waiting in lane:
+            report_lost(waiting.heads, self._packet.now_ns)
+            waiting.heads = ()
+
     def _when_whole(self, link: Link, head: MessageHead, do: Callable[[KeptMessage], None]) -> None:
         do(KeptMessage(self._packet.now_ns, link, head, self._current, gate=self._acting))
 
@@ -230,8 +236,7 @@ class CallRules(SplicingRules):
             waiting.direction.omit(waiting)
             self._active_connections.add(waiting.direction.connection)
             return
-        for earlier in waiting.direction.lanes.get(waiting.piece.lane, ()):
-            report_lost(earlier.heads, self._packet.now_ns)
+        self.note_unwanted(waiting.direction.lanes.get(waiting.piece.lane, ()))
         waiting.direction.lose(waiting.piece.lane)
         self._schedule(self._packet.now_ns + _FAILURE_NS, partial(self._fail_call, waiting))
 

@@ -46,6 +46,20 @@ def test_only_the_cancellation_of_a_waiting_request_is_discarded():
     assert server.read() == VOTE
 
 
+@pytest.mark.parametrize(("cancellation", "has_arrived"), [(b"cancel\n", False), (b"cancel call=2\n", True)])
+def test_a_held_response_is_lost_if_its_own_call_is_cancelled(cancellation, has_arrived):
+    network = Network(CALLS, "MsgVoteResp hold")
+    caller, server = network.connect()
+    caller.send(VOTE)
+    server.send(b"MsgVoteResp\n")
+    caller.send(cancellation)
+    network.load()
+    caller.read()
+    caller.send(APPEND)
+
+    assert [arrived for _, arrived, _ in network.take_reports()] == [has_arrived]
+
+
 def test_a_drop_loses_the_waiting_and_the_later_pieces_of_its_call_and_refunds_them():
     network = Network(CALLS, "MsgApp hold", "MsgVote drop")
     caller, server = network.connect()
