@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -73,6 +73,7 @@ class NamedReader:
         self._first_types: dict[str, str] = {}  # by the kind of request
         self._known_entries: dict[int, tuple[object, Entry]] = {}  # by index, with the content as it was sent
         self._entry_offset: int | None = None  # between the index in an entry and its position in the log
+        self._request = ("", ("", ""), 0)  # the kind, the ends and the term of the one that is being read
         self._log_end_fields: set[str] = set()  # fields of responses that have equalled the end of their append
         self._log_ends = ReportedLogEnds()
         self._responds_separately = False  # whether a response came as a call of its own
@@ -201,6 +202,7 @@ class NamedReader:
         self._reporter.doubt_if_missing(rpc, fields, ["term"], is_certain=envelope.typed)
 
         request = Request(rpc, fields.number("term"), str(fields.values.get("group") or ""))
+        self._request = (rpc, envelope.ends, request.term)
         if rpc in VOTES:
             reading = self._read_vote(request, fields, typed=envelope.typed)
         elif rpc == names.SNAPSHOT:
@@ -329,8 +331,15 @@ class NamedReader:
 
         self._inferences.note("first index", str(self._numbering.first_index))
         if entries[0].index == 0:
-            reason = "an append has entries before the first index"
-            self._inferences.doubt(doubts.OF_LOGS, reason, f"add `first_index = {max(0, lowest)}`")
+            remedy = f"add `first_index = {max(0, lowest)}`"
+            self._doubt_either(doubts.OF_LOGS, f"has the entry {lowest}, before the first index", remedy, "first index")
+
+    def _doubt_either(self, rules: Iterable[str], finding: str, remedy: str, subject: str) -> None:
+        """Doubt rules because of a request whose numbers contradict the reading, or show a bug of its sender."""
+        rpc, (source, target), term = self._request
+        reason = f"{rpc} {source}->{target} of term {term} {finding}"
+        remedy = f"either the server is wrong, or the file: {remedy}"
+        self._inferences.doubt(rules, reason, remedy, subject=("numbers", subject))
 
     def _read_entry(self, content: object, index: int) -> Entry:
         """Return an entry with the server's own index."""
@@ -361,9 +370,13 @@ class NamedReader:
         # If entries state an index, it must always have the same distance from their position.
         own_index = fields.number("index")
         if own_index and (names.APPEND, "prevLogIndex") not in self._inferences.doubts:
-            if self._entry_offset not in (None, own_index - index):
-                remedy = f"if it is not their position in the log, {advice.name_field(fields.names['index'], IGNORE)}"
-                self._inferences.doubt(doubts.OF_LOGS, "the indexes of entries do not follow prevLogIndex", remedy)
+            if self._entry_offset is not None and own_index != (expected := index + self._entry_offset):
+                name = fields.names["index"]
+                finding = (
+                    f"has an entry with {name} {own_index}, where prevLogIndex and earlier entries imply {expected}"
+                )
+                remedy = f"if {name} is not an entry's position in the log, {advice.name_field(name, IGNORE)}"
+                self._doubt_either(doubts.OF_LOGS, finding, remedy, "entry index")
             self._entry_offset = own_index - index
 
         # Leave out fields such as "applied", which differ between the nodes' copies of one entry.

@@ -265,3 +265,25 @@ def test_a_deeply_nested_entry_costs_at_most_its_own_message(depth, over_http):
 def test_an_entry_too_deep_to_search_has_an_unknown_operation():
     (operation,) = EntryReader().read(0, b'{"a":' * 100_000 + b"1" + b"}" * 100_000)
     assert (operation.name, operation.effect) == ("opaque", "")
+
+
+@pytest.mark.parametrize(
+    ("wrong", "finding", "line"),
+    [
+        (
+            append(4, 3, entries=[{"term": 3, "index": 1}]),
+            "index 1, where prevLogIndex and earlier entries imply 5",
+            "fields.index",
+        ),
+        (append(-1, 3), "the entry 0, before the first index", "first_index = 0"),
+    ],
+)
+def test_contradicting_numbers_name_the_message_the_server_and_the_file(wrong, finding, line):
+    first = append(entries=[{"term": 3, "index": 1}])
+    _, inferences = read([asks(first), answers(ACCEPTED), asks(wrong), answers(ACCEPTED)] * 2)
+
+    (doubt,) = (doubt for doubt in inferences.doubts.values() if finding in doubt.reason)
+    assert doubt.reason.startswith("AppendEntries ")
+    assert "of term 3" in doubt.reason
+    assert doubt.advice.startswith("either the server is wrong, or the file")
+    assert line in doubt.advice
