@@ -56,7 +56,7 @@ KEYS: dict[str, tuple[type | tuple[type, ...], str]] = {
 
 _DEFAULT_PATTERNS = {
     "not_leader": r'(?i)(not|wrong)[ _-]?(the |a )?leader\b(?!": ?(false|null))',
-    "missing": r"(?i)^(404|NOT_FOUND)\b|key[ _]?not[ _]?found|no[ _]?(such[ _])?key",
+    "missing": r"(?i)^(404|(OK |EXIT \d+ )?NOT_FOUND)\b|key[ _]?not[ _]?found|no[ _]?(such[ _])?key",
     "mismatch": r"^(409|412)\b",
     "failed": r'(?i)"(ok|success)": ?false|"err(or)?": ?"(?!ok"|")|^OK -?ERR',
 }

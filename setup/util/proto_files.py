@@ -11,6 +11,7 @@ from pathlib import Path
 from raftmon.setup.errors import InputError
 
 _IMPORT_LEVELS = 4
+_FOR_IMPORTS = " Copy it beside your file, or give the output of `protoc -I FOLDER --include_imports -o` as descriptor"
 
 
 def compile_proto(*paths: str | Path) -> bytes:
@@ -39,4 +40,5 @@ def compile_proto(*paths: str | Path) -> bytes:
             if "already defined" not in process.stderr:
                 break
 
-    raise InputError(f"protoc cannot compile {', '.join(file.name for file in files)}: {errors[0]}")
+    advice = _FOR_IMPORTS if errors[0].endswith("File not found.") else ""
+    raise InputError(f"protoc cannot compile {', '.join(file.name for file in files)}: {errors[0]}{advice}")

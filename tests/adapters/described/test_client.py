@@ -259,3 +259,15 @@ def test_a_bare_failure_does_not_show_that_a_cas_found_no_key(tmp_path, missing,
     cas = "sh -c 'echo absent; exit 1' {key} {expected} {value}"
     with pytest.raises(outcome):
         connect(tmp_path, get="true {key}", put="true {key} {value}", cas=cas, missing=missing).cas("k", 1, 2)
+
+
+def test_a_missing_import_of_a_proto_names_the_descriptor(tmp_path):
+    (tmp_path / "kv.proto").write_text('syntax = "proto3"; import "google/api/annotations.proto";')
+
+    with pytest.raises(InputError, match=r"annotations.proto: File not found.*--include_imports.*descriptor"):
+        connect(tmp_path, proto="kv.proto", put="true {key} {value}", get="true {key}")
+
+
+@pytest.mark.parametrize("command", ["echo NOT_FOUND {key}", "sh -c 'echo NOT_FOUND; exit 1' {key}"])
+def test_an_output_that_begins_with_not_found_is_a_missing_key(tmp_path, command):
+    assert connect(tmp_path, put="true {key} {value}", get=command).read("k") is None
