@@ -116,3 +116,9 @@ def test_an_invalid_run_is_not_attributed_to_the_rule_of_its_test(own_ending, by
         SimpleNamespace(failed=False, raftmon={**phase, "message": "", "notes": [], "run": ""}) for phase in phases
     ]
     assert summarize(reports).fails_by_verdict == by_verdict
+
+
+def test_a_broken_rule_does_not_imply_a_later_leader():
+    lost = evidence(first_violation=(S, "log_matching"), anomalies=frozenset({"acked-not-committed"}))
+
+    assert explain(lost).blame.startswith("the entry may have been overwritten: a server broke the rule log_matching")
