@@ -48,8 +48,8 @@ def parser(options: CommandParser) -> None:
     )
     options.add(
         "-v --verbose",
-        "also print each node's change of term and role, each status, and all leases and snapshots; with --logs, every "
-        "line as the node wrote it",
+        "also print the rows that repeat a fault, each node's change of term and role, each status, and all leases and "
+        "snapshots; with --logs, every line as the node wrote it",
     )
 
 

@@ -11,6 +11,7 @@ from raftmon.driver.wrapping import print_wrapped
 
 _CAUSES = ("fault", "rule")
 _ABOUT_ALL_NODES = (*_CAUSES, "run", "monitor", "BROKEN")
+_OF_INCIDENTS = ("clients", "wire")  # their further lines are phases, which lie before the row's time
 _ORIGIN_WIDTH = 7
 
 
@@ -40,22 +41,11 @@ class TimelineView:
 
     def select(self, events: Iterable[tuple[int, str, str]], all_nodes: Collection[str]) -> Iterator[TimelineRow]:
         """Yield the events within the bounds, except those that name only other nodes. Faults concern every node."""
-        for row in _join_indented(events):
+        for row in (TimelineRow(*event) for event in events):
             heading = row.text.partition("\n")[0]
             is_of_others = self.nodes and _mentions(heading, all_nodes) and not _mentions(heading, self.nodes)
             if self.includes(row.time_ns) and (row.origin in _ABOUT_ALL_NODES or not is_of_others):
                 yield row
-
-
-def _join_indented(events: Iterable[tuple[int, str, str]]) -> list[TimelineRow]:
-    """Return a row for each event. The phases of an incident become further lines of its row."""
-    rows: list[TimelineRow] = []
-    for time_ns, origin, text in events:
-        if rows and text.startswith(" "):
-            rows[-1] = rows[-1]._replace(text=f"{rows[-1].text}\n{text}")
-        else:
-            rows.append(TimelineRow(time_ns, origin, text))
-    return rows
 
 
 def _mentions(text: str, nodes: Iterable[str]) -> bool:
@@ -63,12 +53,13 @@ def _mentions(text: str, nodes: Iterable[str]) -> bool:
 
 
 def print_rows(rows: Sequence[TimelineRow], zero_ns: int) -> None:
-    """Print rows in the order of time, a cause before its effects. Every line has its time, for grep."""
+    """Print rows in the order of time, a cause before its effects. Every line has its origin, for grep."""
     rows = sorted(rows, key=lambda row: (row.time_ns, row.origin not in _CAUSES))
     stamps = [f"{'' if row.is_exact else '~'}{(row.time_ns - zero_ns) / 1e9:+.3f} s" for row in rows]
     stamp_width = max(map(len, stamps))
     origin_width = max(_ORIGIN_WIDTH, max(len(row.origin) for row in rows))
     for stamp, row in zip(stamps, rows, strict=True):
-        columns = f"{stamp:>{stamp_width}}  {row.origin:<{origin_width}} "
-        for line in row.text.split("\n"):
+        for number, line in enumerate(row.text.split("\n")):
+            is_dated = not number or row.origin not in _OF_INCIDENTS
+            columns = f"{stamp if is_dated else '':>{stamp_width}}  {row.origin:<{origin_width}} "
             print_wrapped(columns + line, indent=len(columns))

@@ -31,14 +31,15 @@ class Outage:
         return max(min(self.end_s, end_s) - max(self.start_s, start_s), 0) * 1000
 
     def describe(self) -> str:
-        """Return one line on who was affected, and when."""
+        """Return one line on who was affected, and when. It has no end, which rounding could set against the length."""
         lack = "served no client"
         if not self.of_clients:
             lack = "answered no leader" if self.node else "had no leader with a majority"
-        length, end = format_duration(self.ms), f"to {self.end_s:z.1f} s"
+        length, when = format_duration(self.ms), f"starting at {self.start_s:z.1f} s"
         if self.at_least:
-            length, end = f"at least {length}", "until the clients stopped" if self.of_clients else "to the end"
-        return f"{self.node or 'the whole cluster'} {lack} for {length}, from {self.start_s:z.1f} s {end}"
+            end = "until the clients stopped" if self.of_clients else "to the end"
+            length, when = f"at least {length}", f"from {self.start_s:z.1f} s {end}"
+        return f"{self.node or 'the whole cluster'} {lack} for {length}, {when}"
 
     def __str__(self) -> str:
         return self.describe()

@@ -25,7 +25,7 @@ def test_the_recording_shows_an_election_and_its_suggestions_work(tmp_path, monk
     assert "MsgVoteResp" in shown
 
     *commands, (report,) = [shlex.split(line) for line in shown.splitlines() if line.startswith("    ")]
-    for command, expected in zip(commands, ("n1 killed", "verdict: valid", "=> drop"), strict=True):
+    for command, expected in zip(commands, ("killed n1", "verdict: valid", "=> drop"), strict=True):
         assert main(command[1:]) == 0
         assert expected in capsys.readouterr().out
     assert "<h1>etcd 3.5.30, 3 nodes, kill-leader</h1>" in Path(report).read_text()

@@ -11,6 +11,8 @@ from typing import Any
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.quantities import counted, enumerated, format_duration
 
+SHOWN_INCIDENTS = 4
+"""In the summary, and in the report before its fold."""
 _MOST_PHASES = 8
 
 
@@ -58,9 +60,13 @@ class Phase:
 
 @dataclass(frozen=True, repr=False, kw_only=True)
 class Incident(Outage):
-    """An outage with its ``causes``. Its ``phases`` follow each other without a gap, from its start to its end."""
+    """An outage with its ``causes``. Its ``phases`` follow each other without a gap, from its start to its end.
+
+    Only a diagnosis has ``remarks``: what the packets add, such as the entries that a node fell behind.
+    """
 
     phases: tuple[Phase, ...]
+    remarks: tuple[str, ...] = ()
 
     @property
     def causes(self) -> tuple[str, ...]:
@@ -72,27 +78,33 @@ class Incident(Outage):
         return round(sum(phase.ms for phase in self.phases if phase.kind in kinds), 1)
 
     def describe(self) -> str:
-        """Return one line on who was affected, when, and why."""
+        """Return one line on who was affected, when, and why, with a lone phase that says more than its causes."""
         first = self.phases[0].causes
         clauses = {"due to": first, "prolonged by": [name for name in self.causes if name not in first]}
-        return ", ".join(
+        text = ", ".join(
             [super().describe(), *(f"{how} {enumerated(names)}" for how, names in clauses.items() if names)]
         )
+        if len(self.phases) == 1 and not (first and self.phases[0].kind is PhaseKind.FAULT):
+            text += f"; {self.phases[0].text}"
+        return text
 
     def __str__(self) -> str:
-        phases = list(self.phases)
+        phases = list(self.phases) if len(self.phases) > 1 else []
         if len(phases) > _MOST_PHASES:  # as under an intermittent fault
             phases = []
             for text, times in Counter(each.text for each in self.phases).items():
                 alike = [each for each in self.phases if each.text == text]
                 total_s = sum(each.ms for each in alike) / 1000
                 phases.append(Phase(alike[0].kind, 0, total_s, f"{text} ({times} times)" if times > 1 else text))
-        return "\n".join([self.describe(), *(f"  {phase}" for phase in phases)])
+        return "\n".join([self.describe(), *(f"  {line}" for line in (*phases, *self.remarks))])
 
     def to_json(self) -> dict[str, Any]:
         """Return the fields, with ``ms`` and the first line as ``text``."""
         phases = [{**asdict(phase), "ms": phase.ms} for phase in self.phases]
-        return {**asdict(self), "ms": self.ms, "text": self.describe(), "causes": self.causes, "phases": phases}
+        row = {**asdict(self), "ms": self.ms, "text": self.describe(), "causes": self.causes, "phases": phases}
+        if not self.remarks:
+            del row["remarks"]
+        return row
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> Incident:
@@ -102,7 +114,7 @@ class Incident(Outage):
             for each in row["phases"]
         )
         outage = (row[name] for name in ("node", "start_s", "end_s", "at_least", "of_clients"))
-        return cls(*outage, phases=phases)
+        return cls(*outage, phases=phases, remarks=tuple(row.get("remarks", ())))
 
 
 def order_incidents(incidents: Iterable[Incident]) -> list[Incident]:
@@ -110,10 +122,23 @@ def order_incidents(incidents: Iterable[Incident]) -> list[Incident]:
     return sorted(incidents, key=lambda each: (each.node is not None, each.start_s))
 
 
-def tell_incidents(incidents: Sequence[Incident], most: int) -> list[str]:
-    """Return a text for each incident. Of too many, the cluster's and the longest stay, and the rest is counted."""
+def rank_incidents(incidents: Iterable[Incident], most: int = SHOWN_INCIDENTS) -> list[Incident]:
+    """Return the ``most`` important incidents in the order of ``order_incidents``, and then the others in that order.
+
+    The cluster's and the longest are important. So is the longest of a node, which many of the cluster would hide.
+    """
     ranked = sorted(incidents, key=lambda each: (each.node is not None, not each.at_least, -each.ms))
-    texts = list(map(str, order_incidents(ranked[:most])))
+    of_nodes = [each for each in ranked if each.node is not None]
+    if of_nodes and ranked.index(of_nodes[0]) >= most:
+        ranked.remove(of_nodes[0])
+        ranked.insert(most - 1, of_nodes[0])
+    return order_incidents(ranked[:most]) + order_incidents(ranked[most:])
+
+
+def tell_incidents(incidents: Sequence[Incident], most: int = SHOWN_INCIDENTS) -> list[str]:
+    """Return a text for each of the ``most`` important incidents, and one that counts the others."""
+    ranked = rank_incidents(incidents, most)
+    texts = list(map(str, ranked[:most]))
     if rest := ranked[most:]:
         texts.append(f"`raftmon timeline` has {counted(len(rest), 'more incident')}")
     return texts

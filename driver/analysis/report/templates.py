@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 from markupsafe import Markup, escape
 
+from raftmon.driver.analysis.incidents.record import SHOWN_INCIDENTS
 from raftmon.driver.escaping import TURNS_DIRECTION, neutral
 from raftmon.driver.quantities import counted, format_duration
 from raftmon.driver.storage.index import LIKE
@@ -52,6 +53,7 @@ def _templates() -> Environment:
         "web": read_web_file,
         "SIGNS": SIGNS,
         "LIKE": LIKE,
+        "SHOWN_INCIDENTS": SHOWN_INCIDENTS,
     }
     return environment
 

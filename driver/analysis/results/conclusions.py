@@ -38,7 +38,6 @@ RUN = "run"
 """The label of problems of the run itself, such as an interruption, and the name of their result."""
 AVAILABILITY = "availability"
 CRASH = "crash"
-_MOST_INCIDENTS = 4
 _MOST_NAMES = 3
 _HISTORY = "history"
 _RAFT = "Raft"
@@ -99,7 +98,7 @@ def list_conclusions(
         topic = note["topic"]
         conclusions.append(Conclusion(topic, None, note["text"].removeprefix(f"{topic}: ")))
     incidents = recall_incidents(folder, results)
-    told = tell_incidents(incidents, _MOST_INCIDENTS) if with_incidents else []
+    told = tell_incidents(incidents) if with_incidents else []
     conclusions += [Conclusion(AVAILABILITY, None, text) for text in told + _describe_availability(results, incidents)]
 
     labels = [CRASH, KNOWN_CRASH, *_LABELS.values()]

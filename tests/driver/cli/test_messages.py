@@ -206,8 +206,8 @@ def test_an_outage_is_as_long_in_the_timeline_as_in_the_verdict(
     (folder / "results.json").write_text(json.dumps(results.to_json()))
     assert main(["timeline", str(folder)]) == 0
     text = capsys.readouterr().out
-    assert "+0.000 s  clients the whole cluster served no client for 800 ms" in text
-    assert "+0.810 s  clients the whole cluster served no client for at least 1.2 s" in text
+    assert "+0.800 s  clients the whole cluster served no client for 800 ms" in text
+    assert "+2.000 s  clients the whole cluster served no client for at least 1.2 s" in text
     (folder / "history.jsonl").write_text("nothing of the kind")
     assert main(["timeline", "--outage-ms=400", str(folder)]) == 0
     out, err = capsys.readouterr()

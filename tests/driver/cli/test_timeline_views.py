@@ -67,7 +67,7 @@ def test_one_node_keeps_the_faults_and_the_clusters_outage(run, ask):
     assert set(re.findall(r"(n\d) log ", text)) == set(re.findall(r"through (n\d)", text)) == {other}
     for kept in ("fault started", "the whole cluster served no client", "the election timeout"):
         assert kept in text
-    own_text = ask("timeline", "--node", killed).out
+    own_text = ask("timeline", "-v", "--node", killed).out
     for own in (f"{killed} killed", f"{killed} served no client", "the restart"):
         assert own in own_text
         assert own not in text

@@ -26,7 +26,7 @@ def test_every_view_shows_a_crash_during_a_fault(tmp_path, monkeypatch, capsys):
 
     monkeypatch.chdir(tmp_path)
     run = Run(tmp_path / "store")
-    assert main(["explain"]) == 0
+    assert main(["explain", "--findings"]) == 0
     assert "cause: raftmon injected" in capsys.readouterr().out
 
     run.edit("events.jsonl", crash_instead_of_kill)

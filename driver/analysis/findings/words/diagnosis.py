@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 from raftmon.driver.analysis.findings.explanation.condition import Assessment
+from raftmon.driver.analysis.findings.explanation.repeats import find_repeats
+from raftmon.driver.analysis.findings.explanation.trouble import Trouble
 from raftmon.driver.analysis.findings.record import Condition, Diagnosis, Leadership
 from raftmon.driver.analysis.findings.visibility.sight import Sight
 from raftmon.driver.analysis.findings.visibility.timing import RETRY_S
 from raftmon.driver.analysis.findings.visibility.traffic import Traffic
 from raftmon.driver.analysis.findings.words.fields import collect_fields
-from raftmon.driver.analysis.findings.words.findings import describe_symptom, write_finding
+from raftmon.driver.analysis.findings.words.findings import describe_symptom, write_finding, write_remarks
 from raftmon.driver.analysis.findings.words.headline import write_headline
 from raftmon.driver.analysis.findings.words.quantities import format_period, format_time_of_day
+from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
 from raftmon.setup.util.numeric_order import sort_numerically
 
@@ -27,14 +31,21 @@ def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
     worst, *others = clusters
     traffic = worst.traffic
 
-    headline = write_headline(worst)
+    repeats = {trouble: incident for each in clusters for trouble, incident in find_repeats(each).items()}
+    findings = [
+        write_finding(each.traffic, trouble, repeats_fault=trouble in repeats)
+        for each in clusters
+        for trouble in each.troubles
+    ]
+
+    headline = write_headline(worst, repeats)
     if others:
         headline += f" The capture has {len(clusters)} clusters, and this one is {enumerated(worst.members)}."
-    notes = [f"another cluster is {enumerated(each.members)}: {write_headline(each)}" for each in others]
+    notes = [f"another cluster is {enumerated(each.members)}: {write_headline(each, repeats)}" for each in others]
     notes += [note for each in clusters for note in _list_notes(each)]
     return Diagnosis(
-        findings=[write_finding(each.traffic, trouble) for each in clusters for trouble in each.troubles],
-        incidents=[incident for each in clusters for incident in each.incidents],
+        findings=findings,
+        incidents=[incident for each in clusters for incident in _add_remarks(each, repeats)],
         examined=_describe_examined(clusters),
         unseen=list(dict.fromkeys(limit for each in clusters for limit in _list_unseen(each.traffic))),
         zero_ns=traffic.zero_ns,
@@ -47,6 +58,12 @@ def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
         clusters=[each.members for each in clusters],
         leaderships=[leadership for each in clusters for leadership in _list_leaderships(each.traffic)],
     )
+
+
+def _add_remarks(assessment: Assessment, repeats: Mapping[Trouble, Incident | None]) -> Iterator[Incident]:
+    for incident in assessment.incidents:
+        own = [each for each in assessment.troubles if repeats.get(each) is incident]
+        yield replace(incident, remarks=write_remarks(assessment.traffic, own))
 
 
 def _list_leaderships(traffic: Traffic) -> Iterator[Leadership]:

@@ -9,6 +9,7 @@ from raftmon.driver.analysis.faults import Fault
 from raftmon.driver.analysis.findings.causes import Cause, Role
 from raftmon.driver.analysis.findings.columns.series import Period
 from raftmon.driver.analysis.findings.explanation.condition import find_course
+from raftmon.driver.analysis.findings.explanation.repeats import find_crash, find_extent
 from raftmon.driver.analysis.findings.explanation.trouble import Course, Origin, Trouble
 from raftmon.driver.analysis.findings.record import Finding
 from raftmon.driver.analysis.findings.symptoms.symptom import Symptom
@@ -20,7 +21,6 @@ from raftmon.driver.analysis.findings.words.quantities import format_delay, form
 from raftmon.driver.analysis.findings.words.wordings import WORDINGS
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import enumerate_nodes, enumerated
-from raftmon.setup.util.events import NodeDied
 
 _MOST_QUOTED_CHARS = 240  # the rules of a directed test take more. The timeline has their texts
 _SAY_MORE = (Cause.DEAD, Cause.MOVED)
@@ -31,13 +31,13 @@ _KEEP_ADVICE = (Cause.NO_ENTRIES, Cause.ALARM, Cause.INJECTED)
 """Their advice holds even if raftmon provoked them."""
 
 
-def write_finding(traffic: Traffic, trouble: Trouble) -> Finding:
+def write_finding(traffic: Traffic, trouble: Trouble, *, repeats_fault: bool = False) -> Finding:
     """Return a trouble in words."""
     symptom = trouble.symptom
     shorten = traffic.network.roster.names.shorten
     fields = collect_fields(traffic, symptom, trouble.member)
     ongoing = find_course(traffic, trouble) is Course.ONGOING
-    period = Period(trouble.period.start_s, traffic.period.end_s) if ongoing else trouble.period
+    period = find_extent(traffic, trouble)
     link = symptom.link if symptom.is_directed and trouble.cause is not Cause.SLOW_MONITOR else None
     packets = (symptom.evidence.packet, symptom.proof) if symptom.evidence else ()
     start_ns, end_ns = traffic.to_ns(period)
@@ -60,7 +60,22 @@ def write_finding(traffic: Traffic, trouble: Trouble) -> Finding:
         injected=quote_injections(trouble.injections) or None,
         members=tuple(map(shorten, trouble.members)),
         time_of_day=format_time_of_day(traffic, period),
+        repeats_fault=repeats_fault,
     )
+
+
+def write_remarks(traffic: Traffic, repeats: Sequence[Trouble]) -> tuple[str, ...]:
+    """Return what some troubles add to their incident: how the faults led to them, and how far members fell behind."""
+    remarks = []
+    lags: dict[str, int] = {}
+    for trouble in repeats:
+        if not _is_evident(trouble):
+            remarks.append(_describe_cause(traffic, trouble, collect_fields(traffic, trouble.symptom, trouble.member)))
+        if lag := _measure_lag(traffic, trouble, find_extent(traffic, trouble)):
+            lags[trouble.member] = max(lag, lags.get(trouble.member, 0))
+    shorten = traffic.network.roster.names.shorten
+    remarks += [f"{shorten(member)} fell {_count_entries(lag)} behind." for member, lag in lags.items()]
+    return tuple(dict.fromkeys(remarks))
 
 
 def describe_symptom(symptom: Symptom, fields: Mapping[str, object]) -> str:
@@ -100,12 +115,25 @@ def _describe_extent(traffic: Traffic, trouble: Trouble, period: Period, *, ongo
     if period.length_s < MOMENT_S or trouble.cause is Cause.TRANSFER:
         when = f"at {period.start_s:z.1f} s"
     else:
-        when = f"{format_period(traffic, period)} ({qualify(f'{period.length_s:.1f} s', at_least=ongoing)})"
+        length_s = round(period.end_s, 1) - round(period.start_s, 1)  # agrees with the printed ends
+        when = f"{format_period(traffic, period)} ({qualify(f'{length_s:.1f} s', at_least=ongoing)})"
 
-    lag = traffic.measure_lag(trouble.member, period.end_s)
-    if not lag or len(trouble.members) > 1:
-        return when
-    return f"{when}, and {'is' if ongoing else 'fell'} {lag:,} {'entry' if lag == 1 else 'entries'} behind"
+    if lag := _measure_lag(traffic, trouble, period):
+        return f"{when}, and {'is' if ongoing else 'fell'} {_count_entries(lag)} behind"
+    return when
+
+
+def _measure_lag(traffic: Traffic, trouble: Trouble, period: Period) -> int:
+    return traffic.measure_lag(trouble.member, period.end_s) if len(trouble.members) == 1 else 0
+
+
+def _count_entries(count: int) -> str:
+    return f"{count:,} {'entry' if count == 1 else 'entries'}"
+
+
+def _is_evident(trouble: Trouble) -> bool:
+    """Whether the description of an injection says how it led to its trouble."""
+    return trouble.cause not in _NOT_EVIDENT and bool(trouble.injections[0].mechanisms)
 
 
 def _describe_cause(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
@@ -129,18 +157,6 @@ def _describe_cause(traffic: Traffic, trouble: Trouble, fields: Mapping[str, obj
     return text
 
 
-def _find_crash(traffic: Traffic, trouble: Trouble) -> NodeDied | None:
-    """Return the crash that began a member's downtime. A fault may have provoked it, but did not intend it."""
-    if trouble.cause is not Cause.DEAD:
-        return None
-    for halt in traffic.run.log.downtimes:
-        if halt.node != trouble.member or not isinstance(halt.cause, NodeDied) or not halt.cause.exit_code:
-            continue
-        if traffic.to_period(halt.start_ns, halt.stop_ns).overlap_s(trouble.period) > 0:
-            return halt.cause
-    return None
-
-
 def _explain(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> tuple[str, str]:
     """Return the cause, and what to check next. An injected fault leaves nothing to check."""
     run = traffic.run
@@ -149,14 +165,13 @@ def _explain(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -
     check = f"{wording.check.format_map(fields)} {wording.repair}".strip()
     injected = quote_injections(trouble.injections, _MOST_QUOTED_CHARS)
 
-    if crash := _find_crash(traffic, trouble):
+    if crash := find_crash(traffic, trouble):
         when = f", during or after {injected}" if injected else ""
         error = f' Its last error is "{crash.last_word}".' if crash.last_word else ""
         cause = f"{crash.node} crashed with exit code {crash.exit_code}{when}.{error}"
         return cause, f"Read nodes/{crash.log or crash.node} in the run's folder."
     if injected:
-        is_evident = trouble.cause not in _NOT_EVIDENT and trouble.injections[0].mechanisms
-        result = "" if is_evident else f" As a result, {cause}"
+        result = "" if _is_evident(trouble) else f" As a result, {cause}"
         return f"raftmon injected {injected}.{result}", check if trouble.cause in _KEEP_ADVICE else ""
     if trouble.origin is Origin.MACHINE:
         cause += f" The nodes share this machine, so {trouble.member} may only have waited for a CPU."

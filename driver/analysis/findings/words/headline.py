@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from raftmon.driver.analysis.findings.causes import Cause
 from raftmon.driver.analysis.findings.explanation.condition import Assessment, Doubt, LostQuorum, find_course
@@ -30,15 +30,20 @@ _DOUBTS = {
 }
 
 
-def write_headline(assessment: Assessment) -> str:
-    """Return the first line for one cluster."""
+def write_headline(assessment: Assessment, repeats: Collection[Trouble]) -> str:
+    """Return the first line for one cluster. Of the ``repeats``, it names only the faults."""
     traffic = assessment.traffic
-    if assessment.lost_quorum:
-        word, text = "no quorum", _describe_lost_quorum(assessment, assessment.lost_quorum)
+    injected = _name_injections(assessment)
+    cause = f", after {injected}" if injected else ""
+    if lost := assessment.lost_quorum:
+        named = _list_troubles(traffic, [each for each in lost.troubles or assessment.troubles if each not in repeats])
+        state = f"no quorum: {_describe_lost_quorum(assessment, lost)}{named and ': '}{named}{cause}"
+    elif named := _list_troubles(traffic, [each for each in assessment.troubles if each not in repeats]):
+        state = f"degraded: {named}{cause}"
     elif assessment.troubles:
-        word, text = "degraded", _list_troubles(traffic, assessment.troubles)
+        state = f"degraded: {injected}"
     elif assessment.incidents:
-        return f"degraded: clients had outages{_name_injections(assessment) or ', and no member shows a trouble'}."
+        return f"degraded: clients had outages{cause or ', and no member shows a trouble'}."
     elif assessment.doubt:
         doubt = _DOUBTS[assessment.doubt].format(
             length_s=traffic.period.length_s, members=enumerated(assessment.members)
@@ -47,7 +52,7 @@ def write_headline(assessment: Assessment) -> str:
     else:
         return _describe_health(traffic)
 
-    sentences = [f"{word}: {text}{_name_injections(assessment)}.", _describe_course(assessment)]
+    sentences = [f"{state}.", _describe_course(assessment)]
     if traffic.last_leader:
         sentences.append(f"At the end, {_describe_leader(traffic)}.")
     elif not assessment.lost_quorum:
@@ -75,7 +80,7 @@ def _name_injections(assessment: Assessment) -> str:
         _, end_ns = assessment.traffic.to_ns(lost.period)
         injections = [each for each in injections if each.start_ns < end_ns]
     names = list(dict.fromkeys(each.name for each in injections))
-    return f", after raftmon injected {_join_first(names)}" if names else ""
+    return f"raftmon injected {_join_first(names)}" if names else ""
 
 
 def _list_troubles(traffic: Traffic, troubles: list[Trouble]) -> str:
@@ -99,9 +104,10 @@ def _list_troubles(traffic: Traffic, troubles: list[Trouble]) -> str:
 def _choose_label(traffic: Traffic, trouble: Trouble) -> str:
     if trouble.episodes > 1:
         return "keeps restarting"
+    labels = [cause.traits.label for cause in trouble.causes]
     if trouble.cause is Cause.DEAD and find_course(traffic, trouble) is Course.OVER:
-        return " or ".join(["restarted", *(cause.traits.label for cause in trouble.causes[1:])])
-    return " or ".join(cause.traits.label for cause in trouble.causes)
+        labels[0] = "restarted"
+    return labels[0] if trouble.injections else " or ".join(labels)  # what raftmon did needs no guess
 
 
 def _list_subjects(traffic: Traffic, trouble: Trouble) -> tuple[str, ...]:
@@ -143,8 +149,10 @@ def _describe_missing_leader(traffic: Traffic) -> str:
 def _describe_lost_quorum(assessment: Assessment, lost: LostQuorum) -> str:
     traffic = assessment.traffic
     size = len(assessment.members)
-    is_told = any(each.node is None and each.measure_shared_ms(*lost.period) for each in assessment.incidents)
-    when = "" if is_told or lost.period == traffic.period else f" {format_period(traffic, lost.period)}"
+    outages = [each for each in assessment.incidents if each.node is None]
+    when = "" if lost.period == traffic.period else f" {format_period(traffic, lost.period)}"
+    if told := next((each for each in outages if each.measure_shared_ms(*lost.period)), None):
+        when = f" in the outage at {told.start_s:z.1f} s" if len(outages) > 1 else ""
     if lost.left is None:
         what = "no majority of the members was connected"
     elif lost.left > size // 2:
@@ -153,7 +161,7 @@ def _describe_lost_quorum(assessment: Assessment, lost: LostQuorum) -> str:
         what = f"only {lost.left} of {size} members could take part"
     else:
         what = f"none of {size} members could take part"
-    return f"{what}{when}: {_list_troubles(traffic, lost.troubles or assessment.troubles)}"
+    return what + when
 
 
 def _describe_health(traffic: Traffic) -> str:

@@ -1,6 +1,7 @@
 """Incidents and findings in recorded packets, also of other systems than etcd."""
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -18,13 +19,13 @@ NODES = [f"--node=n{number}=10.77.{number}.2" for number in (1, 2, 3)]
     [
         ("flapping-link", "n2 lost packets", ["MTU black hole", "the whole cluster"]),
         ("nats-rejecting-follower", "n1 catching up", ["n1 sends no Raft message"]),
-        ("zookeeper-failover", "5.7 s  the failover from n3 to n2", ["no winner was seen", "4,294,"]),
+        ("zookeeper-failover", "5.7 s, starting at .*; the failover from n3 to n2", ["no winner was seen", "4,294,"]),
     ],
 )
 def test_the_timeline_of_a_capture_assumes_no_default_etcd(name, right, wrong, capsys):
     assert main(["timeline", str(DATA / f"{name}.pcapng.gz"), *NODES]) == 0
     text = capsys.readouterr().out
-    assert right in text
+    assert re.search(right, text)
     assert [each for each in wrong if each in text] == []
 
 

@@ -53,7 +53,7 @@ def test_a_failover_has_its_timeout_its_failed_elections_and_its_winner(explain)
     mild = Fault("rule r1", 0, None, "delay", delay_s=0.02)
     incident = explain(None, 2.31, [*refused, *elect_n2()], mild, KILL)
     assert str(incident).splitlines() == [
-        "the whole cluster served no client for 1.3 s, from 1.0 s to 2.3 s, due to kill",
+        "the whole cluster served no client for 1.3 s, starting at 1.0 s, due to kill",
         "  790 ms  the election timeout",
         "  490 ms  1 failed election: n2 refused its vote",
         "   20 ms  the election of n2 in term 3",

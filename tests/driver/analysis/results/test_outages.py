@@ -177,7 +177,7 @@ def test_the_timeline_has_each_cut_of_an_intermittent_fault(tmp_path):
         "results.json",
         {"faults": [{"name": "flap", "did": "cut", "start_ns": 1, "links": ["n1->n2", "n2->n1"], "cuts": cuts}]},
     )
-    assert [line[::2] for line in _list_cuts(folder, RunLog())] == [
+    assert [line[::2] for line in _list_cuts(folder)] == [
         (1, "cut 1 of flap begins"),
         (2, "cut 1 of flap ends"),
         (3, "cut 2 of flap begins"),

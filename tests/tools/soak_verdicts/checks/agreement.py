@@ -69,7 +69,10 @@ def _compare_incidents(outputs: Outputs) -> Iterator[Mistake]:
     ranked = sorted(incidents, key=lambda each: (each["node"] is not None, not each["at_least"], -each["ms"]))
     for name, text in outputs.list_texts().items():
         wanted = ranked[: _MOST_INCIDENTS[name]]
-        lines = [part["text"] for each in wanted for part in (each, *each["phases"])]
+        if all(each["node"] is None for each in wanted):  # the longest of a node always has a place
+            wanted[-1:] = [each for each in ranked if each["node"]][:1] or wanted[-1:]
+        lines = [each["text"] for each in wanted]
+        lines += [phase["text"] for each in wanted for phase in each["phases"] if each["phases"][1:]]
         if len(_INCIDENT.findall(unwrap(text))) != len(wanted) or not all(contains(text, each) for each in lines):
             yield Mistake(f"the {name} has other incidents", str([each["text"] for each in wanted]))
         # In the sense of CAP, a cluster is available although one of its nodes is down.
@@ -82,11 +85,14 @@ def _compare_incidents(outputs: Outputs) -> Iterator[Mistake]:
 def _compare_findings(outputs: Outputs) -> Iterator[Mistake]:
     texts = outputs.list_texts()
     for finding in outputs.findings:
+        words = f"{finding['symptom']} Cause: {finding['reason']}"
+        is_hidden = finding["repeats_fault"] and finding["injected"]
         for name in ("explain", "timeline", "report"):
-            if not (contains(texts[name], finding["symptom"]) and contains(texts[name], finding["reason"])):
-                yield Mistake(f"the {name} lacks a finding", f"{finding['symptom']} Cause: {finding['reason']}")
+            is_shown = contains(texts[name], finding["symptom"]) and contains(texts[name], finding["reason"])
+            if is_shown == bool(is_hidden):
+                yield Mistake(f"the {name} {'repeats a fault' if is_shown else 'lacks a finding'}", words)
     listed = re.findall(r"^ *[+-][\d.]+ s +finding .*", texts["timeline"], re.MULTILINE)
-    if len(listed) > len(outputs.findings):
+    if len(listed) > sum(not each["repeats_fault"] for each in outputs.findings):
         yield Mistake("the timeline has more findings", "; ".join(listed))
 
 

@@ -167,12 +167,16 @@ def _list_runs(evidence: Evidence, node: str) -> list[Period]:
 def _check_process_ends(evidence: Evidence, timeline: str) -> Iterator[Mistake]:
     """Check that each end of a process was asked for, and that the timeline has it."""
     ends = re.findall(r"^ *([+-][\d.]+) s +node +(\S+) (?:killed|stopped|died)", timeline, re.MULTILINE)
+    for at, effect in re.findall(r"^ *([+-][\d.]+) s +fault +fault (?:started|healed): (.*)", timeline, re.MULTILINE):
+        ends += [(at, node) for node in evidence.lives if re.search(rf"\b{node}\b", effect)]  # instead of its own row
     for node, period in evidence.list_downtimes():
         ended = Period(period.start_s, period.start_s + _LOOK_S)
         kills = (act for act in evidence.acts if act.effect & Effect.KILL and act.reaches(node))
         if not any(act.period.overlaps(ended, _SIGNAL_S) for act in kills):
             yield Mistake("a process ended although no fault kills it", f"{node}, {period}")
-        if not any(name == node and ended.overlaps(Period(float(at), float(at)), _LOOK_S) for at, name in ends):
+        if not any(
+            name == node and ended.overlaps(Period(float(at), float(at)), _LOOK_S + _SIGNAL_S) for at, name in ends
+        ):
             yield Mistake("the timeline lacks the end of a process", f"{node}, {period}")
 
 
