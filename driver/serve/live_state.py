@@ -17,8 +17,9 @@ from typing import Any, cast
 
 import orjson
 
-from raftmon.driver.analysis.account.present import PresentNode, read_present
+from raftmon.driver.analysis.account.present import PresentNode, describe_absence, read_present
 from raftmon.driver.analysis.account.record import Role
+from raftmon.driver.analysis.faults import Fault, list_faults
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.serve.live_rules import LiveRule, read_rules
@@ -46,7 +47,10 @@ class Stage(StrEnum):
 
 @dataclass
 class NodeView:
-    """A node in the picture. None is unknown. ``halt`` says why it is down or paused."""
+    """A node in the picture. None is unknown. ``halt`` says why it is down or paused.
+
+    ``absence`` says that it has not joined the leader again after a heal, and why.
+    """
 
     name: str
     role: str = Role.UNKNOWN
@@ -54,6 +58,7 @@ class NodeView:
     commit: int | None = None
     halt: str = ""
     can_start: bool = False
+    absence: str = ""
 
 
 @dataclass
@@ -120,7 +125,7 @@ def read_cluster(folder: RunFolder) -> bytes:
         with contextlib.suppress(RaftmonError, OSError), connect(folder) as client:
             items = client.rules()  # first, so that the counters know the owner of each
             held.update(message["rule"] for message in client.held())
-            stats = client.stats()
+            stats = client.stats() | client.windows()
             rules = read_rules(items, stats, read_clock_s(folder))
 
     at_s = read_clock_s(folder)
@@ -129,6 +134,9 @@ def read_cluster(folder: RunFolder) -> bytes:
     decoded = {node.name: node for node in present if node.group == group}
     names = list(dict.fromkeys([*(plan.get("nodes") or ()), *(each.node for each in log.select(NodeStarted))]))
     names = [name for name in names if name not in plan.get("client_hosts", ())] or list(decoded)
+    nodes = [_view_node(name, decoded.get(name), log) for name in names]
+    with contextlib.suppress(RaftmonError, sqlite3.Error):
+        _add_absences(nodes, folder, list_faults({}, log, cast(StoredCounters, stats)), is_decoded=bool(decoded))
     cluster = {
         "stage": stage,
         "at_s": at_s,
@@ -137,7 +145,7 @@ def read_cluster(folder: RunFolder) -> bytes:
         "has_monitor": bool(stats),
         "are_rules_paused": bool(stats.get("paused")),
         "note": _describe_sight(present, group, stats) if stage is Stage.WORKING else "",
-        "nodes": [_view_node(name, decoded.get(name), log) for name in names],
+        "nodes": nodes,
         "links": [_view_link(Link(*ends), active, stats, log) for ends in itertools.permutations(names, 2)],
         "rules": list(_list_user_rules(rules, active, held, stats)),
         "faults": list(_list_faults(plan, log, at_s)) if stage is Stage.WORKING else [],
@@ -179,6 +187,21 @@ def _view_node(name: str, decoded: PresentNode | None, log: RunLog) -> NodeView:
                 view.halt = halt.predicate
                 view.can_start = role == Role.DOWN and isinstance(halt.cause, RuleSignalled)
     return view
+
+
+def _add_absences(nodes: Sequence[NodeView], folder: RunFolder, faults: Sequence[Fault], *, is_decoded: bool) -> None:
+    """Mark the nodes that were kept from the leader, and are not back yet. Without messages, only terms show that."""
+    leader = max((each for each in nodes if each.role == Role.LEADER), key=lambda each: each.term or 0, default=None)
+    for node in nodes:
+        if leader is None or node is leader:
+            continue
+        cuts = [cut for fault in faults for cut in fault.cuts if cut.ends in ({node.name}, {node.name, leader.name})]
+        if not cuts or any(cut.stop_ns is None for cut in cuts):
+            continue
+        if is_decoded:
+            node.absence = describe_absence(folder, node.name, leader.name, max(cuts, key=lambda cut: cut.stop_ns or 0))
+        elif node.term and node.term < (leader.term or 0):
+            node.absence = "has not reconnected yet"
 
 
 def _view_link(link: Link, active: Sequence[LiveRule], stats: Mapping[str, Any], log: RunLog) -> LinkView:

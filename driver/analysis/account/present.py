@@ -12,12 +12,21 @@ from typing import NamedTuple
 
 from raftmon.driver.analysis.account.reading import open_messages, read_raft
 from raftmon.driver.analysis.account.record import Role, RoleChange
+from raftmon.driver.analysis.faults import Cut
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.query import cluster_now
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _MESSAGES_PER_NODE = 1000
 _COPY_NEWEST = "INSERT INTO newest SELECT * FROM messages WHERE +grp = ? AND +source = ? ORDER BY id DESC LIMIT ?"
+_ANSWER = """
+    SELECT 1 FROM messages WHERE time_ns > ? AND +source = ? AND +kind IN ('MsgAppResp', 'MsgHeartbeatResp')
+        AND delivered IS NOT 0 LIMIT 1
+"""
+_UNACKNOWLEDGED = """
+    SELECT 1 FROM messages WHERE time_ns BETWEEN ?1 AND ?2 AND +source IN (?3, ?4) AND +target IN (?3, ?4)
+        AND arrival = 'unknown' LIMIT 1
+"""
 
 
 class PresentNode(NamedTuple):
@@ -62,6 +71,17 @@ def read_present(folder: RunFolder) -> list[PresentNode]:
         )
         nodes.append(node)
     return nodes
+
+
+def describe_absence(folder: RunFolder, node: str, leader: str, cut: Cut) -> str:
+    """Return that a node has answered no leader since a cut or a halt ended, and why. Empty if it has answered."""
+    with open_messages(folder.path / "messages.sqlite") as wire:
+        if wire.execute(_ANSWER, (cut.stop_ns, node)).fetchone():
+            return ""
+        if cut.ends == {node}:
+            return "runs again, and has not answered yet"
+        is_in_backoff = wire.execute(_UNACKNOWLEDGED, (cut.start_ns, cut.stop_ns, node, leader)).fetchone()
+    return "has not reconnected yet" + (" (TCP's backoff)" if is_in_backoff else "")
 
 
 def _hide_older_messages(wire: sqlite3.Connection, senders: Iterable[tuple[str, str]]) -> None:

@@ -413,7 +413,7 @@ FAULTS: dict[str, FaultKind] = {
     ),
     "majority-ring": partition("every node reaches a majority, and each node's majority is different", least_nodes=4),
     "bridge": partition("two halves, connected by one node", least_nodes=3),
-    "one-way": partition("drops what the leader sends; it still receives", random=True, leader=True),
+    "one-way": partition("the same as `mute`", random=True, leader=True),
     "client-from-node": partition("cuts the clients off from one node", least_nodes=1, client_traffic=True),
     "slow-links": links(
         "delays packets on every link",

@@ -6,7 +6,7 @@ const FOLLOWED_S = 20;
 const CLUSTER_POLL_MS = 400;
 const LONGEST_CLUSTER_PAUSE_MS = 1000; // the recorder decodes at once only for 2 s after a request
 const STORY_POLL_MS = 1000;
-const ATTENTION_MS = 15000; // after a click
+const ATTENTION_MS = 15000; // after a click, or a change of the leadership
 const NOTABLE_LAG_S = 3;
 const STAGE_WORDS = {
   starting: "● live, no workload yet", working: "● live", ending: "● recovery and final reads",
@@ -40,8 +40,12 @@ function describeLeadership(picture) {
 
   const text = leader.term ? `${leader.name} leads term ${leader.term}` : `${leader.name} leads`;
   const lost = nodes.filter((node) => node !== leader && (node.halt || picture.getLinks(leader.name, node.name).some((link) => link.is_cut)));
-  if (!lost.length) return { text, style: "" };
-  return { text: `${text}, without ${lost.map(({ name }) => name).join(", ")}`, style: 2 * lost.length >= nodes.length ? "invalid" : "" };
+  const absent = nodes.filter((node) => node.absence && !lost.includes(node));
+  const without = lost.length ? `, without ${lost.map(({ name }) => name).join(", ")}` : "";
+  return {
+    text: [text + without, ...absent.map(({ name, absence }) => `${name} ${absence}`)].join("; "),
+    style: 2 * (lost.length + absent.length) >= nodes.length ? "invalid" : "",
+  };
 }
 
 class LivePage {
@@ -50,7 +54,7 @@ class LivePage {
     this.picture = new ClusterPicture((names, button) => this.menu.open(names, button));
     this.menu = new ClusterMenu(this.picture, (operation, argument) => this.control(operation, argument));
     this.cluster = null;
-    this.clickedAt = -Infinity;
+    this.changedAt = -Infinity;
     this.lag = "";
     this.listen();
     this.follow();
@@ -80,7 +84,7 @@ class LivePage {
 
   /** Send a request, show its result, and return whether it succeeded. */
   async control(operation, argument, output = byId("said")) {
-    this.clickedAt = performance.now();
+    this.changedAt = performance.now();
     try {
       const response = await fetch("control", {
         method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ operation, argument }),
@@ -106,7 +110,7 @@ class LivePage {
     }
     const ended = performance.now();
     const wait = () => {
-      const isWatched = performance.now() - this.clickedAt < ATTENTION_MS;
+      const isWatched = performance.now() - this.changedAt < ATTENTION_MS;
       const pauseMs = Math.min((isWatched ? 1 : 4) * (ended - began), mostPauseMs);
       if (performance.now() - ended >= pauseMs) this.poll(load, leastPauseMs, mostPauseMs);
       else setTimeout(wait, CLUSTER_POLL_MS);
@@ -123,6 +127,7 @@ class LivePage {
 
     this.picture.show(cluster);
     const { text, style } = describeLeadership(this.picture);
+    if (text !== byId("leadership").textContent) this.changedAt = performance.now(); // the charts should catch up
     setText(byId("leadership"), text);
     byId("leadership").className = style;
     setText(byId("note"), cluster.note || this.lag);
@@ -138,10 +143,7 @@ class LivePage {
   async loadStory() {
     const nowS = this.cluster?.stage === "working" ? this.cluster.at_s : 0;
     const { story, live } = await fetchJson("state");
-    if (live) {
-      story.end = Math.max(story.end, nowS);
-      story.recorded = story.rates?.stop ?? null;
-    }
+    if (live) story.end = Math.max(story.end, nowS);
     const lagS = story.end - (story.recorded ?? story.end);
     this.lag = lagS < NOTABLE_LAG_S ? "" : `The newest decoded message is ${lagS.toFixed(0)} s old.`;
     this.storyPage.setStory(story);

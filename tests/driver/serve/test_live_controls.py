@@ -1,19 +1,27 @@
 """What clicks do to the rules of a real engine, and what the picture then shows."""
 
+import contextlib
 import itertools
+import sqlite3
 import time
 
 import orjson
 import pytest
 
+from raftmon.driver.analysis.account.present import PresentNode
+from raftmon.driver.analysis.account.record import Role
+from raftmon.driver.serve import live_state
 from raftmon.driver.serve.live_controls import control
 from raftmon.driver.serve.live_state import connect, read_cluster
 from raftmon.driver.storage.run_folder import CONFIG, FINISH, RESULTS, RunFolder
+from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 from tests.monitor.control import test_operations
+from tests.monitor.raft.wire import message
 
+SECOND = 10**9
 NAMES = ("n1", "n2", "n3")
 LINKS = tuple(itertools.starmap(Link, itertools.permutations(NAMES, 2)))
 
@@ -125,6 +133,51 @@ def test_without_messages_the_events_show_roles_halts_and_faults(run):
     assert nodes == [("leader", 4, False), ("paused", None, False), ("down", None, False)]
     assert [(fault["name"], fault["is_active"]) for fault in show(run, "faults")] == [("kill", True), ("halves", False)]
     assert show(run, "note").startswith("No message is decoded")
+
+
+def write_messages(run, *messages, unacknowledged=()):
+    """Record messages between n1, which leads term 2, and its followers."""
+    path = run.path / "messages.sqlite"
+    path.unlink(missing_ok=True)
+    store = MessageStore(path, live=False)
+    for kind, source, target, at_ns in messages:
+        store.add(message(kind, source, target, 2, at_ms=at_ns // 10**6))
+    store.finish([], {}, [])
+    with contextlib.closing(sqlite3.connect(path)) as database, database:
+        database.executemany("UPDATE messages SET arrival = 'unknown' WHERE target = ?", zip(unacknowledged))
+
+
+def test_a_node_is_absent_from_the_heal_until_it_answers(run, monkeypatch):
+    def show_absences():
+        return {node["name"]: node["absence"] for node in show(run, "nodes") if node["absence"]}
+
+    now_ns = time.monotonic_ns()
+    leader = PresentNode("", "n1", Role.LEADER, 2, False, 1, 1, None)
+    present = [leader, *(leader._replace(name=name, role=Role.FOLLOWER) for name in ("n2", "n3"))]
+    monkeypatch.setattr(live_state, "read_present", lambda _: present)
+    messages = [("MsgHeartbeatResp", "n2", "n1", now_ns - 3 * SECOND), ("MsgHeartbeat", "n1", "n2", now_ns - SECOND)]
+    write_messages(run, *messages, unacknowledged=["n2"])
+    record(run, "links cut at senders", name="cut", links=["n1->n2"], time_ns=now_ns - 2 * SECOND)
+    assert show_absences() == {}
+
+    record(run, "links joined at senders", name="cut", time_ns=now_ns)
+    assert show_absences() == {"n2": "has not reconnected yet (TCP's backoff)"}
+    write_messages(run, *messages, ("MsgPreVote", "n2", "n3", now_ns + SECOND))
+    assert show_absences() == {"n2": "has not reconnected yet"}
+    write_messages(run, *messages, ("MsgHeartbeatResp", "n2", "n1", now_ns + SECOND), unacknowledged=["n2"])
+    assert show_absences() == {}
+
+    record(run, "node killed", node="n3")
+    record(run, "node started", node="n3")
+    assert show_absences() == {"n3": "runs again, and has not answered yet"}
+
+
+def test_without_messages_an_older_term_shows_that_a_node_has_not_reconnected(run):
+    record(run, "links cut at senders", name="cut", links=["n1->n2", "n1->n3"])
+    record(run, "links joined at senders", name="cut")
+    for node, role, term in (("n1", "follower", 2), ("n2", "leader", 3), ("n3", "follower", 3)):
+        record(run, "status", node=node, role=role, term=term)
+    assert [node["absence"] for node in show(run, "nodes")] == ["has not reconnected yet", "", ""]
 
 
 @pytest.mark.parametrize(
