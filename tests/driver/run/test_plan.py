@@ -91,3 +91,14 @@ def test_any_node_of_a_topology_can_lead(tmp_path):
     assert plan(topology=str(sites), leader="n5").cluster_options.leader == "n5"
     with pytest.raises(InputError, match="available: n1, n2, n3, n4, n5"):
         plan(topology=str(sites), leader="n6")
+
+
+def test_a_topology_file_has_at_most_as_many_nodes_as_the_option(tmp_path):
+    file = tmp_path / "sites.toml"
+    sites = '[[site]]\nname = "a"\nnodes = 32\nclients = 1\n[[site]]\nname = "b"\nnodes = {}\nclients = 0\n'
+    file.write_text(sites.format(32))
+    assert len(make_plan(RunConfig(topology=str(file), faults="none")).topology.nodes) == 64
+
+    file.write_text(sites.format(33))
+    with pytest.raises(InputError, match="has 65 nodes: a run has at most 64"):
+        make_plan(RunConfig(topology=str(file), faults="none"))
