@@ -10,6 +10,7 @@ from __future__ import annotations
 import functools
 import re
 from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from raftmon.driver.histories.functions import (
@@ -715,9 +716,9 @@ def _read_times(fields: Fields, role: str) -> Times | None:
         # The quick path: small integers, which can neither overflow nor mean "never".
         return [int(cell) * (unit or 1) for cell in cells]
 
-    notation = TimeNotation.of(
-        cell for cell in cells if isinstance(cell, str) and not cell.isdecimal() and parse_duration(cell) is None
-    )
+    notation = TimeNotation.of(_select_numbers(cells))
+    if notation.doubtful:
+        notation = _settle_notation(fields, notation, unit)
     times: Times = []
     for row, cell in enumerate(cells):
         moment = _parse_time(cell, notation, unit)
@@ -735,6 +736,25 @@ def _read_times(fields: Fields, role: str) -> Times | None:
 def _says_never(cell: str) -> bool:
     """Whether a cell says that the operation never returned. Most cells are plain numbers."""
     return (cell if cell.isdecimal() else cell.strip().lower().removeprefix("+")) in _NEVER
+
+
+def _select_numbers(cells: Iterable[Any]) -> Iterator[str]:
+    """Yield the cells that may have a decimal point or a thousands separator."""
+    return (cell for cell in cells if isinstance(cell, str) and not cell.isdecimal() and parse_duration(cell) is None)
+
+
+def _settle_notation(fields: Fields, notation: TimeNotation, unit: int | None) -> TimeNotation:
+    """Decide what the mark in ``1.234`` is, if another column shows it, or if both readings give the same order."""
+    names = [name for role in ("time", "call", "return", "latency") for name in list(fields.roles.get(role, ()))[:1]]
+    cells = [str(cell) for name in names for cell in fields.raw.get(name, fields.columns[name])]
+    of_table = TimeNotation.of(_select_numbers(cells))
+    if not of_table.doubtful:
+        return of_table
+
+    mark = notation.doubtful
+    if any(mark not in cell and re.search("[1-9]", cell) and not _says_never(cell) for cell in cells):
+        return notation
+    return TimeNotation(separator=mark) if unit == 1 else TimeNotation(point=mark)  # nanoseconds have no decimals
 
 
 def _parse_time(cell: Any, notation: TimeNotation, unit: int | None) -> int | str | None:

@@ -102,6 +102,21 @@ def test_a_quoted_cell_keeps_its_line_ends_and_outer_spaces(tmp_path, value):
 
 
 @pytest.mark.parametrize(
+    ("header", "times", "call_ns"),
+    [
+        ("start;end", ("1.001;1.250", "1.300;1.600"), 1_300_000_000),
+        ("start_s;end_s", ("1,001;1,250", "1,300;"), 1_300_000_000),
+        ("start_s;end_s", ("0.5;1.250", "1.300;2"), 1_300_000_000),
+        ("call_ns;return_ns", ("0;1.250", "1.300;1.600"), 1300),
+    ],
+)
+def test_a_mark_of_two_meanings_is_read_if_the_order_of_the_times_is_certain(tmp_path, header, times, call_ns):
+    history = read(tmp_path, f"process;f;value;{header}\n0;write;1;{times[0]}\n1;read;1;{times[1]}\n")
+    assert not history.problems
+    assert [one.call_ns for one in history][1] == call_ns
+
+
+@pytest.mark.parametrize(
     ("time", "words"),
     [
         ("1.7E+12", "'1.7E+12' in call_ns was rounded by a spreadsheet: show the column as numbers"),
