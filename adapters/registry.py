@@ -20,6 +20,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name, declared, of_system, plain_spec, servers_of
 from raftmon.setup.plugins.registry import kinds_of
 from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.secret_variables import hide_in_program
 from raftmon.setup.util.shell_commands import find_option_values
 
@@ -52,7 +53,7 @@ def system_kinds() -> dict[str, SystemKind]:
 
 def system_kind(name_or_path: str) -> SystemKind:
     """Return the row of a system, by name or path. Raises InputError with the available names."""
-    if name_or_path.endswith(".toml"):
+    if has_suffix(name_or_path, ".toml"):
         described: SystemKind = by_name("raftmon.adapters.described.loader:load_system")(name_or_path)
         return described
     return _KINDS.find(name_or_path, SYSTEMS, ", or the path of a .py file or a .toml file")
@@ -60,7 +61,7 @@ def system_kind(name_or_path: str) -> SystemKind:
 
 def loads_user_code(name_or_path: str) -> bool:
     """Whether a system brings a user's Python code, as its adapter or its codec. Raises InputError for a wrong file."""
-    if not name_or_path.endswith(".toml"):
+    if not has_suffix(name_or_path, ".toml"):
         return name_or_path not in SYSTEMS
     has_own_codec: bool = by_name("raftmon.adapters.described.loader:has_own_codec")(name_or_path)
     return has_own_codec

@@ -9,10 +9,11 @@ import re
 from collections.abc import Collection, Sequence
 
 from raftmon.setup.errors import suggestion
+from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE
 from raftmon.setup.util.shell_commands import format_command
 
-_RULES_FILE = re.compile(r"\.py( ?@[\w.]*)?$")  # with or without a window
+_RULES_FILE = re.compile(r"\.py( ?@[\w.]*)?$", re.IGNORECASE)  # with or without a window
 
 SCRIPT_NAMES = (
     "sanity",
@@ -141,7 +142,7 @@ def _find_system_of(server: str) -> str | None:
     name, at, _ = server.partition("@")
     if name == "valkey":
         return "redis"
-    if not at or "/" in server or server.endswith((".py", ".toml")):
+    if not at or "/" in server or has_suffix(server, ".py", ".toml"):
         return None
 
     from raftmon.adapters.registry import SYSTEMS  # only commands with --server get here

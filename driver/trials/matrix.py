@@ -21,6 +21,7 @@ from raftmon.adapters.registry import hide_in_command, hide_option
 from raftmon.driver.quantities import parts_of, toml_table
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import FILE_SUFFIXES
+from raftmon.setup.util.file_names import has_suffix
 
 MOST_CELLS = 100_000
 LISTS = ("systems", "workloads", "faults", "topologies", "nodes")
@@ -45,7 +46,7 @@ class AskedSystem:
 
 def asked_system(text: str) -> AskedSystem:
     """Parse ``nats@2.12.6(sync_interval=always)``. Version and settings are optional. Raises InputError if invalid."""
-    if text.endswith(FILE_SUFFIXES):
+    if has_suffix(text, *FILE_SUFFIXES):
         return AskedSystem(text)
 
     spec, parenthesis, rest = text.partition("(")
@@ -56,7 +57,7 @@ def asked_system(text: str) -> AskedSystem:
         if not rest.endswith(")") or not are_pairs:
             raise InputError(f"the system {text!r} cannot be read: write its settings as {spec}(NAME=VALUE,NAME=VALUE)")
 
-    if "@" in spec and not spec.endswith(FILE_SUFFIXES):
+    if "@" in spec and not has_suffix(spec, *FILE_SUFFIXES):
         return AskedSystem(name=spec.partition("@")[0], server=spec, settings=settings)
     return AskedSystem(name=spec, settings=settings)
 

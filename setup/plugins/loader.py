@@ -6,12 +6,14 @@ import contextlib
 import importlib.util
 import sys
 from collections.abc import Iterator
+from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from types import ModuleType
 
 from raftmon.setup.errors import InputError
 from raftmon.setup.old_names import import_advice
 from raftmon.setup.plugins.user_code import with_place
+from raftmon.setup.util.file_names import has_suffix
 
 
 def load_failure(error: BaseException) -> str:
@@ -43,7 +45,9 @@ def known_module(module: ModuleType, path: Path) -> Iterator[None]:
 
 def load_module(path: Path, noun: str) -> ModuleType:
     """Load a user's Python file, which defines a ``noun``, as a separate module. Raises InputError if that fails."""
-    spec = importlib.util.spec_from_file_location(f"raftmon_{noun}_{path.stem}", path.resolve())
+    name, file = f"raftmon_{noun}_{path.stem}", path.resolve()
+    loader = SourceFileLoader(name, str(file)) if has_suffix(file, ".py") else None  # Python knows no ".PY"
+    spec = importlib.util.spec_from_file_location(name, file, loader=loader)
     if spec is None or spec.loader is None:
         raise InputError(f"{path} cannot be loaded as Python")
     module = importlib.util.module_from_spec(spec)

@@ -16,6 +16,7 @@ from typing import Any, Generic, TypeVar
 from raftmon.setup.errors import InputError, suggestion
 from raftmon.setup.plugins.loader import load_failure, load_module
 from raftmon.setup.plugins.user_code import added
+from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.notices import notify_once
 
 Row = TypeVar("Row")
@@ -44,12 +45,12 @@ def unknown(noun: str, name: str, known: Iterable[str], also: str = "", where: s
 
 def is_file(name: str) -> bool:
     """Whether a name has the form ``FILE.py``, ``FILE.py:NAME`` or ``FILE.toml``."""
-    return name.endswith(FILE_SUFFIXES) or ".py:" in name
+    return has_suffix(name, *FILE_SUFFIXES) or ".py:" in name.lower()
 
 
 def _split_file_name(name: str) -> tuple[str, str, str]:
     """Return the file, the colon and the NAME of ``FILE.py:NAME``. The last two are empty for a plain file."""
-    return (name, "", "") if name.endswith(FILE_SUFFIXES) else name.rpartition(":")
+    return (name, "", "") if has_suffix(name, *FILE_SUFFIXES) else name.rpartition(":")
 
 
 def whole_path(name: str, folder: Path | None = None) -> str:

@@ -44,6 +44,7 @@ from raftmon.monitor.raft.violations import INVARIANTS
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.raft_wire import NAME
+from raftmon.setup.util.file_names import has_suffix
 
 CLIENTS_CAPTURE = "clients.pcapng"
 """The traffic of a user's program, which was the clients of the run."""
@@ -524,7 +525,7 @@ def _compare_with_log(
 
 
 def _is_described(system: str) -> bool:
-    return Path(system).suffix == ".toml"
+    return has_suffix(system, ".toml")
 
 
 def _has_own_codec(connection: sqlite3.Connection) -> bool:

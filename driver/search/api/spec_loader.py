@@ -21,6 +21,7 @@ from raftmon.setup.plugins.loader import load_module
 from raftmon.setup.plugins.registry import is_file
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host, Topology
+from raftmon.setup.util.file_names import has_suffix
 
 _ASK_S = 3.0
 _FAULTS_OF_MAJORITY = ("restart-all", "stop-all", "restart-others")
@@ -170,11 +171,11 @@ def plays_programs(name: str) -> bool:
 
 def find_api(name: str) -> Api | None:
     """Return the declaration of a system or adapter file (``API``), or None. Raises InputError if its type is wrong."""
-    if name.endswith(".toml"):
+    if has_suffix(name, ".toml"):
         return None
 
     if is_file(name):
-        file = name if name.endswith(".py") else name.rpartition(":")[0]  # FILE.py or FILE.py:CLASS
+        file = name if has_suffix(name, ".py") else name.rpartition(":")[0]  # FILE.py or FILE.py:CLASS
         declaration = getattr(load_module(Path(file), "system"), "API", None)
     else:
         # The declaration is in the module "requests" next to the adapter.
