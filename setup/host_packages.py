@@ -1,4 +1,4 @@
-"""Finds out which system packages the host lacks, and installs them with apt where that needs no password."""
+"""Finds out which system packages the host lacks, and installs them or says how."""
 
 from __future__ import annotations
 
@@ -7,18 +7,19 @@ import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
-from raftmon.setup import newer_python
-from raftmon.setup.distributions import suggest_command
+from raftmon.setup import newer_python, sudo
+from raftmon.setup.distributions import APT, FUSE, find_manager, list_install_commands, suggest_command
 from raftmon.setup.errors import EXIT_USAGE
-from raftmon.setup.host import Machine, SetupError, say, tail
+from raftmon.setup.host import Machine, SetupError, read_answer, say, tail
+from raftmon.setup.python_packages import NEWEST_PYTHON, WITHOUT_WHEELS
 from raftmon.setup.util.shell_commands import format_command
 
 BROWSERS = ("chromium", "chromium-browser", "google-chrome")
 PROXIES = ("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY", "no_proxy", "ALL_PROXY")
 _LONGEST_LOCK_S = 900
 _LOCK_PAUSE_S = 3
-_RUN_ONCE = "some packages are missing; run this once, then repeat your command:"
 _CANDIDATES = ("/usr/bin/python3", *newer_python.NAMES)
 _PROBE = (
     "import sys, os, sysconfig, importlib.util as u; v = sys.version_info >= (3, 11); "
@@ -27,8 +28,6 @@ _PROBE = (
 )
 
 NETFILTER_HEADERS = "libnetfilter-queue-dev"
-FUSE = "^libfuse3-[0-9]+$"
-"""A pattern for apt, as the package's name has the library's version, which differs between distributions."""
 _OPTIONAL = (FUSE, "chromium", "mininet", "bridge-utils")
 """Packages that never stop the setup. Only disk faults need FUSE, a browser is fetched, and Mininet's tests skip."""
 _TEST_PROGRAMS = {
@@ -45,47 +44,79 @@ _TEST_PROGRAMS = {
 """The packages that ``make test-rest`` needs, each with the commands that show that it is installed."""
 
 
-def prepare_host(machine: Machine, *, dev: bool = False) -> str:
-    """Install the missing packages of a run, or with ``dev`` of all tests. Return the Python to use.
+class MissingPackages(NamedTuple):
+    """The Debian packages that the host lacks. The setup fails without the ``required`` ones of them."""
 
-    Raises SetupError unless only optional packages remain missing. For a run, the build tools are optional.
+    wanted: Sequence[str] = ()
+    required: Sequence[str] = ()
+
+
+def find_missing(machine: Machine, *, dev: bool = False, demo: bool = False) -> MissingPackages:
+    """Return the missing packages of a run, with ``dev`` of all tests, or with ``demo`` of reading a recording.
+
+    The build tools are optional for a run, unless its Python lacks wheels, which is then said. Raises SetupError.
     """
     python, has_headers, has_venv = choose_python(machine)
     wanted = missing_packages(machine, python, has_headers, has_venv, dev, compiler=True)
-    if not wanted:
-        return python
-
     used = missing_packages(machine, python, has_headers, has_venv, dev)
-    required = [name for name in used if name not in _OPTIONAL]
+    if not has_wheels(machine, python):
+        newest = ".".join(map(str, NEWEST_PYTHON))
+        say(
+            f"{python} is newer than {newest}, so it has no wheels of {' and '.join(WITHOUT_WHEELS)}.\n"
+            f"They are compiled, which takes minutes, and needs {' and '.join(WITHOUT_WHEELS.values())}.\n"
+            f"To avoid that, install Python {newest} too, for example by `uv python install {newest}`."
+        )
+        used += [name for name in list_missing_build_tools(machine, python, has_headers) if name != NETFILTER_HEADERS]
+
+    required = [name for name in wanted if name in used and name not in _OPTIONAL]
+    if demo:
+        wanted = required = [name for name in required if name != "iptables"]
+    return MissingPackages(wanted, required)
+
+
+def install_missing(machine: Machine, packages: MissingPackages, *, has_consent: bool = False) -> None:
+    """Install as ``install_packages`` does. Raises SetupError unless only optional packages remain missing."""
+    if not packages.wanted:
+        return
     try:
-        install_packages(machine, wanted)
+        install_packages(machine, list(packages.wanted), has_consent=has_consent)
     except SetupError:
-        if required == wanted:
+        if packages.required == packages.wanted:
             raise
-        if required:
-            install_packages(machine, required)
-        if FUSE in wanted:
+        if packages.required:
+            install_packages(machine, list(packages.required), has_consent=has_consent)
+        if FUSE in packages.wanted:
             say("libfuse 3 is missing, so disk faults are not available; the package fuse3 provides it")
-    return choose_python(machine)[0]
 
 
 def choose_python(machine: Machine) -> tuple[str, bool, bool]:
     """Return a Python of 3.11 or newer, whether it has its headers, and whether it can make venvs. Raises SetupError.
 
-    The system's Python is preferred. Others, such as pyenv's, are often in a home folder that other users cannot read.
-    ``RAFTMON_PYTHON`` names the only one to consider.
+    A Python with wheels is preferred, and then the system's. Others, such as pyenv's, are often in a home folder that
+    other users cannot read. ``RAFTMON_PYTHON`` names the only one to consider.
     """
     chosen = os.environ.get("RAFTMON_PYTHON")
-    for name in [chosen] if chosen else [*_CANDIDATES, sys.executable]:
+    too_new = []
+    for name in [chosen] if chosen else [*_CANDIDATES, sys.executable, *newer_python.list_installed()]:
         status, output = machine.run([name, "-I", "-c", _PROBE])
         # The probe prints three flags: the version suffices, the headers exist, ensurepip exists.
         flags = output.split()
         if status == 0 and len(flags) == 3 and flags[0] == "1":
-            return name, flags[1] == "1", flags[2] == "1"
+            candidate = name, flags[1] == "1", flags[2] == "1"
+            if has_wheels(machine, name):
+                return candidate
+            too_new.append(candidate)
 
+    if too_new:
+        return too_new[0]
     if chosen:
         raise SetupError(f"RAFTMON_PYTHON is {chosen!r}: give the path of Python 3.11 or newer", EXIT_USAGE)
     raise SetupError(f"raftmon needs Python 3.11 or newer: {newer_python.suggest_installation()}", EXIT_USAGE)
+
+
+def has_wheels(machine: Machine, python: str) -> bool:
+    """Whether the locked packages have wheels for the version of an interpreter."""
+    return machine.run([python, "-I", "-c", f"import sys; sys.exit(sys.version_info[:2] > {NEWEST_PYTHON})"])[0] == 0
 
 
 def missing_packages(
@@ -126,28 +157,45 @@ def may_install(machine: Machine) -> bool:
     return machine.is_root() or machine.run(["sudo", "-n", "true"])[0] == 0
 
 
-def install_packages(machine: Machine, packages: list[str]) -> None:
-    """Install packages by apt. Raises SetupError, with the command to run if sudo needs a password."""
-    line = f"apt-get update && apt-get install -y --no-install-recommends {shlex.join(packages)}"
-    if not machine.has_command("apt-get"):
-        command = suggest_command(packages, machine.has_command)
-        if command:
-            raise SetupError(f"{_RUN_ONCE}\n\n  {command}\n", EXIT_USAGE)
+def installs_unasked(machine: Machine) -> bool:
+    """Whether the installer calls apt without a question."""
+    return machine.has_command(APT) and read_answer() != "no" and may_install(machine)
+
+
+def install_packages(machine: Machine, packages: list[str], *, has_consent: bool = False) -> None:
+    """Install packages: by apt if that needs no password, and with the user's consent by any package manager.
+
+    Raises SetupError if that fails, or else with the command to run.
+    """
+    manager = find_manager(machine.has_command)
+    if manager is None:
         raise SetupError(
             "needed and not found: what Debian calls " + " ".join(packages) + "; install them as your system does",
             EXIT_USAGE,
         )
+    line = " && ".join(list_install_commands(manager, packages))
+    if not (has_consent or installs_unasked(machine)):
+        command = format_command("sh", "-c", line) if manager == APT else suggest_command(packages, machine.has_command)
+        verb, command = advise_as_root(machine, command)
+        advice = f"{verb} this once, then repeat your command:\n\n  {command}\n"
+        raise SetupError(f"some packages are missing; {advice}", EXIT_USAGE)
 
-    prefix = [] if machine.is_root() else ["sudo", "-n"]
-    if not may_install(machine):
-        raise SetupError(f"{_RUN_ONCE}\n\n  {format_command('sudo', 'sh', '-c', line)}\n", EXIT_USAGE)
-
-    say(f"installing {' '.join(packages)} (apt)")
+    prefix = []
+    if not machine.is_root():
+        prefix = ["sudo"] if has_consent else ["sudo", "-n"]
+    say(f"installing the missing packages with {manager}" if has_consent else f"installing {' '.join(packages)} (apt)")
     proxies = [f"{name}={shlex.quote(os.environ[name])} " for name in PROXIES if name in os.environ]  # sudo drops them
     script = f"export {''.join(proxies)}DEBIAN_FRONTEND=noninteractive LC_ALL=C; {line}"
     status, output = apt(machine, [*prefix, "sh", "-c", script])
     if status != 0:
-        raise SetupError(f"apt could not install {' '.join(packages)}:\n{tail(output)}")
+        raise SetupError(f"{manager} could not install {' '.join(packages)}:\n{tail(output)}")
+
+
+def advise_as_root(machine: Machine, command: str) -> tuple[str, str]:
+    """Return "run" or "have root run", and the command as it must be typed. Only a user who has sudo is told of it."""
+    if machine.is_root():
+        return "run", command
+    return ("run", f"sudo {command}") if sudo.may_use_sudo() else ("have root run", command)
 
 
 def apt(machine: Machine, command: Sequence[str]) -> tuple[int, str]:

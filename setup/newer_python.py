@@ -10,6 +10,8 @@ import subprocess
 import sys
 from typing import NoReturn
 
+from raftmon.setup.sudo import may_use_sudo
+
 NAMES = ("python3", "python3.13", "python3.12", "python3.11", "python3.14", "python3.15")
 """The commands that may be Python 3.11 or newer, the preferred one first."""
 _EXIT_USAGE = 64
@@ -22,24 +24,30 @@ def _is_new_enough(python: str) -> bool:
     return subprocess.call(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) == 0
 
 
-def find_python() -> str:
-    """Return the path of a Python 3.11 or newer, or an empty text."""
+def list_installed() -> "list[str]":
+    """Return the paths of the interpreters that may be new enough, also in folders that are not on PATH."""
     folders = os.get_exec_path()
     for pattern in _OTHER_FOLDERS:
         folders += sorted(glob.glob(os.path.expanduser(pattern)))
     paths = [os.path.join(folder, name) for folder in folders for name in NAMES]
-    installed = filter(None, map(shutil.which, [os.environ.get("RAFTMON_PYTHON", ""), *paths]))
-    return next(filter(_is_new_enough, installed), "")
+    return list(filter(None, map(shutil.which, [os.environ.get("RAFTMON_PYTHON", ""), *paths])))
+
+
+def find_python() -> str:
+    """Return the path of a Python 3.11 or newer, or an empty text."""
+    return next(filter(_is_new_enough, list_installed()), "")
 
 
 def suggest_installation(os_release: str = "/etc/os-release") -> str:
     """Return the command that installs a Python that is new enough on this host."""
+    by_uv = "python3 -m pip install --user uv && python3 -m uv python install 3.12"
     sudo = "sudo " if os.geteuid() != 0 else ""
+    if sudo and not may_use_sudo():
+        return by_uv
     for manager, command in _COMMANDS.items():
         if shutil.which(manager):
             return sudo + command
 
-    by_uv = "python3 -m pip install --user uv && python3 -m uv python install 3.12"
     if not shutil.which("apt-get"):
         return by_uv
     with open(os_release) as release:

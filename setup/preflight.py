@@ -36,7 +36,7 @@ from raftmon.setup.network.nfqueue import (
 )
 from raftmon.setup.network.nftables import PassingLinks, kernel_can
 from raftmon.setup.process import sandbox_init
-from raftmon.setup.process.refusals import CONTAINER_OPTIONS, diagnose, name_raftmon
+from raftmon.setup.process.refusals import CONTAINER_OPTIONS, advise_on_modules, diagnose, name_raftmon
 from raftmon.setup.process.refusals import Facts as Facts
 from raftmon.setup.process.sandbox_init import CLONE_NEWNET, CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWUSER
 from raftmon.setup.topology import Topology
@@ -191,7 +191,7 @@ def _probe_iptables() -> str:
         except RaftmonError as error:
             reasons.append(str(error))
     if not working:
-        raise RaftmonError("; ".join(reasons))
+        raise RaftmonError("; ".join(dict.fromkeys(reasons)))
     return f"{' and '.join(working)} work{'' if len(working) > 1 else 's'}"
 
 
@@ -419,7 +419,8 @@ def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
     if name in _NAMESPACES:
         return diagnose(answer.errno, facts, _KERNEL.get(name, "namespaces")).format_line()
     if name in _MODULES:
-        return _advise_on_modules(*_MODULES[name], facts)
+        text = advise_on_modules(*_MODULES[name], facts)
+        return f"{text}; also start the container with {CONTAINER_OPTIONS[facts.root]}" if facts.container else text
     if name == "raw sockets":
         return (
             f"the monitor needs CAP_NET_RAW{': start the container with --cap-add NET_RAW' if facts.container else ''}"
@@ -436,19 +437,6 @@ def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
             return "run in a folder that you can write, or give --store one"
         return "free some space, or run in a folder on a faster disk with more room"
     return ""
-
-
-def _advise_on_modules(modules: str, kernel_options: str, facts: Facts) -> str:
-    """Return how to get kernel modules. RHEL 10 and its rebuilds have those of iptables in a package of their own."""
-    sudo = "sudo " if facts.container or (facts.has_sudo and not facts.root) else ""
-    text = f"load the kernel's modules with `{sudo}modprobe -a {modules}`, or use a kernel with {kernel_options}"
-    if facts.container:
-        return f"on the host, {text}; also start the container with {CONTAINER_OPTIONS[facts.root]}"
-    if facts.has_dnf:
-        return (
-            f"install the kernel's extra modules with `{sudo}dnf install kernel-modules-extra-$(uname -r)`; else {text}"
-        )
-    return text
 
 
 def examine(

@@ -18,7 +18,10 @@ KEPT = (
     # What make, pytest and the tools in tests/ tell the tests.
     "CI", "RAFTMON_*", "SEEDED_*", "WITNESS_*", "PYTEST_XDIST_*", "PYTEST_VERSION", "COV_*", "COVERAGE_*",
 )  # fmt: skip
-USERS_SETTINGS = ("RAFTMON_PASSWORD*", "RAFTMON_SECRET_*", "RAFTMON_PAGER", "RAFTMON_PYTHON", "RAFTMON_CACHE_GB")
+USERS_SETTINGS = (
+    "RAFTMON_PASSWORD*", "RAFTMON_SECRET_*", "RAFTMON_PAGER", "RAFTMON_PYTHON", "RAFTMON_CACHE_GB",
+    "RAFTMON_CHANGE_HOST",
+)  # fmt: skip
 FOR_DOWNLOADS = (
     "*_proxy", "*_PROXY", "*CERT*", "*_CA_BUNDLE", "*_CAINFO", "PIP_*", "UV_*", "GOPROXY", "GO*SUMDB", "GOPRIVATE",
     "npm_config_*", "NPM_CONFIG_*", "MAVEN_*",

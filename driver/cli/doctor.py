@@ -19,6 +19,7 @@ from raftmon.setup.errors import EXIT_INTERNAL
 from raftmon.setup.preflight import ProbeReport, examine, fit
 from raftmon.setup.speedups import loader
 from raftmon.setup.speedups.compiler import find_obstacle
+from raftmon.setup.util.syscalls import require_linux
 
 _MARKS = {"ok": "ok", "warning": "WARN", "failed": "FAIL", "skipped": "-"}
 
@@ -30,6 +31,7 @@ def parser(options: CommandParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Probe the machine and print the results. Return 0 if raftmon can run here, else 70."""
+    require_linux()
     findings = [*examine(), _check_compiled_modules()]
     for chain in find_stale():
         why = f"{chain.name} of a killed monitor is in force"

@@ -137,8 +137,7 @@ def _compiler() -> list[str]:
 
 
 def _suggest_packages(*debian_packages: str) -> str:
-    command = suggest_command(debian_packages, lambda name: shutil.which(name) is not None)
-    return command or f"apt install {' '.join(debian_packages)}"
+    return suggest_command(debian_packages, lambda name: shutil.which(name) is not None)
 
 
 def _compile(name: str, folder: Path, compiler: Sequence[str], environment: dict[str, str]) -> None:

@@ -8,6 +8,8 @@ from __future__ import annotations
 import ctypes
 import os
 
+from raftmon.setup.errors import NEEDS_LINUX, RaftmonError
+
 # Calls since Linux 5.1 have the same number on x86-64 and arm64. glibc wraps these two only from 2.36 on.
 _PIDFD_SEND_SIGNAL = 424
 _PIDFD_OPEN = 434
@@ -16,6 +18,12 @@ _MS_BIND = 4096
 _MNT_DETACH = 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
+
+
+def require_linux() -> None:
+    """Raise RaftmonError if the C library lacks Linux's calls, as that of macOS does."""
+    if not hasattr(_libc, "unshare"):
+        raise RaftmonError(NEEDS_LINUX)
 
 
 def _check(result: int) -> int:

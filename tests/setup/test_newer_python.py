@@ -23,6 +23,7 @@ def create_command(folder, name, script="exit 1"):
 def commands(tmp_path, monkeypatch):
     """The only folder in which commands are found. It has an old python3."""
     create_command(tmp_path / "bin", "python3")
+    create_command(tmp_path / "bin", "sudo", "exit 0")
     monkeypatch.setenv("PATH", str(tmp_path / "bin"))
     monkeypatch.delenv("RAFTMON_PYTHON", raising=False)
     monkeypatch.setattr(newer_python, "_OTHER_FOLDERS", ())
@@ -31,7 +32,7 @@ def commands(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "name", ["setup/install.py", "setup/newer_python.py", "setup/__init__.py", "raftmon/__init__.py"]
+    "name", ["setup/install.py", "setup/newer_python.py", "setup/sudo.py", "setup/__init__.py", "raftmon/__init__.py"]
 )
 def test_python_3_6_can_parse_what_it_must_read(name):
     source = (ROOT / name).read_text()
@@ -63,6 +64,21 @@ def test_without_a_newer_python_the_command_is_printed(commands, capsys):
     with pytest.raises(SystemExit, match="64"):
         newer_python.restart()
     assert "\n  sudo dnf install python3.12\n" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("message", "has_sudo"),
+    [
+        ("sudo: a password is required", True),
+        ("sudo-rs: interactive authentication is required", True),
+        ("Sorry, user me may not run sudo on this.", False),
+        ("sh: sudo: not found", False),
+    ],
+)
+def test_sudo_is_advised_only_to_a_user_who_has_it(commands, message, has_sudo):
+    create_command(commands, "dnf")
+    create_command(commands, "sudo", f"echo '{message}' >&2; exit 1")
+    assert ("sudo" in newer_python.suggest_installation()) == has_sudo
 
 
 @pytest.mark.parametrize(("codename", "ending"), [("jammy", " python3.11-venv"), ("focal", "uv python install 3.12")])

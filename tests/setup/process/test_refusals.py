@@ -1,6 +1,7 @@
 """What a user is told whose host refuses the sandbox."""
 
 import errno
+import json
 import os
 import shutil
 import subprocess
@@ -65,6 +66,26 @@ def test_a_container_on_ubuntu_needs_the_setting_of_its_host_too():
     assert "sysctl" not in diagnose(errno.EPERM, Facts(container=True, apparmor_restricts=0)).format_line()
 
 
+@pytest.mark.parametrize(
+    ("is_privileged", "has_sudo", "is_offered"), [(True, True, True), (True, False, False), (False, True, False)]
+)
+def test_a_container_is_offered_sudo_only_if_that_gets_a_sandbox(monkeypatch, is_privileged, has_sudo, is_offered):
+    monkeypatch.setenv(refusals.MAKE_GOAL_VARIABLE, "run")
+    facts = Facts(container=True, apparmor_restricts=1, is_privileged=is_privileged, has_sudo=has_sudo)
+    assert ("sudo make run" in list_commands(explain(DENIED, facts))) == is_offered
+
+
+def test_wsl_is_told_to_update_its_kernel():
+    assert "wsl --update" in advice("NFQUEUE", ProbeResult(False, "no"), Facts(is_wsl=True))
+
+
+def test_the_dev_container_has_the_options_for_root():
+    container = json.loads((ROOT / ".devcontainer/devcontainer.json").read_text())
+    options = [f"--cap-add {name}" for name in container["capAdd"]]
+    options += [f"--security-opt {option}" for option in container["securityOpt"]]
+    assert (" ".join(options), container["remoteUser"]) == (refusals.CONTAINER_OPTIONS[True], "root")
+
+
 def test_a_host_without_sudo_is_not_told_to_use_it():
     assert "sudo" not in diagnose(errno.EPERM, Facts(apparmor_restricts=1, has_sudo=False)).format_line()
 
@@ -122,10 +143,12 @@ def test_the_scripts_are_refused_once_before_any_test(tmp_path):
 
 
 def make_on_refusing_host(checkout, *words):
-    """Run make in a checkout that lacks setup.cfg, so that an installation ends at once."""
+    """Run make in a checkout whose .venv is a file, so that an installation ends at once."""
+    (checkout / ".venv").touch()
     shutil.copytree(ROOT / "setup", checkout / "setup")
     shutil.copytree(ROOT / "raftmon", checkout / "raftmon", symlinks=True)
-    shutil.copy(ROOT / "Makefile", checkout)
+    for name in ("Makefile", "setup.cfg", "pyproject.toml"):
+        shutil.copy(ROOT / name, checkout)
     command = [sys.executable, "-c", WITHOUT_USER_NAMESPACES, "make", *words]
     environment = {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.defpath}"}
     return subprocess.run(command, cwd=checkout, env=environment, capture_output=True, text=True, check=False)
@@ -140,7 +163,7 @@ def test_make_explains_a_refusal_before_it_installs_and_continues_if_that_is_use
     tmp_path, words, is_explained, installs
 ):
     done = make_on_refusing_host(tmp_path, *words)
-    assert done.stderr.startswith("raftmon: this machine refuses the sandbox") == is_explained
+    assert ("this machine refuses the sandbox" in done.stderr.partition(str(tmp_path / ".venv"))[0]) == is_explained
     assert ("make demo" in done.stderr) == is_explained
-    assert ("setup.cfg" in done.stderr) == installs
+    assert (str(tmp_path / ".venv") in done.stderr) == installs
     assert ("sysctl user.max_user_namespaces=15000" in done.stderr) == is_explained
