@@ -64,6 +64,8 @@ class RequestClient(ABC):
     def _exchange(self, request: dict[str, Any], *, read: bool) -> dict[str, Any]:
         """Send one request, and return its response. Raises Definite or Indefinite. A failed ``read`` is Definite."""
         deadline = time.monotonic() + self._timeout_s
+        if self._socket is not None and self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+            self.close()  # it was reset while it was idle, as after a power cut
         if self._socket is None:
             self._socket = open_connection(self._address, self._timeout_s)
             self._buffer = b""

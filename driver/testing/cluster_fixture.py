@@ -41,6 +41,7 @@ from raftmon.driver.run.faults.base import (
     receipt_of,
     started,
 )
+from raftmon.driver.run.faults.disks import PowerCut
 from raftmon.driver.run.faults.grudges import between
 from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
 from raftmon.driver.run.faults.injector import FaultInjector
@@ -132,6 +133,7 @@ class TestCluster:
         self.members = TestMembers(self)
         self._random: Random | None = None
         self._clients: dict[tuple[str | None, str], Client] = {}  # by client host and node
+        self._former_clients: list[Client] = []  # the test may still hold these
         self._down_as: dict[str, list[str]] = {}  # the nodes that were killed or stopped by their role
         self._paused_as: dict[str, list[str]] = {}
         self._injector = FaultInjector(cluster)
@@ -619,6 +621,10 @@ class TestCluster:
         if receipt and effect and (effect.links or isinstance(fault, NodeFault) or receipt.verdict == "mismatch"):
             self.activity.warnings.check_fault(record.planned.name, effect, receipt, place, self.inner.topology)
 
+        if effect and isinstance(fault, PowerCut):  # some adapters' clients notice a reset only by a failed request
+            for key in [key for key in self._clients if key[1] in effect.nodes]:
+                self._former_clients.append(self._clients.pop(key))
+
         record.stop(fault, target)
         self.inner.log.record(record.to_heal_event(receipt))
 
@@ -655,7 +661,7 @@ class TestCluster:
         with contextlib.suppress(RaftmonError):  # the monitor has died
             for name in list(self._cuts):
                 self._check_cut(name, of_rules(self.inner, name))
-        for client in (*self._clients.values(), *self._recorded):
+        for client in (*self._clients.values(), *self._former_clients, *self._recorded):
             client.close()
         if self._events is not None:
             self._events.close()

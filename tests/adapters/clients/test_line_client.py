@@ -1,5 +1,6 @@
 """The line client against a server that answers, lies, stays silent or hangs up, on a socket of this process."""
 
+import ctypes
 import json
 import socket
 import threading
@@ -148,3 +149,11 @@ def test_close_may_be_called_twice(client):
     client.read("k")
     client.close()
     client.close()
+
+
+def test_a_connection_that_was_reset_while_idle_is_replaced(server, client):
+    client.write("k", 1)
+    old = client._socket
+    ctypes.CDLL(None).connect(old.fileno(), bytes(16), 16)  # to AF_UNSPEC, which resets it
+    client.write("k", 2)
+    assert (server.connections, len(server.requests)) == (2, 2)
