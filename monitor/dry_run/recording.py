@@ -10,10 +10,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
+import orjson
+
 from raftmon.monitor.dry_run.samples import MessageSample, Sample, add_operations
 from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import PacketView
+from raftmon.monitor.queue.whole_segments import cut_segment
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.query import Filter, first_time, read_meta, select_messages
@@ -23,11 +26,13 @@ from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.filters.fields import CONTEXT_BYTES
 from raftmon.monitor.raft.message import Entry, LoggedOperation, MessageHead
 from raftmon.monitor.recorder.message_sink import decode_capture
+from raftmon.monitor.splice.segments import parse
 from raftmon.setup.errors import InputError
-from raftmon.setup.topology import Link
+from raftmon.setup.topology import MTU, Link
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _MOST_DECODED = 256  # packets whose messages wait for their rows
+_LEAST_MTU = 576  # RFC 791. It leaves room for a payload, whatever a SYN claims
 
 
 class RecordedTraffic:
@@ -49,6 +54,8 @@ class RecordedTraffic:
         self.names = sort_numerically(name for (name,) in ends if name is not None)
         self.links = [Link(source, target) for source, target in itertools.permutations(self.names, 2)]
         self._hosts = self._map_addresses()
+        self._monitors_mtu = _read_mtu(capture)
+        self._announced_mtus: dict[Link, int] = {}  # by the latest SYN on each link
 
         # A recording can have several codecs: ZooKeeper has another one for its elections.
         busiest = database.execute(
@@ -113,15 +120,21 @@ class RecordedTraffic:
         return self._hosts.get(f"{address}:{port}") or self._hosts.get(address or "")
 
     def _read_packet(self, packet: CapturedPacket) -> Iterator[Sample]:
-        """Yield the packet as a sample, unless it is not between two known nodes."""
+        """Yield the packets that a live rule would get of a recorded one, unless it is not between two known nodes."""
         view = PacketView(packet.data)
         source = self._find_host(view.source_address, view.source_port)
         target = self._find_host(view.target_address, view.target_port)
         if source is None or target is None or source == target:
             self.gaps["packets that were skipped, because they are not between two known nodes"] += 1
             return
+
+        link = Link(source, target)
+        if view.syn and (syn := parse(packet.data)) is not None and syn.mss:
+            self._announced_mtus[link] = syn.mss + view.payload_offset - len(syn.options)
+        mtu = min(self._announced_mtus.get(end, self._monitors_mtu) for end in (link, link.reverse))
         time_ns = packet.time_ns - self._wall_offset_ns - self.start_ns
-        yield Sample(Link(source, target), time_ns, packet.data, packet.number)
+        for data in cut_segment(packet.data, max(mtu, _LEAST_MTU)):
+            yield Sample(link, time_ns, data, packet.number)
 
     def _read_message(self, row: sqlite3.Row) -> Iterator[MessageSample]:
         """Yield a row of the table ``messages`` as a sample, unless its sender or receiver is unknown."""
@@ -178,6 +191,14 @@ class RecordedTraffic:
             )
             for entry in stored
         ]
+
+
+def _read_mtu(capture: Path | None) -> int:
+    """Return the MTU of the monitor that recorded a capture, or that of raftmon's links if it is unknown."""
+    if capture is not None:
+        with suppress(OSError, ValueError, TypeError, KeyError):
+            return int(orjson.loads(capture.with_name("monitor-config.json").read_bytes())["mtu"])
+    return MTU
 
 
 def _restore_key(text: str) -> bytes:

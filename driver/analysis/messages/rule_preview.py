@@ -100,7 +100,7 @@ class RulePreview:
             start = bisect_left(actions, row["first_packet"], key=itemgetter(0))
             stop = bisect_right(actions, row["last_packet"], key=itemgetter(0))
             if start < stop:
-                self._message_actions[row["id"]] += [text for _, text in actions[start:stop]]
+                self._message_actions[row["id"]] += dict.fromkeys(text for _, text in actions[start:stop])
                 self._unlisted_packets.difference_update(number for number, _ in actions[start:stop])
 
     def get_actions(self, message_id: int) -> list[str]:
