@@ -25,7 +25,7 @@ _SYNONYMS = {
     "latency": "delay", "slow": "delay", "jitter": "delay", "lag": "delay", "bandwidth": "rate", "throttle": "rate",
     "speed": "rate", "limit": "rate", "lose": "loss", "block": "drop", "cut": "drop", "deny": "drop", "ignore": "drop",
     "discard": "drop", "allow": "accept", "pass": "accept", "repeat": "duplicate", "stop": "pause", "freeze": "pause",
-    "partition": "drop", "isolate": "drop", "blackhole": "drop", "timeout": "drop", "down": "drop", "netem": "delay",
+    "partition": "drop", "isolate": "drop", "blackhole": "drop", "timeout": "drop", "down": "drop",
     "reset_peer": "reject", "reset": "reject", "rst": "reject", "disconnect": "reject", "slow_close": "delay",
 }  # fmt: skip
 """Words that people and other tools use, and raftmon's keyword for each."""
@@ -33,6 +33,8 @@ _SYNONYMS = {
 
 def did_you_mean(word: str, known: Iterable[str]) -> str:
     """Return a hint such as ``; did you mean 'delay'?`` with the closest word, or "" if none is similar."""
+    if word in ("tc", "qdisc", "netem", "tbf"):
+        return "; write only the options after netem or tbf, such as delay 100ms"
     words = list(known)
     if (other := _SYNONYMS.get(word.lower())) in words:
         return f"; did you mean {other!r}?"
