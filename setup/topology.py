@@ -31,7 +31,7 @@ def node_at(address: str) -> str:
     return f"n{index}" if f"{first}.{second}" in (NODE_NET, PRESENTED_NET) else address
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, order=True)
 class Link:
     """A *directed* pair of host names. A partition is a set of links."""
 

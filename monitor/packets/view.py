@@ -441,16 +441,20 @@ def with_payload(data: bytes, payload: bytes) -> bytes:
     view = PacketView(data)
     if view.malformed or view.is_fragment or view.version is None:
         return data
+    return with_lengths(data[: view.payload_offset] + payload, view)
 
-    packet = bytearray(data[: view.payload_offset]) + payload
-    length = len(packet) if view.version == 4 else len(packet) - IPV6_HEADER_BYTES
+
+def with_lengths(data: bytes, original: PacketView) -> bytes:
+    """Return an edited packet with correct lengths and checksums. Raises ValueError if it exceeds 65,535 bytes."""
+    packet = bytearray(data)
+    length = len(packet) if original.version == 4 else len(packet) - IPV6_HEADER_BYTES
     if length > 0xFFFF:
-        raise ValueError(f"a payload of {len(payload)} bytes makes an IP packet of more than 65535 bytes")
+        raise ValueError(f"the rewritten packet has {len(packet)} bytes, and IP allows no more than 65535 bytes")
 
-    length_offset = 2 if view.version == 4 else 4
+    length_offset = 2 if original.version == 4 else 4
     packet[length_offset : length_offset + 2] = length.to_bytes(2, "big")
-    if view.protocol == UDP:
-        start = view.transport_offset
+    if original.protocol == UDP and not original.is_fragment:
+        start = (packet[0] & 15) * 4 if original.version == 4 else original.transport_offset
         packet[start + 4 : start + 6] = (len(packet) - start).to_bytes(2, "big")
     return repaired(bytes(packet))
 

@@ -85,7 +85,8 @@ def rewrite(
     """Change the payload of a packet, or the fields of a message. Raises InputError for an unknown field.
 
     In ``packet(view)``, give the new bytes or a function of the old ones. Lengths and checksums are updated. On TCP,
-    keep the length unless you want to break the stream: sequence numbers are not changed.
+    keep the length unless you want to break the stream: sequence numbers are not changed. Bytes that begin with the
+    packet's IP header, as for NetfilterQueue's ``set_payload``, replace the whole packet.
 
     In ``message(view)``, give fields: ``rewrite(commit=0)``, ``rewrite(value="other")``. Their length may change.
     """

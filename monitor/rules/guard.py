@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
+from raftmon.monitor.rules.foreign_names import add_replacement
 from raftmon.monitor.rules.watchdog import UserCodeHung, Watchdog, call_with_limit
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import place_in_user_code, short_place
@@ -86,6 +87,7 @@ class Guard:
 
     def count_error(self, rule: RuleFailures, error: BaseException, origin: str = "") -> None:
         """Count an exception, and report it if it is the rule's first. ``origin`` precedes its text."""
+        add_replacement(error)
         rule.errors += 1
         rule.first_error = rule.first_error or origin + describe_error(error)
         if self._strict or rule.errors == 1:

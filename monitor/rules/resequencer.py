@@ -145,7 +145,7 @@ class Resequencer:
         passed_seq = self.passed_until.get(ports_of(view)) if self.passed_until else None
         if passed_seq is not None and abs(distance(passed_seq, view.seq or 0)) < _MAX_IN_FLIGHT:  # else it is outdated
             decision.join_seq = passed_seq
-        decision.may_wait = not (self.is_needed and self._has_gap(ports_of(view)))
+        decision.may_wait = decision.is_queued and not (self.is_needed and self._has_gap(ports_of(view)))
         acted = self.effect(decision)
         if view.flags is None or (decision.missing_seq is None and not self.is_needed):
             return acted

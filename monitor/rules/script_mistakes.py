@@ -10,21 +10,11 @@ import ast
 from collections.abc import Iterator
 
 from raftmon.monitor.raft.message import kinds_named
+from raftmon.monitor.rules.foreign_names import NETFILTER_QUEUE
 from raftmon.monitor.rules.language import ACTIONS
 
 _API_MODULES = ("raftmon.rules", "raftmon.monitor.rules.api")
 _ACTION_NAMES = frozenset({*ACTIONS, "loss_bursts", "release", "work"})
-
-_NETFILTER_QUEUE = {
-    "get_payload": "{view}.data",
-    "get_payload_len": "{view}.size",
-    "get_timestamp": "{view}.now_ns",
-    "set_payload": "return rewrite(payload), or return a scapy packet",
-    "accept": "return accept()",
-    "drop": "return drop()",
-    "retain": "return delay(ms), or return work(task, hold=True)",
-}
-"""Methods of NetfilterQueue's packets, and what replaces each."""
 
 Mistake = tuple[int, str]
 """A line number, and what to write there."""
@@ -89,8 +79,8 @@ def _find_misuse_of_view(function: ast.FunctionDef, view: str) -> Iterator[Mista
             continue
 
         used = ast.unparse(node)
-        if node.attr in _NETFILTER_QUEUE:
-            replacement = _NETFILTER_QUEUE[node.attr].format(view=view)
+        if node.attr in NETFILTER_QUEUE:
+            replacement = NETFILTER_QUEUE[node.attr].format(view=view)
             yield node.lineno, f"{used}() is a method of NetfilterQueue: write {replacement}"
         elif function.name == "packet" and isinstance(node.ctx, ast.Store):
             advice = f"return rewrite(payload), or change {view}.scapy() and return it"

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Protocol
 
-from raftmon.monitor.packets.view import PacketView, with_payload
+from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.treatment import describe_delay
 from raftmon.monitor.rules.actions import kinds
+from raftmon.monitor.rules.actions.changed_packets import apply_payload, changes_payload
 from raftmon.monitor.rules.verdict import Copy, Task, Verdict
 from raftmon.setup.topology import Link
 from raftmon.setup.util.mechanisms import Mechanism
@@ -69,6 +70,8 @@ class Decision:
     """
 
     absorbed = False
+    further: tuple[bytes, ...] = ()  # if a rule has returned several packets: those that follow ``data``
+    is_queued = True  # whether the kernel has the packet, which a rule's own packets are not
     longest_delay_ns: int | None = None  # limits ``delay_ns`` while a rule acts on bytes that it has delayed before
     may_wait = False  # whether the packet is in the queue, and may stay there until its message is complete
     waits: Callable[[Callable[[bool, int], None]], None] | None = None  # see ``Verdict``
@@ -136,22 +139,37 @@ class Decision:
         """The IP packet with all changes so far."""
         return self.view.data if self.data is None else self.data
 
+    @property
+    def packets(self) -> tuple[bytes, ...]:
+        """The IP packets that leave in place of this one, in their order."""
+        return (self.packet, *self.further)
+
     def payload(self) -> bytes:
-        """Return the payload with all rewrites so far."""
+        """Return the payload with all rewrites so far. Those of several different packets are joined."""
+        if self.further:
+            return b"".join(PacketView(packet).payload for packet in dict.fromkeys(self.packets))
         return self.view.payload if self.data is None else PacketView(self.data).payload
 
     def set_payload(self, payload: bytes) -> bool:
-        """Replace the payload, and return whether that changed anything. Raises ValueError if it is too long."""
-        if payload == self.payload():
+        """Replace the payload, and return whether that changed anything. See ``apply_payload``."""
+        return self.set_packets([apply_payload(self.view.data if self.further else self.packet, payload)])
+
+    def edit_payloads(self, edit: Callable[[bytes], bytes]) -> bool:
+        """Replace the payload of each packet by ``edit(payload)``, and return whether that changed anything."""
+        return self.set_packets([apply_payload(packet, edit(PacketView(packet).payload)) for packet in self.packets])
+
+    def set_packets(self, packets: Sequence[bytes]) -> bool:
+        """Send these IP packets instead, and return whether that changed anything."""
+        before = self.packets
+        if tuple(packets) == before:
             return False
 
-        before = self.packet
-        after = with_payload(before, payload)
-        if after is before:  # a fragment or a malformed packet
-            return False
-
-        self.data = after
-        self.comments.append(f"rewrite {len(before)} B to {len(after)} B")
+        self.data = packets[0]
+        self.further = tuple(packets[1:])
+        if len(packets) > len(before):
+            self.comments.append(f"send as {len(packets)} packets")
+        if not self.further or changes_payload(packets, self.view):
+            self.comments.append(f"rewrite {sum(map(len, before))} B to {sum(map(len, packets))} B")
         return True
 
     def shape(self, order: Order) -> None:
@@ -181,6 +199,7 @@ class Decision:
         self.comments += steps
         if own.copies[0].data is not None:
             self.data = own.copies[0].data
+            self.further = ()
         if not self.rates and not self.delay_ns:
             self.keep_order = False  # the verdict alone says when the packet leaves
 
@@ -191,6 +210,8 @@ class Decision:
         due_ns = self.due_ns or 0
 
         copies: tuple[Copy, ...] = () if self.lost else (Copy(due_ns, self.data),)
+        if copies and self.further:
+            copies += tuple(Copy(due_ns, packet) for packet in self.further)
         if copies and self.duplicates:
             copies += tuple(self._make_duplicates(due_ns))
         comment = ", ".join(self.comments)
@@ -207,7 +228,7 @@ class Decision:
             for _ in range(count):
                 if gap_ns:
                     due_ns = (due_ns or self.now_ns) + gap_ns  # a due time of 0 means now
-                yield Copy(due_ns, self.data)
+                yield from (Copy(due_ns, packet) for packet in (self.data, *self.further))
 
     def _complete_users_verdict(self, own: Verdict, computed: Verdict) -> Verdict:
         """Return a user's verdict with the effects of the other rules, which ``computed`` has for its first copy."""
@@ -246,7 +267,7 @@ class Decision:
     def _compute_departure_ns(self) -> int:
         """Return when the packet has passed all token buckets and delays. Sets ``lost`` if a bucket's queue is full."""
         due_ns = self.now_ns
-        size = self.view.size if self.data is None else len(self.data)
+        size = self.view.size if self.data is None else sum(map(len, self.packets))
         for rate in self.rates:
             departure_ns = rate(due_ns, size)
             if departure_ns is None:

@@ -1,12 +1,15 @@
-"""Sends the scapy packet that a user's ``packet(view)`` returned instead of the original."""
+"""Sends the scapy packets that a user's ``packet(view)`` returned instead of the original."""
 
 from __future__ import annotations
 
 import sys
+from collections.abc import Sequence
 from typing import Any
 
 from raftmon.monitor.packets.view import PacketView
+from raftmon.monitor.rules.actions.changed_packets import check_addresses
 from raftmon.monitor.rules.actions.decision import Decision
+from raftmon.setup.errors import InputError
 
 _DERIVED_FIELDS = {
     "IP": ("ihl", "len", "chksum"),
@@ -32,26 +35,28 @@ def is_changed(packet: Any, view: PacketView) -> bool:
     return data != view.data and data != bytes(view.scapy())
 
 
-def replace_packet(packet: Any, decision: Decision) -> bool:
-    """Replace the packet of a decision, and return whether that changed it.
+def replace_packet(packets: Sequence[Any], decision: Decision) -> bool:
+    """Replace the packet of a decision by these scapy packets, and return whether that changed it.
 
-    Lengths and checksums are computed, except those that the user set. Raises ValueError if the packet has no IP header
-    or other addresses.
+    Lengths and checksums are computed, except those that the user set. Raises InputError if a packet has no IP header,
+    other addresses, or a field that scapy cannot encode.
     """
-    view = decision.view
-    if bytes(packet) == view.data:
-        return False
+    encoded = [_encode(packet, decision.view) for packet in packets]
+    return encoded != [decision.view.data] and decision.set_packets(encoded)
+
+
+def _encode(packet: Any, view: PacketView) -> bytes:
+    try:
+        if bytes(packet) == view.data:
+            return view.data
+        data = bytes(_reset_derived_fields(packet.copy(), view))
+    except Exception as error:  # its traceback has no line of the user's
+        raise InputError(f"scapy cannot encode the returned packet, so check what the rule assigns: {error}") from None
+
     if type(packet).__name__ not in ("IP", "IPv6"):
-        raise ValueError(f"the rule returned a {type(packet).__name__} layer; return the whole packet of view.scapy()")
-
-    data = bytes(_reset_derived_fields(packet.copy(), view))
-    changed = PacketView(data)
-    if (changed.source_address, changed.target_address) != (view.source_address, view.target_address):
-        raise ValueError("the rule changed an address, but the monitor delivers a packet on its link; keep src and dst")
-
-    decision.data = data
-    decision.comments.append(f"rewrite {view.size} B to {len(data)} B")
-    return True
+        raise InputError(f"the rule returned a {type(packet).__name__} layer; return the whole packet of view.scapy()")
+    check_addresses(data, view)
+    return data
 
 
 def _reset_derived_fields(packet: Any, view: PacketView) -> Any:

@@ -2,6 +2,9 @@
 
 import time
 
+from scapy.layers.inet import TCP
+from scapy.packet import Raw
+
 from raftmon.rules import Copy, Task, Verdict, rewrite, work
 
 match = 'n1->n2 port 3000..3099 payload has "bbbbbb"'
@@ -21,6 +24,14 @@ def _drop_first(view):
     return None
 
 
+def _slice(view):
+    first, second = view.scapy(), view.scapy()
+    first[TCP].payload = Raw(view.payload[:5])
+    second[TCP].payload = Raw(view.payload[5:])
+    second[TCP].seq = (view.seq + 5) % 2**32
+    return [first, second]
+
+
 BY_PORT = {
     3000: lambda _view: rewrite(_changed),
     3001: lambda view: rewrite(_changed(view.payload)),
@@ -28,6 +39,7 @@ BY_PORT = {
     3003: lambda view: Verdict((Copy(view.now_ns + 300_000_000),)),
     3004: _drop_first,
     3005: lambda _view: work(_nap, hold=True),
+    3006: _slice,
 }
 
 

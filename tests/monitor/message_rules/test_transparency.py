@@ -14,12 +14,16 @@ from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.monitor.packets.view import RST
 from raftmon.monitor.rules import resequencer
+from raftmon.monitor.rules.actions.kinds import Call
+from raftmon.monitor.rules.conditions import ALWAYS
+from raftmon.monitor.rules.rule import Rule
 from raftmon.monitor.splice.segments import parse
 from tests.adapters.etcd.editing.test_whole_messages import FIRST_APPEND, chunked, split, writes_of
 from tests.monitor.message_rules import test_spliced
 from tests.monitor.message_rules.bench import Agent
 from tests.monitor.message_rules.lossy_link import BACK, FORTH, MS, Network, Transfer
 from tests.monitor.raft.wire import STREAM_ANSWER, Wire, append_entries, chunk, entry, frame, put, raftpb
+from tests.monitor.rules.actions.test_changed_packets import slice_segment
 
 SEEDS = given(seed=st.integers(0, 1 << 32))
 FEW = settings(max_examples=6, deadline=None, phases=[Phase.generate])
@@ -140,6 +144,22 @@ def test_on_a_rough_network_exactly_the_matching_messages_are_dropped(system, pa
     rule = "MsgApp index > 8 drop every 3" if system is SYSTEMS["etcd, headers"] else "commit > 0 drop every 3"
 
     transfer = connect(system, ROUGH, seed, f"tcp {packet_rule}", rule).write(system.encode(messages, rng)).run()
+
+    assert system.decode(transfer.received) == [message for message in messages if message[0] % 3]
+
+
+@every_system
+@pytest.mark.parametrize("step", [1, -1], ids=["in order", "reversed"])
+@settings(FEW, max_examples=2)
+@SEEDS
+def test_exactly_the_matching_messages_are_dropped_if_a_rule_slices_their_segments(system, step, seed):
+    messages = draw_messages(rng := random.Random(seed))
+    rule = "MsgApp index > 8 drop every 3" if system is SYSTEMS["etcd, headers"] else "commit > 0 drop every 3"
+    transfer = connect(system, ROUGH, seed, rule)
+    slicer = Rule("slicer", ALWAYS, Call(lambda view: slice_segment(view, 700)[::step]))
+    transfer.engine.load(transfer.engine.ruleset.with_rule(slicer), transfer.now_ns)
+
+    transfer.write(system.encode(messages, rng)).run()
 
     assert system.decode(transfer.received) == [message for message in messages if message[0] % 3]
 

@@ -47,7 +47,7 @@ def test_python_is_a_rules_file_that_does_what_is_said(number: int, tmp_path: Pa
     outcomes = replay(path, [BIG, SMALL, "n2->n1"])
     gone = [index for index, outcome in enumerate(outcomes) if outcome.dropped]
     delayed = [outcome.delays_ms[-1] for outcome in outcomes if outcome.delays_ms]
-    expected = [([], 14.4), ([], 30.0)]
+    expected = [([], 14.4), ([], 0.0), ([], 30.0)]
     assert (gone, max(delayed)) == expected[number]
 
 

@@ -6,6 +6,7 @@ from scapy.layers.inet import IP, UDP
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.rules.actions.decision import Decision
 from raftmon.monitor.rules.actions.scapy_packets import is_changed, replace_packet
+from raftmon.setup.errors import InputError
 
 
 def build_packet(payload=b"12345678", checksum=None, **header):
@@ -15,11 +16,11 @@ def build_packet(payload=b"12345678", checksum=None, **header):
 def test_only_a_changed_packet_replaces_the_original():
     decision = Decision(PacketView(build_packet()))
     packet = decision.view.scapy()
-    assert not replace_packet(packet, decision)
+    assert not replace_packet([packet], decision)
 
     packet.load = b"1"
 
-    assert replace_packet(packet, decision)
+    assert replace_packet([packet], decision)
     assert (decision.packet, decision.comments) == (build_packet(b"1"), ["rewrite 36 B to 29 B"])
 
 
@@ -28,7 +29,7 @@ def test_a_fragment_keeps_the_checksum_that_covers_the_other_fragments():
     packet = decision.view.scapy()
     packet.ttl = 3
 
-    replace_packet(packet, decision)
+    replace_packet([packet], decision)
 
     assert decision.packet == build_packet(checksum=7, flags="MF", ttl=3)
 
@@ -36,8 +37,8 @@ def test_a_fragment_keeps_the_checksum_that_covers_the_other_fragments():
 def test_an_inner_layer_is_refused():
     view = PacketView(build_packet())
 
-    with pytest.raises(ValueError, match="a UDP layer; return the whole packet"):
-        replace_packet(view.scapy()[UDP], Decision(view))
+    with pytest.raises(InputError, match="a UDP layer; return the whole packet"):
+        replace_packet([view.scapy()[UDP]], Decision(view))
 
 
 def test_a_value_that_cannot_be_encoded_is_a_change():
