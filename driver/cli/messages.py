@@ -25,7 +25,7 @@ from typing import Any
 import orjson
 
 from raftmon.driver.analysis.account.statistics import add_account
-from raftmon.driver.analysis.messages.formatting import format_detail, format_operations
+from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_operations, format_row
 from raftmon.driver.analysis.messages.mermaid import format_diagram
 from raftmon.driver.analysis.messages.query import MessageQuery, PreviewConfig
 from raftmon.driver.analysis.messages.selection import compute_statistics, list_messages, trace_operation, trace_write
@@ -66,41 +66,9 @@ def _print_json(messages: Iterable[dict[str, Any]], arguments: argparse.Namespac
 
 
 def _print_csv(messages: Iterable[dict[str, Any]], _arguments: argparse.Namespace) -> None:
-    columns = (
-        "id",
-        "at_s",
-        "kind",
-        "from",
-        "to",
-        "term",
-        "log_term",
-        "index",
-        "commit",
-        "entries",
-        "operations",
-        "reject",
-        "reject_hint",
-        "context",
-        "group",
-        "channel",
-        "first_packet",
-        "last_packet",
-        "size",
-        "verdict",
-        "delivered",
-        "arrival",
-        "late_ms",
-        "description",
-        "action",
-    )
     writer = csv.writer(sys.stdout)
-    writer.writerow(columns)
-    for message in messages:
-        operations = ";".join(f"{item['op']} {item['key'] or ''}".strip() for item in message["operations"])
-        first, last = message["packets"]
-        flat = message | {"operations": operations, "first_packet": first, "last_packet": last}
-        flat["description"] = format_detail(message, complete=True)
-        writer.writerow([flat[column] for column in columns])
+    writer.writerow(CSV_COLUMNS)
+    writer.writerows(map(format_row, messages))
 
 
 def _print_mermaid(messages: Iterable[dict[str, Any]], arguments: argparse.Namespace) -> None:

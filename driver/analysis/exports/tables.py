@@ -17,6 +17,10 @@ from typing import Any
 
 import orjson
 
+from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_row
+from raftmon.driver.analysis.messages.query import MessageQuery
+from raftmon.driver.analysis.messages.selection import list_messages
+from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.checkers.availability.rule_windows import by_one_clock
 from raftmon.driver.histories.history import NEVER, OUTCOMES
 from raftmon.driver.histories.readers.formats import read_history
@@ -249,8 +253,16 @@ class LoadedRun:
 
     @cached_property
     def messages(self) -> Any:
-        """Raft messages on the wire: ``at_s``, ``kind``, ``source``, ``target``, ``term``, …"""
-        return self._frame("messages")
+        """The Raft messages that nodes sent: ``at_s``, ``kind``, ``source``, ``target``, ``term``, …
+
+        It also has the columns of ``raftmon messages --format csv``, such as ``from``, ``index`` and ``arrival``.
+        """
+        frame = self._frame("messages")
+        listed = _list_as_csv(self.rows.folder, len(frame)) if len(frame) else []
+        for position, column in enumerate(CSV_COLUMNS):
+            if column not in frame:
+                frame[column] = [row[position] for row in listed]
+        return frame
 
     @cached_property
     def events(self) -> Any:
@@ -263,6 +275,17 @@ class LoadedRun:
         except ImportError as error:
             raise InputError("data frames need pandas: pip install pandas") from error
         return pandas.DataFrame(list(self.rows.table(name)), columns=list(TABLES[name]))
+
+
+def _list_as_csv(folder: RunFolder, count: int) -> list[list[Any]]:
+    """Return the row of ``raftmon messages --format csv`` for each of the first recorded messages."""
+    with contextlib.closing(open_store(folder.path / "messages.sqlite")) as record:
+        source = MessageSource(record, folder.path, folder.packets if folder.packets.exists() else None)
+        listing = list_messages(source, MessageQuery(), note=lambda _text: None)
+        rows = {message["id"]: format_row(message) for message in listing.messages}
+        numbers = record.execute("SELECT id FROM messages ORDER BY id LIMIT ?", (count,))
+        # The listing lacks the messages whose channel an interrupted recorder has not stored.
+        return [rows.get(number, [None] * len(CSV_COLUMNS)) for (number,) in numbers]
 
 
 def load(run: str | Path | None = None, store: str | Path = "store") -> LoadedRun:

@@ -10,6 +10,11 @@ from raftmon.driver.analysis.messages.snapshots import format_snapshot
 from raftmon.monitor.raft.entry_detail import parse_detail
 from raftmon.monitor.raft.treatment import Fate
 
+CSV_COLUMNS = (
+    "id", "at_s", "kind", "from", "to", "term", "log_term", "index", "commit", "entries", "operations", "reject",
+    "reject_hint", "context", "group", "channel", "first_packet", "last_packet", "size", "verdict", "delivered",
+    "arrival", "late_ms", "description", "action",
+)  # fmt: skip
 _SHOWN_OPERATIONS = 3
 _SHOWN_VALUE = 32
 _ESCAPES = str.maketrans({"\n": r"\n", "\r": r"\r", "\t": r"\t"})
@@ -118,3 +123,12 @@ def format_detail(message: dict[str, Any], *, complete: bool = False) -> str:
     if "would" in message:
         return f"{', '.join(parts)} => {', '.join(message['would'])}".lstrip()
     return ", ".join(parts)
+
+
+def format_row(message: dict[str, Any]) -> list[Any]:
+    """Return a message's values for ``CSV_COLUMNS``."""
+    operations = ";".join(f"{item['op']} {item['key'] or ''}".strip() for item in message["operations"])
+    first, last = message["packets"]
+    flat = message | {"operations": operations, "first_packet": first, "last_packet": last}
+    flat["description"] = format_detail(message, complete=True)
+    return [flat[column] for column in CSV_COLUMNS]

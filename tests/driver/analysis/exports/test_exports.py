@@ -20,9 +20,10 @@ from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.store import MessageStore
+from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.setup.errors import InputError
 from tests.machine import tshark_command
-from tests.monitor.raft.wire import message
+from tests.monitor.raft.wire import DATA, message
 
 SECOND = 1_000_000_000
 
@@ -200,9 +201,25 @@ def test_load_gives_data_frames(folder: RunFolder) -> None:
     pytest.importorskip("pandas")
     run = raftmon.load(folder.path)
     assert (run.verdict, len(run.operations), len(run.messages), len(run.events)) == ("valid", 2, 2, 1)
-    assert list(run.messages.columns) == list(TABLES["messages"])
+    assert tuple(run.messages.columns[: len(TABLES["messages"])]) == TABLES["messages"]
     with pytest.raises(InputError, match="no file or folder 'no-such'"):
         raftmon.load("no-such", store=folder.path.parent.parent)
+
+
+@pytest.mark.slow
+def test_the_data_frame_of_messages_has_the_columns_of_the_csv(folder, capsys):
+    pytest.importorskip("pandas")
+    (folder.path / "messages.sqlite").unlink()
+    empty = raftmon.load(folder.path).messages
+    decode_capture(DATA / "etcd-3.4.23-head.pcap.gz", folder.path / "messages.sqlite")
+    assert main(["messages", str(folder.path), "--format", "csv"]) == 0
+    printed = list(csv.DictReader(io.StringIO(capsys.readouterr().out)))
+
+    added = raftmon.load(folder.path).messages.drop(columns=list(TABLES["messages"]))
+
+    expected = [{name: text for name, text in row.items() if name not in TABLES["messages"]} for row in printed]
+    assert list(csv.DictReader(io.StringIO(added.to_csv(index=False)))) == expected
+    assert set(empty.columns) >= set(printed[0])
 
 
 @pytest.mark.slow
