@@ -61,7 +61,7 @@ BY_GRAVITY = (Valid.NO, Valid.UNKNOWN, Valid.YES)
 
 @dataclass(frozen=True, slots=True)
 class Counterexample:
-    """A minimal set of operations that cannot be linearized, with a description and a text timeline.
+    """A set of operations that cannot be linearized, with a description and a text timeline.
 
     ``operations`` come from the history, ordered by call time. ``sentence`` says why they contradict each other.
     ``key`` is their key, or None if keys do not matter. ``at_ns`` is when the contradiction first appeared

@@ -13,7 +13,8 @@ from raftmon.driver.histories.operation import Operation, was_there
 from raftmon.driver.histories.text_timeline import bars
 from raftmon.setup.util.shell_commands import format_command
 
-_HANDWRITTEN_TIME_LIMIT = 1000  # no operation returns so soon after the first call
+STEP_LIMIT_NS = 1000
+"""If an operation takes less than this, the times are numbers of steps, because no client is so fast."""
 
 
 def value_text(value: Any, width: int = 40) -> str:
@@ -61,29 +62,33 @@ def short(operation: Operation) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Scale:
-    """Formats times. In histories that are ``ordered_only``, times are positions in a file."""
+    """Formats times. In histories that are ``ordered_only``, times are positions in a file.
+
+    With ``counts_steps``, they are numbers that the user counted, and are shown as they are.
+    """
 
     origin_ns: int = 0
     ordered_only: bool = False
+    counts_steps: bool = False
 
     def time(self, time_ns: int) -> str:
         """Return ``12.345 ms``, or ``event 7``."""
         return f"event {time_ns + 1}" if self.ordered_only else f"{(time_ns - self.origin_ns) / 1e6:.3f} ms"
 
     def span(self, operation: Operation) -> str:
-        """Return ``12.345 to 13.001 ms``. In a history with small hand-written times, return these numbers."""
+        """Return ``12.345 to 13.001 ms``. Steps are shown as ``7 to 9``."""
         end = operation.return_ns
         if self.ordered_only:
             return f"event {operation.call_ns + 1} " + ("on" if end is None else f"to {end + 1}")
-        if end is not None and end - self.origin_ns < _HANDWRITTEN_TIME_LIMIT:
-            return f"{operation.call_ns} to {end}"
+        if self.counts_steps or (end is not None and end - self.origin_ns < STEP_LIMIT_NS):
+            return f"{operation.call_ns} " + ("on" if end is None else f"to {end}")
         start = f"{(operation.call_ns - self.origin_ns) / 1e6:.3f}"
         return f"{start} ms on" if end is None else f"{start} to {(end - self.origin_ns) / 1e6:.3f} ms"
 
     def earlier(self, ended: Operation, later: Operation) -> str:
         """Return how long an operation had ended when a later one was called: ``29 ms earlier``, or ``before``."""
         end_ns = ended.return_ns or 0
-        if self.ordered_only or end_ns - self.origin_ns < _HANDWRITTEN_TIME_LIMIT:
+        if self.ordered_only or self.counts_steps or end_ns - self.origin_ns < STEP_LIMIT_NS:
             return "before"
         gap_ms = (later.call_ns - end_ns) / 1e6
         if gap_ms >= 1000:

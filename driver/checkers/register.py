@@ -248,11 +248,13 @@ def _explain_zones(
     scale = scale_of(history)
     key = columns.keys.objects[violation.key]
     operations = list(map(columns.operation, _supporting_rows(seen, violation)))
+    sentence = describe_violation(violation, columns, scale, key)
     minimal = False
     if seen is plain:
-        operations, minimal = shrink(operations, CasRegister(history.meta.initial), explain_s)
+        reduction = shrink(operations, CasRegister(history.meta.initial), explain_s)
+        operations, minimal = reduction.operations, reduction.is_minimal
+        sentence += reduction.remark if explain_s else ""
     operations.sort(key=lambda operation: operation.call_ns)
-    sentence = describe_violation(violation, columns, scale, key)
     picture = timeline(operations[:60], scale)
     anomaly = name_violation(violation, columns)
     offender = find_offender(violation, columns)

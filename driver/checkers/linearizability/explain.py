@@ -3,8 +3,8 @@
 First, the shortest invalid prefix of the history is found. Operations that had not returned by its end count as
 indefinite. Then operations are removed, first many at a time and finally one by one, as long as the rest is invalid.
 Only operations whose absence cannot make a history invalid are removed: observations, and operations that no other one
-noticed (``Model.unnoticed``). The remaining operations therefore prove that the whole history is invalid. They are
-*minimal* if the removal of each single one was tried and left a valid rest.
+noticed (``Model.unnoticed``; for a register, see ``sources``). The remaining operations therefore prove that the whole
+history is invalid. They are *minimal* if each single one was found to be necessary for that proof.
 """
 
 from __future__ import annotations
@@ -13,17 +13,18 @@ import time
 from bisect import bisect_left
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any, Self
+from typing import Any, NamedTuple, Self
 
 from raftmon.driver.checkers.base import Counterexample, Valid
 from raftmon.driver.checkers.formatting import Scale, initial_option, timeline, value_text
 from raftmon.driver.checkers.linearizability.model import Model
-from raftmon.driver.checkers.linearizability.register_models import CasRegister
+from raftmon.driver.checkers.linearizability.register_models import CasRegister, Register
 from raftmon.driver.checkers.linearizability.search import Limits, search
-from raftmon.driver.checkers.zones.observations import CAS, MISMATCH, WRITE, observe
+from raftmon.driver.checkers.linearizability.sources import RegisterSources
+from raftmon.driver.checkers.zones.observations import observe
 from raftmon.driver.checkers.zones.zones import Conflict, ZoneConflict, find_violations
 from raftmon.driver.histories.functions import SWAPPING
-from raftmon.driver.histories.history import NEVER, OUTCOME_FAIL, Columns, freeze, is_pair
+from raftmon.driver.histories.history import OUTCOME_FAIL, Columns, freeze, is_pair
 from raftmon.driver.histories.operation import Operation, Outcome
 
 
@@ -229,7 +230,14 @@ class _Shrinker:
         self.trial_s = timeout_s / 20
         self.smallest: list[Operation] = []
         self.beside: list[Operation] = []  # operations that may have happened too; every search includes them
-        self.all_decided = True  # whether all trials so far were decided
+        self.sources: RegisterSources | None = None
+        self.all_decided = True  # whether all trials of the last round were decided
+
+    def use_history(self, history: Sequence[Operation]) -> None:
+        """Set the operations of which ``leave_out`` gets a part."""
+        if type(self.model) in (CasRegister, Register):  # a user's subclass may behave in any way
+            assert isinstance(self.model, CasRegister)
+            self.sources = RegisterSources(history, self.model)
 
     def is_invalid(self, operations: Sequence[Operation], *, trial: bool = False) -> bool:
         """Whether there is no linearization. Raises _OutOfTime if the time limit is reached first.
@@ -262,6 +270,7 @@ class _Shrinker:
         chunk = max(1, len(operations) // 2)
         while True:
             before = len(operations)
+            self.all_decided = True
             start = 0
             while start < len(operations):
                 kept = self._without(operations, range(start, min(start + chunk, len(operations))))
@@ -276,45 +285,45 @@ class _Shrinker:
     def _without(self, operations: list[Operation], positions: range) -> list[Operation]:
         """Return ``operations`` without those at ``positions`` whose absence cannot make a history invalid.
 
-        These are irrelevant operations, reads, and changes that no remaining operation saw.
+        These are irrelevant operations, reads, and changes that no remaining operation saw. A register loses all of
+        them, together with the operations that may have seen them.
         """
-        everything = [*operations, *self.beside]
-        prepared: list[Any] = list(map(self.model.prepare, everything))
+        if self.sources is not None:
+            return self.sources.keep_closed(operations[: positions.start] + operations[positions.stop :])
+
+        prepared: list[Any] = list(map(self.model.prepare, [*operations, *self.beside]))
         removed = {
             position for position in positions if prepared[position] is None or self.model.observes(prepared[position])
         }
         for position in positions:
             if position in removed:
                 continue
-            rest = [n for n, step in enumerate(prepared) if n != position and n not in removed and step is not None]
-            is_unseen = self.model.unnoticed(prepared[position], [prepared[n] for n in rest])
-            if not is_unseen and isinstance(self.model, CasRegister):
-                is_unseen = _is_superseded(everything, prepared, position, rest)
-            if is_unseen:
+            rest = [step for n, step in enumerate(prepared) if n != position and n not in removed and step is not None]
+            if self.model.unnoticed(prepared[position], rest):
                 removed.add(position)
         return [operation for position, operation in enumerate(operations) if position not in removed]
 
+    def may_have_spare(self, operations: list[Operation]) -> bool:
+        """Whether one of two equal changes had to stay untried, although the rest is invalid without it."""
+        steps = list(map(self.model.prepare, operations))
+        changes = [n for n, step in enumerate(steps) if step is not None and not self.model.observes(step)]
+        repeated = (n for n in changes if steps.count(steps[n]) > 1)
+        return any(self.is_invalid(operations[:n] + operations[n + 1 :], trial=True) for n in repeated)
 
-def _is_superseded(operations: list[Operation], prepared: list[Any], position: int, rest: list[int]) -> bool:
-    """Whether a register's value was certainly written again before any operation saw it.
 
-    That is the case if another operation wrote the same value and began after this one had ended, and if every
-    operation that saw the value began after the end of the other one. The value of this operation was then never seen.
-    """
-    _, _, value = prepared[position]
-    first_read_ns = NEVER
-    rewrites = []
-    for other in rest:
-        kind, saw, wrote = prepared[other]
-        if kind == MISMATCH:
-            return False  # a failed cas may have seen any value
-        if kind != WRITE and saw == value:
-            first_read_ns = min(first_read_ns, operations[other].call_ns)
-        if kind in (WRITE, CAS) and wrote == value:
-            rewrites.append(operations[other])
+class Reduction(NamedTuple):
+    """Invalid operations, whether they are proved minimal, and whether more time might remove some."""
 
-    end_ns = operations[position].end_ns
-    return any(end_ns < rewrite.call_ns and rewrite.end_ns < first_read_ns for rewrite in rewrites)
+    operations: list[Operation]
+    is_minimal: bool
+    is_unfinished: bool = False
+
+    @property
+    def remark(self) -> str:
+        """The text to append to the counterexample's sentence, if any."""
+        if not self.is_unfinished:
+            return ""
+        return "; shrinking was not finished (raftmon check --explain goes on until its --timeout)"
 
 
 def _known_at(operations: Sequence[Operation], end_ns: int) -> list[Operation]:
@@ -338,20 +347,18 @@ def _identity(operation: Operation) -> tuple[int, int, str, int]:
     return operation.process, operation.call_ns, operation.f, operation.index
 
 
-def shrink(operations: Sequence[Operation], model: Model, timeout_s: float = EXPLAIN_S) -> tuple[list[Operation], bool]:
-    """Reduce invalid operations to a few that are still invalid. Return them, and whether they are proved minimal.
-
-    If the time runs out, the smallest set found so far is returned.
-    """
+def shrink(operations: Sequence[Operation], model: Model, timeout_s: float = EXPLAIN_S) -> Reduction:
+    """Reduce invalid operations to a few that are still invalid, or to the fewest that are found in time."""
     shrinker = _Shrinker(model, timeout_s)
     originals = {_identity(operation): operation for operation in operations}
     best = list(operations)
     minimal = False
     try:
         if not shrinker.is_invalid(best):
-            return best, False
+            return Reduction(best, False)
         # the largest step first: it makes every later search short
         best = shrinker.smallest = shrinker.shortest_invalid_prefix(best)
+        shrinker.use_history(best)
         best = shrinker.leave_out(best)
 
         # Cutting the history off has removed later responses. With them, even fewer operations may suffice.
@@ -359,14 +366,19 @@ def shrink(operations: Sequence[Operation], model: Model, timeout_s: float = EXP
         lost_responses = any(operation is not other for operation, other in zip(best, with_responses, strict=True))
         if lost_responses:
             # These responses may reflect changes that were left out, so the searches allow for those.
-            shrinker.beside = may_have_happened(with_responses, operations, model)
+            shrinker.use_history(operations)
+            if shrinker.sources is None:
+                shrinker.beside = may_have_happened(with_responses, operations, model)
+            else:
+                with_responses = shrinker.sources.keep_closed(with_responses)
             if shrinker.is_invalid(with_responses, trial=True):
-                shrinker.all_decided = True
-                best = shrinker.leave_out(with_responses)
-        minimal = shrinker.all_decided
+                best = shrinker.smallest = shrinker.leave_out(with_responses)
+        minimal = shrinker.sources is not None or not shrinker.may_have_spare(best)
     except _OutOfTime:
         best = shrinker.smallest or best
-    return [originals[_identity(operation)] for operation in best], minimal
+        shrinker.all_decided = False
+    kept = [originals[_identity(operation)] for operation in best]
+    return Reduction(kept, minimal and shrinker.all_decided, not shrinker.all_decided)
 
 
 def may_have_happened(kept: Sequence[Operation], operations: Sequence[Operation], model: Model) -> list[Operation]:
@@ -395,7 +407,8 @@ def explain(
         sentence = f"{on_key(key)}no order explains all of {len(operations):,} operations, among them {sample}"
         return Counterexample(tuple(operations), sentence, key, last_ns, timeline(operations[:_MAX_DRAWN], scale))
 
-    witnesses, minimal = shrink(operations, model, timeout_s)
+    reduction = shrink(operations, model, timeout_s)
+    witnesses = reduction.operations
     beside = may_have_happened(witnesses, operations, model)
     witnesses.sort(key=lambda operation: operation.call_ns)
     at_ns = max((operation.call_ns for operation in witnesses), default=None)
@@ -403,4 +416,5 @@ def explain(
     if len(witnesses) > _MAX_DRAWN:
         picture = f"(the last {_MAX_DRAWN} of {len(witnesses)})\n{picture}"
     sentence, anomaly, offender = _describe(witnesses, model, scale, key, beside)
-    return Counterexample(tuple(witnesses), sentence, key, at_ns, picture, minimal, anomaly, offender)
+    sentence += reduction.remark
+    return Counterexample(tuple(witnesses), sentence, key, at_ns, picture, reduction.is_minimal, anomaly, offender)

@@ -9,7 +9,7 @@ from typing import Any, Self
 
 from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Result, Valid
-from raftmon.driver.checkers.formatting import Scale
+from raftmon.driver.checkers.formatting import STEP_LIMIT_NS, Scale
 from raftmon.driver.checkers.linearizability.explain import EXPLAIN_S, SearchingChecker, explain
 from raftmon.driver.checkers.linearizability.model import Model
 from raftmon.driver.checkers.linearizability.search import Limits, Search, search
@@ -22,7 +22,9 @@ def scale_of(history: History) -> Scale:
     """Return the scale for times in messages. They count from the history's first call."""
     columns = history.columns
     origin = int(columns.call_ns[0]) if len(columns) else 0
-    return Scale(origin, ordered_only=history.meta.ordered_only)
+    durations_ns = columns.return_ns - columns.call_ns
+    counts_steps = bool(((durations_ns > 0) & (durations_ns < STEP_LIMIT_NS)).any())
+    return Scale(origin, history.meta.ordered_only, counts_steps)
 
 
 def describe_unsupported(model: Model, history: History) -> str:

@@ -1,5 +1,6 @@
 """Counterexamples are wrong by themselves, no larger than they must be, and drawn."""
 
+import itertools
 import random
 from dataclasses import replace
 
@@ -8,12 +9,14 @@ import pytest
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.formatting import Scale, timeline
 from raftmon.driver.checkers.linearizability.explain import explain, may_have_happened, shrink
-from raftmon.driver.checkers.linearizability.models import CasRegister, KeyValue, SetModel
+from raftmon.driver.checkers.linearizability.linearizable import scale_of
+from raftmon.driver.checkers.linearizability.models import CasRegister, Counter, KeyValue, SetModel
 from raftmon.driver.checkers.linearizability.search import search
+from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.histories.synthetic import simulate
 from tests.driver.checkers.linearizability.test_search import CASES, spoil
-from tests.driver.checkers.making import FAIL, INFO, op
+from tests.driver.checkers.making import FAIL, INFO, op, steps
 
 
 @pytest.mark.slow
@@ -30,8 +33,10 @@ def test_what_remains_is_wrong_part_of_the_history_and_minimal(name):
         if search(operations, model).valid is Valid.YES:
             continue
         shrunk += 1
-        small, minimal = shrink(operations, model, timeout_s=30)
-        assert minimal
+        small, minimal, unfinished = shrink(operations, model, timeout_s=30)
+        prepared = list(map(model.prepare, small))
+        assert not unfinished
+        assert minimal or any(prepared.count(step) > 1 for step in prepared)
         assert search(small, model).valid is Valid.NO
         assert all(any(kept is operation for operation in operations) for kept in small)
         smaller += len(small) < len(operations)
@@ -51,7 +56,7 @@ def test_a_value_written_again_before_anybody_looked_is_left_out():
         op(1, "read", 1, 6, 7),
         op(1, "read", 2, 8, 9),
     ]
-    small, minimal = shrink(operations, CasRegister())
+    small, minimal, _ = shrink(operations, CasRegister())
     assert small == [operations[1], operations[2], operations[4]]
     assert minimal
 
@@ -64,7 +69,7 @@ def test_appends_that_nobody_saw_are_left_out():
         op(0, "append", "c", 4, 5),
         op(0, "get", "a", 6, 7),
     ]
-    small, _ = shrink(operations, KeyValue())
+    small, _, _ = shrink(operations, KeyValue())
     assert small == [operations[0], operations[3], operations[4]]
 
 
@@ -79,7 +84,38 @@ def test_a_lost_element_of_a_set_is_told_with_two_operations():
 
 def test_without_time_what_there_is_comes_back_unproved():
     operations = [op(0, "write", 1, 0, 1), op(0, "read", 2, 2, 3)]
-    assert shrink(operations, CasRegister(), timeout_s=0.0) in ((operations, False), ([operations[1]], True))
+    reduction = shrink(operations, CasRegister(), timeout_s=0.0)
+    assert reduction in ((operations, False, True), ([operations[1]], True, False))
+
+
+@pytest.mark.parametrize("decided_searches", [0, 1, 4, 1000])
+def test_the_sentence_says_if_the_time_ran_out(decided_searches, monkeypatch):
+    searches = itertools.count()
+
+    def search_until_timeout(*arguments):
+        result = search(*arguments)
+        return result if next(searches) < decided_searches else replace(result, valid=Valid.UNKNOWN)
+
+    monkeypatch.setattr("raftmon.driver.checkers.linearizability.explain.search", search_until_timeout)
+    found = explain(steps("0 write 1; 0 write 1; 0 read 1; 0 write 2; 0 read 1"), CasRegister(), Scale(), timeout_s=60)
+
+    assert ("--explain" not in found.sentence) == found.minimal == (decided_searches == 1000)
+
+
+def test_repeated_changes_that_could_not_be_left_out_are_not_minimal():
+    needless = steps('0 put "a"; 0 put "a"; 0 put "b"; 0 get "a"')
+    needed = steps("0 add 1; 0 add 1; 0 read 1")
+
+    assert shrink(needless, KeyValue(), timeout_s=60) == (needless, False, False)
+    assert shrink(needed, Counter(), timeout_s=60) == (needed, True, False)
+
+
+@pytest.mark.parametrize(("unit", "span"), [(1, "(91205 to 91206)"), (1000, "(91.204 to 91.205 ms)")])
+def test_the_numbers_of_steps_are_shown_as_they_are(unit, span):
+    writes = [op(0, "write", step, step * unit, (step + 1) * unit) for step in (1, 1201, 1203)]
+    read = op(1, "read", 1201, 91205 * unit, 91206 * unit)
+
+    assert scale_of(History([*writes, read])).words(read).endswith(span)
 
 
 def test_the_timeline_keeps_the_order_of_calls_and_returns():
