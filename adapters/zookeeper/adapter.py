@@ -36,7 +36,7 @@ class ZooKeeperAdapter:
     """An ensemble of ZooKeeper servers.
 
     Options: ``server`` (path of the launcher that ``raftmon servers install zookeeper`` creates), ``tick_ms`` (default
-    500), ``sync`` (false: reads may be stale), ``jvm_flags``.
+    500), ``init_limit`` (in ticks, default 20), ``sync`` (false: reads may be stale), ``jvm_flags``.
     """
 
     name = "zookeeper"
@@ -49,6 +49,7 @@ class ZooKeeperAdapter:
         given = Options(self.name, options)
         self._server = given.text("server", None)
         self._tick_ms = given.number("tick_ms", 500, least=1)
+        self._init_limit = given.number("init_limit", 20, least=1)
         self._sync = bool(given.flag("sync", True))
         self._jvm_flags = given.text("jvm_flags", "-Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1")
         given.done()
@@ -62,7 +63,7 @@ class ZooKeeperAdapter:
 
         lines = [
             f"tickTime={self._tick_ms}",
-            "initLimit=20",
+            f"initLimit={self._init_limit}",
             "syncLimit=10",
             f"dataDir={json.dumps(str(data))[1:-1]}",  # properties files have the same escapes
             f"clientPort={CLIENT_PORT}",

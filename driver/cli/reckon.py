@@ -22,11 +22,15 @@ from raftmon.driver.cli.ignored_options import warn_of_ignored
 from raftmon.driver.cli.live_run import carry_out, make_shell
 from raftmon.driver.cli.run_options import draw_seed
 from raftmon.driver.run.config import RunConfig
+from raftmon.driver.run.topologies.registry import honour_latency
 from raftmon.driver.scenarios.experiments.reckon import FAILURES, count_clients
 from raftmon.setup.binaries.servers import spec_of
 from raftmon.setup.errors import InputError
 
-_SYSTEMS = {"etcd": "etcd-no-pre-vote"}  # reckon's etcd is 3.4, in which pre-vote is off
+_SYSTEMS = {
+    "etcd": "etcd-no-pre-vote",  # reckon's etcd is 3.4, in which pre-vote is off
+    "zookeeper-fle": "zookeeper",
+}
 _PRE_VOTE = {"etcd-no-pre-vote": " without pre-vote", "etcd-pre-vote": " with pre-vote"}
 _FEWEST_THREADS = 32
 _IGNORED = ("--client", "--system_logs", "--data-dir", "--new_client_per_request", "--delay_interval")
@@ -36,7 +40,7 @@ _IGNORED = ("--client", "--system_logs", "--data-dir", "--new_client_per_request
 def parser(options: CommandParser) -> None:
     options.intermixed = True  # reckon's scripts write options before FAILURE
     options.lists_given_options = True
-    systems = "etcd (without pre-vote), etcd-pre-vote, zookeeper, or any system of raftmon run"
+    systems = "etcd (without pre-vote), etcd-pre-vote, zookeeper, zookeeper-fle, or any system of raftmon run"
     options.add("system_type", systems, metavar="SYSTEM")
     options.add("topo_type", "simple or wan", metavar="TOPOLOGY", choices=("simple", "wan"))
     older = "uniform, the default; reckon's README has this argument, and its scripts leave it out"
@@ -97,7 +101,7 @@ def _find_inapplicable(arguments: argparse.Namespace) -> Iterator[tuple[Sequence
         yield ["--kill-n"], f"on the failure {arguments.failure_type}"
     if arguments.topo_type == "wan":
         yield ["--number-clients"], "on wan, which has a client host per node"
-    if not system_kind(arguments.system_type).takes_election_ms:
+    if "election_ms" not in _system_options(arguments):
         yield ["--failure-timeout"], f"on {arguments.system_type}"
 
 
@@ -110,16 +114,17 @@ def _describe_system(config: RunConfig) -> str:
 
 def config_of(arguments: argparse.Namespace) -> RunConfig:
     """Return the experiment as a RunConfig. Raises InputError."""
-    if arguments.system_type.startswith(("ocons", "zookeeper-fle")) or arguments.system_type.endswith("+sbn"):
+    if arguments.system_type.startswith("ocons") or arguments.system_type.endswith("+sbn"):
         raise InputError(f"{arguments.system_type} is reckon's own build: give etcd, etcd-pre-vote or zookeeper")
     if (arguments.threads is not None and arguments.threads < 1) or arguments.number_clients < 1:
         raise InputError("--threads and --number-clients must be at least 1")
 
     hosts = arguments.number_nodes if arguments.topo_type == "wan" else arguments.number_clients
     parameters = ("max_key", "payload_size", "write_ratio")
+    system = _SYSTEMS.get(arguments.system_type, arguments.system_type)
     config = RunConfig(
-        system=_SYSTEMS.get(arguments.system_type, arguments.system_type),
-        server=with_server(arguments.system_type, arguments.server, {}).get("server"),
+        system=system,
+        server=with_server(system, arguments.server, {}).get("server"),
         nodes=arguments.number_nodes,
         client_hosts=hosts,
         clients=hosts * (arguments.threads or 1),
@@ -133,7 +138,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         op_timeout_s=arguments.op_timeout,
         workload=arguments.workload_type,
         workload_options=tuple(f"{name}={getattr(arguments, name)}" for name in parameters),
-        topology=arguments.topo_type,
+        topology=honour_latency(arguments.topo_type, arguments.link_latency),
         link_latency_ms=arguments.link_latency,
         link_jitter_ms=arguments.link_jitter * arguments.link_latency,
         link_loss_percent=arguments.link_loss,
@@ -158,6 +163,8 @@ def _fault(arguments: argparse.Namespace) -> str:
 
 
 def _system_options(arguments: argparse.Namespace) -> dict[str, Any]:
+    if arguments.system_type in ("zookeeper", "zookeeper-fle"):
+        return {"tick_ms": 100, "init_limit": 10}  # reckon's are fixed
     if not system_kind(arguments.system_type).takes_election_ms:
         return {}
     election_ms = int(arguments.failure_timeout * 1000)

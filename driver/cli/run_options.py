@@ -25,6 +25,7 @@ from raftmon.driver.quantities import duration_s, latency_ms, loss_percent
 from raftmon.driver.run.config import DEFAULT_FAULTS, RunConfig
 from raftmon.driver.run.faults.schedule import with_whole_paths
 from raftmon.driver.run.plan import RunPlan, make_plan, provide
+from raftmon.driver.run.topologies.registry import honour_latency
 from raftmon.driver.trials.matrix import Cell, Matrix
 from raftmon.driver.workloads.registry import workload_names
 from raftmon.setup.errors import InputError
@@ -144,6 +145,10 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
     server = with_server(arguments.system, common_server, {}).get("server")
     servers = node_servers(arguments.system, servers)
 
+    topology = arguments.topology
+    if "--link-latency" in getattr(arguments, "given_options", ()):
+        topology = honour_latency(topology, latency_ms(arguments.link_latency))
+
     return RunConfig(
         system=whole_path(arguments.system),
         server=server,
@@ -173,7 +178,7 @@ def config_of(arguments: argparse.Namespace) -> RunConfig:
         keep_data=arguments.keep_data,
         workload_options=tuple(arguments.workload_option),
         arrival=arguments.arrival,
-        topology=arguments.topology,
+        topology=topology,
         link_latency_ms=latency_ms(arguments.link_latency),
         link_jitter_ms=latency_ms(arguments.link_jitter),
         link_loss_percent=loss_percent(arguments.link_loss),

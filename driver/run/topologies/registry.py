@@ -190,11 +190,12 @@ def place_wan(topology: Topology, quality: Quality, argument: str = "") -> Place
     """Return a placement with a node and a client host per site. Links inside a site are perfect.
 
     ``argument`` names the regions, separated by commas. By default, they are the first ones of REGIONS. If ``quality``
-    has a latency, it applies between all sites. Otherwise latencies are those between regions. Jitter, loss and rate
-    are always those of ``quality``. A spare host is at the site of the node with the same position in the order.
+    has a latency, or the argument is ``equal``, that latency applies between all sites. Otherwise latencies are those
+    between regions. Jitter, loss and rate are always those of ``quality``. A spare host is at the site of the node with
+    the same position in the order.
     """
     names = [part.strip() for part in argument.split(",")] if argument else []
-    at_same_distance = quality.latency_ms > 0
+    at_same_distance = quality.latency_ms > 0 or argument == "equal"
     count = len(topology.nodes)
     site_names = tuple(f"site{n}" for n in range(1, count + 1)) if at_same_distance else regions(count, names)
     sites = {}
@@ -216,6 +217,11 @@ def place_wan(topology: Topology, quality: Quality, argument: str = "") -> Place
             )
 
     return _make_placement(topology, qualities, sites)
+
+
+def honour_latency(name: str, given_ms: float) -> str:
+    """Return the topology for a latency that the user gave. A stored ``wan`` with 0 has the regions' latencies."""
+    return "wan:equal" if given_ms == 0 and name.partition(":")[0] == "wan" else name
 
 
 __all__ = ["TOPOLOGIES", "TopologyKind", "place", "topology_kind", "topology_kinds"]

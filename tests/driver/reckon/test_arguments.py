@@ -4,9 +4,12 @@ import sys
 
 import pytest
 
+from raftmon.adapters.zookeeper.adapter import ZooKeeperAdapter
+from raftmon.driver.cli import run_options
 from raftmon.driver.cli.ignored_options import warn_of_ignored
 from raftmon.driver.cli.reckon import FAILURES, _find_inapplicable, config_of, parser
 from raftmon.driver.run.runner import make_plan
+from raftmon.driver.run.topologies.registry import place
 from raftmon.driver.scenarios.experiments.reckon import list_compared_options
 from raftmon.driver.workloads.registry import parameters_of
 from raftmon.setup.errors import InputError
@@ -14,9 +17,8 @@ from raftmon.setup.errors import InputError
 
 @pytest.fixture(autouse=True)
 def no_server_is_looked_for(monkeypatch: pytest.MonkeyPatch):
-    monkeypatch.setattr(
-        "raftmon.driver.cli.reckon.with_server", lambda system, spec, options: {"server": sys.executable}
-    )
+    for module in ("reckon", "run_options"):
+        monkeypatch.setattr(f"raftmon.driver.cli.{module}.with_server", lambda *_: {"server": sys.executable})
 
 
 def config(*words: str):
@@ -85,6 +87,31 @@ def test_the_election_timeout_is_the_failure_timeout():
     assert found.options == {"election_ms": 500, "heartbeat_ms": 50}
 
 
+@pytest.mark.parametrize("name", ["zookeeper", "zookeeper-fle"])
+def test_zookeeper_has_reckons_timers(name, tmp_path):
+    found = plan(name, "simple", "none")
+
+    ZooKeeperAdapter(found.config.adapter_options()).command(found.topology.nodes[0], found.topology, tmp_path)
+
+    assert found.config.system == "zookeeper"
+    assert (tmp_path / "zoo.cfg").read_text().split()[:3] == ["tickTime=100", "initLimit=10", "syncLimit=10"]
+
+
+@pytest.mark.parametrize(("loss", "actions"), [("0", set()), ("1", {"loss"})])
+def test_a_wan_with_a_latency_of_zero_has_no_delay(loss, actions):
+    found = plan("etcd", "wan", "none", "--link-latency", "0", "--link-loss", loss)
+    assert {rule.partition("-")[0] for rule in found.placement.rules} == actions
+
+
+@pytest.mark.parametrize(
+    ("options", "has_delays"), [("", True), ("--link-latency 0", False), ("--link-latency=0ms", False)]
+)
+@pytest.mark.parametrize("topology", ["wan", "wan:tokyo,oregon,seoul"])
+def test_a_run_on_a_wan_has_the_latencies_of_regions_unless_one_is_given(topology, options, has_delays):
+    found = run_options.config_of(run_options.make_run_parser().parse_args(["--topology", topology, *options.split()]))
+    assert bool(place(found.topology, 3, 3, transparent=False).rules) == has_delays
+
+
 def test_every_failure_of_reckon_is_known():
     for failure in FAILURES:
         plan("etcd", "simple", "uniform", failure)
@@ -92,7 +119,7 @@ def test_every_failure_of_reckon_is_known():
 
 def test_a_system_that_only_reckon_has_is_refused_in_words():
     with pytest.raises(InputError, match="reckon's own build"):
-        config("zookeeper-fle", "simple", "uniform", "none")
+        config("etcd+sbn", "simple", "uniform", "none")
 
 
 OF_TESTER = (
