@@ -12,6 +12,14 @@ from raftmon.setup.util.shell_commands import format_command
 
 TEST = "test"
 """The field of config.json with a test's ``title``, the words of its ``command``, and the ``folder`` to run it in."""
+FAULTS_OF_TESTS = {
+    "isolate-leader": "full-partition",
+    "isolate-any-node": "full-partition-one",
+    "leader-loses-one-follower": "partial-partition",
+    "leader-is-not-heard": "mute",
+    "leader-hears-nothing": "deaf",
+}
+"""The tests of ``raftmon test partition`` that are not named after their fault. These names work as faults too."""
 
 
 class Repetition(NamedTuple):
@@ -38,6 +46,13 @@ def read_repetition(run: RunFolder) -> Repetition | None:
     if "faults" not in run.config and (name.startswith("test-") or "thorough" in saved):
         return Repetition(TEST, run.results().get("test", {}).get("title") or name.removeprefix("test-"))
     return None
+
+
+def read_typed_names(run: RunFolder) -> dict[str, str]:
+    """Return the name by which the user chose a run's test, by the name that its fault has in the run's files."""
+    repetition = read_repetition(run)
+    typed = repetition.title.replace(" ", "-") if repetition else ""
+    return {FAULTS_OF_TESTS[typed]: typed} if typed in FAULTS_OF_TESTS else {}
 
 
 def _repeat_scenario(saved: dict[str, Any], seed: object) -> Repetition:

@@ -16,6 +16,7 @@ from raftmon.driver.run.faults.clients import KillClients
 from raftmon.driver.run.faults.links import PARTITIONS
 from raftmon.driver.run.faults.membership import MemberFault
 from raftmon.driver.run.faults.steps import CutStep, KillStep, PauseStep, StopStep, UpgradeStep, WipeStep
+from raftmon.driver.storage.repetition import FAULTS_OF_TESTS
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import first_line, kinds_of
 
@@ -63,15 +64,6 @@ _SUGGESTIONS: Mapping[str, str] = {
 }
 """Names that other tools and users have for faults, and raftmon's names for them."""
 
-_TEST_NAMES = {
-    "isolate-leader": "full-partition",
-    "isolate-any-node": "full-partition-one",
-    "leader-loses-one-follower": "partial-partition",
-    "leader-is-not-heard": "mute",
-    "leader-hears-nothing": "deaf",
-}
-"""The tests of ``raftmon test partition`` that are not named after their fault. These names work as faults too."""
-
 _ON_CLIENT_HOST = re.compile(r"(kill|pause|restart|isolate)-(holder|c[0-9]+)")
 """Short names: ``kill-c2`` is ``kill-client(host=c2)``."""
 
@@ -98,9 +90,9 @@ def fault_kind(name: str, nodes: tuple[str, ...] = ()) -> FaultKind:
         options = {option: declaration for option, declaration in kind.options.items() if option != "host"}
         return replace(kind, make=partial(kind.make, host=host), options=options)
 
-    if name in _TEST_NAMES and name not in _KINDS.names(catalogue(nodes)):
-        kind = FAULTS[_TEST_NAMES[name]]
-        return replace(kind, make=partial(kind.make, grudge=PARTITIONS[_TEST_NAMES[name]]))
+    if name in FAULTS_OF_TESTS and name not in _KINDS.names(catalogue(nodes)):
+        kind = FAULTS[FAULTS_OF_TESTS[name]]
+        return replace(kind, make=partial(kind.make, grudge=PARTITIONS[FAULTS_OF_TESTS[name]]))
 
     suggestion = _SUGGESTIONS.get(name.lower().replace("_", "-"))
     if suggestion is not None and name not in _KINDS.names(catalogue(nodes)):

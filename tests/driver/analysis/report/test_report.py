@@ -73,7 +73,7 @@ def test_everything_the_folder_tells_is_on_the_page(tmp_path):
     for words in (
         "Consistent, partially unavailable",
         "<td>partition</td>",
-        "<td>not done: no disk</td>",
+        "was not done: no disk",
         "cut n1 &lt;b&gt;off&lt;/b&gt;",
         "<td>MsgApp</td><td>2</td><td>137.2 MB</td><td>1</td>",
         "<dd>4,242</dd>",
@@ -129,7 +129,7 @@ def test_a_fault_is_drawn_from_when_it_was_in_force(tmp_path):
     (tmp_path / "results.json").write_bytes(orjson.dumps(results))
     text = render_report(tmp_path)
     assert orjson.loads(Page(text).scripts[0])["faults"][0]["start"] == 1.6
-    assert "<td>1.60\xa0s</td><td>2.00\xa0s</td>" in text
+    assert "<td>1.60\xa0s</td><td>for 400 ms</td>" in text
 
 
 @pytest.mark.parametrize("absent", ["history.jsonl", "results.json", "config.json", "monitor.json", "messages.sqlite"])

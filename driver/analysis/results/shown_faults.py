@@ -1,0 +1,123 @@
+"""The faults of a run as people read them: each with one period and the name that the user typed, and their totals."""
+
+from __future__ import annotations
+
+import statistics
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, ClassVar, NamedTuple
+
+from raftmon.driver.analysis.account.record import MOMENT_NS
+from raftmon.driver.analysis.faults import Fault, InForce, list_faults
+from raftmon.driver.analysis.incidents.record import Incident
+from raftmon.driver.checkers.availability.rule_windows import in_force_ns
+from raftmon.driver.histories.operation import NEVER
+from raftmon.driver.histories.outages import qualify
+from raftmon.driver.quantities import counted, format_duration
+from raftmon.driver.storage.stored_results import StoredResults
+from raftmon.setup.util.mechanisms import Mechanism
+from raftmon.setup.util.run_log import RunLog
+
+_MOST_LISTED = 5
+_OF_CUTS = frozenset({Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS})
+
+
+class ShownFault(NamedTuple):
+    """A fault or a rule in the summary and the report. ``row`` is its record in results.json, or else empty."""
+
+    fault: Fault
+    period: InForce
+    row: Mapping[str, Any]
+
+    @property
+    def length(self) -> str:
+        """``for 3.4 s``, or ``to the end``."""
+        start_ns, stop_ns = self.period
+        return "to the end" if stop_ns is None else f"for {format_duration((stop_ns - start_ns) / 1e6)}"
+
+
+@dataclass(frozen=True)
+class FaultTotals:
+    """A sentence on all faults, and a row for each kind, the most harmful first."""
+
+    COLUMNS: ClassVar = ("fault", "times", "outages", "median", "longest", "at")
+
+    sentence: str
+    rows: Sequence[tuple[str, ...]]
+
+
+def find_period(fault: Fault) -> InForce:
+    """Return the period that every output gives a fault. One that halts or cuts ends with that, not with its heal."""
+    cuts_once = 0 < len(fault.cuts) == len({each.ends for each in fault.cuts})
+    parts = fault.cuts if cuts_once and fault.mechanisms and fault.mechanisms <= _OF_CUTS else fault.periods
+    stop_ns = max(each.stop_ns or NEVER for each in parts)
+    return InForce(min(fault.start_ns, parts[0].start_ns), None if stop_ns == NEVER else stop_ns)
+
+
+def find_fault(faults: Sequence[Fault], name: str, start_ns: int) -> Fault | None:
+    """Return the fault of a row or an event, whose time may differ a little from its first act."""
+    named = (each for each in faults if each.name == name)
+    return min(named, key=lambda each: abs(each.start_ns - start_ns), default=None)
+
+
+def list_shown_faults(results: StoredResults, log: RunLog) -> list[ShownFault]:
+    """Return the faults that were done, and the user's rules that began or ended while the clients worked."""
+    faults = list_faults(results, log, results.get("monitor") or {})
+    done = [row for row in (*results.get("faults", ()), *results.get("rule_windows", ())) if row.get("did")]
+    rows = {find_fault(faults, row["name"], in_force_ns(row) or 0): row for row in done}
+    began_ns, ended_ns = results.get("began_ns") or 0, results.get("ended_ns") or NEVER
+
+    shown = []
+    for fault in faults:
+        period = find_period(fault)
+        edges_ns = (period.start_ns, NEVER if fault.ends_with_hit else period.stop_ns or NEVER)
+        is_timed_rule = fault.name.startswith("rule ") and any(began_ns + MOMENT_NS < ns < ended_ns for ns in edges_ns)
+        if fault in rows or (is_timed_rule and not fault.is_setup):
+            shown.append(ShownFault(fault, period, rows.get(fault, {})))
+    return shown
+
+
+def total_faults(
+    results: StoredResults, faults: Sequence[ShownFault], incidents: Sequence[Incident]
+) -> FaultTotals | None:
+    """Return the totals of the faults, or None if they are few enough for a list.
+
+    A kind's outages are the whole cluster's that it caused or prolonged, or if there are none, those of single nodes.
+    """
+    if len(faults) <= _MOST_LISTED:
+        return None
+    counts = Counter(each.fault.name for each in faults)
+    outages = {}
+    for name in counts:
+        caused = [each for each in incidents if name in each.causes]
+        outages[name] = [each for each in caused if each.node is None] or caused
+
+    def weigh(name: str) -> tuple[bool, float]:
+        return any(each.node is None for each in outages[name]), sum(each.ms for each in outages[name])
+
+    ranked = sorted(counts, key=weigh, reverse=True)
+    rows = [(name, f"{counts[name]:,}", *_summarize(outages[name])) for name in ranked]
+    return FaultTotals(f"{len(faults):,} faults; {_describe_downtime(results, incidents)}", rows)
+
+
+def _summarize(outages: Sequence[Incident]) -> tuple[str, ...]:
+    if not outages:
+        return "none", "", "", ""
+    longest = max(outages, key=lambda each: each.ms)
+    return (
+        f"{len(outages):,} ({'node' if longest.node else 'cluster'})",
+        format_duration(statistics.median(each.ms for each in outages)),
+        qualify(format_duration(longest.ms), at_least=longest.at_least),
+        f"{longest.start_s:z.1f} s",
+    )
+
+
+def _describe_downtime(results: StoredResults, incidents: Sequence[Incident]) -> str:
+    lengths_ms = [each.ms for each in incidents if each.node is None]
+    if not lengths_ms:
+        return "no outage of the whole cluster"
+    text = f"{counted(len(lengths_ms), 'outage')} of the whole cluster, {format_duration(sum(lengths_ms))} in all"
+    if (began_ns := results.get("began_ns")) and (ended_ns := results.get("ended_ns")):
+        text += f" ({sum(lengths_ms) * 1e6 / (ended_ns - began_ns):.1%} of the run)"
+    return text
