@@ -142,7 +142,7 @@ def test_timeline_and_lane_show_the_same_downtime_and_pause(tmp_path, halt):
     for _ in range(5_000):
         log.record(PacketsFlushed(author="test", packets=0))
 
-    timeline = raftmon("timeline", folder.path).stdout
+    timeline = raftmon("timeline", "-v", folder.path).stdout
     times = {what: float(at_s) for at_s, what in re.findall(r"([+-][\d.]+) s +node +n2 (\w+)", timeline)}
     story = build_story(folder.path, folder.results())
     of_lanes = {name: story[name] for name in ("end", "halts", "states", "said")}
