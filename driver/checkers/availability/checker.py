@@ -15,6 +15,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
+import numpy as np
+from numpy.typing import NDArray
+
 from raftmon.driver.checkers.base import Result, Valid, combine
 from raftmon.driver.histories.functions import READS, WRITES
 from raftmon.driver.histories.history import History
@@ -86,6 +89,13 @@ def answered(operation: Operation) -> bool | None:
     return False if operation.f in WRITES or only_reads(operation) else None
 
 
+_REQUEST = np.dtype(
+    [("call_ns", "i8"), ("last_ns", "i8"), ("returned", "?"), ("decided", "?"), ("answered", "?"), ("read", "?")]
+)
+_Requests = NDArray[np.void]
+"""Rows of ``_REQUEST``, in order of call. A request is ``decided`` if it is known whether it was ``answered``."""
+
+
 def measure(
     operations: Iterable[Operation],
     windows: Sequence[FaultWindow],
@@ -95,70 +105,87 @@ def measure(
 
     ``answer`` decides whether an operation got a response. Watches do not count, because they succeed without one.
     """
-    by_node: dict[str, list[tuple[Operation, bool | None]]] = {}
-    by_call = sorted((each for each in operations if each.f not in SESSIONS), key=lambda operation: operation.call_ns)
-    for operation in by_call:
-        asked = (operation.extra or {}).get("asked") or operation.node
-        by_node.setdefault(str(asked or "?"), []).append((operation, answer(operation)))
-    end_ns = max((operation.last_ns for operation in by_call), default=0)
-    calm_spans = _calm_spans(by_call[0].call_ns if by_call else NEVER, end_ns, windows)
+    by_node = _tabulate_requests(operations, answer)
+    start_ns = min((int(requests["call_ns"][0]) for requests in by_node.values()), default=NEVER)
+    end_ns = max((int(requests["last_ns"].max()) for requests in by_node.values()), default=0)
+    calm_spans = _calm_spans(start_ns, end_ns, windows)
 
     result: list[NodeAvailability] = []
-    for node, requests in sort_numerically(by_node.items()):
-        answers = sorted(
-            operation.return_ns
-            for operation, is_answered in requests
-            if operation.return_ns is not None and is_answered
-        )
-        gap_ms = max((longest_silence_ms(answers, begin, end) for begin, end in calm_spans), default=None)
-        calm = [
-            (operation, is_answered)
-            for operation, is_answered in requests
-            if not any(_is_affected(operation, is_answered, window) for window in windows)
-        ]
-        result.append(_summarize(node, "", calm, longest_gap_ms=gap_ms))
-
-        result += [_measure_during(window, node, requests, answers, end_ns) for window in windows]
+    for node in sort_numerically(by_node):
+        service = _NodeService(node, by_node[node], end_ns)
+        during_faults = [service.measure_during(window) for window in windows]
+        result += [service.measure_rest(calm_spans), *during_faults]
     return result
 
 
-def _measure_during(
-    window: FaultWindow, node: str, requests: list[tuple[Operation, bool | None]], answers_ns: list[int], end_ns: int
-) -> NodeAvailability:
-    """Return a node's availability during one fault.
+def _tabulate_requests(
+    operations: Iterable[Operation], answer: Callable[[Operation], bool | None]
+) -> dict[str, _Requests]:
+    """Return the requests to each node. The operations are not kept, because a long run has millions."""
+    numbers: dict[str, int] = {}
 
-    ``requests`` are its operations with whether each was answered. ``answers_ns`` are the sorted times of its
-    responses. A fault that never healed lasts until ``end_ns``.
-    """
-    start_ns = window.start_ns
-    stop_ns = end_ns if window.stop_ns is None else window.stop_ns
-    has_healed = window.stop_ns is not None
+    def make_row(operation: Operation) -> tuple[int, tuple[object, ...]]:
+        node = str((operation.extra or {}).get("asked") or operation.node or "?")
+        is_answered = answer(operation)
+        times = (operation.call_ns, operation.last_ns, operation.return_ns is not None)
+        request = (*times, is_answered is not None, bool(is_answered), only_reads(operation))
+        return numbers.setdefault(node, len(numbers)), request
 
-    inside: list[tuple[Operation, bool | None]] = []
-    for operation, is_answered in requests:
-        if _is_affected(operation, is_answered, window):
-            answered_after_heal = is_answered and has_healed and operation.last_ns >= stop_ns
-            inside.append((operation, False if answered_after_heal else is_answered))
-
-    first_failure = next((operation for operation, is_answered in inside if is_answered is False), None)
-    served_again_ns = next((time_ns for time_ns in answers_ns if has_healed and time_ns >= stop_ns), None)
-    waits_ns = [min(operation.last_ns, stop_ns) - max(operation.call_ns, start_ns) for operation, _ in requests]
-    return _summarize(
-        node,
-        window.name,
-        inside,
-        longest_gap_ms=longest_silence_ms(answers_ns, start_ns, stop_ns),
-        first_failure_ms=None if first_failure is None else max(0, first_failure.call_ns - start_ns) / 1e6,
-        first_success_ms=None if served_again_ns is None else (served_again_ns - stop_ns) / 1e6,
-        longest_wait_ms=max([0, *waits_ns]) / 1e6,
-        failed_itself=node in window.nodes and not window.links,
-    )
+    rows = (make_row(operation) for operation in operations if operation.f not in SESSIONS)
+    table = np.fromiter(rows, np.dtype([("node", "i4"), ("request", _REQUEST)]))
+    table = table[np.argsort(table["request"]["call_ns"], kind="stable")]
+    return {node: table["request"][table["node"] == number] for node, number in numbers.items()}
 
 
-def _is_affected(operation: Operation, is_answered: bool | None, window: FaultWindow) -> bool:
-    """Whether an operation was called during a fault, or was under way when the fault began and then failed."""
-    interrupted = is_answered is False and operation.call_ns < window.start_ns < (operation.return_ns or 0)
-    return interrupted or _inside(operation.call_ns, window)
+class _NodeService:
+    """Measures one node. A period takes time only for its own requests. An unhealed fault lasts until ``end_ns``."""
+
+    def __init__(self, node: str, requests: _Requests, end_ns: int) -> None:
+        self._node = node
+        self._requests = requests
+        self._end_ns = end_ns
+        self._calls_ns = np.ascontiguousarray(requests["call_ns"])
+        self._all_ended_ns = np.maximum.accumulate(requests["last_ns"])  # of each request and those before it
+        self._answers_ns = np.sort(requests["last_ns"][requests["answered"] & requests["returned"]])
+        self._is_calm = np.ones(len(requests), np.bool_)
+
+    def measure_during(self, window: FaultWindow) -> NodeAvailability:
+        """Return the availability during one fault."""
+        start_ns = window.start_ns
+        stop_ns = self._end_ns if window.stop_ns is None else window.stop_ns
+        heal_ns = NEVER if window.stop_ns is None else window.stop_ns
+        rows = slice(self._all_ended_ns.searchsorted(start_ns), self._calls_ns.searchsorted(heal_ns))
+        near = self._requests[rows]
+        waits_ns = np.minimum(near["last_ns"], stop_ns) - np.maximum(near["call_ns"], start_ns)
+
+        # A request counts if it was called during the fault, or was under way when the fault began and then failed.
+        was_interrupted = near["decided"] & ~near["answered"] & (near["last_ns"] > start_ns)
+        is_affected = (near["call_ns"] >= start_ns) | was_interrupted
+        self._is_calm[rows] &= ~is_affected
+        inside = near[is_affected]
+        inside["answered"] &= inside["last_ns"] < heal_ns
+
+        failures_ns = inside["call_ns"][inside["decided"] & ~inside["answered"]]
+        later_answers_ns = self._answers_ns[self._answers_ns.searchsorted(heal_ns) :]
+        return _summarize(
+            self._node,
+            window.name,
+            inside,
+            longest_gap_ms=self._find_longest_gap_ms(start_ns, stop_ns),
+            first_failure_ms=max(0, int(failures_ns[0]) - start_ns) / 1e6 if len(failures_ns) else None,
+            first_success_ms=(int(later_answers_ns[0]) - stop_ns) / 1e6 if len(later_answers_ns) else None,
+            longest_wait_ms=int(waits_ns.max(initial=0)) / 1e6,
+            failed_itself=self._node in window.nodes and not window.links,
+        )
+
+    def measure_rest(self, spans: Iterable[tuple[int, int]]) -> NodeAvailability:
+        """Return the availability in the ``spans`` without faults. Call it after all faults were measured."""
+        gap_ms = max((self._find_longest_gap_ms(*span) for span in spans), default=None)
+        return _summarize(self._node, "", self._requests[self._is_calm], longest_gap_ms=gap_ms)
+
+    def _find_longest_gap_ms(self, start_ns: int, stop_ns: int) -> float:
+        first, last = self._answers_ns.searchsorted([start_ns, stop_ns])
+        return longest_silence_ms(self._answers_ns[first:last], start_ns, stop_ns)
 
 
 def _inside(time_ns: int, window: FaultWindow) -> bool:
@@ -174,30 +201,23 @@ def _calm_spans(start_ns: int, end_ns: int, windows: Sequence[FaultWindow]) -> l
     return [(begin, end) for begin, end in (*spans, (start_ns, end_ns)) if begin < end]
 
 
-def _summarize(
-    node: str, window: str, operations: Sequence[tuple[Operation, bool | None]], **timings: Any
-) -> NodeAvailability:
-    """Count how many of a node's operations were answered. Each comes with True, False or None (undecided)."""
-    reads: list[bool] = []
-    updates: list[bool] = []
-    for operation, is_answered in operations:
-        if is_answered is not None:
-            group = reads if only_reads(operation) else updates
-            group.append(is_answered)
-    decided = reads + updates
+def _summarize(node: str, window: str, requests: _Requests, **timings: Any) -> NodeAvailability:
+    """Count how many of a node's requests were answered."""
+    decided = requests[requests["decided"]]
+    is_answered = decided["answered"]
 
-    def share(flags: list[bool]) -> float | None:
-        return sum(flags) / len(flags) if flags else None
+    def share(flags: NDArray[np.bool_]) -> float | None:
+        return int(flags.sum()) / len(flags) if len(flags) else None
 
     return NodeAvailability(
         node=node,
         window=window,
         operations=len(decided),
-        answered=sum(decided),
-        share=share(decided),
-        reads=share(reads),
-        updates=share(updates),
-        undecided=len(operations) - len(decided),
+        answered=int(is_answered.sum()),
+        share=share(is_answered),
+        reads=share(is_answered[decided["read"]]),
+        updates=share(is_answered[~decided["read"]]),
+        undecided=len(requests) - len(decided),
         **timings,
     )
 

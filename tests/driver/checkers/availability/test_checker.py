@@ -12,6 +12,7 @@ from raftmon.driver.checkers.availability.checker import (
     measure,
 )
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
+from raftmon.driver.checkers.runner import check_safely
 from raftmon.driver.histories.operation import Operation, Outcome
 from tests.driver.checkers.making import FAIL, INFO, OK, history, op
 
@@ -253,3 +254,14 @@ def test_a_node_whose_watches_end_by_the_clients_clock_has_not_answered():
     watches = [Operation(1, "watch", None, [], at, at + 1, Outcome.OK, node="n1") for at in range(100, 200, 5)]
     _, during = measure([*refused, *watches], [FaultWindow("cut", 100, 200, ("n1",), ("n1->n2",))])
     assert (during.requests, during.answered) == (2, 0)
+
+
+@pytest.mark.slow
+def test_a_long_run_with_many_faults_is_measured_within_the_time_limit():
+    """A walk over all operations for each fault would take 300 million steps."""
+    calls = (op(0, "write", 1, ms * MS, ms * MS + 1, key="k", node="n1") for ms in range(100_000))
+    windows = [FaultWindow("cut", ms * MS, (ms + 10) * MS) for ms in range(0, 100_000, 100)]
+
+    result = check_safely(Availability(windows, [GOOD]), history(*calls))
+
+    assert [period["answered"] for period in result.details["served"]] == [90_000] + [10] * 1000
