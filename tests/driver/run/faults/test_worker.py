@@ -25,7 +25,8 @@ def workers(tmp_path: Path, target: FakeTarget, planned: list[PlannedFault], **c
 
 
 def join(crew: FaultWorkers) -> None:
-    for thread in crew._threads:
+    crew._scheduler.join(30)
+    for thread in crew._threads.values():
         thread.join(30)
 
 
@@ -51,7 +52,20 @@ def test_the_end_of_the_run_heals_what_is_still_going_on(tmp_path: Path):
         time.sleep(0.001)
     crew.end(30)
     assert target.log == ["pause n1", "resume n1"]
-    assert crew.records[1].unavailable == "the run ended before its start time"
+    assert [row["name"] for row in crew.list_due()] == ["pause-n1"]
+
+
+def test_a_fault_has_no_thread_long_before_its_time(tmp_path: Path):
+    later = [PlannedFault("halves", start_s, start_s + 1) for start_s in range(600, 3600)]
+    crew = workers(tmp_path, FakeTarget(), [*later, PlannedFault("pause-n1", 0.0, 3600.0)])
+    threads_before = threading.active_count()
+
+    crew.begin(time.monotonic_ns())
+    eventually(lambda: crew.records[-1].effect, "the pause")
+
+    assert threading.active_count() < threads_before + 10
+    crew.end(30)
+    assert len(crew.list_due()) == 1
 
 
 class Breaks:
