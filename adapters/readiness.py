@@ -16,6 +16,7 @@ from raftmon.setup.process.limits import START_S
 from raftmon.setup.topology import Host, Topology
 from raftmon.setup.util.waiting import attempt
 
+WAIT_LONGER = "if it only needs longer, give --start-timeout"
 _POLL_S = 0.1
 _HANGS = "ready does not return: give its client a time-out, timeout_s"
 
@@ -60,7 +61,7 @@ class Readiness:
     def advice(self, node: Host, cause: str = "") -> str:
         """Return the end of "was not ready": what ``ready`` raised, and ``cause`` or the advice to wait longer."""
         raised = f" ({self._last_errors[node.name]})" if node.name in self._last_errors else ""
-        return f"{raised}: {cause or 'if it only needs longer, give --start-timeout'}"
+        return f"{raised}: {cause or WAIT_LONGER}"
 
 
 def start_in_turn(

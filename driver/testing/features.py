@@ -27,7 +27,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name
 from raftmon.setup.process.limits import start_limit_s
 from raftmon.setup.topology import Host
-from raftmon.setup.util.waiting import attempt, until
+from raftmon.setup.util.waiting import attempt, mark_timeout, until
 
 T = TypeVar("T")
 
@@ -234,7 +234,7 @@ def await_result(cluster: TestCluster, ask: Callable[[], T | None], missing: str
     failure = f"{missing} within {patience_s:.0f} s" + (f": {last_error}" if last_error else "")
     if watch is not None and (hindrance := inner.describe_hindrance(watch)):
         raise NotSetUp(f"{failure}, but {hindrance}")
-    raise error(failure) from last_error
+    raise mark_timeout(error(failure), patience_s) from last_error
 
 
 def await_response(cluster: TestCluster, send: Callable[[], T], missing: str, timeout_s: float = REQUEST_S) -> T:

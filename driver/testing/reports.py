@@ -105,6 +105,10 @@ def _classify(error: BaseException) -> tuple[Ending, str]:
 
 def annotate(report: Any, item: pytest.Item, error: BaseException | None) -> None:
     """Add the attribute ``raftmon`` to the report of one phase. It has plain values, because reports are serialized."""
+    if error is not None and RUN_FOLDER in item.stash and report.failed:
+        from raftmon.driver.testing.starvation import excuse_timeout
+
+        error = excuse_timeout(error, item.stash[RUN_FOLDER])
     ending, message = (Ending.OK, "") if error is None else _classify(error)
     # Plugins for soft assertions fail a report without an error. So does a strict xfail, before the run is judged.
     if error is None and report.failed and item.get_closest_marker("xfail") is None:

@@ -6,12 +6,20 @@ import contextlib
 import os
 import re
 import time
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.testing.outcomes import BadVerdict, NotSetUp
+from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.rules.node_signals import start_ticks
-from raftmon.setup.process.node import of_threads
+from raftmon.setup.errors import NotFormed, RaftmonError
+from raftmon.setup.process.node import NodeStartError, of_threads
+from raftmon.setup.util.waiting import find_timeout
 
 _LONGEST_STALL_TIMEOUTS = 0.5
 _LARGEST_WAITING_SHARE = 0.25
@@ -28,6 +36,23 @@ def was_starved(cluster: Cluster) -> bool:
 
     shares = [_read_cpu_wait_share(pid) for node in cluster.alive() for pid in cluster.processes(node)]
     return max([*shares, _read_disk_wait_share()]) > _LARGEST_WAITING_SHARE
+
+
+def excuse_timeout(error: BaseException, run: Path) -> BaseException:
+    """Return NotSetUp if ``error`` ended a wait during which the run's monitor was starved, and else ``error``."""
+    wait_ns = None if isinstance(error, BadVerdict) else find_timeout(error)
+    if wait_ns is None or not (starvation := describe_starvation(_read_counters(RunFolder(run)), *wait_ns)):
+        return error
+    if isinstance(error, NodeStartError | NotFormed):  # the message of a start has the reason
+        return NotSetUp(str(error))
+    first_line, *evidence = str(error).split("\n")
+    return NotSetUp("\n".join([f"{first_line}; {starvation}", *evidence]))
+
+
+def _read_counters(folder: RunFolder) -> Mapping[str, Any]:
+    with contextlib.suppress(RaftmonError, OSError), MonitorClient(folder.control_socket, "test") as monitor:
+        return monitor.stats()
+    return folder.counters()  # the cluster has stopped
 
 
 def _read_cpu_wait_share(pid: int) -> float:

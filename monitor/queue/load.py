@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from raftmon.monitor.fidelity import Histogram
+from raftmon.monitor.fidelity import Histogram, StarvedPeriods
 from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS
 from raftmon.monitor.rules.conditions import PayloadMatches, leaves
 from raftmon.monitor.rules.conditions.messages import fields_read
@@ -103,7 +103,7 @@ class _Overload:
 class LoadMeter:
     """Judges the loop's load in periods of about a second. Only the loop's thread may call it.
 
-    ``enqueue(data)`` puts a marker into the queue.
+    ``enqueue(data)`` puts a marker into the queue. ``starved`` gets the periods in which the loop lacked CPU time.
     """
 
     def __init__(
@@ -112,9 +112,11 @@ class LoadMeter:
         enqueue: Callable[[bytes], None],
         clock_ns: Callable[[], int] = time.monotonic_ns,
         read_times: Callable[[], ThreadTimes] = read_thread_times,
+        starved: StarvedPeriods | None = None,
     ) -> None:
         self._engine = engine
         self._enqueue = enqueue
+        self._starved = starved or StarvedPeriods()
         self._clock_ns = clock_ns
         self._read_times = read_times
         self._next_marker_ns = 0
@@ -164,6 +166,11 @@ class LoadMeter:
         is_late = len(waits_ns) >= _LEAST_MARKERS and statistics.median(waits_ns) >= BOUND_WAIT_NS
         if not is_saturated and not is_late:
             return
+
+        # The time of a rule's code includes its waits for a CPU. The rest of it is the rule's own work or sleep.
+        own_ns = max(end.thread.cpu_ns - start.thread.cpu_ns, (end.code_ns - start.code_ns).total() - starved_ns)
+        if is_late and own_ns < BOUND_BUSY * span_ns:
+            self._starved.add(start.time_ns, end.time_ns)
 
         overload = self._latest_overload
         if not overload.periods or start.time_ns - overload.last_ns > _LONGEST_PAUSE_NS:

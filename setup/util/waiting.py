@@ -9,6 +9,8 @@ from typing import TypeVar
 from raftmon.setup.errors import InputError, RaftmonError
 
 T = TypeVar("T")
+E = TypeVar("E", bound=BaseException)
+_WAIT = "raftmon_wait_ns"
 
 MISTAKES = (NameError, TypeError, AttributeError, ImportError, NotImplementedError, InputError)
 """Exceptions after which repeating a call does not help."""
@@ -16,6 +18,20 @@ MISTAKES = (NameError, TypeError, AttributeError, ImportError, NotImplementedErr
 
 class NotInTime(RaftmonError, AssertionError):
     """A condition did not become true in time. This is a failure in a test, and an error in a command."""
+
+
+def mark_timeout(error: E, waited_s: float) -> E:
+    """Return ``error``, marked as the end of a wait of ``waited_s``. It shows slowness, and no wrong answer."""
+    now_ns = time.monotonic_ns()
+    setattr(error, _WAIT, (now_ns - round(waited_s * 1e9), now_ns))
+    return error
+
+
+def find_timeout(error: BaseException | None) -> tuple[int, int] | None:
+    """Return the period of the wait (CLOCK_MONOTONIC) if an error or one of its causes is marked as a timeout."""
+    while error is not None and not hasattr(error, _WAIT):
+        error = error.__cause__
+    return getattr(error, _WAIT, None)
 
 
 def attempt(
@@ -61,4 +77,4 @@ def eventually(
     if answer := until(poll, timeout_s, poll_s):
         return answer
     why = "" if last_error is None else f" ({type(last_error).__name__}: {last_error})"
-    raise NotInTime(f"timed out after {timeout_s:g} s waiting for: {what}{why}")
+    raise mark_timeout(NotInTime(f"timed out after {timeout_s:g} s waiting for: {what}{why}"), timeout_s)

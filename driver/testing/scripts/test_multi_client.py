@@ -10,6 +10,7 @@ from raftmon.testing import (
     NotSetUp,
     RuleBroken,
     describe_system,
+    eventually,
     find_excuse,
     not_applicable,
     note,
@@ -80,14 +81,13 @@ def test_every_node_serves_its_clients(cluster, clients):
         counts = work.so_far().nodes
         return [node for node in cluster.nodes if node not in counts or not counts[node].ok]
 
-    with unless_hindered(cluster):
-        with clients.working(clients=3 * len(cluster.nodes), rate=100, **register_options(cluster)) as work:
-            if work.refusals:
-                not_applicable(f"{' '.join(sorted(work.refusals))} refuse clients while another node serves them")
-            time.sleep(WORK_S)
-            until(lambda: not find_idle(), PATIENCE_S)
-            idle = find_idle()
-
-        if idle:
-            raise RuleBroken(f"no operation succeeded through {', '.join(idle)}")
+    options = register_options(cluster)
+    with unless_hindered(cluster), clients.working(clients=3 * len(cluster.nodes), rate=100, **options) as work:
+        if work.refusals:
+            not_applicable(f"{' '.join(sorted(work.refusals))} refuse clients while another node serves them")
+        time.sleep(WORK_S)
+        try:
+            eventually(lambda: not find_idle(), "an operation through every node", PATIENCE_S)
+        except AssertionError as timeout:
+            raise RuleBroken(f"no operation succeeded through {', '.join(find_idle())}") from timeout
     note(", ".join(f"{work.stats.nodes[node].ok:,} operations through {node}" for node in cluster.nodes))

@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.driver.analysis.results.rule_outcomes import describe_idle_rules
 from raftmon.driver.testing.run_warnings import RunWarnings
-from raftmon.monitor.fidelity import Spoils, find_disturbances
+from raftmon.monitor.fidelity import Spoils, StarvedPeriods, describe_starvation, find_disturbances
 from raftmon.monitor.queue.load import LoadMeter, ThreadTimes
 from raftmon.monitor.rules.actions.kinds import Call, MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
@@ -33,8 +33,10 @@ def measure(*rules, seconds=3, cpu=0.0, handling=None, starved=0.0, code=0.0, wa
     """Return the counters of a loop that spent these shares of each second."""
     engine = load(*rules)
     now_ns = 0
+    periods = StarvedPeriods()
     meter = LoadMeter(
         engine,
+        starved=periods,
         enqueue=lambda marker: meter.receive_marker(marker, now_ns + wait_ms * MS),
         clock_ns=lambda: now_ns,
         read_times=lambda: ThreadTimes(int(cpu * now_ns), int(starved * now_ns)),
@@ -46,7 +48,8 @@ def measure(*rules, seconds=3, cpu=0.0, handling=None, starved=0.0, code=0.0, wa
             engine.tallies["slow"].packets = int(code * now_ns) // (2 * MS)
         if now_ns % SECOND == 0:
             meter.end_period(int((handling or cpu) * now_ns), {BUSY_LINK: now_ns // MS, QUIET_LINK: now_ns // SECOND})
-    return {"finished": True, "load": meter.as_dict(), "rules": engine.stats(), "rule_owners": {}}
+    load_counts = {**meter.as_dict(), "starved_ns": list(periods.periods)}
+    return {"finished": True, "load": load_counts, "rules": engine.stats(), "rule_owners": {}}
 
 
 def describe(counters):
@@ -173,3 +176,19 @@ def test_a_marker_waits_as_long_as_the_packet_before_it_and_is_no_packet():
 
     assert meter.as_dict()["wait_ms"]["max"] == 100
     assert (simulation.counters.packets, simulation.counters.malformed) == (51, 0)
+
+
+@pytest.mark.parametrize(
+    ("shares", "wait_s", "is_starved"),
+    [
+        pytest.param({"cpu": 0.1, "starved": 0.8, "wait_ms": 200}, (1, 5), True, id="no CPU"),
+        pytest.param({"cpu": 0.1, "handling": 0.9, "wait_ms": 200}, (1, 5), True, id="a quota"),
+        pytest.param({"cpu": 0.1, "starved": 0.8, "wait_ms": 200}, (2, 30), False, id="before the wait"),
+        pytest.param({"cpu": 0.2, "starved": 0.6, "wait_ms": 8}, (1, 5), False, id="a shared machine"),
+        pytest.param({"cpu": 0.9, "wait_ms": 200}, (1, 5), False, id="a server that floods"),
+        pytest.param({"cpu": 0.05, "handling": 0.95, "code": 0.9, "wait_ms": 200}, (1, 5), False, id="a slow rule"),
+    ],
+)
+def test_a_monitor_is_starved_only_while_packets_wait_and_it_does_not_work(shares, wait_s, is_starved):
+    began_s, ended_s = wait_s
+    assert bool(describe_starvation(measure(SLOW, **shares), began_s * SECOND, ended_s * SECOND)) == is_starved

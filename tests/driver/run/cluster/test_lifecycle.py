@@ -101,7 +101,11 @@ def test_the_start_waits_for_the_slowest_node(simulation):
     [
         ({}, "if it only needs longer, give --start-timeout"),
         ({"links": {"n1->n2": 4}}, "n3 exchanged no data with n1 and n2.*each must listen on its own address"),
-        ({"queue_length_most": 900}, "the monitor fell behind by up to 900 packets"),
+        (
+            {"load": {"starved_ns": [[0, 1 << 62]]}, "links": {"n1->n2": 4}},
+            "the monitor was starved .* for 20.0 s of those 20.0",
+        ),
+        ({"load": {"starved_ns": [[0, 1]]}}, "if it only needs longer"),
     ],
 )
 def test_nodes_share_the_time_limit_and_the_error_names_the_likely_cause(simulation, counters, advice):
