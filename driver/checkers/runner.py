@@ -29,6 +29,7 @@ from raftmon.setup.process.python_child import fork, how_it_ended
 
 TIMEOUT_S = 60.0
 MEMORY_MB = 4000.0
+_OPERATIONS_PER_TIMEOUT = 200_000
 _SOFT_LIMIT_SHARE = 0.96  # of the limits; a checker then stops by itself
 _HARD_LIMIT_SHARE = 1.03  # it is then stopped
 _SMALL_HISTORY = 500  # operations
@@ -49,8 +50,11 @@ def check_safely(
     """Return the result of ``checker.check(history)``, or *unknown* with the reason. Raises only KeyboardInterrupt.
 
     ``timeout_s`` limits the elapsed time, and ``memory_mb`` the memory that the checker's child process may allocate
-    after its start. None means no limit. The result's ``seconds`` is the total time.
+    after its start. None means no limit. The default grows with the history of a run. The result's ``seconds`` is
+    the total time.
     """
+    if timeout_s == TIMEOUT_S and history.meta.folder is not None:  # a long run must not lose its verdict by it
+        timeout_s *= len(history) // _OPERATIONS_PER_TIMEOUT + 1
     start = time.perf_counter()
     result = _check_within_limits(checker, history, timeout_s, memory_mb)
     if UNDERSTOOD not in result.details:
@@ -156,8 +160,7 @@ def _work(checker: Checker, history: History, memory_mb: float | None) -> bytes:
     """Run the checker in the child, and return the result as bytes."""
     os.dup2(2, 1)  # a checker's output must not mix with raftmon's, which may be JSON
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        if callable(signal.getsignal(number)):  # the command's own handler is not for its checkers
-            signal.signal(number, signal.default_int_handler)
+        signal.signal(number, signal.SIG_IGN)  # the parent decides what they mean
     gc.freeze()  # a garbage collection of the history would copy all its pages
     # The child must not outlive its parent.
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
@@ -165,7 +168,7 @@ def _work(checker: Checker, history: History, memory_mb: float | None) -> bytes:
         limit_memory(int(memory_mb * 1e6))
     try:
         result = _check_catching_errors(checker, history)
-    except KeyboardInterrupt:
+    except KeyboardInterrupt:  # the checker has raised it
         result = unknown(checker, f"unknown: the checker {checker.name} was interrupted", Advice.CHECK_AGAIN)
     try:
         return pickle.dumps(result)

@@ -46,6 +46,7 @@ from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories
 from raftmon.driver.storage.atomic_write import refuse_foreign, refuse_source
 from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
+from raftmon.driver.storage.saved_facts import awaits_verdict
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
@@ -187,8 +188,24 @@ def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
     return results.valid.exit_status
 
 
+def _finish_judging(folder: RunFolder, arguments: argparse.Namespace) -> None:
+    """Give a run its verdict and its report, if it ended before it had them."""
+    if not awaits_verdict(folder) or folder.is_held or folder.outward_link is not None:
+        return
+    from raftmon.driver.run.finish import conclude_later
+
+    try:
+        with progress("finishing the run's judging"):
+            conclude_later(folder, trusted=arguments.trust)
+    except (InputError, OSError) as error:  # what the history alone shows is still worth knowing
+        print(f"raftmon check: the run's judging cannot be finished: {error}", file=sys.stderr)
+    else:
+        print("raftmon check: the run had no verdict yet; it has its results and its report now", file=sys.stderr)
+
+
 def _read_history(path: Path, arguments: argparse.Namespace) -> History:
     """Read a history while showing the progress, and give it the initial value of ``--initial``."""
+    _finish_judging(RunFolder(path.resolve()), arguments)
     reading = Reading()
     with progress(f"reading {path.name}", reading.share):
         history = read_history(path, arguments.format, reading, arguments.memory, arguments.read)

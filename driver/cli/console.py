@@ -36,6 +36,10 @@ class NeutralConsole(Console):
             settings["width"] = int(columns)
         super().__init__(**{"markup": False, "emoji": False, **settings})
 
+    def on_broken_pipe(self) -> None:
+        """Raise the error as ``print`` does. rich would exit with status 1, which means *invalid*."""
+        raise BrokenPipeError
+
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
         """The segments of ``renderable``, each with neutral text."""
         if isinstance(renderable, Text) and (spelled := neutral(renderable.plain)) != renderable.plain:

@@ -13,7 +13,8 @@ import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, TextIO
 
-from raftmon.driver.run.interruption import Interruption, end_as_by_ctrl_c
+from raftmon.driver.cli.output import go_on_unread
+from raftmon.driver.run.interruption import Interruption, end_as_by_ctrl_c, tell
 from raftmon.setup.errors import is_full
 from raftmon.setup.util.temporary_folder import remove_own
 
@@ -22,19 +23,23 @@ if TYPE_CHECKING:
 
 _GRACE_S = 5.0  # between SIGTERM and SIGKILL
 _POLL_S = 0.2
+_ENDING_WITH_READER = ("messages", "top", "monitor")
+"""The commands whose output may have no end. All others go on to their result if a pipe is closed."""
 
 
 @contextlib.contextmanager
 def ending_in_time(command: str) -> Iterator[None]:
     """Let SIGINT, SIGTERM and SIGHUP raise KeyboardInterrupt in the block, and end this process within ten seconds.
 
-    Threads that still wait for processes after the block would delay the end, so these processes are ended too. Use it
-    only in a process that does nothing except this command.
+    Threads that still wait for processes after the block would delay the end, so these processes are ended too. A
+    closed pipe ends only few commands. Use it only in a process that does nothing except this command.
     """
     end_as_by_ctrl_c()
+    if command not in _ENDING_WITH_READER:
+        go_on_unread(sys.stdout)
 
     def give_up(why: str) -> None:
-        os.write(2, f"raftmon {command}: ended at once ({why})\n".encode())
+        tell(f"raftmon {command}: ended at once ({why})")
 
     # It is never left: the process may not end by itself.
     interruption = Interruption(give_up, leave=_leave).__enter__()

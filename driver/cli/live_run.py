@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+import io
 import os
 import subprocess
 import sys
@@ -12,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from raftmon.adapters.hooks import nodes_needed
 from raftmon.adapters.registry import system
 from raftmon.driver.cli.console import NeutralConsole
+from raftmon.driver.cli.output import NonBlockingOutput
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.interruption import end_as_by_ctrl_c
 from raftmon.driver.run.plan import make_plan, provide
@@ -71,11 +74,14 @@ def carry_out(
     console = NeutralConsole(stderr=quiet, highlight=False, width=width)
     screen = RunScreen(console)
     screen.announce(describe_plan(plan, is_interactive=interact is not None and not config.programs))
-    try:
+    with contextlib.ExitStack() as stack:
+        # Faults print their steps, and must not wait for a reader. Output that is captured in memory has none.
+        with contextlib.suppress(io.UnsupportedOperation):
+            output: Any = stack.enter_context(contextlib.closing(NonBlockingOutput(console.file)))
+            screen = RunScreen(NeutralConsole(file=output, highlight=False, width=width))
+        stack.callback(screen.close)
         folder, results = run(config, store, screen, interact, in_memory=in_memory)
-        return folder, results, console
-    finally:
-        screen.close()
+    return folder, results, console
 
 
 def make_shell(config: RunConfig) -> Callable[[Any, Any], None]:

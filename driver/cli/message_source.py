@@ -29,9 +29,10 @@ from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.directory import is_loopback
-from raftmon.monitor.recorder.leader_board import caught_up
+from raftmon.monitor.recorder.leader_board import caught_up, read_heads
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.numeric_order import sort_numerically
+from raftmon.setup.util.shell_commands import format_command
 
 _RECORD = "messages.sqlite"
 _PACKETS = "packets.pcapng"
@@ -48,6 +49,11 @@ def print_omissions(command: str, source: MessageSource) -> None:
     """Warn on stderr if the recording has traffic that is missing from its messages."""
     if omissions := describe_omissions(read_meta(source.connection).get("counters", {})):
         print(f"raftmon {command}: warning: messages may be missing: {'; '.join(omissions)}", file=sys.stderr)
+
+
+def _was_recorder_killed(run: RunFolder) -> bool:
+    """Whether a run has ended, and still has the status that its recorder removes when it has finished."""
+    return run.is_marked and not run.is_held and read_heads(run.path) is not None
 
 
 class _NodeOption(argparse._AppendAction):
@@ -234,7 +240,10 @@ def message_source(arguments: argparse.Namespace, *, needs_messages: bool = True
             yield MessageSource(open_store(record), record.parent if (record.parent / CONFIG).exists() else None)
         elif run is not None and record.exists() and ports is None:
             # The run has decoded its messages already.
-            if not caught_up(run):  # of a live run, what was sent until now
+            if _was_recorder_killed(RunFolder(run)):
+                complete = format_command("raftmon", "messages", capture)
+                print(f"raftmon: the run's last packets may not be decoded; to read all: {complete}", file=sys.stderr)
+            elif not caught_up(run):  # of a live run, what was sent until now
                 print(f"raftmon: {run} is live, and its newest messages are still being decoded", file=sys.stderr)
             yield MessageSource(open_store(record), run, capture if capture.exists() else None)
         elif capture.exists():

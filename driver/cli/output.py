@@ -8,20 +8,26 @@ long lines are wrapped between words (``raftmon.driver.wrapping``).
 from __future__ import annotations
 
 import codecs
+import errno
 import io
 import json
 import sys
 import threading
-from collections.abc import Iterator
+from collections import deque
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, TextIO
+from functools import partial
+from typing import IO, Any, TextIO, cast
 
 from raftmon.driver.escaping import neutral
+from raftmon.driver.run.interruption import has_room, redirect_unread
 from raftmon.driver.wrapping import ERASE_ROW, has_progress_row, terminal_columns, wrap_text
 
-__all__ = ["NeutralStream", "keep_lines_whole", "neutral", "neutral_output"]
+__all__ = ["NeutralStream", "NonBlockingOutput", "go_on_unread", "keep_lines_whole", "neutral", "neutral_output"]
 
 _ESCAPES = "raftmon-escapes"
+_READER_GONE = (errno.EPIPE, errno.ECONNRESET, errno.EIO)  # a pipe, a socket, a terminal
+_MOST_HELD_TEXTS = 100_000
 
 
 def _escape_unencodable(error: UnicodeError) -> tuple[str, int]:
@@ -95,6 +101,65 @@ class NeutralStream:
         return getattr(self.rich_proxied_file, name)
 
 
+class _OptionalOutput:
+    """A stream whose reader may go away, as in ``raftmon run | head``."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+
+    def write(self, text: str) -> int:
+        self._attempt(partial(self._stream.write, text))
+        return len(text)
+
+    def flush(self) -> None:
+        self._attempt(self._stream.flush)
+
+    def _attempt(self, step: Callable[[], object]) -> None:
+        try:
+            step()
+        except OSError as error:
+            if error.errno not in _READER_GONE:
+                raise
+            redirect_unread(self._stream.fileno())
+            with suppress(OSError):
+                step()
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._stream, name)
+
+
+def go_on_unread(stream: object) -> None:
+    """Let the command continue to its result and its exit status if the reader of a standard stream goes away."""
+    if isinstance(stream, NeutralStream):
+        stream.rich_proxied_file = cast("TextIO", _OptionalOutput(stream.rich_proxied_file))
+
+
+class NonBlockingOutput:
+    """Holds texts back while a stream's reader does not read, as ``less`` or a terminal after Ctrl-S."""
+
+    def __init__(self, stream: IO[str]) -> None:
+        self._stream = stream
+        self._descriptor = stream.fileno()
+        self._held: deque[str] = deque(maxlen=_MOST_HELD_TEXTS)
+        self._lock = threading.Lock()
+
+    def write(self, text: str) -> int:
+        """Write the held texts and this one, as far as the stream has room."""
+        self._held.append(text)
+        with self._lock:
+            while self._held and has_room(self._descriptor):
+                self._stream.write(self._held.popleft())
+                self._stream.flush()
+        return len(text)
+
+    def close(self) -> None:
+        """Write the held texts, however long that takes."""
+        self._stream.write("".join(self._held))
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._stream, name)
+
+
 def keep_lines_whole(stream: object = None) -> None:
     """Stop wrapping a stream (default: standard output), because JSON, CSV or a traceback follows."""
     stream = stream or sys.stdout
@@ -112,6 +177,7 @@ def neutral_output() -> Iterator[None]:
             stream.reconfigure(errors=_ESCAPES)
     streams = NeutralStream(originals[0]), NeutralStream(originals[1])
     sys.stdout, sys.stderr = streams
+    go_on_unread(sys.stderr)
     try:
         yield
     finally:

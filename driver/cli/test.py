@@ -26,6 +26,7 @@ from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.driver.cli.disk_full import StoreRoom
 from raftmon.driver.quantities import duration_s
+from raftmon.driver.run.interruption import EXIT_INTERRUPTED
 from raftmon.driver.storage.run_folder import check_store
 from raftmon.driver.testing.launch import (
     JOBS_PER_CPU,
@@ -190,7 +191,8 @@ def _run_scripts(config: ScriptConfig) -> int:
 def _run_for_json(config: ScriptConfig, run: Callable[[ScriptConfig], int]) -> int:
     """Run or list the tests with their usual output on standard error, and print the results as JSON."""
     with tempfile.NamedTemporaryFile() as file:
-        with _output_to_stderr():
+        status = EXIT_INTERRUPTED
+        with _output_to_stderr(), contextlib.suppress(KeyboardInterrupt):
             status = run(replace(config, json_lines=Path(file.name)))
         rounds = [orjson.loads(line) for line in file]
 

@@ -10,6 +10,7 @@ import contextlib
 import sys
 import time
 from collections.abc import Callable
+from dataclasses import fields
 from functools import partial
 
 from raftmon.adapters.hooks import hooks
@@ -21,16 +22,18 @@ from raftmon.driver.run.applications.instance import InstanceSpec
 from raftmon.driver.run.applications.users import find_user
 from raftmon.driver.run.client_traffic import capture_clients, read_connection_waits, write_traffic_history
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.driver.run.cluster.early_end import EarlyEnd
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.worker import FaultWorkers
+from raftmon.driver.run.interruption import OutOfTime, get_interruption
 from raftmon.driver.run.plan import RunPlan
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.events import WorkloadBegan
 
 _HEAL_S = 60.0
-_HURRIED_HEAL_S = 2.0
 _REACTION_S = 2.0
+_STOP_AND_VERDICT_S = 8.0  # before a signal's deadline; a program may take 5 s to stop
 _POLL_S = 0.1
 
 
@@ -57,25 +60,22 @@ class OwnProgram:
         facts = self._facts
         workers = FaultWorkers(cluster, plan.faults, plan.config.seed, self._say)
         timeout_s = plan.config.client_timeout_s
+        has_timed_out = False
         with capture_clients(cluster.folder, cluster.topology):
             facts.began_ns = time.monotonic_ns()
             cluster.log.record(WorkloadBegan(begin_ns=facts.began_ns))
             try:
                 self._spawn(cluster)
                 workers.begin(facts.began_ns)
-                self._watch(cluster, timeout_s or plan.config.duration_s)
-                workers.end(_HEAL_S)
-                if timeout_s is None:  # the programs are services, which still run
-                    _await_reactions(workers)
-            except (KeyboardInterrupt, SystemExit):  # SIGTERM raises SystemExit here
-                facts.interrupted = True
+                has_timed_out = self._watch(cluster, timeout_s or plan.config.duration_s) and timeout_s is not None
             finally:
-                workers.end(_HURRIED_HEAL_S if facts.interrupted else _HEAL_S, hurry=facts.interrupted)
-                cluster.applications.stop(timed_out=timeout_s is not None and not facts.interrupted)
+                self._heal(workers, awaits_reactions=timeout_s is None)  # such programs are services, which still run
+                cluster.applications.stop(timed_out=has_timed_out)
                 facts.ended_ns = time.monotonic_ns()
                 cluster.revive()
 
-        facts.faults = [record.to_json() for record in workers.records]
+        facts.faults = workers.list_due()
+        facts.faults_not_due = len(plan.faults) - len(facts.faults)
         facts.deaths += cluster.deaths()
         facts.stayed_down = cluster.stayed_down()
         facts.running = list(cluster.alive())
@@ -91,12 +91,15 @@ class OwnProgram:
             env = {"PATH": self._path}
             cluster.spawn(InstanceSpec(host.name, argv, env, echo=echo, inherits_stdin=is_alone, user=self._user))
 
-    def _watch(self, cluster: Cluster, limit_s: float) -> None:
-        """Return when all instances have ended by themselves, or after ``limit_s``."""
+    def _watch(self, cluster: Cluster, limit_s: float) -> bool:
+        """Wait until all instances have ended by themselves, or the work has. Return whether ``limit_s`` ended it."""
+        early_end = EarlyEnd(cluster, self._facts, limit_s, self._say)
         deadline = time.monotonic() + limit_s
         running = list(cluster.applications)
         while running and time.monotonic() < deadline:
             time.sleep(_POLL_S)
+            if early_end.is_due(has_signal=get_interruption().came):
+                return False
             cluster.check_alive()
             for node in cluster.start_requested():
                 self._say(f"{node} started on request")
@@ -110,12 +113,21 @@ class OwnProgram:
                 if end is not None and end.kind is not EventKind.KILLED:
                     self._say(f"{instance.name} {end.text}")
                     running.remove(instance)
+        return bool(running)
+
+    def _heal(self, workers: FaultWorkers, *, awaits_reactions: bool) -> None:
+        try:
+            with get_interruption().reserving(_STOP_AND_VERDICT_S):
+                workers.end(_HEAL_S)
+                if awaits_reactions:
+                    _await_reactions(workers)
+        except OutOfTime:
+            self._facts.interrupted = True
 
     def _finish(self, plan: RunPlan, endpoints: list[str], folder: RunFolder, facts: RunFacts) -> None:
         """Complete the run's facts, and create its history."""
-        for name in ("began_ns", "ended_ns", "faults", "deaths", "stayed_down", "running"):
-            setattr(facts, name, getattr(self._facts, name))
-        facts.interrupted |= self._facts.interrupted
+        for fact in fields(facts):
+            setattr(facts, fact.name, getattr(self._facts, fact.name))
         write_traffic_history(folder, plan.topology, self._say)
         facts.connection_waits = read_connection_waits(folder, plan.topology, endpoints)
 

@@ -103,18 +103,21 @@ def read_back(
         for future in futures:
             future.result()
 
+    pool = ThreadPoolExecutor(max_workers=len(nodes))
     try:
-        with ThreadPoolExecutor(max_workers=len(nodes)) as pool:
-            # A log's calls build on each other. Independent ones are rotated, so that each node begins elsewhere.
-            are_independent = is_shuffled or all(call.f == "read" for _, call in calls)
-            starts = [len(calls) * number // len(nodes) if are_independent else 0 for number in range(len(nodes))]
-            ask_all([calls[start:] + calls[:start] for start in starts], patient=True)
+        # A log's calls build on each other. Independent ones are rotated, so that each node begins elsewhere.
+        are_independent = is_shuffled or all(call.f == "read" for _, call in calls)
+        starts = [len(calls) * number // len(nodes) if are_independent else 0 for number in range(len(nodes))]
+        ask_all([calls[start:] + calls[:start] for start in starts], patient=True)
 
-            # Repeat the calls that no node has answered, while there is time.
-            while (unanswered := _list_unanswered(calls, readers)) and time.monotonic() + _RETRY_S <= deadline:
-                time.sleep(_RETRY_S)
-                ask_all([_add_assignments(unanswered, calls)] * len(nodes), patient=False)
+        # Repeat the calls that no node has answered, while there is time.
+        while (unanswered := _list_unanswered(calls, readers)) and time.monotonic() + _RETRY_S <= deadline:
+            time.sleep(_RETRY_S)
+            ask_all([_add_assignments(unanswered, calls)] * len(nodes), patient=False)
     finally:
+        for reader in readers:
+            reader.is_stopped = True
+        pool.shutdown()
         for reader in readers:
             reader.session.close()
         events.close()
@@ -197,13 +200,14 @@ class _NodeReader:
     answered: set[int] = field(default_factory=set)
     calls_made: int = 0
     error: str = ""
+    is_stopped: bool = False
 
     def ask(
         self, calls: Sequence[tuple[int, Call]], deadline: float, check: Callable[[], None], *, patient: bool
     ) -> None:
         """Make the calls until the deadline, or until the first one that fails if it is not ``patient``."""
         for number, call in calls:
-            if time.monotonic() > deadline:
+            if self.is_stopped or time.monotonic() > deadline:
                 return
             check()
             self.calls_made += 1

@@ -14,7 +14,7 @@ PHASES = {
     "final reads": "at most 60 s, plus --start-timeout after restarts",
     STOPPING_AND_DECODING: "at most 90 s, plus the time to decode a long run",
     STOPPING: "at most 90 s, plus the time to save a long run's records",
-    "judging": "at most 60 s for each checker",
+    "judging": "at most 60 s for each checker and 200,000 operations",
     "writing the report": "the verdict is in results.json already",
 }
 """How long each phase of a run may take beside the work itself, in words; past that it is given up."""

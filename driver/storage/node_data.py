@@ -66,13 +66,15 @@ def _make_sparse(path: Path, *, hurry: bool) -> None:
 
     ``fallocate --dig-holes`` leaves blocks that were allocated and never written, and some systems have many of them.
     """
-    if path.stat().st_size < _SMALLEST_SPARSE_BYTES:
+    status = path.stat()
+    if status.st_size < _SMALLEST_SPARSE_BYTES:
         return
     with path.open("r+b") as file:
-        for start, stop in _find_zero_regions(file.fileno(), path.stat().st_size, reads=not hurry):
+        for start, stop in _find_zero_regions(file.fileno(), status.st_size, reads=not hurry):
             offset_and_length = ctypes.c_int64(start), ctypes.c_int64(stop - start)
             if _libc.fallocate(file.fileno(), _KEEP_SIZE | _PUNCH_HOLE, *offset_and_length) != 0:
                 return
+            os.utime(file.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))  # or it counts as the user's change
 
 
 def _find_zero_regions(descriptor: int, size: int, *, reads: bool) -> Iterator[tuple[int, int]]:

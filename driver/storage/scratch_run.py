@@ -13,11 +13,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.saved_facts import save_failure
 
 
 @dataclass(slots=True)
 class ScratchRun:
-    """The folder in or below which a cluster runs. ``has_failed`` keeps it."""
+    """The folder in which a cluster runs. ``has_failed`` keeps it."""
 
     path: Path
     has_failed: bool = False
@@ -31,14 +32,17 @@ def open_scratch_run(store: Path) -> Iterator[ScratchRun]:
     new_parents = [path for path in (store / "test-adapter", store) if not path.exists()]
     folder = RunFolder.create(store.absolute(), "test-adapter", is_latest=False)
     scratch = ScratchRun(folder.path)
+    failure = "the adapter did not keep its contract"
     try:
         yield scratch
-    except Exception:
+    except Exception as error:
         scratch.has_failed = True
+        failure = str(error)
         raise
     finally:
         log = next(folder.path.rglob("stdout.log"), None) if scratch.has_failed else None
         if log is not None:
+            save_failure(folder, {"valid": "unknown", "error": failure})
             folder.hand_over()
             print(f"the nodes' output is in {log.parents[1]}", file=sys.stderr, flush=True)
         else:

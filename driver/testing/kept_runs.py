@@ -30,6 +30,7 @@ from raftmon.driver.storage.run_folder import (
 )
 from raftmon.setup.errors import InputError, is_full
 from raftmon.setup.process.sandbox import own_to_caller
+from raftmon.setup.util.waiting import until
 
 _FORMAT = 1
 _NOTE = "the next raftmon test removes this run, unless you delete this file, add one, or move the run"
@@ -39,6 +40,7 @@ _REWRITTEN = (REPLACEABLE, "report.html", "messages.sqlite", "messages.sqlite-wa
 _FOLDERS = ("tls", "nodes", "clients")
 _LAST_WRITES_NS = 1_000_000_000
 """How much later than its recording the nodes of a killed test may have written."""
+_DYING_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,10 +104,18 @@ def _close_interrupted_runs(store: Path, invocation: str) -> None:
     for folder in list_runs(store):
         with contextlib.suppress(OSError):
             mark = _read_mark(folder)
-            if mark and mark.invocation == invocation and mark.files is None and _is_unchanged(folder, mark):
+            if not mark or mark.invocation != invocation or mark.files is not None:
+                continue
+            _await_release(folder)
+            if _is_unchanged(folder, mark):
                 tidy(folder, valid=True, keep=False)
                 seal(folder)
                 folder.hand_over()
+
+
+def _await_release(folder: RunFolder) -> None:
+    """Wait for the end of a sandbox that was just killed, and may still write."""
+    until(lambda: not folder.is_held, _DYING_S)
 
 
 def _is_running(lock: Path) -> bool:
@@ -204,15 +214,4 @@ def compact_abandoned(store: Path) -> None:
         if (folder.path / RESULTS).exists() or folder.is_held:
             continue
         if folder.path.parent.name.startswith("test-") or TEST in json_object(folder.path / CONFIG):
-            compact(folder)
-
-
-def compact(folder: RunFolder) -> None:
-    """Replace the zeros in the nodes' files by holes. The files keep their times, which tell them from the user's."""
-    with contextlib.suppress(OSError):
-        times_ns = _list_files(folder)
-        tidy(folder, valid=False, keep=True)
-        for name, (_, time_ns) in times_ns.items():
-            status = (folder.path / name).lstat()
-            if name.startswith("nodes/") and status.st_mtime_ns != time_ns:
-                os.utime(folder.path / name, ns=(status.st_atime_ns, time_ns), follow_symlinks=False)
+            tidy(folder, valid=False, keep=True)

@@ -17,6 +17,7 @@ from raftmon.adapters.contract_results import CheckResult, report_checks, report
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.run.cluster.health import await_together
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.scratch_run import open_scratch_run
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.file_listing import provoke_messages, read_listing
@@ -59,7 +60,7 @@ def _check_promise(arguments: argparse.Namespace) -> CheckResult:
 
     enter()
     with open_scratch_run(arguments.store) as scratch:
-        failure = _find_failure(arguments, str(scratch.path))
+        failure = _find_failure(arguments, RunFolder(scratch.path))
         scratch.has_failed = bool(failure)
     return CheckResult(_NAME, _PROMISE, not failure, failure)
 
@@ -71,7 +72,7 @@ def _list_understanding(arguments: argparse.Namespace) -> int:
     """
     enter()
     with open_scratch_run(arguments.store) as scratch:
-        with start_cluster(_make_options(arguments, str(scratch.path)), "listed") as cluster:
+        with start_cluster(_make_options(arguments), "listed", RunFolder(scratch.path)) as cluster:
             provoke_messages(cluster)
         listing = read_listing(cluster)
 
@@ -80,7 +81,7 @@ def _list_understanding(arguments: argparse.Namespace) -> int:
     return EXIT_UNKNOWN if listing.report.warning else EXIT_VALID
 
 
-def _make_options(arguments: argparse.Namespace, store: str) -> dict[str, Any]:
+def _make_options(arguments: argparse.Namespace) -> dict[str, Any]:
     adapter_options = {name: value for name, value in arguments.options.items() if name != "server"}
     return {
         "system": arguments.system,
@@ -89,16 +90,15 @@ def _make_options(arguments: argparse.Namespace, store: str) -> dict[str, Any]:
         "client_hosts": 1,
         "rules": (),
         "seed": "0",
-        "store": store,
         "start_timeout": arguments.start_timeout,
         **adapter_options,
     }
 
 
-def _find_failure(arguments: argparse.Namespace, store: str) -> str:
+def _find_failure(arguments: argparse.Namespace, folder: RunFolder) -> str:
     """Return what is wrong with a cluster behind the monitor, an empty text if nothing is."""
     try:
-        with start_cluster(_make_options(arguments, store), "presented") as cluster:
+        with start_cluster(_make_options(arguments), "presented", folder) as cluster:
             test_cluster = TestCluster(cluster)
             try:
                 test_cluster.client(test_cluster.nodes[0]).write("contract-presented", 1)

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from rich.cells import cell_len, set_cell_size
 
 from raftmon.driver.escaping import neutral
+from raftmon.driver.run.interruption import redirect_unread, was_interrupted
 from raftmon.driver.testing.outcomes import UNDECIDED, Ending
 from raftmon.driver.testing.script_output import Row
 from raftmon.driver.wrapping import terminal_columns, wrap_line
@@ -72,14 +73,15 @@ class ScriptScreen:
             self._progress = text
             self._write(_ERASE_LINE + text)
 
-    def discard(self) -> None:
-        """Send further output nowhere, because its reader has gone. Python would report a failed flush at its exit."""
-        with open(os.devnull, "w") as nowhere:
-            os.dup2(nowhere.fileno(), sys.stdout.fileno())
-
     def _write(self, text: str) -> None:
-        sys.stdout.write(text)
-        sys.stdout.flush()
+        try:
+            sys.stdout.write(text)
+            sys.stdout.flush()
+        except OSError:
+            if not was_interrupted.is_set():
+                raise
+            redirect_unread(sys.stdout.fileno())
+            sys.stdout.flush()
 
 
 def _printable(text: str) -> str:

@@ -168,8 +168,10 @@ def _describe(plan: ClusterPlan) -> dict[str, Any]:
     }
 
 
-def prepare_cluster(options: Mapping[str, Any], test: str, script: str = "test") -> ObservedCluster:
-    """Return a cluster that is not started yet, with a new folder in ``store/SCRIPT-TEST``.
+def prepare_cluster(
+    options: Mapping[str, Any], test: str, script: str = "test", folder: RunFolder | None = None
+) -> ObservedCluster:
+    """Return a cluster that is not started yet. Unless it is given one, it gets a new folder in ``store/SCRIPT-TEST``.
 
     Raises InputError. Ends the test as not applicable if the option ``unless`` or the machine rules it out.
     """
@@ -182,14 +184,14 @@ def prepare_cluster(options: Mapping[str, Any], test: str, script: str = "test")
         not_applicable(reason)
 
     name = re.sub(r"[^\w.-]+", "-", f"{script}-{test}")[:_LONGEST_NAME].strip("-")
-    folder = RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
+    folder = folder or RunFolder.create(Path(options["store"]).absolute(), name)  # nodes run in their own folders
     folder.save_config(_describe(plan))
     return ObservedCluster.create(plan, folder)
 
 
 @contextmanager
-def start_cluster(options: Mapping[str, Any], test: str) -> Iterator[Cluster]:
+def start_cluster(options: Mapping[str, Any], test: str, folder: RunFolder | None = None) -> Iterator[Cluster]:
     """Yield a running cluster for the length of the block. Raises InputError."""
-    with prepare_cluster(options, test) as cluster:
+    with prepare_cluster(options, test, folder=folder) as cluster:
         yield cluster
     cluster.folder.hand_over()

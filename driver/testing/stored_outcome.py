@@ -11,9 +11,10 @@ import pytest
 
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.outcome_of_test import add_test
+from raftmon.driver.storage.node_data import tidy
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.storage.stored_results import StoredResults, TestRow
-from raftmon.driver.testing.kept_runs import compact, keep_for_good
+from raftmon.driver.testing.kept_runs import keep_for_good
 from raftmon.driver.testing.outcomes import Ending
 from raftmon.driver.testing.reports import OwnOutcome, Summary, gravest
 from raftmon.driver.testing.script_output import name_test, statement_of, title_of
@@ -68,7 +69,7 @@ def complete_run(run: Path, test: pytest.Item, summary: Summary, *, was_broken_o
     keep_for_good(folder)
     if not results:
         folder.withdraw()
-        compact(folder)
+        tidy(folder, valid=False, keep=True)
         results = {"error": summary.messages[-1].partition("\n")[0]}
     left_out = stored["left_out"] if stored is not None and stored["is_checked"] else None
     save_outcome(folder, results, make_test_row(test, summary.decisive, summary.ending, left_out), with_report=True)
@@ -80,7 +81,7 @@ def close_interrupted_run(run: Path, test: pytest.Item) -> None:
     folder = RunFolder(run)
     if not folder.is_run or folder.results():
         return
-    compact(folder)
+    tidy(folder, valid=False, keep=True)
     own = OwnOutcome(Ending.UNKNOWN, "it was interrupted")
     save_outcome(folder, {}, make_test_row(test, own, own.ending, None), with_report=False)
     folder.hand_over()

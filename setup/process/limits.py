@@ -107,8 +107,17 @@ def free_memory() -> int | None:
     except (OSError, KeyError, ValueError):
         return None
     with suppress(OSError, ValueError):  # a container's own limit; "max" where it has none
-        free = min(free, int((_GROUPS / "memory.max").read_text()) - int((_GROUPS / "memory.current").read_text()))
+        unused = int((_GROUPS / "memory.max").read_text()) - int((_GROUPS / "memory.current").read_text())
+        free = min(free, unused + _read_cache_bytes())
     return free
+
+
+def _read_cache_bytes() -> int:
+    """Return the container's cache of files. It counts as used, and a long run's recording fills all memory with it."""
+    with suppress(OSError):
+        rows = dict(line.split() for line in (_GROUPS / "memory.stat").read_text().splitlines())
+        return int(rows.get("active_file", 0)) + int(rows.get("inactive_file", 0))
+    return 0
 
 
 def count_processors() -> int:

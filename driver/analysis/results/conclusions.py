@@ -204,6 +204,8 @@ def _describe_availability(results: StoredResults, incidents: list[Incident]) ->
     row = results.get("checkers", {}).get(AVAILABILITY)
     if row is None:
         return []
+    if row["valid"] == Valid.UNKNOWN and "served" not in row["details"]:  # it ran out of time, or failed
+        return [row["text"]]
     with contextlib.suppress(KeyError, TypeError, AttributeError):  # measurements that raftmon did not write
         return describe_service(row["details"], None if results.get("ended_ns") is None else incidents)
     return [row["text"]]

@@ -26,6 +26,7 @@ from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
 from raftmon.driver.checkers.supported_operations import PerKey, explaining
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.driver.storage.saved_facts import awaits_verdict
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,7 +84,10 @@ def check_run_problems(folder: RunFolder) -> list[Result]:
     """Return what only the run could see: the outcome of its test, and an *unknown* result if it had a problem."""
     stored = folder.results()
     results = [result_of_test(stored["test"])] if "test" in stored else []
-    if problems := list_run_problems(stored):
+    problems = list_run_problems(stored)
+    if not problems and awaits_verdict(folder):
+        problems = ["the run's judging is not finished, so its recovery was not checked"]
+    if problems:
         results.append(Result(Valid.UNKNOWN, RUN, f"unknown: {'; '.join(problems)}"))
     return results
 

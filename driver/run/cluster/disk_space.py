@@ -1,10 +1,24 @@
-"""Says when the disk of a run may be why a server or the recorder failed."""
+"""Says whether the disk and the memory suffice for a run, and when the disk may be why a process failed."""
 
 from __future__ import annotations
 
+import contextlib
+import time
+from collections.abc import Iterator
+
+from rich.filesize import decimal
+
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.process.limits import free_memory
 
 _LOW_DISK_MB = 256.0
+_LEAST_FREE_BYTES = 8_000_000  # for the results and the report
+_LAST_WRITES_S = 2.0  # for which the files may still grow when the work ends
+_MEASURING_S = 15.0  # before the first estimate
+_DATABASE = "messages.sqlite"
+_GROWING_FILES = ("*.jsonl", "*.pcapng", "nodes/*/*.log")
+_MEMORY_PER_BYTE = {"history.jsonl": 2.0, "packets.pcapng": 0.1}
+"""The memory that the judging takes for each byte of these files (docs/reference/limits.md)."""
 
 
 def describe_shortage(folder: RunFolder) -> str:
@@ -16,3 +30,51 @@ def describe_shortage(folder: RunFolder) -> str:
         f"only {free_mb:.1f} MB are free on the disk that holds {folder.path} (etcd takes 64 MB per node for its "
         "log at once): make room, or give --store a folder on another disk (docs/troubleshooting.md)"
     )
+
+
+class RunGrowth:
+    """Measures the files of a run whose work begins now, and is planned for ``duration_s``."""
+
+    def __init__(self, folder: RunFolder, duration_s: float) -> None:
+        self._folder = folder
+        self._duration_s = duration_s
+        self._began_s = time.monotonic()
+        self._first_bytes = self._measure_bytes(*_GROWING_FILES)
+        self._warned: set[str] = set()
+
+    def is_disk_nearly_full(self) -> bool:
+        """Whether the free space only suffices to complete the run's files. The database still needs its indexes."""
+        elapsed_s = max(time.monotonic() - self._began_s, _LAST_WRITES_S)
+        last_bytes = (self._measure_bytes(*_GROWING_FILES) - self._first_bytes) * _LAST_WRITES_S / elapsed_s
+        return self._folder.free_bytes < _LEAST_FREE_BYTES + last_bytes + self._measure_bytes(_DATABASE)
+
+    def forecast(self) -> Iterator[str]:
+        """Yield a warning for the disk and for the memory, once each, if the growth so far would exceed them."""
+        elapsed_s = time.monotonic() - self._began_s
+        if elapsed_s < _MEASURING_S:
+            return
+
+        # The recorder may have postponed the decoding. The database then ends with half the size of the capture.
+        database_bytes = max(2 * self._measure_bytes(_DATABASE), self._measure_bytes("packets.pcapng") / 2)
+        disk_bytes = self._measure_bytes(*_GROWING_FILES) - self._first_bytes + database_bytes
+        memory_bytes = sum(factor * self._measure_bytes(name) for name, factor in _MEMORY_PER_BYTE.items())
+        for need, used_bytes, room_bytes in (
+            ("of disk space", disk_bytes, disk_bytes + self._folder.free_bytes),
+            ("of memory to be judged", memory_bytes, free_memory()),
+        ):
+            needed_bytes = used_bytes * self._duration_s / elapsed_s
+            if room_bytes is not None and needed_bytes > room_bytes and need not in self._warned:
+                self._warned.add(need)
+                minutes = self._duration_s * room_bytes / needed_bytes / 60
+                yield (
+                    f"warning: this run will need about {decimal(int(needed_bytes))} {need}. The free "
+                    f"{decimal(int(room_bytes))} suffice for {minutes:,.1f} minutes: lower --duration or --rate"
+                )
+
+    def _measure_bytes(self, *patterns: str) -> int:
+        total = 0
+        for pattern in patterns:
+            for path in self._folder.path.glob(pattern):
+                with contextlib.suppress(OSError):  # a server has rotated its log
+                    total += path.stat().st_size
+        return total

@@ -1,46 +1,68 @@
-"""A command that is told to end does so in time, in words, and leaves nothing; ``make endings`` tries them all."""
+"""Ctrl-C and pipes around real commands, on a terminal as a user has it."""
 
-from __future__ import annotations
-
+import os
+import shlex
 import subprocess
-from pathlib import Path
 
 import pytest
 
-from raftmon.driver.cli import serve
+from raftmon.driver.storage.run_folder import find_run
+from raftmon.testing import eventually
 from tests.command_line import command_line
-from tests.tools.endings import COMMANDS, Long, end
+from tests.terminal import CTRL_C, Terminal
 
-RUN = Long("run", ("--system", "memory", "--duration", "120"), "invoke", "store/**/history.jsonl")
-SWEEP = Long("sweep", ("--systems", "memory", "--", "--duration", "120"), "invoke", "store/**/history.jsonl")
-SERVE = next(one for one in COMMANDS if one.name == "serve")
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("command", "how", "status"),
-    [(RUN, "TERM", 2), (RUN, "HUP", 2), (SWEEP, "INT", 2), (SERVE, "TERM", 0)],
-    ids=lambda one: getattr(one, "name", str(one)),
-)
-def test_a_command_ends_in_time_and_in_words(tmp_path: Path, command: Long, how: str, status: int) -> None:
-    found = end(command, how, tmp_path)
-    assert found.wrong == [], found.said
-    assert found.status == status
+pytestmark = pytest.mark.slow
+RUN = ("run", "--system", "memory", "--fault", "none", "--rate", "200")
 
 
-@pytest.mark.slow
-def test_a_program_that_reads_the_output_of_a_served_run_gets_its_end(tmp_path: Path) -> None:
-    command = command_line("run", "--system", "memory", "--duration", 1, "--serve", "--store", tmp_path)
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
-    assert (done.returncode, "browser:\nhttp://127.0.0.1" in done.stderr) == (0, True)
+def run_unread(*words, cwd):
+    """Return the exit status of a command whose output is a pipe without a reader."""
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as pipe:
+        return subprocess.run(command_line(*words), stdout=pipe, stderr=pipe, cwd=cwd, timeout=120).returncode
 
 
-def test_a_signal_right_after_the_address_is_the_normal_end_of_serve(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    def interrupted(*_: object) -> None:
-        raise KeyboardInterrupt
+@pytest.mark.parametrize("pipe", ["", "| tee log", "2>&1 | tee log"])
+def test_ctrl_c_shows_a_verdict_on_the_terminal(tmp_path, pipe):
+    command = shlex.join(map(str, command_line(*RUN, "--duration", "1h")))
+    script = f"trap : INT; {command} {pipe}; exit ${{PIPESTATUS[0]}}"
+    with Terminal(["bash", "-c", script], cwd=tmp_path) as terminal:
+        terminal.wait_for("answered")
+        terminal.send(CTRL_C)
+        assert terminal.wait() == 2
+        assert terminal.is_restored
 
-    monkeypatch.setattr(serve, "application", interrupted)
-    assert serve.main(serve.parser().parse_args(["--store", str(tmp_path)])) == 0
-    assert "?token=" in capsys.readouterr().out
+    assert "Ctrl-C again aborts it" in terminal.words
+    assert "the run was interrupted" in terminal.words
+    assert find_run(None, tmp_path / "store").results()["checkers"]
+
+
+def test_a_closed_pipe_changes_no_exit_status(tmp_path):
+    assert run_unread(*RUN, "--duration", "1", cwd=tmp_path) == 0
+    assert run_unread("runs", cwd=tmp_path) == 0
+    assert run_unread("run", "--nodes", "0", cwd=tmp_path) == 64
+
+    (tmp_path / "stale.jsonl").write_text(
+        '{"process": 0, "type": "invoke", "f": "read"}\n{"process": 0, "type": "ok", "f": "read", "value": 1}\n'
+    )
+    assert run_unread("check", "stale.jsonl", "--initial", "0", cwd=tmp_path) == 1
+
+
+def test_a_reader_that_stops_reading_does_not_hold_up_the_run(tmp_path):
+    reader, writer = os.pipe()
+    command = command_line(*RUN, "--duration", "2")
+    with subprocess.Popen(command, stdout=writer, cwd=tmp_path) as process, open(reader, "rb", buffering=0) as pipe:
+        pipe.readline()
+        with open(f"/proc/self/fd/{writer}", "wb", buffering=0) as own:  # the run's descriptor stays blocking
+            os.set_blocking(own.fileno(), False)
+            while own.write(b" "):
+                pass
+        os.close(writer)
+        try:
+            eventually(lambda: (tmp_path / "store/latest/results.json").exists(), "the verdict", timeout_s=120)
+        finally:
+            output = pipe.readall()
+
+    assert process.returncode == 0
+    assert b"VALID" in output

@@ -12,6 +12,7 @@ from raftmon.driver.run.clients.fleet import FleetStats
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.storage import run_folder
 from raftmon.driver.storage.run_folder import RESULTS, find_run
+from raftmon.driver.storage.saved_facts import FACTS
 
 
 class FakeFleet:
@@ -44,10 +45,6 @@ class FakeFleet:
         self._reach("join clients")
         return FleetStats(ok=9)
 
-    def end_within(self, seconds):
-        self._reach(f"end clients within {seconds:g} s")
-        return FleetStats(ok=9)
-
     def close(self):
         self._reach("close clients")
 
@@ -56,12 +53,12 @@ class FakeFaults:
     """Replaces ``FaultWorkers``."""
 
     def __init__(self, reach, cluster, planned):
-        self.records = planned
+        self.list_due = lambda: [fault.to_json() for fault in planned]
         self.begin = cluster.begin_clock
         self._reach = reach
 
-    def end(self, timeout_s, *, hurry):
-        self._reach(f"{'abort' if hurry else 'heal'} faults within {timeout_s:g} s")
+    def end(self, timeout_s):
+        self._reach(f"heal faults within {timeout_s:g} s")
 
 
 class SimulatedRun:
@@ -132,4 +129,6 @@ class SimulatedRun:
         self._reach("judging")
         results = Results(Valid.YES, facts)
         folder.save(RESULTS, results.to_json())
+        (folder.path / FACTS).unlink()
+        self._reach("writing the report")
         return results

@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from raftmon.driver.storage.saved_facts import awaits_verdict
 from raftmon.setup.errors import InputError, NotFormed, RaftmonError
 from raftmon.setup.plugins.user_code import UserCodeFailed
 from tests.driver.run.cluster.simulation import read_events
@@ -73,3 +74,24 @@ def test_the_death_of_the_monitor_stops_the_clients_at_once(simulation, simulate
     assert len(simulated_run.progress) == 1
     assert "stop clients" in simulated_run.steps
     assert "final reads" not in simulated_run.steps
+
+
+@pytest.mark.parametrize("error", [InputError("it does not fit"), MemoryError(), FULL])
+def test_a_run_whose_judging_fails_is_our_failure_and_can_be_judged_later(simulated_run, error):
+    simulated_run.at["judging"] = Mock(side_effect=error)
+
+    with pytest.raises(RaftmonError, match="to judge it: raftmon check") as caught:
+        simulated_run.execute()
+
+    assert caught.value.exit_status == 70
+    assert simulated_run.read_final_results()["valid"] == "unknown"
+    assert awaits_verdict(simulated_run.folder)
+
+
+def test_a_failure_after_the_verdict_does_not_replace_it(simulated_run):
+    simulated_run.at["writing the report"] = Mock(side_effect=FULL)
+
+    with pytest.raises(RaftmonError, match="its verdict was saved: valid"):
+        simulated_run.execute()
+
+    assert simulated_run.read_final_results()["valid"] == "valid"

@@ -1,19 +1,22 @@
 from __future__ import annotations
 
 import signal
+import threading
 from functools import partial
 from typing import Any
-from unittest.mock import ANY, Mock
 
 import orjson
 import pytest
 
-from raftmon.driver.run import runner
+from raftmon.driver.run import interruption, runner
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.interruption import Interruption, end_as_by_ctrl_c
+from raftmon.driver.run.interruption import Interruption, end_as_by_ctrl_c, get_interruption
 from raftmon.driver.run.runner import run
-from raftmon.driver.storage.run_folder import RESULTS
+from raftmon.driver.storage.saved_facts import FACTS, awaits_verdict
 from tests.driver.run.cluster.simulation import read_events
+
+WORK = ["working", "first progress"]
+AFTER_WORK = ["stopping clients", "final reads", "taking the cluster down", "judging", "writing the report"]
 
 
 class Interrupting:
@@ -50,57 +53,93 @@ def test_an_interrupted_run_ends_early_and_is_never_valid(tmp_path):
     assert orjson.loads((folder.path / "results.json").read_bytes())["interrupted"] is True
 
 
-@pytest.mark.parametrize("phase", ["connecting clients", "working", "taking the cluster down", "judging"])
-def test_a_run_that_is_interrupted_around_its_work_keeps_results_that_say_so(simulated_run, phase):
-    simulated_run.at[phase] = Mock(side_effect=KeyboardInterrupt)
+def press_ctrl_c():
+    signal.raise_signal(signal.SIGINT)
+
+
+@pytest.fixture
+def on_terminal(monkeypatch):
+    monkeypatch.setattr(interruption, "find_terminal", lambda: 2)
+
+
+def test_a_run_that_is_interrupted_before_its_work_keeps_results_that_say_so(simulated_run):
+    simulated_run.at["connecting clients"] = press_ctrl_c
 
     with pytest.raises(KeyboardInterrupt):
         simulated_run.execute()
 
     saved = simulated_run.read_final_results()
     assert (saved["valid"], saved["interrupted"], saved["error"]) == ("unknown", True, "KeyboardInterrupt")
+    assert not awaits_verdict(simulated_run.folder)
 
 
-def test_an_interrupted_run_waits_for_no_recovery_and_is_judged(simulation, simulated_run):
-    def break_cluster():
-        simulation.system.leader = None
-        simulation.system.ready = ready
+@pytest.mark.usefixtures("on_terminal")
+@pytest.mark.parametrize("phase", [*WORK, *AFTER_WORK])
+def test_ctrl_c_skips_no_phase_sets_no_deadline_and_counts_only_if_it_cuts_the_work_short(simulated_run, capfd, phase):
+    deadlines = []
+    simulated_run.at = {
+        phase: press_ctrl_c,
+        "heal faults within 60 s": lambda: deadlines.append(get_interruption().deadline_s),
+    }
 
-    ready = Mock(return_value=False)
-    simulation.system.hash_at = Mock()
-    simulated_run.at = {"working": break_cluster, "first progress": Mock(side_effect=KeyboardInterrupt)}
+    facts = simulated_run.execute(duration_s=2).facts
 
-    facts = simulated_run.execute(duration_s=60, op_timeout_s=30).facts
-
-    assert (facts.interrupted, facts.leader_after, facts.health_after) == (True, None, False)
-    assert {"stop clients", "abort faults within 2 s", "end clients within 2 s", "judging"} < set(simulated_run.steps)
-    assert simulated_run.messages == ["interrupted: the run ends within 10 s; interrupt again to abort at once"]
-    assert len(read_events(simulated_run.folder, "interrupted")) == 1
-    assert simulation.time.elapsed_s == pytest.approx(1, abs=0.1)
-    ready.assert_any_call(ANY, ANY, 1.0)
-    simulation.system.hash_at.assert_not_called()
+    assert [step for step in simulated_run.steps if step in AFTER_WORK] == AFTER_WORK
+    assert (facts.interrupted, facts.health_after, deadlines) == (phase in WORK, True, [None])
+    assert len(read_events(simulated_run.folder, "interrupted")) == (phase in WORK)
+    assert "Ctrl-C again aborts it" in capfd.readouterr().err
 
 
-@pytest.mark.parametrize("has_verdict", [False, True])
-def test_a_second_interrupt_saves_what_is_known_and_keeps_a_verdict(simulated_run, monkeypatch, capfd, has_verdict):
+@pytest.mark.parametrize("phase", ["first progress", "final reads"])
+def test_before_a_deadline_a_step_that_waits_is_cut_short_and_the_run_is_judged(simulated_run, monkeypatch, phase):
+    def interrupt_and_wait():
+        press_ctrl_c()
+        threading.Event().wait(600)
+
+    monkeypatch.setattr(interruption, "find_terminal", lambda: None)
+    monkeypatch.setattr(runner, "Interruption", partial(Interruption, end_s=600))
+    monkeypatch.setattr(runner, "VERDICT_S", 599.9)
+    simulated_run.at[phase] = interrupt_and_wait
+
+    facts = simulated_run.execute().facts
+
+    assert (facts.interrupted, facts.running) == (True, None)
+    assert facts.ended_ns is not None
+    assert {"heal faults within 60 s", "judging"} < set(simulated_run.steps)
+
+
+@pytest.mark.usefixtures("on_terminal")
+@pytest.mark.parametrize(
+    ("phase", "verdict", "facts_interrupted", "words"),
+    [
+        ("working", "unknown", True, "to judge it: raftmon check"),
+        ("final reads", "unknown", True, "to judge it: raftmon check"),
+        ("taking the cluster down", "unknown", False, "to judge it: raftmon check"),
+        ("judging", "unknown", False, "to judge it: raftmon check"),
+        ("writing the report", "valid", None, "its verdict was saved: valid"),
+    ],
+)
+def test_a_second_interrupt_keeps_the_verdict_or_the_facts_for_it(
+    simulated_run, monkeypatch, capfd, phase, verdict, facts_interrupted, words
+):
     def interrupt_twice():
-        if has_verdict:
-            simulated_run.folder.save(RESULTS, {"valid": "valid", "interrupted": False})
-        with pytest.raises(KeyboardInterrupt):
-            signal.raise_signal(signal.SIGINT)
-        signal.raise_signal(signal.SIGINT)
+        press_ctrl_c()
+        press_ctrl_c()
 
     def leave(_status):
-        saved.update(simulated_run.read_final_results())
+        saved.extend([simulated_run.read_final_results()["valid"], simulated_run.folder.read(FACTS).get("interrupted")])
 
-    saved = {}
-    monkeypatch.setattr(runner, "Interruption", partial(Interruption, end_s=600, leave=leave))
-    simulated_run.at["working"] = interrupt_twice
+    saved = []
+    monkeypatch.setattr(interruption, "_ECHO_S", 0.0)
+    monkeypatch.setattr(runner, "Interruption", partial(Interruption, leave=leave))
+    simulated_run.at[phase] = interrupt_twice
 
     simulated_run.execute()
 
-    assert (saved["valid"], saved["interrupted"]) == (("valid", False) if has_verdict else ("unknown", True))
-    assert "raftmon: interrupted, and aborted (a second SIGINT); what was recorded is in" in capfd.readouterr().err
+    assert saved == [verdict, facts_interrupted]
+    output = capfd.readouterr().err
+    assert "raftmon: interrupted, and aborted (a second SIGINT); what was recorded is in" in output
+    assert words in output
 
 
 def test_a_session_that_sigterm_ends_counts_as_interrupted(simulated_run, monkeypatch, request):

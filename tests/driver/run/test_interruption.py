@@ -47,6 +47,17 @@ def test_the_first_signal_interrupts_and_the_second_gives_up():
     assert signal.getsignal(signal.SIGTERM) is signal.default_int_handler
 
 
+@pytest.mark.parametrize(("echo_s", "why"), [(600, []), (0, ["a second SIGTERM"])])
+def test_a_signal_that_timeout_sends_twice_counts_once(monkeypatch, echo_s, why):
+    monkeypatch.setattr("raftmon.driver.run.interruption._ECHO_S", echo_s)
+    told = Told()
+    with Interruption(told.why.append, leave=told.leave) as interruption:
+        interruption.defer()
+        signal.raise_signal(signal.SIGTERM)
+        signal.raise_signal(signal.SIGTERM)
+    assert told.why == why
+
+
 def test_a_run_that_does_not_end_in_time_is_given_up():
     told = Told()
     with Interruption(told.why.append, end_s=0.01, leave=told.leave):
@@ -64,7 +75,7 @@ def test_the_process_ends_even_where_nothing_can_be_saved():
 
     with Interruption(full_disk, leave=told.leave):
         with pytest.raises(KeyboardInterrupt):
-            os.kill(os.getpid(), signal.SIGINT)
+            os.kill(os.getpid(), signal.SIGTERM)
         with pytest.raises(OSError, match="no space"):
             os.kill(os.getpid(), signal.SIGINT)
     assert told.status == EXIT_INTERRUPTED

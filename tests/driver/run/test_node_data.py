@@ -43,7 +43,9 @@ def test_an_interrupted_run_frees_the_space_that_its_nodes_only_reserved(folder:
     with wal.open("wb") as file:
         os.posix_fallocate(file.fileno(), 0, 16 << 20)
         file.write(b"entry")
+    os.utime(wal, ns=(1, 1))
     tidy(folder, valid=False, keep=False, hurry=True)
+    assert wal.stat().st_mtime_ns == 1  # by which the next raftmon test tells it from a file of the user
     assert blocks(wal) < 4 << 20
     assert wal.read_bytes() == b"entry".ljust(16 << 20, b"\0")
 

@@ -34,6 +34,7 @@ def test_a_run_goes_through_its_phases_in_order(simulation, simulated_run):
         STOPPING,
         "close clients",
         "judging",
+        "writing the report",
     ]
     events = [event["event"] for event in json_lines(simulated_run.folder.events) if event["event"] != "status"]
     assert events == ["run started", "workload began", "workload ended", "cluster down"]
@@ -234,7 +235,7 @@ def test_an_interactive_run_has_no_clients_and_records_what_the_user_did(simulat
 
     facts = simulated_run.execute(interact).facts
 
-    assert simulated_run.steps == ["starting the cluster", "the cluster is ready", "judging"]
+    assert simulated_run.steps == ["starting the cluster", "the cluster is ready", "judging", "writing the report"]
     assert [fault["name"] for fault in facts.faults] == ["kill-n2"]
     assert facts.running == []
     assert not facts.interrupted

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import os
+import signal
 import subprocess
 import sys
 from xml.etree import ElementTree
@@ -9,6 +12,8 @@ from xml.etree import ElementTree
 import pytest
 
 from raftmon.driver.storage.run_folder import list_runs
+from raftmon.driver.testing.kept_runs import remove_replaceable
+from raftmon.testing import eventually
 from tests.command_line import command_line
 from tests.terminal import CTRL_C, Terminal
 
@@ -77,6 +82,22 @@ def test_ctrl_c_leaves_the_results_so_far_and_no_data(tmp_path):
     assert terminal.overflows == []
     assert len(ElementTree.parse(tmp_path / "results.xml").findall(".//testcase")) == 1
     assert sum(run.size_bytes for run in list_runs(tmp_path / "store")) < 10e6
+
+
+@pytest.mark.servers
+@pytest.mark.extended
+def test_the_time_limit_of_a_job_leaves_all_results_and_nothing_that_counts_as_changed(tmp_path):
+    words = ("test", "all", "-k", "cas-of or node_is_restarted", "--jobs", "1", "--junit", "results.xml", "--json")
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with subprocess.Popen(command_line(*words), cwd=tmp_path, text=True, start_new_session=True, **pipes) as process:
+        eventually(lambda: list(tmp_path.glob("store/*/*/clients")), "the second test's clients", timeout_s=120)
+        os.killpg(process.pid, signal.SIGTERM)
+        output, rows = process.communicate(timeout=60)
+
+    assert process.returncode == json.loads(output)["exit_status"] == 130
+    assert "1 passed, 1 not run in" in rows
+    assert len(ElementTree.parse(tmp_path / "results.xml").findall(".//testcase")) == 1
+    assert remove_replaceable(tmp_path / "store").changed == []
 
 
 @pytest.mark.servers

@@ -55,6 +55,11 @@ def test_a_valid_run_has_four_labels():
     ]
 
 
+def test_a_measurement_that_ran_out_of_time_is_named():
+    late = Result(Valid.UNKNOWN, "availability", "unknown: the checker availability was not done after 60 s")
+    assert lines("valid", [late]) == ["availability  the checker availability was not done after 60 s"]
+
+
 def test_many_replicas_are_counted_if_all_agree_and_else_named_in_order():
     stores = Result(Valid.YES, "stores-agree", "", {"stores": dict.fromkeys(("n1", "n10", "n2", "n3"))})
     assert lines("valid", [stores], config={"nodes": 4}) == ["replicas  all 4 nodes hold the same data"]

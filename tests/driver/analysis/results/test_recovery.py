@@ -132,6 +132,12 @@ def test_a_silence_that_the_monitors_own_drops_may_explain_is_unknown(counter):
     assert judged(ended=[("n2", 4)], monitor=monitor)[0] is Valid.NO, "a server has to survive lost packets"
 
 
+@pytest.mark.parametrize(("starved_s", "valid"), [((10, 50), Valid.UNKNOWN), ((0, 12), Valid.NO)])
+def test_a_silence_is_unknown_if_the_monitor_was_starved_during_the_wait(starved_s, valid):
+    monitor = {"finished": True, "load": {"starved_ns": [[seconds * S for seconds in starved_s]]}}
+    assert judged(served=False, monitor=monitor)[0] is valid
+
+
 def test_a_silence_that_something_explains_accuses_nobody():
     assert judged(served=False, running=["n1"]) == (None, "")
     assert judged(fault("halves", error="it could not be healed"), served=False) == (None, "")

@@ -1,0 +1,58 @@
+"""A run that outgrows its disk or its memory: an estimate warns, and only the measured space ends the work."""
+
+import pytest
+
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.verdict import judge_run
+from raftmon.driver.run.cluster import disk_space
+from raftmon.driver.storage.run_folder import RunFolder
+from tests.promises.kept import unpacked
+
+
+@pytest.mark.parametrize(
+    ("free_mb", "memory_mb", "needs"), [(5000, 5000, []), (40, 5000, ["of disk space"]), (5000, 1, ["of memory"])]
+)
+def test_the_growth_is_warned_of_once_and_ends_nothing(simulated_run, monkeypatch, free_mb, memory_mb, needs):
+    def record_20_mb():
+        with simulated_run.folder.history.open("wb") as history:
+            history.truncate(20_000_000)
+
+    monkeypatch.setattr(disk_space, "free_memory", lambda: memory_mb * 1_000_000)
+    simulated_run.free_mb = free_mb
+    simulated_run.at["first progress"] = record_20_mb
+
+    facts = simulated_run.execute(duration_s=120).facts
+
+    assert len(simulated_run.messages) == len(needs)
+    assert all(need in warning for need, warning in zip(needs, simulated_run.messages, strict=True))
+    assert simulated_run.progress[-1][0] > 119
+    assert not facts.out_of_space
+
+
+def test_a_nearly_full_disk_ends_the_work_and_the_usual_phases_follow(simulated_run):
+    simulated_run.at["first progress"] = lambda: setattr(simulated_run, "free_mb", 5)
+
+    facts = simulated_run.execute(duration_s=120).facts
+
+    assert facts.out_of_space
+    assert simulated_run.messages == ["finishing early, because only 5.0 MB are free on the disk"]
+    assert len(simulated_run.progress) == 1
+    assert {"final reads", "judging"} < set(simulated_run.steps)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("ending", "verdict", "words"),
+    [
+        ({"out_of_space": True}, "unknown", "its disk was nearly full"),
+        ({"faults_not_due": 3000}, "valid", "the run ended before the time of 3,000 planned faults"),
+    ],
+)
+def test_the_results_say_what_an_early_end_left_out(tmp_path, ending, verdict, words):
+    (path,) = (unpacked("fff93d7", tmp_path) / "etcd-kill").iterdir()
+    folder = RunFolder(path)
+
+    results = judge_run(folder, RunFacts.from_json(folder.results() | ending))
+
+    assert results.valid == verdict
+    assert sum(words in sentence for sentence in [*results.reasons, *results.sentences]) == 1
