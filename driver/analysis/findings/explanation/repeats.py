@@ -53,6 +53,8 @@ def find_crash(traffic: Traffic, trouble: Trouble) -> NodeDied | None:
 
 def _is_intended(trouble: Trouble) -> bool:
     """Whether a trouble is the very thing that one of its faults does, as being down is for a kill."""
+    if trouble.is_logged:  # raftmon halted the node, also if that is only a step of its fault, as in an upgrade
+        return True
     mechanisms = {each for cause in trouble.causes for each in cause.traits.mechanisms}
     return trouble.cause is not Cause.MTU and any(mechanisms & fault.mechanisms for fault in trouble.injections)
 

@@ -69,7 +69,7 @@ def write_remarks(traffic: Traffic, repeats: Sequence[Trouble]) -> tuple[str, ..
     remarks = []
     lags: dict[str, int] = {}
     for trouble in repeats:
-        if not _is_evident(trouble):
+        if not (_is_evident(trouble) or trouble.is_logged):
             remarks.append(_describe_cause(traffic, trouble, collect_fields(traffic, trouble.symptom, trouble.member)))
         if lag := _measure_lag(traffic, trouble, find_extent(traffic, trouble)):
             lags[trouble.member] = max(lag, lags.get(trouble.member, 0))
