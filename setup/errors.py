@@ -14,7 +14,7 @@ EXIT_UNKNOWN = 2
 EXIT_USAGE = 64
 EXIT_INTERNAL = 70
 
-NEEDS_LINUX = "a cluster needs Linux: open this checkout in its dev container (docs/install.md), or try `make demo`"
+NEEDS_LINUX = "this needs Linux: open the checkout in its dev container (docs/install.md), or try `make demo`"
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """The errnos of a full disk or of an exceeded limit of the user (a quota, `ulimit -f`)."""
 _LEAST_SIMILARITY = 0.75

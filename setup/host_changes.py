@@ -69,6 +69,7 @@ def _obtain_answer(machine: Machine, packages: MissingPackages, settings: Sequen
         choices = "y = all, p = only the packages, N = none" if commands and settings else "y/N"
         print(f"Run them{'' if machine.is_root() else ' with sudo'}? [{choices}] ", end="", file=sys.stderr, flush=True)
         answer = ANSWERS.get(sys.stdin.buffer.readline().decode(errors="replace").strip().lower(), "no")
+        print(file=sys.stderr)
     # sudo asks for the password here, where no line of progress gets in between.
     if answer != "no" and not machine.is_root() and machine.run(["sudo", "true"], quiet=False)[0] != 0:
         return "no"

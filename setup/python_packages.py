@@ -17,7 +17,7 @@ LOCK_FILE = "setup/constraints.txt"
 """The exact versions to install, which ``make lock`` writes. Commands run in the checkout, so the path is relative."""
 NEWEST_PYTHON = (3, 14)
 """The newest Python for which the locked packages have wheels. ``make lock`` checks this and the next table."""
-WITHOUT_WHEELS = {"lz4": "gcc", "orjson": "Rust"}
+WITHOUT_WHEELS = {"lz4": "gcc", "orjson": "Rust (downloaded if missing)"}
 """The packages that have no wheels for the Python after that, each with the compiler that it needs."""
 COMPILED = {"NetfilterQueue": "netfilterqueue", "python-iptables": "iptc"}
 """The packages that need a C compiler, with their modules. raftmon works without them, a little slower."""

@@ -15,11 +15,11 @@ import dataclasses
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.console import print_json
 from raftmon.monitor.attach.chains import find_stale
-from raftmon.setup.errors import EXIT_INTERNAL
+from raftmon.setup.errors import EXIT_INTERNAL, NEEDS_LINUX, RaftmonError
 from raftmon.setup.preflight import ProbeReport, examine, fit
 from raftmon.setup.speedups import loader
 from raftmon.setup.speedups.compiler import find_obstacle
-from raftmon.setup.util.syscalls import require_linux
+from raftmon.setup.util.syscalls import is_linux
 
 _MARKS = {"ok": "ok", "warning": "WARN", "failed": "FAIL", "skipped": "-"}
 
@@ -31,7 +31,8 @@ def parser(options: CommandParser) -> None:
 
 def main(arguments: argparse.Namespace) -> int:
     """Probe the machine and print the results. Return 0 if raftmon can run here, else 70."""
-    require_linux()
+    if not is_linux():
+        raise RaftmonError(NEEDS_LINUX)
     findings = [*examine(), _check_compiled_modules()]
     for chain in find_stale():
         why = f"{chain.name} of a killed monitor is in force"

@@ -30,9 +30,9 @@ from raftmon.driver.testing.reports import annotate
 from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
 from raftmon.driver.testing.selection import NET_MARKER, is_raftmon_test, share_sandbox, shares_cluster
 from raftmon.driver.testing.unentered import UNENTERED
-from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.errors import EXIT_INTERNAL, NEEDS_LINUX, InputError
 from raftmon.setup.process import sandbox
-from raftmon.setup.util.syscalls import require_linux
+from raftmon.setup.util.syscalls import is_linux
 
 __all__ = ["clients", "cluster", "history", "monitor", "raft"]
 
@@ -81,10 +81,8 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: pytest.Item | None) -> 
     if not is_raftmon_test(item):
         return None
 
-    try:
-        require_linux()
-    except RaftmonError as error:
-        pytest.exit(f"raftmon: {error}", error.exit_status)
+    if not is_linux():
+        pytest.exit(f"raftmon: {NEEDS_LINUX}", EXIT_INTERNAL)
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
     if sandbox.inside():
         publish(item, run_here(item, nextitem))

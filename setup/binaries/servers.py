@@ -36,7 +36,6 @@ from raftmon.setup.util.cache import (
     readable_homes,
 )
 from raftmon.setup.util.notices import announce
-from raftmon.setup.util.syscalls import require_linux
 
 
 class ServerMissing(RaftmonError):
@@ -157,7 +156,6 @@ def resolve(spec: str) -> ServerBinary:
         mark_used(cache_folder() / recipe.spec / _STAMP)
         return binary
 
-    require_linux()
     _refuse_if_logging(recipe)
     if sandbox.inside():
         raise ServerMissing(recipe.spec)

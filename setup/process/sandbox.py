@@ -17,7 +17,6 @@ from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process import sandbox_init
 from raftmon.setup.process.ownership import hand_over_checkout
 from raftmon.setup.process.ownership import own_to_caller as own_to_caller
-from raftmon.setup.util.syscalls import require_linux
 
 
 def inside() -> bool:
@@ -49,8 +48,7 @@ def is_private(path: Path) -> bool:
 
 
 def sandboxed(argv: Sequence[str]) -> list[str]:
-    """Return the argument vector that runs ``argv`` in a sandbox, for subprocess or exec. Raises RaftmonError."""
-    require_linux()
+    """Return the argument vector that runs ``argv`` in its own sandbox, for subprocess or exec."""
     return [sys.executable, "-I", "-S", sandbox_init.__file__, "--", *argv]
 
 
@@ -63,7 +61,6 @@ def enter(argv: Sequence[str] | None = None) -> None:
     """
     if inside():
         return
-    require_linux()
 
     # Only a process with a single thread can create the namespaces.
     if argv is None and len(os.listdir("/proc/self/task")) == 1:

@@ -8,8 +8,6 @@ from __future__ import annotations
 import ctypes
 import os
 
-from raftmon.setup.errors import NEEDS_LINUX, RaftmonError
-
 # Calls since Linux 5.1 have the same number on x86-64 and arm64. glibc wraps these two only from 2.36 on.
 _PIDFD_SEND_SIGNAL = 424
 _PIDFD_OPEN = 434
@@ -20,10 +18,9 @@ _MNT_DETACH = 2
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def require_linux() -> None:
-    """Raise RaftmonError if the C library lacks Linux's calls, as that of macOS does."""
-    if not hasattr(_libc, "unshare"):
-        raise RaftmonError(NEEDS_LINUX)
+def is_linux() -> bool:
+    """Whether the C library has Linux's calls. That of macOS does not."""
+    return hasattr(_libc, "unshare")
 
 
 def _check(result: int) -> int:

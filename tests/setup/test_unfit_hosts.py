@@ -13,7 +13,8 @@ from raftmon.setup.host import ROOT, Machine, SetupError
 from tests.machine import has_program
 
 AS_MACOS = """
-import ctypes, runpy, sys
+import ctypes, os, runpy, sys
+del os.sched_getaffinity
 find = ctypes.CDLL.__getitem__
 ctypes.CDLL.__getitem__ = lambda library, name: find(library, "absent" if name in ("unshare", "memfd_create") else name)
 del sys.argv[0]
@@ -25,7 +26,9 @@ runpy.run_module(sys.argv[0], run_name="__main__")
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", ["install.py --goal run", "raftmon run", "raftmon doctor", "pytest -q test_it.py"])
+@pytest.mark.parametrize(
+    "command", ["install.py --goal run", "raftmon run", "raftmon test sanity", "raftmon doctor", "pytest -q test_it.py"]
+)
 def test_macos_gets_one_sentence(tmp_path, command):
     (tmp_path / "test_it.py").write_text("def test_it(cluster): pass\n")
     program, *arguments = command.split()
