@@ -10,6 +10,7 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
+from raftmon.adapters.clients.tcp import was_reset
 from raftmon.adapters.outcomes import Row, raise_outcome
 
 
@@ -40,6 +41,8 @@ class HttpClient:
 
         Raises Definite if nothing was sent, if a ``read`` failed, or if the table says so, else Indefinite.
         """
+        if self._connection is not None and was_reset(self._connection.sock):
+            self.close()
         try:
             if self._connection is None:
                 self._connection = self._new_connection()

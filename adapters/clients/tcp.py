@@ -23,6 +23,11 @@ def open_connection(address: tuple[str, int], timeout_s: float) -> socket.socket
     return connection
 
 
+def was_reset(connection: socket.socket | None) -> bool:
+    """Whether an idle connection has got a reset, as after a power cut. A request on it could not be sent."""
+    return connection is not None and connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) != 0
+
+
 def receive_bytes(connection: socket.socket, deadline: float) -> bytes:
     """Return the next bytes, at most 64 KiB. Raises OSError after ``deadline`` (``time.monotonic()``) or at the end."""
     left_s = deadline - time.monotonic()
@@ -64,8 +69,8 @@ class RequestClient(ABC):
     def _exchange(self, request: dict[str, Any], *, read: bool) -> dict[str, Any]:
         """Send one request, and return its response. Raises Definite or Indefinite. A failed ``read`` is Definite."""
         deadline = time.monotonic() + self._timeout_s
-        if self._socket is not None and self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-            self.close()  # it was reset while it was idle, as after a power cut
+        if was_reset(self._socket):
+            self.close()
         if self._socket is None:
             self._socket = open_connection(self._address, self._timeout_s)
             self._buffer = b""

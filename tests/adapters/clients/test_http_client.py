@@ -1,5 +1,6 @@
 """Requests over HTTP: each is sent once, and ends as the table of errors says."""
 
+import ctypes
 import http.server
 import threading
 
@@ -64,6 +65,13 @@ def test_a_failure_is_certain_only_if_nothing_can_have_been_done(client, path, r
     with pytest.raises(ends):
         client.ask("PUT", path, 1, read=read)
     assert len(ASKED) == 1
+
+
+def test_a_connection_that_was_reset_while_idle_is_replaced(client):
+    client.ask("PUT", "/204")
+    ctypes.CDLL(None).connect(client._connection.sock.fileno(), bytes(16), 16)  # to AF_UNSPEC, which resets it
+    client.ask("PUT", "/204")
+    assert len(ASKED) == 2
 
 
 def test_without_a_server_nothing_was_sent():

@@ -1,5 +1,6 @@
 """The line client against a server that answers, lies, stays silent or hangs up, on a socket of this process."""
 
+import contextlib
 import ctypes
 import json
 import socket
@@ -36,7 +37,7 @@ class Server:
             threading.Thread(target=self.serve, args=(connection,), daemon=True).start()
 
     def serve(self, connection):
-        with connection, connection.makefile("rb") as lines:
+        with contextlib.suppress(ConnectionResetError), connection, connection.makefile("rb") as lines:
             for text in lines:
                 request = json.loads(text)
                 with self.news:
