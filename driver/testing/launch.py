@@ -27,6 +27,7 @@ from raftmon.setup.process import sandbox
 from raftmon.setup.process.forking import preload, start_program
 from raftmon.setup.process.limits import START_S, free_memory, has_cpu_quota, uncollected
 from raftmon.setup.process.python_child import end_with_parent, wait_until_ended
+from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.notices import notify_once
 
 if TYPE_CHECKING:
@@ -201,7 +202,7 @@ def _run_contract_parts(config: ContractConfig, json_lines: Path, say: Callable[
     arguments.append(f"--store={config.store}")
 
     monitored = ["raftmon.driver.testing.monitored_contract", *arguments]
-    is_described = config.system.endswith(".toml")
+    is_described = has_suffix(config.system, ".toml")
     if is_described and (status := _run_child([*monitored, "--list"])) != EXIT_VALID:
         return status
 

@@ -29,9 +29,10 @@ from raftmon.driver.run.faults.base import FaultKind
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import whole_path
+from raftmon.setup.util.file_names import has_suffix
 
 _ENTRY = re.compile(
-    r"(?P<name>[A-Za-z][\w-]*|[^()@,]+\.py(?::\w+)?)(?:\((?P<options>[^()]*)\))?"
+    r"(?P<name>[A-Za-z][\w-]*|[^()@,]+\.(?i:py)(?::\w+)?)(?:\((?P<options>[^()]*)\))?"
     r"(?:@when\((?P<when>.*)\)\.\.(?P<for>[^()]+)|@every\s+(?P<every>[^@,]+)|@(?!when\()(?!every\b)(?P<start>[^.@,]+(?:\.\d+)?[^.@,]*)\.\.(?P<stop>.*))?"
 )
 _LONGEST_CALM_END_S = 30.0
@@ -71,7 +72,7 @@ class PlannedFault:
 
 def with_whole_paths(text: str, folder: Path | None = None) -> str:
     """Return the text of ``--fault`` with absolute paths of the files in it, so that it works in any folder."""
-    if text.lower().endswith(".toml"):
+    if has_suffix(text, ".toml"):
         return os.path.abspath(text)
     if ".py" not in text:
         return text
@@ -255,7 +256,7 @@ def plan_faults(
     text = text.strip()
     if text in ("", "none"):
         return []
-    if text.lower().endswith(".toml"):
+    if has_suffix(text, ".toml"):
         planned = _from_toml(Path(text), kind_of, run_s)
         check_triggers(planned, hosts=())
         return sorted(planned, key=lambda fault: fault.start_s)

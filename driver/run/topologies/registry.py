@@ -21,6 +21,7 @@ from raftmon.driver.quantities import latency_ms, loss_percent, plain_number, ra
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file, kinds_of
 from raftmon.setup.topology import MAX_NODES, Host, Link, Topology
+from raftmon.setup.util.file_names import has_suffix
 
 MAX_LATENCY_MS = 60_000.0
 
@@ -278,7 +279,7 @@ def place(
     nodes that may be added later. Raises InputError if the name is unknown or the topology impossible.
     """
     quality = quality or Quality()
-    if name.lower().endswith(".toml"):
+    if has_suffix(name, ".toml"):
         if not quality.perfect:
             raise InputError("--link-… options go with simple and wan: a topology file says what its links are like")
         return place_file(Path(name), transparent=transparent, spares=spares)
