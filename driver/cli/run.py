@@ -43,7 +43,8 @@ def main(arguments: argparse.Namespace) -> int:
     else:
         from raftmon.driver.run.replay import replayed
 
-        config = replayed(find_run(arguments.replay, arguments.store), trusted=arguments.trust)
+        folder = find_run(arguments.replay, arguments.store)
+        config = replayed(folder, trusted=arguments.trust, has_own_programs=bool(arguments.client))
         if arguments.client or arguments.instances or arguments.client_timeout or arguments.client_user:
             config = replace(config, **read_program_options(arguments))
 

@@ -8,10 +8,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftmon.driver.run.clients.plan import ARRIVALS, ClientPlan, connect_timeout_s
+from raftmon.driver.storage.private_data import leave_out_arguments
 from raftmon.driver.storage.run_folder import check_name
 from raftmon.monitor.rules.script_options import parse_rule_options
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.limits import START_S, check_start_timeout
+from raftmon.setup.util.secret_variables import list_secrets
 
 DEFAULT_FAULTS = "partial-partition@33%..50%,kill-leader@80%..90%"
 
@@ -158,8 +160,9 @@ class RunConfig:
         return parameters_of(self.workload, self.workload_options, keys=self.keys)
 
     def to_json(self) -> dict[str, Any]:
-        """Return a JSON object for ``from_json``."""
-        return dataclasses.asdict(self)
+        """Return a JSON object for ``from_json``. If this process has a secret, programs lack their arguments."""
+        values = dataclasses.asdict(self)
+        return leave_out_arguments(values) if list_secrets() else values
 
     @classmethod
     def from_json(cls, value: dict[str, Any]) -> RunConfig:

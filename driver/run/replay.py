@@ -20,6 +20,7 @@ from raftmon.adapters.options import format_system_option
 from raftmon.adapters.registry import SYSTEMS, hide_options
 from raftmon.driver.quantities import plain_number
 from raftmon.driver.run.config import RunConfig
+from raftmon.driver.storage.private_data import ARGUMENTS_LEFT_OUT, read_private_commands
 from raftmon.driver.storage.repetition import Repetition, read_repetition
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.driver.storage.trust import check_code
@@ -27,9 +28,9 @@ from raftmon.driver.workloads.registry import workload_kind
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.registry import is_file
-from raftmon.setup.util.shell_commands import shorten_path
+from raftmon.setup.util.shell_commands import format_command, shorten_path
 
-_FAULT_FILE = re.compile(r"[^()@,]+\.py(?=[(@,:]|$)")
+_FAULT_FILE = re.compile(r"[^()@,]+\.py(?=[(@,:]|$)", re.IGNORECASE)
 
 _MAY_RUN_CODE = re.compile(
     r"/|cmd|command|exec|eval|agent|module|plugin|preload|init|OnError|OnOutOfMemory|class-?path|-cp\b|-jar\b", re.I
@@ -46,9 +47,10 @@ _IMPLIED_IN_OLD_RUNS: Mapping[str, Mapping[str, Any]] = {
 """Workload -> what a parameter is in runs that were recorded before there was such a parameter, if not its default."""
 
 
-def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
+def replayed(folder: RunFolder, *, trusted: bool, has_own_programs: bool = False) -> RunConfig:
     """Return the configuration of the run in ``folder``, including its seed.
 
+    If the caller ``has_own_programs``, it replaces the recorded ones.
     Raises InputError if it is unreadable or invalid, or if it would execute code without ``trusted``.
     """
     saved = folder.load(CONFIG)
@@ -60,6 +62,10 @@ def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
     if values.get("attached"):
         raise InputError(f"--replay: raftmon did not start the cluster of {folder.path}: use raftmon monitor again")
 
+    commands = read_private_commands(folder)
+    if commands is not None:
+        values = {**values, "programs": commands}
+
     where = f"--replay: {folder.path / CONFIG}"
     hints = get_type_hints(RunConfig)
     for field in fields(RunConfig):
@@ -68,11 +74,23 @@ def replayed(folder: RunFolder, *, trusted: bool) -> RunConfig:
             raise InputError(f"{where}: {field.name} is {given!r}, which no run of raftmon writes")
 
     config = RunConfig.from_json(values)
-    check_code(code_of(config), where, trusted=trusted)
+    if ARGUMENTS_LEFT_OUT in values and commands is None and not has_own_programs:
+        raise InputError(_ask_for_programs(folder, config))
+    code = [each for each in code_of(config) if not (has_own_programs and each in config.programs)]
+    check_code(code, where, trusted=trusted)
     config = _without_callers_environment(config)
     plan = folder.load(PLAN)
     parameters = plan.get("workload") if isinstance(plan, dict) else saved.get("workload")
     return _with_parameters(config, parameters) if isinstance(parameters, Mapping) else config
+
+
+def _ask_for_programs(folder: RunFolder, config: RunConfig) -> str:
+    words = [f"--client={program} ARGUMENTS" for program in config.programs]
+    for name in ("instances", "client_timeout_s", "client_user"):
+        if (value := getattr(config, name)) is not None:
+            words += _format_option(name, value)
+    command = format_command("raftmon", "run", "--replay", shorten_path(folder.path), *words)
+    return f"the run had a password, so its export lacks the arguments of its program. Give them again: {command}"
 
 
 def _describe_refusal(folder: RunFolder, repetition: Repetition) -> str:

@@ -22,6 +22,7 @@ from raftmon.driver.storage.stored_results import (
 from raftmon.monitor.stored_counters import RuleOwner
 from raftmon.setup.util.events import ClockShifted, FaultStarted
 from raftmon.setup.util.run_log import RunLog
+from raftmon.setup.util.secret_variables import name_program
 
 _ROUNDING_S = 0.001
 _SENTENCE = re.compile(
@@ -201,6 +202,13 @@ def infer_clock_shifts(log: RunLog) -> list[ClockShifted]:
         if fault.stop_ns is not None:
             shifts.append(ClockShifted(time_ns=fault.stop_ns, nodes=nodes))
     return sorted(shifts, key=lambda shift: shift.time_ns)
+
+
+def cut_program_quotes(text: str) -> str:
+    """Return a sentence without a program's arguments, and without its last output, which may repeat them."""
+    if text.startswith("started: "):
+        return f"started: {name_program(text.removeprefix('started: '))}"
+    return text.partition(" (last output: ")[0]
 
 
 def guess_rule_owner(name: str) -> RuleOwner:

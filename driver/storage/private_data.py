@@ -1,18 +1,28 @@
-"""Finds out whether the files of a run may hold a secret, or data of the user's backup."""
+"""Knows which files of a run may hold a secret, or data of the user's backup."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder, json_lines, json_object
-from raftmon.setup.util.secret_variables import split_reference
+import orjson
+
+from raftmon.driver.storage.older_runs import cut_program_quotes
+from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder, json_lines, json_object, json_objects
+from raftmon.setup.util.format_versions import check_format
+from raftmon.setup.util.secret_variables import list_secrets, name_program, split_reference
 
 BACKUP_KEY = "a key of the backup"
 """Stands for a key's name in what is printed and shared."""
+ARGUMENTS_LEFT_OUT = "arguments_left_out"
+"""A field of a configuration whose ``programs`` are only names."""
 
+_COMMANDS = "private-commands.json"
+_COMMANDS_FORMAT = 1
 _FROM_BACKUP = "from_backup"
 _EXAMPLE_LOGIN = "root:secret"
+_FILES_WITH_ARGUMENTS = (CONFIG, "plan.json", RESULTS, "events.jsonl", "applications.jsonl")
 _FILES_OF_PROGRAMS = ("applications.jsonl", "clients.pcapng")
 
 
@@ -33,10 +43,57 @@ def list_recorded_logins(folder: RunFolder) -> set[str]:
     return {login for login in logins if ":" in login and not split_reference(login)} - {_EXAMPLE_LOGIN}
 
 
+def _has_secret(folder: RunFolder) -> bool:
+    """Whether the system's options had a secret, or the run's programs got one."""
+    has_reference = any(split_reference(value) for options in _list_options(folder) for value in options.values())
+    return has_reference or ARGUMENTS_LEFT_OUT in folder.config or bool(list_recorded_logins(folder))
+
+
 def is_private(folder: RunFolder) -> bool:
     """Whether the run had a secret, or a backup of the user's."""
-    has_secret = any(split_reference(value) for options in _list_options(folder) for value in options.values())
-    return has_secret or has_user_backup(folder) or bool(list_recorded_logins(folder))
+    return _has_secret(folder) or has_user_backup(folder)
+
+
+def has_private_commands(folder: RunFolder) -> bool:
+    """Whether the run had programs and a secret. Earlier releases left the programs' arguments in many files."""
+    return bool(folder.config.get("programs") or (folder.path / "applications.jsonl").exists()) and _has_secret(folder)
+
+
+def leave_out_arguments(config: dict[str, Any]) -> dict[str, Any]:
+    """Return a configuration with only the names of its programs."""
+    programs = config.get("programs")
+    if not programs or not isinstance(programs, list | tuple) or ARGUMENTS_LEFT_OUT in config:
+        return config
+    return {**config, "programs": [name_program(str(each)) for each in programs], ARGUMENTS_LEFT_OUT: True}
+
+
+def remove_program_arguments(copy: RunFolder) -> None:
+    """Rewrite the files in which earlier releases recorded the arguments of programs. Damaged parts are lost."""
+    for path in filter(Path.exists, (copy.path / name for name in _FILES_WITH_ARGUMENTS)):
+        content = path.read_bytes()
+        records = json_objects(content.splitlines() if path.suffix == ".jsonl" else [content])
+        path.write_bytes(b"".join(orjson.dumps(_without_arguments(record)) + b"\n" for record in records))
+
+
+def _without_arguments(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: _without_arguments(item) for name, item in leave_out_arguments(value).items()}
+    if isinstance(value, list):
+        return list(map(_without_arguments, value))
+    return cut_program_quotes(value) if isinstance(value, str) else value
+
+
+def save_private_commands(folder: RunFolder, programs: Sequence[str]) -> None:
+    """Keep the commands for a replay, if the run's other files lack their arguments."""
+    if programs and list_secrets():
+        folder.save(_COMMANDS, {"format": _COMMANDS_FORMAT, "programs": programs})
+
+
+def read_private_commands(folder: RunFolder) -> object:
+    """Return what ``save_private_commands`` has kept, or None. Raises InputError if a newer raftmon wrote it."""
+    saved = folder.read(_COMMANDS)
+    check_format(folder.path / _COMMANDS, saved.get("format", _COMMANDS_FORMAT), _COMMANDS_FORMAT)
+    return saved.get("programs")
 
 
 def _list_options(folder: RunFolder) -> Iterator[Mapping[str, Any]]:
@@ -54,7 +111,7 @@ def collect_own_texts(folder: RunFolder) -> set[str] | None:
     which it has not written, unless the key is missing.
     """
     has_programs = any((folder.path / name).exists() for name in _FILES_OF_PROGRAMS)
-    if has_programs or ".py" in str(folder.config.get("workload")):
+    if has_programs or ".py" in str(folder.config.get("workload")).lower():
         return None
 
     texts: set[str] = set()

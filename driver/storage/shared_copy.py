@@ -17,9 +17,11 @@ import orjson
 from raftmon.driver.storage.private_data import (
     BACKUP_KEY,
     collect_own_texts,
+    has_private_commands,
     has_user_backup,
     is_private,
     list_recorded_logins,
+    remove_program_arguments,
 )
 from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, STORES, RunFolder, json_lines
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
@@ -61,6 +63,9 @@ def open_shared(folder: RunFolder, *, private_data: bool = False) -> Iterator[Sh
         copy = RunFolder(Path(scratch, RunFolder(folder.path.resolve()).title))
         copy.path.mkdir(parents=True)
         omission = _copy_run(folder, copy)
+        if has_private_commands(folder):
+            remove_program_arguments(copy)
+            omission += "; also the arguments of your programs"
         copy.save(CONFIG, {**copy.read(CONFIG), _COPIED: omission})
         yield SharedRun(copy, omission)
 

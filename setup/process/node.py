@@ -25,8 +25,7 @@ from raftmon.setup.process.crash_reports import find_error
 from raftmon.setup.process.environment import build_environment
 from raftmon.setup.process.limits import describe_size_limits
 from raftmon.setup.process.signals import is_pending
-from raftmon.setup.util.secret_variables import hide_in_arguments
-from raftmon.setup.util.shell_commands import format_command
+from raftmon.setup.util.shell_commands import describe_command
 from raftmon.setup.util.waiting import until
 
 Popen = Callable[..., "subprocess.Popen[Any]"]
@@ -135,7 +134,7 @@ class NodeProcess:
         try:
             log.parent.mkdir(parents=True, exist_ok=True)
             with log.open("ab") as output:
-                command = " ".join(hide_in_arguments(argv)).replace("\n", " ")
+                command = describe_command(argv)
                 output.write(f"{START_MARKER}{self._starts + 1} of {self.name}: {command}\n".encode())
                 output.flush()
                 streams = {"stdin": subprocess.DEVNULL, "stdout": output, "stderr": subprocess.STDOUT}
@@ -309,7 +308,7 @@ class NodeProcess:
 
         # A stack trace or a usage text may have pushed the reason out of the tail.
         reason = self.last_word()
-        context = f"see docs/troubleshooting.md; its command is `{format_command(*hide_in_arguments(self._argv))}`"
+        context = f"see docs/troubleshooting.md; its command is `{describe_command(self._argv)}`"
         if reason not in tail:
             return f'its log says "{reason}"; {context}; the log is {self.log}'
         return f"{context}; {self.log} ends:\n{tail}"

@@ -2,16 +2,19 @@
 
 Everywhere else, a reference such as ``$RAFTMON_PASSWORD`` stands for a secret. A reference can name no other variables
 than raftmon's own, because it may come from the run of a stranger.
+
+A program's arguments can spell a secret in any way. So a process that has secrets records only the program's name.
 """
 
 from __future__ import annotations
 
 import base64
+import contextlib
 import json
 import os
 import re
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from urllib.parse import quote, quote_plus, unquote
 
 PASSWORD_VARIABLE = "RAFTMON_PASSWORD"
@@ -26,14 +29,11 @@ _SPELLINGS: dict[str, Callable[[str], str]] = {
     ":json": lambda secret: json.dumps(secret)[1:-1],
     ":shell": shlex.quote,
 }
-"""How an argument may spell a secret, by the suffix of the reference."""
+"""By the suffix of a reference. Only earlier releases wrote a suffix, or a ``_BASE64_REFERENCE``."""
 _INNER_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern})({'|'.join(_SPELLINGS)})>", re.ASCII)
 """Stands anywhere in an argument. It differs from a shell's syntax, so the variables of a script stay the shell's."""
-_BASE64_WORD = re.compile(r"[A-Za-z0-9+/]{4,}={0,2}")
 _BASE64_REFERENCE = re.compile(rf"\$<({_VARIABLE.pattern}):base64,([\w%.~:,-]*)>", re.ASCII)
 """Stands for a text in Base64. It lists the parts around the secret: ``$<RAFTMON_PASSWORD:base64,root:,>``."""
-_ORDINARY_WORD = re.compile(r"[a-z]{1,7}|\w{1,3}")
-_BEFORE_PASSWORD = re.compile(r"([:=]\s*|\s-[pwa]\s*|(pass|pw|secret|token|auth)[\w-]*\s+)['\"]?\Z", re.IGNORECASE)
 
 
 def keep_secret(secret: str, variable: str) -> str:
@@ -68,73 +68,30 @@ def refer_to_secret(option: str) -> str:
     return option
 
 
-def hide_in_arguments(arguments: Sequence[str]) -> list[str]:
-    """Return the arguments of a program with references for their secrets. ``reveal_in_argument`` is the inverse."""
-    return [hide_in_argument(argument, after) for argument, after in zip(arguments, ["", *arguments], strict=False)]
-
-
-def hide_in_argument(argument: str, previous: str = "") -> str:
-    """Return an argument, which follows ``previous``, with references for its secrets."""
-    references = _list_references()
-    if not references:
-        return argument
-
-    def hide(match: re.Match[str]) -> str:
-        text = match[0]
-        # Where a secret such as "get" is another word of the command, a reference would give it away.
-        if _ORDINARY_WORD.fullmatch(text) and not _is_in_place_of_password(match, previous):
-            return text
-        return references.get(text, text)
-
-    longest_first = map(re.escape, sorted(references, key=len, reverse=True))
-    already_hidden = (_INNER_REFERENCE.pattern, _BASE64_REFERENCE.pattern, _VARIABLE.pattern)
-    hidden = _BASE64_WORD.sub(_hide_in_base64, argument)
-    hidden = re.sub("|".join([*already_hidden, *longest_first]), hide, hidden)
-    plain = _INNER_REFERENCE.sub(r"$\1", hidden)
-    return plain if reveal_in_argument(plain) == argument else hidden
-
-
-def _hide_in_base64(match: re.Match[str]) -> str:
-    """Return a reference for a word that encodes a text with a secret, as HTTP's Basic login does, or else the word."""
-    word = match[0]
-    try:
-        text = base64.b64decode(word).decode()
-    except ValueError:
-        return word
-
-    if _encode_base64(text) == word:
-        for variable, secret in list_secrets().items():
-            if secret and secret in text:
-                parts = ",".join(quote(part, safe=":") for part in text.split(secret))
-                return f"$<{variable}:base64,{parts}>"
-    return word
+def name_program(command: str | Sequence[str]) -> str:
+    """Return the program of a command, without its arguments, and without the variables that precede it."""
+    words: Iterable[str] = command
+    if isinstance(command, str):
+        words = lexer = shlex.shlex(command, posix=True)  # lazily, because a later quote may be open
+        lexer.whitespace_split = True
+    follows_env = False
+    with contextlib.suppress(ValueError):
+        for word in words:
+            if word.startswith("-"):  # an option of env, whose value could follow
+                break
+            if os.path.basename(word) == "env":
+                follows_env = True
+            elif not follows_env or "=" not in word:
+                return word.partition("=")[0]
+    return "env" if follows_env else "a program"
 
 
 def _reveal_in_base64(match: re.Match[str]) -> str:
     variable, parts = match.groups()
     if variable not in os.environ:
         return match[0]
-    return _encode_base64(os.environ[variable].join(map(unquote, parts.split(","))))
-
-
-def _encode_base64(text: str) -> str:
+    text = os.environ[variable].join(map(unquote, parts.split(",")))
     return base64.b64encode(text.encode(errors="surrogateescape")).decode()
-
-
-def _list_references() -> dict[str, str]:
-    """Return the reference for each spelling of each secret."""
-    references: dict[str, str] = {}
-    for variable, secret in list_secrets().items():
-        if secret:
-            for suffix, spell in _SPELLINGS.items():
-                references.setdefault(spell(secret), f"$<{variable}{suffix}>")
-    return references
-
-
-def _is_in_place_of_password(match: re.Match[str], previous: str) -> bool:
-    before = f" {previous} {match.string[: match.start()]}"
-    after = match.string[match.end() :]
-    return _BEFORE_PASSWORD.search(before) is not None and not after[:1].isalnum()
 
 
 def reveal_in_argument(argument: str) -> str:
@@ -155,10 +112,13 @@ def reveal_in_argument(argument: str) -> str:
 
 
 def hide_in_program(command: str) -> str:
-    """Return a command line with references for its secrets."""
+    """Return a command with references for the secrets that its arguments have verbatim. It is still private."""
+    references = {secret: f"$<{variable}>" for variable, secret in list_secrets().items() if secret}
+    kept = (_INNER_REFERENCE.pattern, _BASE64_REFERENCE.pattern, _VARIABLE.pattern)
+    pattern = re.compile("|".join([*kept, *map(re.escape, sorted(references, key=len, reverse=True))]))
     try:
-        words = shlex.split(command)
+        program, *arguments = shlex.split(command)
     except ValueError:  # it is refused before it runs
-        return hide_in_argument(command)
-    hidden = hide_in_arguments(words)
-    return command if hidden == words else shlex.join(hidden)
+        return command
+    hidden = [pattern.sub(lambda match: references.get(match[0], match[0]), argument) for argument in arguments]
+    return command if hidden == arguments else shlex.join([program, *hidden])

@@ -6,7 +6,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from raftmon.setup.util.secret_variables import hide_in_program, refer_to_secret
+from raftmon.setup.util.secret_variables import list_secrets, name_program, refer_to_secret
 
 
 def format_command(*words: object) -> str:
@@ -18,9 +18,12 @@ def format_command(*words: object) -> str:
     texts = [str(word) for word in words]
     for index, before, option in find_option_values(texts, "system-option"):
         texts[index] = before + refer_to_secret(option)
-    for index, before, program in find_option_values(texts, "client"):
-        texts[index] = before + hide_in_program(program)
     return " ".join(map(_quote, texts))
+
+
+def describe_command(words: Sequence[str]) -> str:
+    """Return a program's command for a log or a message. It lacks its arguments if this process has a secret."""
+    return f"{name_program(words)} (its arguments are private)" if list_secrets() else format_command(*words)
 
 
 def find_option_values(words: Sequence[str], name: str) -> Iterator[tuple[int, str, str]]:

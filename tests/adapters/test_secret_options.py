@@ -1,6 +1,5 @@
 """A secret option reaches its adapter, and nothing that is recorded or printed."""
 
-import base64
 import json
 import os
 import shlex
@@ -14,13 +13,14 @@ from raftmon.adapters import secret_options
 from raftmon.adapters.hooks import record_options
 from raftmon.adapters.registry import hide_in_command, system
 from raftmon.adapters.secret_options import hide_secrets, reveal_secrets
+from raftmon.driver.run.applications.commands import parse_command
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import options_of
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.setup.errors import InputError
-from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
+from raftmon.setup.util.secret_variables import list_secrets, name_program, reveal_in_argument
 from raftmon.setup.util.shell_commands import format_command
 
 ADAPTER = SimpleNamespace(secret_options=("user:password", "api-key"))
@@ -103,16 +103,7 @@ def test_runs_tests_searches_and_sweeps_record_the_reference(record):
     assert "MARKER" not in recorded
 
 
-@pytest.mark.parametrize("password", ["get", "a long $ecret"])
-def test_the_command_of_a_program_is_recorded_without_the_password_and_can_be_replayed(password):
-    words = ["etcdctl", f"--user=root:{password}", "get", "k"]
-    config = RunConfig(options={"user": f"root:{password}"}, faults="none", programs=(shlex.join(words),))
-    recorded = shlex.split(*make_plan(config).config.programs)
-    assert recorded == ["etcdctl", f"--user={HIDDEN}", "get", "k"]
-    assert list(map(reveal_in_argument, recorded)) == words
-
-
-@pytest.mark.parametrize("password", ["tiger", "Tiger7", "tiger @/$'\"é"])
+@pytest.mark.parametrize("password", ["tiger", "Tiger7", "tiger @/$'\"é", "app", "PASS"])
 @pytest.mark.parametrize(
     "spell",
     [
@@ -125,35 +116,49 @@ def test_the_command_of_a_program_is_recorded_without_the_password_and_can_be_re
         lambda password: ["-c", f'app --pass {shlex.quote(password)} "${{RAFTMON_PASSWORD}}" | cat'],
     ],
 )
-def test_a_password_is_hidden_anywhere_in_an_argument_and_comes_back_exactly(password, spell):
+def test_a_plan_records_only_the_name_of_a_program_and_keeps_its_exact_arguments(password, spell):
     words = ["app", *spell(password)]
     config = RunConfig(options={"user": f"root:{password}"}, faults="none", programs=(shlex.join(words),))
-    (recorded,) = make_plan(make_plan(config).config).config.programs
-    assert list(map(reveal_in_argument, shlex.split(recorded))) == words
-
-    sweep = Matrix(options=("--client", shlex.join(words), "--system-option", f"user=root:{password}"))
-    assert "iger" not in f"{recorded} {sweep} {format_command('--client', shlex.join(words))}"
+    plan = make_plan(make_plan(config).config)
+    assert plan.to_json()["config"]["programs"] == ["app"]
+    assert list(map(reveal_in_argument, shlex.split(*plan.config.programs))) == words
 
 
-def encode(text):
-    return base64.b64encode(text.encode()).decode()
+def test_private_files_have_a_reference_for_a_verbatim_password():
+    sweep = Matrix(options=("--client", "app -ptiger", "--system-option", "user=root:tiger"))
+    assert "app '-p$<RAFTMON_PASSWORD>'" in sweep.options
 
 
-@pytest.mark.parametrize("password", ["tiger", "Tiger7", "tiger @/$'\"é"])
-@pytest.mark.parametrize("text", ["{}", "root:{}", "<{0}>, {0} 100%"])
-@pytest.mark.parametrize("argument", ["{}", "Authorization: Basic {}", "--token={}", '{{"password": "{}"}}'])
-def test_a_password_in_base64_is_hidden_and_comes_back_exactly(password, text, argument):
-    encoded = encode(text.format(password))
-    words = ["app", argument.format(encoded), encode("root:another")]
-    config = RunConfig(options={"user": f"root:{password}"}, faults="none", programs=(shlex.join(words),))
-    recorded = shlex.split(*make_plan(make_plan(config).config).config.programs)
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [
+        ("./app --password MARKER", "./app"),
+        ("'my app' 'an open MARKER", "my app"),
+        ("/usr/bin/env A=MARKER 'a.b=x MARKER' app MARKER", "app"),
+        ("env -S 'app MARKER'", "env"),
+        ("A=MARKER app", "A"),
+        ("'app MARKER", "a program"),
+    ],
+)
+def test_the_name_of_a_program_has_no_argument_and_no_variable(command, name):
+    assert name_program(command) == name
 
-    assert encoded not in recorded[1]
-    assert "iger" not in recorded[1]
-    assert recorded[2] == words[2]
-    assert list(map(reveal_in_argument, recorded)) == words
+
+@pytest.mark.parametrize("command", ["A=MARKER app", "app 'MARKER"])
+def test_a_refused_command_is_not_quoted(command):
+    with pytest.raises(InputError) as refusal:
+        parse_command(command, "--client")
+    assert "MARKER" not in str(refusal.value)
 
 
-def test_the_recorded_form_of_a_basic_login_stays_readable(monkeypatch):
-    monkeypatch.setenv("RAFTMON_PASSWORD", "tiger")
-    assert reveal_in_argument("Basic $<RAFTMON_PASSWORD:base64,root:,>") == "Basic cm9vdDp0aWdlcg=="
+@pytest.mark.parametrize(
+    ("recorded", "argument"),
+    [
+        ("--user=root:$RAFTMON_PASSWORD", "--user=root:a/b+ c"),
+        ("$<RAFTMON_PASSWORD:url>&$<RAFTMON_PASSWORD:form>", "a%2Fb%2B%20c&a%2Fb%2B+c"),
+        ("Basic $<RAFTMON_PASSWORD:base64,root:,>", "Basic cm9vdDphL2IrIGM="),
+    ],
+)
+def test_the_references_of_earlier_releases_stay_readable(monkeypatch, recorded, argument):
+    monkeypatch.setenv("RAFTMON_PASSWORD", "a/b+ c")
+    assert reveal_in_argument(recorded) == argument

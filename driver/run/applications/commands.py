@@ -10,6 +10,7 @@ from pathlib import Path
 
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.pasted_text import check_command
+from raftmon.setup.util.secret_variables import name_program, reveal_in_argument
 
 _FIRST_LINE_BYTES = 256
 _SCRIPT_SUFFIXES = {"python": ".py", "sh": ".sh", "bash": ".sh", "node": ".js", "ruby": ".rb", "perl": ".pl"}
@@ -27,7 +28,7 @@ def parse_command(command: str | Sequence[str | Path], where: str, search_path: 
     except InputError as error:
         raise InputError(f"{where}: {error}") from error
     except ValueError as error:
-        raise InputError(f"{where} {command!r}: {error}; give a command as for a shell") from error
+        raise InputError(f"{where} {name_program(command)}: {error}; give a command as for a shell") from error
     if not argv:
         raise InputError(f"{where} needs a command, such as './my-load-test'")
 
@@ -51,7 +52,7 @@ def _why_not_executable(program: str, search_path: str | None) -> str:
     if os.path.isfile(program):
         return f"{program} is not executable: run chmod +x on it, or put its interpreter before it"
     if "=" in program:
-        return f"there is no program {program}: to set a variable, begin the command with env"
+        return f"there is no program {program.partition('=')[0]}=...: to set a variable, begin the command with env"
     return f"there is no program {program}: give its path, or install it"
 
 
@@ -83,7 +84,7 @@ def _why_no_script(argv: Sequence[str]) -> str:
     if suffix is None or len(argv) == 1:
         return ""
 
-    script = argv[1]
+    script = reveal_in_argument(argv[1])
     is_script = script.endswith(suffix) and not script.startswith("-")
     if is_script and not os.path.exists(script) and not shutil.which(script):
         return f"there is no file {script}: give its path from the current folder"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import signal
 import subprocess
 import threading
@@ -18,7 +17,8 @@ from raftmon.driver.run.applications.output import TimedLineReader
 from raftmon.driver.run.applications.users import User, prepare_launcher
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess, Popen
-from raftmon.setup.util.secret_variables import hide_in_arguments, reveal_in_argument
+from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
+from raftmon.setup.util.shell_commands import describe_command
 from raftmon.setup.util.waiting import eventually
 
 GRACE_S = 5.0
@@ -143,8 +143,7 @@ class Application:
         started_ns = time.monotonic_ns()
         life = _Life(self._popen([*launcher, *map(reveal_in_argument, argv)], **options))
         self._life = life
-        on_one_line = " ".join(shlex.join(hide_in_arguments(argv)).split())
-        command = on_one_line.encode(errors="replace").decode()[:SHOWN_CHARACTERS]  # JSON needs valid UTF-8
+        command = describe_command(argv)[:SHOWN_CHARACTERS]
         self._journal.record(ApplicationEvent(EventKind.STARTED, self.name, started_ns, f"started: {command}"))
         threading.Thread(target=self._follow, args=(life, started_ns), name=f"output-{self.name}", daemon=True).start()
         return life.process
@@ -208,4 +207,6 @@ class Application:
             text += " after SIGTERM"
         if status == 0 or not self._spec.check:
             return EventKind.EXITED, text
+        if list_secrets():  # a program that refuses an argument prints it
+            return EventKind.FAILED, text
         return EventKind.FAILED, f"{text} (last output: {self._processes.last_word()[:SHOWN_CHARACTERS]})"
