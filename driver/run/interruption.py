@@ -18,7 +18,7 @@ from functools import partial
 from types import FrameType
 from typing import Any
 
-from raftmon.driver.wrapping import ERASE_ROW
+from raftmon.driver.wrapping import ERASE_ROW, wrap_text
 
 END_S = 10.0
 """How long a run or a command that was interrupted may take to end."""
@@ -221,10 +221,11 @@ def has_room(descriptor: int) -> bool:
 
 def tell(text: str, descriptor: int = 2) -> None:
     """Print a line from a signal handler, unless its reader is gone or has stopped reading."""
-    erase = ERASE_ROW + _SHOW_CURSOR if os.isatty(descriptor) else ""
     with contextlib.suppress(OSError):
+        if os.isatty(descriptor):
+            text = ERASE_ROW + _SHOW_CURSOR + wrap_text(text, os.get_terminal_size(descriptor).columns or None)
         if has_room(descriptor):
-            os.write(descriptor, os.fsencode(f"{erase}{text}\n"))
+            os.write(descriptor, os.fsencode(f"{text}\n"))
 
 
 def redirect_unread(descriptor: int) -> None:

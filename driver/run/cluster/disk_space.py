@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from rich.filesize import decimal
 
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.raft.database.reading import want
 from raftmon.setup.process.limits import free_memory
 
 _LOW_DISK_MB = 256.0
@@ -45,8 +46,11 @@ class RunGrowth:
     def is_disk_nearly_full(self) -> bool:
         """Whether the free space only suffices to complete the run's files. The database still needs its indexes."""
         elapsed_s = max(time.monotonic() - self._began_s, _LAST_WRITES_S)
-        last_bytes = (self._measure_bytes(*_GROWING_FILES) - self._first_bytes) * _LAST_WRITES_S / elapsed_s
-        return self._folder.free_bytes < _LEAST_FREE_BYTES + last_bytes + self._measure_bytes(_DATABASE)
+        grown_bytes = self._measure_bytes(*_GROWING_FILES) - self._first_bytes
+        spare_bytes = self._folder.free_bytes - _LEAST_FREE_BYTES - grown_bytes * _LAST_WRITES_S / elapsed_s
+        if spare_bytes < 2 * grown_bytes:
+            want(self._folder.path)  # postponed messages must take their room while there is some
+        return spare_bytes < self._measure_bytes(_DATABASE)
 
     def forecast(self) -> Iterator[str]:
         """Yield a warning for the disk and for the memory, once each, if the growth so far would exceed them."""

@@ -1,5 +1,7 @@
 """A run that outgrows its disk or its memory: an estimate warns, and only the measured space ends the work."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from raftmon.driver.analysis.results.results import RunFacts
@@ -38,6 +40,18 @@ def test_a_nearly_full_disk_ends_the_work_and_the_usual_phases_follow(simulated_
     assert simulated_run.messages == ["finishing early, because only 5.0 MB are free on the disk"]
     assert len(simulated_run.progress) == 1
     assert {"final reads", "judging"} < set(simulated_run.steps)
+
+
+@pytest.mark.parametrize(("free_mb", "is_wanted"), [(5000, False), (40, True)])
+def test_postponed_messages_are_decoded_before_the_disk_is_nearly_full(tmp_path, monkeypatch, free_mb, is_wanted):
+    folder = RunFolder(tmp_path)
+    growth = disk_space.RunGrowth(folder, 60)
+    folder.packets.write_bytes(bytes(15_000_000))
+    monkeypatch.setattr(RunFolder, "free_bytes", free_mb * 1_000_000)
+    monkeypatch.setattr(disk_space, "want", want := Mock())
+
+    assert not growth.is_disk_nearly_full()
+    assert want.called == is_wanted
 
 
 @pytest.mark.slow
