@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 from raftmon.monitor.stored_counters import Bottleneck, CostlyRule, RuleOwner, RuleWork
 
 _LESS_TRAFFIC = "send fewer or smaller requests (in a run: --rate)"
+_LESS_LOAD = "run less on this machine"
 _NEEDS = {
     RuleWork.CODE: "takes {call_ms:.3g} ms per call",
     RuleWork.MESSAGES: "needs whole messages",
@@ -40,17 +41,22 @@ def get_bottleneck(counters: Mapping[str, Any]) -> Bottleneck | None:
 
 def describe_bottleneck(bottleneck: Bottleneck, owners: Mapping[str, str]) -> BottleneckWords:
     """Describe a bottleneck. ``owners`` is the counter ``rule_owners``."""
+    limited = f"the monitor limited the cluster for {bottleneck['seconds']:.0f} s"
+    starved = f"it had no CPU for {bottleneck['starved']:.0%} of that time"
+    if bottleneck["starved"] > 2 * bottleneck["busy"]:  # cheaper rules would hardly help
+        return BottleneckWords(f"{limited}, because {starved}", _LESS_LOAD)
+
     wait_ms = bottleneck["wait_ms"]
     sentence = (
-        f"the monitor limited the cluster for {bottleneck['seconds']:.0f} s: it was {bottleneck['busy']:.0%} busy, "
+        f"{limited}: it was {bottleneck['busy']:.0%} busy, "
         f"and packets waited {wait_ms['p50']:,.1f} ms for it (p50; at most {wait_ms['max']:,.0f} ms)"
     )
     rules = bottleneck["rules"]
     causes = [_describe_cost(rule, owners) for rule in rules]
     remedies = [_CHEAPER[rule["work"]] for rule in rules if rule["name"] not in owners][:1]
     if bottleneck["starved"] > bottleneck["busy"]:
-        causes.insert(0, f"it had no CPU for {bottleneck['starved']:.0%} of that time")
-        remedies.insert(0, "run less on this machine")
+        causes.insert(0, starved)
+        remedies.insert(0, _LESS_LOAD)
 
     if causes:
         sentence += f", because {' and '.join(causes)}"

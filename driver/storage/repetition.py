@@ -5,6 +5,9 @@ Such a run has no plan, so ``raftmon run`` cannot repeat it.
 
 from __future__ import annotations
 
+import re
+from collections.abc import Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
@@ -48,11 +51,13 @@ def read_repetition(run: RunFolder) -> Repetition | None:
     return None
 
 
-def read_typed_names(run: RunFolder) -> dict[str, str]:
-    """Return the name by which the user chose a run's test, by the name that its fault has in the run's files."""
-    repetition = read_repetition(run)
+def make_fault_namer(run: RunFolder | None) -> Callable[[str], str]:
+    """Return a function that gives a test's fault, in a text for people, the name by which the user chose the test."""
+    repetition = run and read_repetition(run)
     typed = repetition.title.replace(" ", "-") if repetition else ""
-    return {FAULTS_OF_TESTS[typed]: typed} if typed in FAULTS_OF_TESTS else {}
+    if typed not in FAULTS_OF_TESTS:
+        return str
+    return partial(re.compile(rf"(?<![\w/-]){FAULTS_OF_TESTS[typed]}(?![\w/-])").sub, typed)
 
 
 def _repeat_scenario(saved: dict[str, Any], seed: object) -> Repetition:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Callable
 from typing import NoReturn
 
 import pytest
@@ -85,16 +86,21 @@ def not_applicable(reason: str) -> NoReturn:
 
 
 # A process runs one test at a time, and the plugin takes the notes after each of its phases.
-_notes: list[str] = []
+_notes: list[Callable[[], str]] = []
 
 
 def note(text: str) -> None:
     """Add an observation to the running test's line, such as ``term 2 -> 3``. Further lines are printed below it."""
-    _notes.append(text)
+    note_later(lambda: text)
+
+
+def note_later(describe: Callable[[], str]) -> None:
+    """Add a note whose text is made when the test's line is."""
+    _notes.append(describe)
 
 
 def take_notes() -> list[str]:
     """Return the notes since the last call."""
-    notes = list(_notes)
+    notes = [describe() for describe in _notes]
     _notes.clear()
     return notes

@@ -46,7 +46,7 @@ def test_an_undisturbed_run_has_no_reasons():
         ({"recorder_lost_packets": 1}, "missing in the record"),
         ({"hold_overflow": 1}, "too many were held"),
         ({"own_errors": 1}, "itself failed"),
-        ({"own_time_us": {"p99": 25000.0, "max": 3e6}}, "25000 us per packet"),
+        ({"own_time_us": {"p99": 25000.0, "max": 3e6}}, "25.0 ms per packet"),
         ({"own_time_us": {"p99": 20.0, "max": 1.5e6}}, "1.5 s for one packet"),
         ({"hold_lateness_ms": {"p99": 2.0, "max": 1001.0}}, "left 1.0 s late"),
         ({"stalls_ms": {"monitor": 1001.0}}, "the monitor stood still for 1.0 s, and no packet was judged"),

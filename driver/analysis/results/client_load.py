@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.setup.util.run_log import RunLog
 
 _TOLERATED_SHARE = 0.01
@@ -39,3 +41,18 @@ def describe_unsent(counts: Mapping[str, Any], config: Mapping[str, Any], *, is_
         return [f"{text}, and raftmon itself was too slow: lower --rate"]
     option = "--threads" if str(config.get("name")).startswith("reckon-") else "--clients"
     return [f"{text}, because their clients were busy: raise {option}, or lower --rate"]
+
+
+def select_warnings(results: StoredResults) -> list[str]:
+    """Return the warnings to show. That of a missed rate is left out if the clients missed it during incidents."""
+    warnings, config = results.get("warnings", []), results.get("config", {})
+    if not warnings or not config.get("rate"):
+        return warnings
+
+    counts = RunFacts.from_json(results).clients
+    used_nodes = min(config.get("nodes", 1), config.get("clients", 1))
+    waited_s = sum(each["ms"] / 1000 / (used_nodes if each["node"] else 1) for each in results.get("incidents") or ())
+    if counts.get("unsent", 0) > waited_s * config["rate"]:
+        return warnings
+    explained = describe_unsent(counts, config, is_disturbed=bool(results.get("disturbed")))
+    return [each for each in warnings if each not in explained]

@@ -21,6 +21,7 @@ from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
 
 _MOST_LISTED = 5
+_LATE_MS = 250
 _OF_CUTS = frozenset({Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS})
 
 
@@ -56,17 +57,17 @@ def find_period(fault: Fault) -> InForce:
     return InForce(min(fault.start_ns, parts[0].start_ns), None if stop_ns == NEVER else stop_ns)
 
 
-def find_fault(faults: Sequence[Fault], name: str, start_ns: int) -> Fault | None:
+def find_fault(faults: Sequence[Fault], name: str, did: str, start_ns: int) -> Fault | None:
     """Return the fault of a row or an event, whose time may differ a little from its first act."""
     named = (each for each in faults if each.name == name)
-    return min(named, key=lambda each: abs(each.start_ns - start_ns), default=None)
+    return min(named, key=lambda each: (each.did != did, abs(each.start_ns - start_ns)), default=None)
 
 
 def list_shown_faults(results: StoredResults, log: RunLog) -> list[ShownFault]:
     """Return the faults that were done, and the user's rules that began or ended while the clients worked."""
     faults = list_faults(results, log, cast(StoredCounters, results.get("monitor") or {}))
     done = [row for row in (*results.get("faults", ()), *results.get("rule_windows", ())) if row.get("did")]
-    rows = {find_fault(faults, row["name"], in_force_ns(row) or 0): row for row in done}
+    rows = {find_fault(faults, row["name"], row["did"], in_force_ns(row) or 0): row for row in done}
     began_ns, ended_ns = results.get("began_ns") or 0, results.get("ended_ns") or NEVER
 
     shown = []
@@ -77,6 +78,21 @@ def list_shown_faults(results: StoredResults, log: RunLog) -> list[ShownFault]:
         if fault in rows or (is_timed_rule and not fault.is_setup):
             shown.append(ShownFault(fault, period, rows.get(fault, {})))
     return shown
+
+
+def describe_lateness(faults: Sequence[ShownFault], began_ns: int) -> str:
+    """Return which scheduled fault began latest after its time, or an empty text if all were punctual."""
+    late = []
+    for fault, period, row in faults:
+        start_s, stop_s = row.get("planned_s") or (0, 0)
+        late_ms = (period.start_ns - began_ns) / 1e6 - start_s * 1000
+        if stop_s and not row.get("when") and late_ms > _LATE_MS:
+            late.append((late_ms, fault.name))
+    if not late:
+        return ""
+    late_ms, name = max(late)
+    others = f", the worst of {len(late):,} late faults" if len(late) > 1 else ""
+    return f"{name} began {format_duration(late_ms)} later than planned{others}"
 
 
 def total_faults(

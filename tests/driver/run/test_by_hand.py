@@ -4,8 +4,8 @@ from pathlib import Path
 
 import orjson
 
-from raftmon.driver.analysis.results.results import Results, RunFacts
-from raftmon.driver.analysis.results.summary import fault_lines
+from raftmon.driver.analysis.results.results import RunFacts
+from raftmon.driver.analysis.results.shown_faults import list_shown_faults
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.run.finish import note_session
@@ -31,7 +31,7 @@ def session(
 
 
 def test_a_kill_and_a_pause_are_told_with_their_times(tmp_path: Path) -> None:
-    _, facts = session(
+    run, facts = session(
         tmp_path,
         [
             {"event": "node killed", "node": "n1", "time_ns": 12 * S},
@@ -39,8 +39,9 @@ def test_a_kill_and_a_pause_are_told_with_their_times(tmp_path: Path) -> None:
             {"event": "node resumed", "node": "n2", "time_ns": 14 * S},
         ],
     )
-    told = [str(line) for line in fault_lines(Results(valid=None, facts=facts), receipts=False)]  # type: ignore[arg-type]
-    assert told == ["  2.0s .. not healed  killed n1", "  3.0s .. 4.0s  paused n2"]
+    shown = list_shown_faults(facts.to_json(), run.read_log())
+    told = [((each.period.start_ns - facts.began_ns) / S, each.fault.did, each.length) for each in shown]
+    assert told == [(2, "killed n1", "to the end"), (3, "paused n2", "for 1.0 s")]
 
 
 def test_what_a_fault_did_is_not_told_twice(tmp_path: Path) -> None:
@@ -62,7 +63,7 @@ def test_a_session_with_nothing_but_a_rule_does_not_count_from_the_boot(tmp_path
     (tmp_path / "monitor.json").write_bytes(orjson.dumps({"rule_windows": [window]}))
     run, facts = session(tmp_path, [], operations=0)
     assert facts.began_ns == 4873 * S
-    assert "4873" not in "".join(map(str, fault_lines(judge_run(run, facts))))
+    assert list_shown_faults(judge_run(run, facts).to_json(), run.read_log()) == []
 
 
 def test_what_follows_a_kill_is_not_said_to_come_without_faults(tmp_path: Path) -> None:

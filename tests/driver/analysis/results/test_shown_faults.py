@@ -80,6 +80,14 @@ def test_the_fault_of_a_test_has_the_name_of_that_test_except_in_json(tmp_path, 
     config = json.loads((tmp_path / "config.json").read_text())
     config["test"] = {"title": "leader hears nothing", "command": ["raftmon", "test", "partition"], "folder": ""}
     (tmp_path / "config.json").write_text(json.dumps(config))
-    main(["timeline", str(tmp_path)])
-    assert "fault started: leader-hears-nothing" in capsys.readouterr().out
-    assert "<td>leader-hears-nothing</td>" in render_report(tmp_path)
+    for command in ("timeline", "check"):
+        main([command, str(tmp_path)])
+        text = capsys.readouterr().out.replace(str(tmp_path), "")
+        assert "due to leader-hears-nothing" in text
+        assert "deaf" not in text
+    report = render_report(tmp_path)
+    assert "<td>leader-hears-nothing</td>" in report
+    assert "due to leader-hears-nothing" in report
+
+    main(["explain", str(tmp_path), "--findings", "--json"])
+    assert json.loads(capsys.readouterr().out)["incidents"][0]["causes"] == ["deaf"]

@@ -8,9 +8,12 @@ import re
 import pytest
 from rich.console import Console
 
+from raftmon.driver.analysis.results.client_load import describe_unsent
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.analysis.results.summary import box
 from raftmon.driver.analysis.results.verdict import unread_words
+from raftmon.driver.checkers.availability.rule_windows import rule_windows
+from raftmon.monitor.fidelity import disturbances
 from tests.driver.analysis.results.test_conclusions import HEALTHY, measure
 from tests.driver.analysis.results.test_outages import tell
 
@@ -66,7 +69,7 @@ def test_the_box_of_a_default_run_leaves_room_for_the_prompt_on_a_terminal_of_24
         "ended_ns": 20 * S,
         "checkers": {result.checker: result.as_json() for result in [*HEALTHY, availability]},
         "operations": {"cas": {**ROW, "ok": 1633, "fail": 379, "lost_races": 270}},
-        "faults": [CUT, {**CUT, "did": "killed n2 (leader)", "terms": [2, 3]}],
+        "faults": [CUT, {**CUT, "did": "killed n2 (leader)", "leader_terms": [2, 3]}],
         "incidents": [
             tell(None, 16.0, 17.3, "kill-leader"),
             tell("n3", 6.8, 13.5, "partial-partition"),
@@ -119,14 +122,48 @@ def test_an_unknown_verdict_and_an_idle_rule_name_the_troubleshooting_page():
 
 
 def test_a_fault_is_told_from_when_it_was_in_force():
-    assert "3.0s .. 6.0s  cut n1<->n2" in shown(VALID)
+    assert "3.0s  halves: cut n1<->n2 for 3.0 s" in shown(VALID)
+
+
+def test_a_fault_has_the_terms_of_its_leaders_and_not_those_of_a_candidate_that_was_cut_off():
+    assert "term 2 → 5" not in shown({**VALID, "faults": [{**CUT, "terms": [2, 5], "leader_terms": [2, 2]}]})
+    assert "term 2 → 3" in shown({**VALID, "faults": [{**CUT, "terms": [2, 5], "leader_terms": [2, 3]}]})
+
+
+@pytest.mark.parametrize(
+    ("fields", "is_late"),
+    [({"planned_s": [1.8, 5]}, True), ({"planned_s": [2.9, 5]}, False), ({"planned_s": [0, 5], "when": "vote"}, False)],
+)
+def test_a_fault_that_began_late_says_so(fields, is_late):
+    text = shown({**VALID, "faults": [CUT | fields]})
+    assert ("halves began 1.2 s later than planned" in text) == ("later than planned" in text) == is_late
+
+
+def test_many_faults_are_totals_that_fit_80_columns():
+    faults = [
+        {**CUT, "name": "full-partition-one", "in_force_ns": at * S, "stop_ns": (at + 1) * S} for at in range(1, 7)
+    ]
+    results = {**VALID, "faults": faults, "incidents": [tell(None, 1234.5, 1247.0, "full-partition-one")]}
+    assert re.search(r"full-partition-one +6 +1 \(cluster\) +12.5 s +12.5 s +1234.5 s", shown(results, width=80))
+    assert "cut n1<->n2" not in shown(results)
+    assert shown(results, verbose=True).count("cut n1<->n2 for 1.0 s") == 6
+
+
+@pytest.mark.parametrize(("unsent", "is_shown"), [(9, False), (40, True)])
+def test_a_missed_rate_has_no_warning_if_an_incident_explains_it(unsent, is_shown):
+    counts, config = {"ok": 60 - unsent, "unsent": unsent}, {"rate": 10, "nodes": 3, "clients": 5}
+    warnings = describe_unsent(counts, config, is_disturbed=False)
+    results = {**VALID, "clients": counts, "config": config, "warnings": warnings}
+    assert "raise --clients" in shown(results, width=200)
+    text = shown({**results, "incidents": [tell("n3", 0.2, 6.0, "rule black_hole")]}, width=200)
+    assert ("raise --clients" in text) == is_shown
 
 
 def test_a_cut_names_the_leader_that_it_hit(tmp_path):
     (tmp_path / "events.jsonl").write_text('{"event": "status", "time_ns": 1, "node": "n1", "role": "leader"}\n')
     for nodes in (["n1", "n2"], ["n2", "n3"]):
         text = shown({**VALID, "faults": [{**CUT, "nodes": nodes, "links": ["->".join(nodes)]}]}, folder=str(tmp_path))
-        assert ("n1 was the leader" in text) == ("n1" in nodes)
+        assert ("(leader n1)" in text) == ("n1" in nodes)
 
 
 def test_a_fault_that_acted_when_clients_had_ended_says_so():
@@ -134,7 +171,7 @@ def test_a_fault_that_acted_when_clients_had_ended_says_so():
     ended = {**VALID, "faults": [CUT, late], "ended_ns": 23 * S, "config": {"duration_s": 20.0}}
     text = shown(ended)
     assert text.count("(after the clients had ended)") == 1
-    assert "21.0s .. 22.0s  cut n1<->n2 (after the clients had ended)" in text
+    assert "21.0s  halves: cut n1<->n2 for 1.0 s (after the clients had ended)" in text
 
 
 def test_what_is_wrong_comes_first_with_its_cause_and_the_known_bug():
@@ -169,6 +206,19 @@ def test_a_slow_monitor_has_one_line_and_a_lost_one_too():
     assert "The verdict stands" in text
     assert "monitor  did not end properly" in shown({**VALID, "monitor": None})
     assert "did not end" not in shown({**VALID, "monitor": None, "config": {"monitored": False}})
+
+
+@pytest.mark.parametrize(
+    ("worst_ms", "others", "text"),
+    [
+        (82, [], "20 ms. None was above 82 ms, so the verdict and the outages stand"),
+        (900, [], "20 ms. The verdict stands, the times do not"),
+        (82, ["it had no CPU"], "disturbed: it had no CPU. The verdict stands, the times do not"),
+    ],
+)
+def test_a_disturbance_says_how_far_it_reaches(worst_ms, others, text):
+    monitor = {**VALID["monitor"], "hold_lateness_ms": {"p99": 34.6, "max": worst_ms}}
+    assert text in shown({**VALID, "monitor": monitor, "disturbed": disturbances(monitor) + others}, width=200)
 
 
 def test_two_leaders_are_told_and_terms_of_two_groups_are_not_one():
@@ -213,16 +263,11 @@ def test_nothing_is_said_where_all_was_read_or_nothing_passed():
 
 
 def test_a_rule_of_a_part_of_the_run_is_told_once_and_among_the_faults():
-    window = {
-        "name": "rule r",
-        "did": "rule r: n1->* drop (acted on 9)",
-        "start_ns": 1 * S,
-        "stop_ns": 2 * S,
-        "hits": 9,
-    }
+    window = {"name": "r", "rule": "n1->* drop", "start_ns": 1 * S, "stop_ns": 2 * S, "hits": 9, "links": []}
     rules = {"r": {"packets": 9, "hits": 9}, "other": {"packets": 4, "hits": 4}}
     rules["mine"] = {"packets": 7, "hits": 2, "scripted": True}
-    text = shown({**VALID, "rule_windows": [window], "monitor": {"rules": rules}})
+    monitor = {"rules": rules, "rule_windows": [window]}
+    text = shown({**VALID, "rule_windows": rule_windows(monitor), "monitor": monitor})
     assert text.index("rule r: n1->* drop (acted on 9)") < text.index("cut n1<->n2")  # in the order of time
     assert "r: matched 9" not in text
     assert "other: matched 4, acted on 4" in text
