@@ -66,7 +66,7 @@ def enter(argv: Sequence[str] | None = None) -> None:
     if argv is None and len(os.listdir("/proc/self/task")) == 1:
         sys.stdout.flush()
         sys.stderr.flush()
-        status = sandbox_init.fork_inside()
+        status = sandbox_init.fork_inside(answers_ctrl_z=True)
         if status is not None:
             hand_over_checkout()  # the process inside may have been killed before it could
             os._exit(status)  # the process inside has done all the work

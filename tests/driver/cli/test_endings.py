@@ -3,6 +3,7 @@
 import os
 import shlex
 import subprocess
+import sys
 
 import pytest
 
@@ -66,3 +67,13 @@ def test_a_reader_that_stops_reading_does_not_hold_up_the_run(tmp_path):
 
     assert process.returncode == 0
     assert b"VALID" in output
+
+
+@pytest.mark.sandbox
+def test_ctrl_z_is_answered():
+    program = "from raftmon.setup.process.sandbox import enter; enter(); print('inside'); input()"
+    with Terminal([sys.executable, "-c", program]) as terminal:
+        terminal.wait_for("inside")
+        terminal.wait_for(lambda _: terminal.send("\x1a") or "Ctrl-Z does not stop a cluster" in terminal.words)
+        terminal.send("\n")
+        assert terminal.wait() == 0
