@@ -13,7 +13,6 @@ from raftmon.driver.analysis.faults import Fault, InForce, list_faults
 from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.operation import NEVER
-from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import counted, format_duration
 from raftmon.driver.storage.stored_results import StoredResults
 from raftmon.monitor.stored_counters import StoredCounters
@@ -123,9 +122,9 @@ def _summarize(outages: Sequence[Incident]) -> tuple[str, ...]:
         return "none", "", "", ""
     longest = max(outages, key=lambda each: each.ms)
     return (
-        f"{len(outages):,} ({'node' if longest.node else 'cluster'})",
+        f"{len(outages):,}{' (node)' if longest.node else ''}",
         format_duration(statistics.median(each.ms for each in outages)),
-        qualify(format_duration(longest.ms), at_least=longest.at_least),
+        ("≥ " if longest.at_least else "") + format_duration(longest.ms),
         f"{longest.start_s:z.1f} s",
     )
 

@@ -54,7 +54,7 @@ def test_more_than_five_faults_have_totals_by_kind():
     totals = total_faults(results, faults, outages)
     assert totals.sentence == "6 faults; 3 outages of the whole cluster, 7.0 s in all (7.0% of the run)"
     assert totals.rows == [
-        ("pause", "3", "3 (cluster)", "1.6 s", "4.4 s", "20.0 s"),
+        ("pause", "3", "3", "1.6 s", "4.4 s", "20.0 s"),
         ("cut", "2", "1 (node)", "25.0 s", "25.0 s", "40.0 s"),
         ("harmless", "1", "none", "", "", ""),
     ]

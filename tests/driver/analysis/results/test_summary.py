@@ -144,7 +144,7 @@ def test_many_faults_are_totals_that_fit_80_columns():
         {**CUT, "name": "full-partition-one", "in_force_ns": at * S, "stop_ns": (at + 1) * S} for at in range(1, 7)
     ]
     results = {**VALID, "faults": faults, "incidents": [tell(None, 1234.5, 1247.0, "full-partition-one")]}
-    assert re.search(r"full-partition-one +6 +1 \(cluster\) +12.5 s +12.5 s +1234.5 s", shown(results, width=80))
+    assert re.search(r"full-partition-one +6 +1 +12.5 s +12.5 s +1234.5 s", shown(results, width=80))
     assert "cut n1<->n2" not in shown(results)
     assert shown(results, verbose=True).count("cut n1<->n2 for 1.0 s") == 6
 
