@@ -13,6 +13,7 @@ EXIT_INVALID = 1
 EXIT_UNKNOWN = 2
 EXIT_USAGE = 64
 EXIT_INTERNAL = 70
+EXIT_BROKEN_PIPE = 141  # 128 + SIGPIPE; not 0, because the remaining tests have not run
 
 NEEDS_LINUX = "this needs Linux: open the checkout in its dev container (docs/install.md), or try `make demo`"
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)

@@ -13,7 +13,7 @@ from raftmon.adapters.contract import Context, ContractCluster, run_contract
 from raftmon.adapters.contract_results import report_checks, report_error
 from raftmon.adapters.registry import system
 from raftmon.driver.storage.scratch_run import open_scratch_run
-from raftmon.setup.errors import EXIT_INVALID, EXIT_VALID, RaftmonError
+from raftmon.setup.errors import EXIT_BROKEN_PIPE, EXIT_INVALID, EXIT_VALID, RaftmonError
 from raftmon.setup.process.limits import START_S
 from raftmon.setup.process.sandbox import enter
 
@@ -43,7 +43,7 @@ def main() -> int:
             scratch.has_failed = any(result.kept is False for result in results)
     except BrokenPipeError:  # the reader of our output went away (… | head)
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
-        return EXIT_VALID
+        return EXIT_BROKEN_PIPE
     except RaftmonError as error:
         return report_error(arguments.append_json, error)
     report_checks(arguments.append_json, results)

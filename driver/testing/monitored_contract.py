@@ -17,12 +17,13 @@ from raftmon.adapters.contract_results import CheckResult, report_checks, report
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.registry import system
 from raftmon.driver.run.cluster.health import await_together
+from raftmon.driver.run.interruption import redirect_unread
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.scratch_run import open_scratch_run
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.file_listing import provoke_messages, read_listing
 from raftmon.driver.testing.start import start_cluster
-from raftmon.setup.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError, RaftmonError
+from raftmon.setup.errors import EXIT_BROKEN_PIPE, EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID, InputError, RaftmonError
 from raftmon.setup.process.sandbox import enter
 
 _NAME = "nodes_serve_behind_the_monitor"
@@ -44,10 +45,13 @@ def main() -> int:
         if arguments.list:
             return _list_understanding(arguments)
         result = _check_promise(arguments)
+        print(result, flush=True)
+    except BrokenPipeError:
+        redirect_unread(sys.stdout.fileno())
+        return EXIT_BROKEN_PIPE
     except RaftmonError as error:
         return report_error(arguments.append_json, error)
 
-    print(result, flush=True)
     report_checks(arguments.append_json, [result])
     return EXIT_INVALID if result.kept is False else EXIT_VALID
 

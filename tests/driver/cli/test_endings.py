@@ -41,7 +41,7 @@ def test_ctrl_c_shows_a_verdict_on_the_terminal(tmp_path, pipe):
 
 def test_a_closed_pipe_changes_no_exit_status(tmp_path):
     assert run_unread(*RUN, "--duration", "1", cwd=tmp_path) == 0
-    assert run_unread("runs", cwd=tmp_path) == 0
+    assert run_unread("runs", cwd=tmp_path) == run_unread("--help", cwd=tmp_path) == 0
     assert run_unread("run", "--nodes", "0", cwd=tmp_path) == 64
 
     (tmp_path / "stale.jsonl").write_text(
@@ -67,6 +67,11 @@ def test_a_reader_that_stops_reading_does_not_hold_up_the_run(tmp_path):
 
     assert process.returncode == 0
     assert b"VALID" in output
+
+
+@pytest.mark.sandbox
+def test_a_contract_that_a_closed_pipe_ends_is_neither_kept_nor_broken(tmp_path):
+    assert run_unread("test", "adapter", "memory", cwd=tmp_path) == 141
 
 
 @pytest.mark.sandbox
