@@ -57,6 +57,9 @@ class RuleHitsRow(TypedDict):
     first_ns: int
     last_ns: int
     hits: int
+    start_ns: NotRequired[int]
+    stop_ns: NotRequired[int | None]
+    longest_delay_s: NotRequired[float]
     hit_links: NotRequired[list[str]]
     mechanisms: NotRequired[list[str]]
 

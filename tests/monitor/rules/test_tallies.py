@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from raftmon.monitor.packets.view import UDP
-from raftmon.monitor.rules.actions.kinds import Call, Delay, Drop, Forge, Kill
+from raftmon.monitor.rules.actions.kinds import Accept, Call, Delay, Drop, Forge, Kill
 from raftmon.monitor.rules.conditions import ALWAYS
 from raftmon.monitor.rules.language import parse_rule, ruleset_from_items, with_items
 from raftmon.monitor.rules.replay import craft
@@ -105,3 +105,15 @@ def test_an_action_on_a_message_does_not_look_like_a_bad_link(action, mechanisms
     footprint.add_message_action(action)
 
     assert footprint.to_json()["mechanisms"] == mechanisms
+
+
+@pytest.mark.parametrize(("second", "delay_s"), [(Accept(), 0.001), (Delay(300), 0.3), (Drop(), None)])
+def test_a_function_has_its_window_and_its_longest_delay(second, delay_s):
+    call = Call(lambda view: second if view.now_ns > 2_000_000 else Delay(1))
+    engine = engine_with(Rule("mine", ALWAYS, call, from_ms=1, until_ms=5000))
+    engine.clock.zero_ns = 0
+    for now_ns in (2_000_000, 1_000_000_000):
+        engine.chain(0)(PACKET, now_ns)
+
+    (span,) = engine.list_hit_spans()
+    assert (span["start_ns"], span["stop_ns"], span.get("longest_delay_s")) == (1_000_000, 5_000_000_000, delay_s)
