@@ -25,7 +25,7 @@ from raftmon.setup.util.events import (
     WorkloadBegan,
 )
 from raftmon.setup.util.mechanisms import Mechanism
-from raftmon.setup.util.run_log import RunLog
+from raftmon.setup.util.run_log import Halt, RunLog
 
 _LONGEST_START_NS = 500_000_000  # from a fault's first rule to its record
 _LONGEST_TITLE = 70
@@ -132,7 +132,7 @@ def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -
         if each.started.fault not in known:
             rows.append({**vars(each), "name": each.started.fault, "did": each.started.sentence})
 
-    steps = list(_list_logged_steps(log))
+    steps = list(_list_logged_steps(log, counters))
     rules = []
     with contextlib.suppress(TypeError, KeyError):  # counters that raftmon did not write
         rules = list(_list_rules(counters, log))
@@ -257,7 +257,7 @@ def _list_rules(counters: StoredCounters, log: RunLog) -> Iterator[Fault]:
             yield _read_hits(span, log)
 
 
-def _list_logged_steps(log: RunLog) -> Iterator[Fault]:
+def _list_logged_steps(log: RunLog, counters: StoredCounters) -> Iterator[Fault]:
     """Yield each signal that halted a node, and each cut that the monitor did not make."""
     for halts, mechanism in ((log.downtimes, Mechanism.KILL), (log.pauses, Mechanism.PAUSE)):
         for halt in (each for each in halts if not isinstance(each.cause, NodeDied)):
@@ -265,12 +265,25 @@ def _list_logged_steps(log: RunLog) -> Iterator[Fault]:
                 name, did = f"rule {halt.cause.rule}", f"rule {halt.cause.rule} {halt.cause.what} {halt.node}"
             else:
                 name, did = f"{_VERBS[type(halt.cause)]}-{halt.node}", f"{halt.node} {halt.predicate}"
-            cut = Cut(halt.signalled_ns, halt.stop_ns, frozenset([halt.node]))
-            yield Fault(name, *cut[:2], did, nodes=cut.ends, mechanisms=frozenset([mechanism]), cuts=(cut,))
+            cut = Cut(_find_silenced_ns(halt, counters), halt.stop_ns, frozenset([halt.node]))
+            step = Fault(name, halt.signalled_ns, halt.stop_ns, did)
+            yield step._replace(nodes=cut.ends, mechanisms=frozenset([mechanism]), cuts=(cut,))
     for each in log.sender_cuts:
         did = f"cut {', '.join(each.links)} at the sender"
         fault = _read_row({**vars(each), "name": "cut", "did": did, "mechanisms": [Mechanism.LOSS]})
         yield fault._replace(cuts=_list_cuts(fault.periods, each.links))
+
+
+def _find_silenced_ns(halt: Halt, counters: StoredCounters) -> int:
+    """Return since when a halted node was out of reach. A kill first cuts its links, and that may take a while."""
+    with contextlib.suppress(TypeError, KeyError):  # counters that raftmon did not write
+        for row in counters.get("rule_windows") or ():
+            if (
+                row["name"] == _OF_A_DEAD_NODE + halt.node
+                and 0 < halt.signalled_ns - row["start_ns"] < 2 * _LONGEST_START_NS
+            ):
+                return row["start_ns"]
+    return halt.signalled_ns
 
 
 def _is_part_of(step: Fault, fault: Fault, requested_ns: int) -> bool:

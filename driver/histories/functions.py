@@ -104,6 +104,9 @@ MUTATING = FILLED_IN | functions_with_effect("delete") | COUNTING.keys()
 (A delete may return the deleted value, and a counter its new one.)
 """
 
+STORING = FILLED_IN - {"remove"} | COUNTING.keys() | words("txn transact transfer send create update grant attach")
+"""Functions that need room for new data. A full database may still delete."""
+
 _QUEUE_FUNCTION_PAIRS = (
     "put take", "offer poll", "offer take", "send receive", "send recv", "produce consume", "publish consume",
     "publish receive", "publish deliver", "publish next-message", "lpush rpop", "rpush lpop",

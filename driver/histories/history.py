@@ -171,6 +171,7 @@ class Columns:
     places: list[tuple[str | None, str | None]]
     rare: dict[int, dict[str, Any]] = field(default_factory=dict)
     clients: dict[int, NamedProcess] = field(default_factory=dict)
+    ended_ns: Integers | None = None  # as ``return_ns``, but also for an unknown outcome, if the file has its time
 
     def __len__(self) -> int:
         return len(self.value)

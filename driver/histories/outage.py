@@ -13,6 +13,7 @@ class Outage:
 
     ``node`` is the one that the clients asked, or None for the whole cluster. With ``at_least``, no answer came before
     the clients stopped. In a recording without clients, ``of_clients`` is false, and it is a time without a leader.
+    With ``of_writes``, only the writes failed.
     """
 
     node: str | None
@@ -20,6 +21,7 @@ class Outage:
     end_s: float
     at_least: bool = False
     of_clients: bool = True
+    of_writes: bool = False
 
     @property
     def ms(self) -> float:
@@ -32,7 +34,7 @@ class Outage:
 
     def describe(self) -> str:
         """Return one line on who was affected, and when. It has no end, which rounding could set against the length."""
-        lack = "served no client"
+        lack = "accepted no write" if self.of_writes else "served no client"
         if not self.of_clients:
             lack = "answered no leader" if self.node else "had no leader with a majority"
         length, when = format_duration(self.ms), f"starting at {self.start_s:z.1f} s"

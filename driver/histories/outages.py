@@ -14,6 +14,8 @@ from raftmon.setup.util.numeric_order import sort_numerically
 
 OUTAGE_MS = 500.0
 """The shortest time without an answer that counts as an outage."""
+_PROMPT_SHARE = 0.9  # of the timeout. A later error may only report that
+_ERROR_LENGTH = 200
 _ROUNDING_NS = 100_000  # of the times of an outage
 SESSIONS = ("watch", "observe")
 """Functions that end by the client's clock, and succeed even if the server sends nothing."""
@@ -89,6 +91,35 @@ class Requests(NamedTuple):
     is_answered: NDArray[np.bool_]
     is_failed_cas: NDArray[np.bool_]
     asked: Integers  # a number for each node, or -1 for all
+    rows: Integers  # in ``columns``, or -1 for the wait of a program
+    columns: Columns
+    timeout_ns: int
+
+    def find_node(self, position: int) -> str | None:
+        """Return the node that a request went to."""
+        return None if self.asked[position] < 0 else self.columns.places[self.asked[position]][0]
+
+    def find_end_ns(self, position: int) -> int:
+        """Return when a request ended. One with an unknown outcome may have ended before its timeout."""
+        if self.columns.ended_ns is None or self.rows[position] < 0:
+            return int(self.until_ns[position])
+        return int(min(self.until_ns[position], self.columns.ended_ns[self.rows[position]]))
+
+    def find_error(self, position: int) -> str:
+        """Return the error with which a request ended before its timeout, or nothing."""
+        is_prompt = self.find_end_ns(position) - int(self.call_ns[position]) < _PROMPT_SHARE * self.timeout_ns
+        error = self.columns.rare.get(int(self.rows[position]), {}).get("error")
+        return str(error)[:_ERROR_LENGTH] if error and is_prompt and not self.is_answered[position] else ""
+
+    def find_answering_node(self, time_ns: int) -> str | None:
+        """Return the node whose answer ended an outage at this time."""
+        rows = self.select_calls(time_ns - 2 * self.timeout_ns, time_ns)
+        ending = rows[self.is_answered[rows] & (np.abs(self.until_ns[rows] - time_ns) <= _ROUNDING_NS)]
+        return self.find_node(ending[0]) if len(ending) else None
+
+    def select_calls(self, start_ns: int, stop_ns: int) -> Integers:
+        """Return the positions of the requests that began in an outage."""
+        return self._select(start_ns - _ROUNDING_NS, stop_ns)
 
     def find_outages(self, zero_ns: int, least_ms: float) -> Iterator[Outage]:
         """Yield the outages. A call that was open at the last answer says nothing about the time after it."""
@@ -120,11 +151,15 @@ class Requests(NamedTuple):
 
     def has_only_refusals(self, start_ns: int, stop_ns: int) -> bool:
         """Whether only compare-and-sets failed in an outage. Not every client says which of them were conflicts."""
-        rows = self._select(start_ns - _ROUNDING_NS, stop_ns)
+        rows = self.select_calls(start_ns, stop_ns)
         is_prompt = self.until_ns[rows] - self.call_ns[rows] < OUTAGE_MS * 1e6
         return bool(
             np.all(is_prompt & (self.is_failed_cas[rows] | self.is_answered[rows])) and self.is_failed_cas[rows].any()
         )
+
+    def has_only_errors(self, start_ns: int, stop_ns: int) -> bool:
+        """Whether no request of an outage timed out."""
+        return all(self.is_answered[each] or self.find_error(each) for each in self.select_calls(start_ns, stop_ns))
 
     def find_last_pause(self, start_ns: int, stop_ns: int) -> Pause | None:
         """Return the time from an outage's last call in vain to the call that ended it, if that was answered soon."""
@@ -136,7 +171,7 @@ class Requests(NamedTuple):
         rows = rows[(self.call_ns[rows] < asked_ns) & ~self.is_answered[rows]]
         if not len(rows) or stop_ns - asked_ns >= OUTAGE_MS * 1e6:
             return None
-        return Pause(int(self.call_ns[rows].max()), min(int(self.until_ns[rows].max()), asked_ns), asked_ns)
+        return Pause(int(self.call_ns[rows].max()), min(max(map(self.find_end_ns, rows)), asked_ns), asked_ns)
 
     def _select(self, since_ns: int, until_ns: int) -> Integers:
         first, stop = self.call_ns.searchsorted([since_ns, until_ns])
@@ -162,18 +197,22 @@ def read_requests(
     until_ns = np.where(has_returned, columns.return_ns, columns.call_ns + timeout_ns)
     is_cas = np.array([name == "cas" for name in columns.f_names], np.bool_)[columns.f]
     is_failed_cas = is_cas & (columns.outcome == OUTCOME_FAIL)
-    table = np.column_stack((columns.call_ns, until_ns, find_answered(columns), is_failed_cas, asked))
+    table = np.column_stack(
+        (columns.call_ns, until_ns, find_answered(columns), is_failed_cas, np.arange(len(asked)), asked)
+    )
     table = table[~find_sessions(columns)]
     for start_ns, stop_ns, at_least in waits:  # another host may have got a last answer after this one began to wait
         answers_ns = answer_times(history)
         since_ns = answers_ns[answers_ns < stop_ns].max(initial=start_ns)
         is_prolonged = np.any((table[:, 0] < stop_ns + OUTAGE_MS * 1e6) & (table[:, 1] > stop_ns))  # by a request
-        table = np.vstack((table, [since_ns, stop_ns, not (at_least or is_prolonged), False, -1]))
+        table = np.vstack((table, [since_ns, stop_ns, not (at_least or is_prolonged), False, -1, -1]))
     table = table[np.argsort(table[:, 0], kind="stable")]
     if end_ns is None:
         end_ns = int(np.where(has_returned, columns.return_ns, columns.call_ns).max(initial=0))
     end_ns = min(end_ns, int(table[:, 1].max(initial=0)))
 
     for node in (None, *sort_numerically(set(filter(None, nodes)))):
-        call_ns, until_ns, answered, failed_cas, asked = (table[table[:, -1] == nodes.index(node)] if node else table).T
-        yield Requests(node, end_ns, call_ns.copy(), until_ns, answered > 0, failed_cas > 0, asked)
+        own = table[table[:, -1] == nodes.index(node)] if node else table
+        call_ns, until_ns, answered, failed_cas, rows, asked = own.T
+        flags = answered > 0, failed_cas > 0
+        yield Requests(node, end_ns, call_ns.copy(), until_ns, *flags, asked, rows, columns, timeout_ns)

@@ -36,7 +36,7 @@ _FILES_WITH_OPERATIONS = ("history.jsonl", "applications.jsonl", STORES)
 _PLAIN_RESULTS = (
     "valid", "verdicts", "config", "began_ns", "ended_ns", "interrupted", "disturbed", "faults", "rule_windows",
     "outages", "monitor", "operations", "latency_ms", "leader_before", "leader_after", "connection_waits",
-    "node_outages", "incidents",
+    "node_outages",
 )  # fmt: skip
 _OPERATIONS_WITHOUT_DATA = ("noop", "conf_change", "compaction", "alarm", "lease_", "cluster_", "downgrade_")
 _MEMBER_KEYS = ("/0/members/", "/0/version")
@@ -127,6 +127,9 @@ def _replace_all(line: bytes, replacements: Mapping[bytes, bytes]) -> bytes:
 def _drop_evidence(results: Mapping[str, Any]) -> dict[str, Any]:
     """Return the verdicts and the faults, without the sentences and details that may quote an operation."""
     kept = {name: results[name] for name in _PLAIN_RESULTS if name in results}
+    for name in ("incidents", "write_incidents"):
+        if results.get(name) is not None:
+            kept[name] = list(map(_drop_errors, results[name]))
     kept["checkers"] = {
         name: {"valid": row.get("valid"), "sentence": "its evidence is left out"}
         for name, row in results.get("checkers", {}).items()
@@ -134,6 +137,16 @@ def _drop_evidence(results: Mapping[str, Any]) -> dict[str, Any]:
     if test := results.get("test"):
         kept["test"] = {name: test[name] for name in ("name", "title", "outcome", "own_outcome") if name in test}
     return kept
+
+
+def _drop_errors(incident: Mapping[str, Any]) -> dict[str, Any]:
+    """Return an incident without the errors of calls, which its phases and their facts quote."""
+    text, phases = incident["text"], []
+    for phase in incident["phases"]:
+        shown = f"calls ended with an error {_LEFT_OUT}" if phase["kind"] == "errors" else phase["text"]
+        text = text.replace(phase["text"], shown)
+        phases.append({**phase, "text": shown, "evidence": []})
+    return {**incident, "text": text, "phases": phases}
 
 
 def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str] | None) -> None:

@@ -190,6 +190,7 @@ class StoredResults(TypedDict, total=False):
     outages: list[OutageRow]
     node_outages: list[OutageRow]
     incidents: list[dict[str, Any]]
+    write_incidents: list[dict[str, Any]]
     operations: dict[str, dict[str, Any]]
     monitor: dict[str, Any] | None
     config: dict[str, Any]

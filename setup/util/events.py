@@ -234,6 +234,17 @@ class NodeUpgraded(NodeEvent):
     server: str
 
 
+@_event("member changed")
+class MemberChanged(NodeEvent):
+    """The driver has sent the request that gave a node this ``role`` among the members."""
+
+    role: Literal["voter", "learner", "removed"]
+
+    def describe(self) -> str:
+        """Return a few words for a timeline, such as ``n4 made a voter``."""
+        return f"{self.node} removed from the members" if self.role == "removed" else f"{self.node} made a {self.role}"
+
+
 @_event("node refuses clients", "warning")
 class NodeRefusesClients(NodeEvent):
     """A node refuses clients while others serve them. ``said`` is its error."""

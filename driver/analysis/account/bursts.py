@@ -5,17 +5,20 @@ from __future__ import annotations
 import sqlite3
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 import orjson
 
 from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.voters import Voters
+from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.raft.message import LEADER_KINDS
+from raftmon.setup.util.events import Status
 from raftmon.setup.util.run_log import RunLog
 
+_T = TypeVar("_T")
 RESPONSES = ("MsgAppResp", "MsgHeartbeatResp")
 _BURST_NS = 50_000_000
 IS_RAFT_GROUP = "(grp != 'election' OR NOT EXISTS (SELECT 1 FROM channels WHERE system = 'zookeeper-election'))"
@@ -109,10 +112,15 @@ class GroupTraffic:
         return arrived_ns
 
 
-def walk_forward(bursts: Sequence[Burst], since_ns: int) -> Iterator[Burst]:
-    """Yield the bursts that were seen from a time on."""
-    first = bisect_left(bursts, since_ns, key=lambda burst: burst.seen_ns)
-    return (bursts[position] for position in range(first, len(bursts)))
+def select_between(records: Sequence[_T], since_ns: int, until_ns: int, key: Callable[[_T], int]) -> Iterator[_T]:
+    """Yield the records from one time to just before another. They must be in the order of ``key``, their time."""
+    first, stop = (bisect_left(records, time_ns, key=key) for time_ns in (since_ns, until_ns))
+    return (records[position] for position in range(first, stop))
+
+
+def walk_forward(bursts: Sequence[Burst], since_ns: int, until_ns: int = NEVER) -> Iterator[Burst]:
+    """Yield the bursts that were seen from one time to just before another."""
+    return select_between(bursts, since_ns, until_ns, key=lambda burst: burst.seen_ns)
 
 
 def walk_back(bursts: Sequence[Burst], before_ns: int) -> Iterator[Burst]:
@@ -129,4 +137,23 @@ def read_groups(
     for row in connection.execute(_BURSTS, (orjson.dumps(list(waits_ns)).decode(),)):
         written_ns = row["MIN(time_ns)"] - waits_ns.get(row["MIN(last_packet)"], 0)
         groups[row["grp"]].append(Burst._make((*row, written_ns)))
+    if len(groups) == 1:  # otherwise, the nodes may report on another group
+        groups = {name: list(_backdate_requests(bursts, log)) for name, bursts in groups.items()}
     return [GroupTraffic(bursts, connection, arrivals, log) for bursts in groups.values()]
+
+
+def _backdate_requests(bursts: Sequence[Burst], log: RunLog) -> Iterator[Burst]:
+    """Yield the bursts. Those that a former leader sent after it had reported that it follows have waited inside it."""
+    leaderships = {(each.node, each.term): each for each in log.leaderships}
+    reports_ns = {(each.node, each.time_ns) for each in log.select(Status) if each.role == "follower"}
+    for burst in bursts:
+        led = leaderships.get((burst.source, burst.term)) if burst.kind in LEADER_KINDS else None
+        if (
+            led
+            and (led.node, led.stop_ns) in reports_ns
+            and not led.contains(burst.seen_ns)
+            and led.start_ns < burst.seen_ns
+        ):
+            yield burst._replace(written_ns=min(burst.written_ns, led.start_ns))
+        else:
+            yield burst

@@ -3,24 +3,26 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Collection, Iterator, Sequence
+from bisect import bisect_right
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
-from raftmon.driver.analysis.account.bursts import Burst
+from raftmon.driver.analysis.account.bursts import Burst, select_between
 from raftmon.driver.analysis.diagnosis.evidence import LeaderOverlap
 from raftmon.driver.analysis.faults import Fault
-from raftmon.driver.histories.operation import NEVER
+from raftmon.driver.analysis.messages.links import Contact, Hold
 from raftmon.driver.histories.outage import Outage
+from raftmon.setup.util.events import MemberChanged
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
 
 MOMENT_NS = 100_000_000
 """Bounds that are closer than this are stated as one time."""
 _CLOCKS_NS = 1_000_000  # between the capture's times and those of the rules
-_HARMLESS_DELAY_S = 0.06  # a read behind another takes eight trips, which then stay below the shortest outage
 
 
 class Role(StrEnum):
@@ -164,10 +166,19 @@ class Stall(NamedTuple):
     target: str
     previous_try_ns: int
     stop_ns: int
+    packet: int = 0
 
     def spans(self, heal_ns: int) -> bool:
         """Whether TCP had last tried before a heal, and tried again after it."""
         return self.previous_try_ns - _CLOCKS_NS <= heal_ns < self.stop_ns
+
+
+class Packets(NamedTuple):
+    """What the packets show beyond their messages. ``stalls`` are by their end, and ``contacts`` by node."""
+
+    stalls: Sequence[Stall] = ()
+    contacts: Mapping[str, Sequence[Contact]] = {}
+    holds: Sequence[Hold] | None = None  # None without the packets
 
 
 class Tenure(NamedTuple):
@@ -179,6 +190,8 @@ class Tenure(NamedTuple):
     stop_ns: int
     voters: Collection[str]
     end: RoleChange | None = None
+    packet: int = 0
+    earliest_ns: int = 0  # if ``start_ns`` is only an upper bound
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -188,7 +201,7 @@ class RaftAccount:
     group: str = ""  # through which the clients' writes go
     roles: Sequence[RoleChange] = ()
     elections: Sequence[Election] = ()
-    refusals: Sequence[Refusal] = ()
+    refusals: Sequence[Refusal] = ()  # in the order of time
     replacements: Sequence[Replacement] = ()
     overlaps: Sequence[LeaderOverlap] = ()
     first_commits_ns: dict[int, int] = field(default_factory=dict)  # by term of ``group``
@@ -202,6 +215,11 @@ class RaftAccount:
         """The leaderships of ``group`` in the order of time."""
         own = (each for each in self.roles if each.group == self.group and each.role is Role.LEADER)
         return sorted(own, key=lambda each: each.latest_ns)
+
+    @cached_property
+    def silent_candidacies(self) -> dict[int, RoleChange]:
+        """The roles that nodes took because they heard no leader, by their time."""
+        return {each.latest_ns: each for each in self.roles if each.reason is Reason.SILENCE}
 
     def list_known_roles(self) -> Iterator[KnownRole]:
         """Yield the roles of each node in turn. Between the bounds of a change, its role is unknown."""
@@ -225,7 +243,21 @@ class RaftAccount:
 
     def find_leader(self, time_ns: int) -> str | None:
         """Return the node that led ``group`` with a majority at a time."""
-        return next((each.node for each in self.tenures if each.start_ns <= time_ns < each.stop_ns), None)
+        tenure = self.find_last_tenure(time_ns)
+        return tenure.node if tenure and time_ns < tenure.stop_ns else None
+
+    def find_last_tenure(self, time_ns: int) -> Tenure | None:
+        """Return the last tenure that had begun by a time."""
+        position = bisect_right(self.tenures, time_ns, key=lambda each: each.start_ns)
+        return self.tenures[position - 1] if position else None
+
+    def select_tenures(self, since_ns: int, until_ns: int) -> Iterator[Tenure]:
+        """Yield the tenures that began in a period."""
+        return select_between(self.tenures, since_ns, until_ns, key=lambda each: each.start_ns)
+
+    def select_elections(self, since_ns: int, until_ns: int) -> Iterator[Election]:
+        """Yield the elections that began in a period."""
+        return select_between(self.elections, since_ns, until_ns, key=lambda each: each.start_ns)
 
     def find_end(self, leadership: RoleChange) -> RoleChange | None:
         """Return the change that ended a leadership, or None."""
@@ -240,6 +272,8 @@ class Account:
     raft: RaftAccount = field(default_factory=RaftAccount)
     log: RunLog = field(default_factory=RunLog)
     faults: Sequence[Fault] = ()
+    members: Collection[str] = ()  # they are taken to vote unless the messages say who does
+    freezes: Sequence[tuple[int, int]] = ()  # see ``list_freezes``
     capture: Path | None = None
     has_gaps: bool = False
     """Whether the recording may lack messages, so that a silence in ``raft`` proves nothing."""
@@ -248,14 +282,24 @@ class Account:
         """Return the start and the end of an outage."""
         return self.zero_ns + round(outage.start_s * 1e9), self.zero_ns + round(outage.end_s * 1e9)
 
-    def list_suspects(self, start_ns: int, stop_ns: int, nodes: Collection[str]) -> list[Fault]:
-        """Return the faults in a period that cut no member off, but may have held up some nodes, or else any."""
-        members = {voter for tenure in self.raft.tenures for voter in tenure.voters}
-        return [
-            each
-            for each in self.faults
-            if each.has_acted and each.start_ns <= stop_ns and start_ns < (each.stop_ns or NEVER)
-            if not any(len(cut.ends) == 1 or cut.ends <= members for cut in each.cuts)
-            if each.mechanisms != {Mechanism.DUPLICATE} and (each.delay_s is None or each.delay_s > _HARMLESS_DELAY_S)
-            if not nodes or each.may_act(nodes, ())
-        ]
+    def list_in_force(self, mechanism: Mechanism, start_ns: int, stop_ns: int) -> list[Fault]:
+        """Return the faults with a mechanism that acted, and were in force at some time in a period."""
+        alike = (each for each in self.faults if mechanism in each.mechanisms and each.has_acted)
+        return [each for each in alike if each.overlaps(start_ns, stop_ns)]
+
+    def list_voters(self, time_ns: int) -> set[str]:
+        """Return the nodes that had a vote at a time. The run's own changes are more exact than the messages."""
+        tenure = self.raft.find_last_tenure(time_ns)
+        has_vote: dict[str, bool] = {}
+        for change in self.member_changes:
+            if change.time_ns <= time_ns:
+                has_vote[change.node] = change.role == "voter"
+            else:
+                has_vote.setdefault(change.node, change.role == "removed")
+        nodes = {*(tenure.voters if tenure else self.members), *has_vote}
+        return {node for node in nodes if has_vote.get(node, True)}
+
+    @cached_property
+    def member_changes(self) -> list[MemberChanged]:
+        """Those that the run made."""
+        return self.log.select(MemberChanged)

@@ -30,6 +30,7 @@ def add_step_downs(
         ending = None
         if change.role is Role.LEADER:
             ending = _find_step_down(traffic, change, following, end_ns or NEVER, uses_status=uses_status)
+            ending = ending and _widen_for_late_requests(traffic, change, ending)
         if ending is None and following is None and change.role in (Role.LEADER, Role.CANDIDATE, Role.PRE_CANDIDATE):
             ending = _find_succession(traffic, change, end_ns or NEVER)
         if ending is not None:
@@ -68,7 +69,7 @@ def _find_step_down(
     status = _find_status(traffic, leader, over_ns) if uses_status else None
     if status is not None:
         over_ns = status.time_ns
-    news = _list_newer_terms(traffic, leader, over_ns)
+    news = _list_newer_terms(traffic, leader, leader.last_sign_ns - MOMENT_NS, over_ns)
     if following is None and status is None and not news:
         return None
 
@@ -103,6 +104,31 @@ def _find_step_down(
     return change
 
 
+def _widen_for_late_requests(traffic: GroupTraffic, leader: RoleChange, ending: RoleChange) -> RoleChange:
+    """Return the end of a leadership. If the leader was silent when a newer term reached it, it may have ended there.
+
+    Its later requests may have waited inside the process, such as behind a sync of its log.
+    """
+    news = _list_newer_terms(traffic, leader, leader.latest_ns, leader.last_sign_ns - MOMENT_NS)
+    if not news or news[0][0] >= leader.last_sign_ns - MOMENT_NS:
+        return ending
+    informed_ns, first = news[0]
+    times_ns = [each.seen_ns for each in _select_requests(traffic, leader) if not each.has_waited]
+    silent_ns = _PUNCTUAL_BEATS * _measure_heartbeat_ns(traffic, leader)
+    for before_ns, after_ns in itertools.pairwise(times_ns):
+        if before_ns <= informed_ns < after_ns and after_ns - before_ns > silent_ns:
+            deposers = (Deposer(first.kind, first.term, first.source),)
+            return replace(
+                ending,
+                earliest_ns=before_ns,
+                last_sign_ns=before_ns,
+                reason=Reason.NEWER_TERM,
+                deposers=deposers,
+                packet=first.packet,
+            )
+    return ending
+
+
 def _grants_pre_vote(traffic: GroupTraffic, leader: RoleChange, silent_ns: int, until_ns: int) -> bool:
     """Whether a leader that had fallen silent supported a rival, before it learned of a newer term."""
     later = walk_forward(traffic.sent[leader.node], leader.last_sign_ns + silent_ns)
@@ -128,7 +154,9 @@ def _find_status(traffic: GroupTraffic, leader: RoleChange, until_ns: int) -> St
     return None
 
 
-def _list_newer_terms(traffic: GroupTraffic, leader: RoleChange, until_ns: int) -> list[tuple[int, Burst]]:
+def _list_newer_terms(
+    traffic: GroupTraffic, leader: RoleChange, since_ns: int, until_ns: int
+) -> list[tuple[int, Burst]]:
     """Return the first message of each connection that would depose a leader, with the time when it was received."""
     news: dict[int, tuple[int, Burst]] = {}
     for burst in walk_forward(traffic.addressed[leader.node], leader.earliest_ns):
@@ -138,7 +166,7 @@ def _list_newer_terms(traffic: GroupTraffic, leader: RoleChange, until_ns: int) 
             continue
         received_ns = traffic.find_received_ns(burst.first_id)
         # An acknowledgement dates a late message, and may follow the reaction to it.
-        if received_ns is not None and leader.last_sign_ns - MOMENT_NS <= received_ns <= until_ns + MOMENT_NS // 2:
+        if received_ns is not None and since_ns <= received_ns <= until_ns + MOMENT_NS // 2:
             news[burst.channel] = (received_ns, burst)
     return sorted(news.values())
 

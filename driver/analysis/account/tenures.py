@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from raftmon.driver.analysis.account.bursts import GroupTraffic, walk_forward
 from raftmon.driver.analysis.account.overlaps import QUERY_NS
 from raftmon.driver.analysis.account.record import RaftAccount, Tenure
 from raftmon.driver.analysis.account.step_downs import find_last_majority_ns
-from raftmon.driver.analysis.faults import Fault
 from raftmon.driver.histories.operation import NEVER
 from raftmon.setup.util.run_log import RunLog
 
@@ -24,22 +23,29 @@ def list_tenures(traffic: GroupTraffic, raft: RaftAccount) -> Iterator[Tenure]:
         later = walk_forward(traffic.bursts, stop_ns)
         if until_ns == NEVER and not any(each.kind in ("MsgVote", "MsgPreVote") for each in later):
             stop_ns = NEVER
-        yield Tenure(leader.node, leader.term, leader.latest_ns, stop_ns, traffic.list_voters(leader.last_sign_ns), end)
+        voters = traffic.list_voters(leader.last_sign_ns)
+        earliest_ns = 0 if leader.is_dated else leader.earliest_ns
+        yield Tenure(leader.node, leader.term, leader.latest_ns, stop_ns, voters, end, leader.packet or 0, earliest_ns)
 
 
 def list_reported_tenures(
-    log: RunLog, faults: Sequence[Fault], members: Sequence[str], recoveries_ns: Sequence[int]
+    log: RunLog, members: Collection[str], outages: Sequence[tuple[int, int]]
 ) -> Iterator[Tenure]:
-    """Yield tenures from the nodes' reports, for a run without messages. One ends with the last fault on its leader.
+    """Yield tenures from the nodes' reports, for a run without messages.
 
-    A report comes late, so a tenure begins with the end of an outage (``recoveries_ns``) since the query before.
+    A report comes late. So if one of the cluster's ``outages`` ended since the query before, it lies between the two
+    tenures. Otherwise, a tenure's start is known only within bounds.
     """
+
+    def find_outage(reported_ns: int) -> tuple[int, int] | None:
+        return next((each for each in outages if each[0] < reported_ns < each[1] + QUERY_NS), None)
+
     reports = [next(same) for _, same in itertools.groupby(log.leaderships, key=lambda each: (each.node, each.term))]
     for report, successor in itertools.zip_longest(reports, reports[1:]):
+        start_ns, earliest_ns = report.start_ns, report.start_ns - QUERY_NS
+        if (before := find_outage(report.start_ns)) and before[1] < start_ns:
+            start_ns, earliest_ns = before[1], 0
         stop_ns = NEVER
         if successor is not None:
-            stop_ns = min(report.stop_ns or NEVER, successor.start_ns)
-            onsets_ns = (each.start_ns for each in faults if each.may_act([report.node], ()))
-            stop_ns = max((each for each in onsets_ns if report.start_ns < each <= stop_ns), default=stop_ns)
-        served_ns = (each for each in recoveries_ns if 0 < report.start_ns - each < QUERY_NS)
-        yield Tenure(report.node, report.term, max(served_ns, default=report.start_ns), stop_ns, members)
+            stop_ns = min(report.stop_ns or NEVER, successor.start_ns, *(find_outage(successor.start_ns) or ()))
+        yield Tenure(report.node, report.term, start_ns, max(start_ns, stop_ns), members, earliest_ns=earliest_ns)

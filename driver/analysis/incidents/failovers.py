@@ -5,130 +5,222 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator, Sequence
 
-from raftmon.driver.analysis.account.bursts import Burst, walk_forward
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, RaftAccount, Reason, Tenure
-from raftmon.driver.analysis.incidents.obstacles import Obstacle, find_culprits
+from raftmon.driver.analysis.account.bursts import RESPONSES, Burst, select_between, walk_back, walk_forward
+from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Election, Reason, Tenure
+from raftmon.driver.analysis.incidents.obstacles import (
+    NO_END,
+    Fact,
+    Obstacle,
+    PeriodIndex,
+    Strength,
+    cite,
+    find_culprits,
+    find_strongest,
+    list_causes,
+)
 from raftmon.driver.analysis.incidents.record import PhaseKind
+from raftmon.driver.analysis.incidents.recovery import cite_victory
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.histories.outages import OUTAGE_MS
-from raftmon.driver.quantities import counted, enumerated
+from raftmon.driver.quantities import counted, enumerate_nodes
 from raftmon.setup.util.mechanisms import Mechanism
-from raftmon.setup.util.numeric_order import sort_numerically
 
 _CAMPAIGNS = ("MsgPreVote", "MsgVote")
+_VOTES = ("MsgPreVoteResp", "MsgVoteResp")
 
 
-def list_failovers(account: Account, obstacles: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Yield the parts of each time from a leader's last majority to the first commit of the next."""
+def list_failovers(account: Account, acts: PeriodIndex[Obstacle]) -> Iterator[Obstacle]:
+    """Yield the parts of each time from a leader's last majority to the first commit of the next.
+
+    ``acts`` has what faults and rules did, and the backoffs after them.
+    """
     raft = account.raft
-    cuts = [each for each in obstacles if each.kind in (PhaseKind.FAULT, PhaseKind.BACKOFF)]
     victories = {(each.victory.node, each.victory.latest_ns): each for each in raft.elections if each.victory}
     for old, new in itertools.zip_longest(raft.tenures, raft.tenures[1:]):
-        led_ns = new.start_ns if new else NEVER
-        election = new and victories.get((new.node, new.start_ns))
-        won_ns = election.start_ns if election else led_ns
-        campaigns = _list_campaigns(raft, old, won_ns, cuts)
-        timeout_ns = campaigns[0].seen_ns if campaigns else won_ns
-        is_transfer = election and election.candidacy.reason is Reason.TRANSFER
-        loss, causes = _explain_loss(account, old, timeout_ns, cuts, is_transfer=bool(is_transfer))
+        if old.stop_ns < NEVER:
+            yield from _Failover(account, acts, old, new, new and victories.get((new.node, new.start_ns))).divide()
 
-        if not election and (new or not raft.elections):
-            text = f"the failover from {old.node} to {new.node}" if new else f"no leader was seen after {old.node}"
-            if new and new.node == old.node:
-                text = f"no leader, until {old.node} led again"
-            yield Obstacle(PhaseKind.FAILOVER, old.stop_ns, led_ns, text, causes)
-            continue
-        if not is_transfer:
-            silent_ns = _find_silence_ns(account, old, timeout_ns, causes)
-            yield Obstacle(PhaseKind.NO_MAJORITY, old.stop_ns, silent_ns, "no leader heard a majority", causes)
-            was_deposed = old.end is not None and old.end.latest_ns < timeout_ns - MOMENT_NS
+
+class _Failover:
+    """The time from the ``old`` tenure to the ``new`` one, which ``election`` began if the messages show it."""
+
+    def __init__(
+        self, account: Account, acts: PeriodIndex[Obstacle], old: Tenure, new: Tenure | None, election: Election | None
+    ) -> None:
+        self._account = account
+        self._raft = account.raft
+        self._acts = acts
+        self._old, self._new, self._election = old, new, election
+        self._is_transfer = election is not None and election.candidacy.reason is Reason.TRANSFER
+
+    def divide(self) -> Iterator[Obstacle]:
+        """Yield its phases."""
+        old, new = self._old, self._new
+        lost = Fact(old.stop_ns, f"{old.node} last had a majority")
+        led = won = cite_victory(new) if new else NO_END
+        if self._election:
+            candidacy = self._election.candidacy
+            first = next(walk_forward(self._raft.bursts, self._election.start_ns), None)
+            packet = first.packet if first and first.source == candidacy.node else 0
+            won = Fact(self._election.start_ns, f"{candidacy.node} campaigned for term {candidacy.term}", packet)
+        campaigns = self._list_campaigns(won.time_ns)
+        timeout = cite(campaigns[0]) if campaigns else won
+        loss, culprits = self._explain_loss(timeout.time_ns)
+        causes, grounds = list_causes(culprits), tuple(each.begin for each in culprits)
+
+        if not self._election and (new or not self._raft.elections):
+            yield Obstacle(PhaseKind.FAILOVER, lost, led, self._describe_unseen_election(), causes, grounds=grounds)
+            return
+        if not self._is_transfer:
+            silence = min(max([lost, *self._list_last_contacts(timeout.time_ns, culprits)]), timeout)
+            yield Obstacle(PhaseKind.NO_MAJORITY, lost, silence, "no leader heard a majority", causes, grounds=grounds)
+            was_deposed = old.end is not None and old.end.latest_ns < timeout.time_ns - MOMENT_NS
             text = f"the election timeout{loss if was_deposed else ''}"
-            yield Obstacle(PhaseKind.ELECTION_TIMEOUT, silent_ns, timeout_ns, text, causes)
+            yield Obstacle(PhaseKind.ELECTION_TIMEOUT, silence, timeout, text, causes, grounds=grounds)
         if campaigns:
-            is_sudden = timeout_ns - old.stop_ns < OUTAGE_MS * 1e6  # the clients may not notice the timeout
-            yield _explain_failures(account, campaigns, won_ns, causes, loss if is_sudden else "")
+            is_sudden = timeout.time_ns - old.stop_ns < OUTAGE_MS * 1e6  # the clients may not notice the timeout
+            yield self._explain_failures(campaigns, won, causes, loss if is_sudden else "")
         if new:
-            text = f"the {'handover to' if is_transfer else 'election of'} {new.node} in term {new.term}"
-            commit_ns = raft.first_commits_ns.get(new.term)
-            text += ", and its first commit" if commit_ns else ""
-            yield Obstacle(
-                PhaseKind.ELECTION, old.stop_ns if is_transfer else won_ns, commit_ns or led_ns, text, causes
-            )
+            text = f"the {'handover to' if self._is_transfer else 'election of'} {new.node} in term {new.term}"
+            end = led
+            if commit_ns := self._raft.first_commits_ns.get(new.term):
+                text, end = f"{text}, and its first commit", Fact(commit_ns, f"{new.node} announced its first commit")
+            begin = lost if self._is_transfer else won
+            yield Obstacle(PhaseKind.ELECTION, begin, led, text, causes, grounds=(won,))
+            yield Obstacle(PhaseKind.ELECTION, led, end, text, causes, strength=Strength.HOLDS_UP)
 
+    def _describe_unseen_election(self) -> str:
+        old, new = self._old, self._new
+        if new is None:
+            return f"no leader was seen after {old.node}"
+        text = f"the failover from {old.node} to {new.node}"
+        if new.node == old.node:
+            text = f"no leader, until {old.node} led again"
+        is_reported = not self._raft.bursts and 0 < old.term < new.term
+        if is_reported and new.start_ns - old.stop_ns >= OUTAGE_MS * 1e6:  # a handover takes only a moment
+            text += f": the election timeout and the election of term {new.term}"
+        return text
 
-def _find_silence_ns(account: Account, old: Tenure, timeout_ns: int, causes: tuple[str, ...]) -> int:
-    """Return since when only the timers were awaited: the leader was not heard, and no fault hid earlier campaigns."""
-    raft = account.raft
-    times_ns = [each.unheard_since_ns or 0 for each in raft.roles if each.latest_ns == timeout_ns]
-    for fault in account.list_suspects(old.stop_ns, timeout_ns, ()):
-        later = (each for each in walk_forward(raft.bursts, old.stop_ns) if each.kind in _CAMPAIGNS and each.has_waited)
-        hidden = (each for each in later if each.written_ns < timeout_ns and each.source != old.node)
-        if fault.name in causes and (timeout_ns >= (fault.stop_ns or NEVER) or any(hidden)):
-            times_ns.append(fault.stop_ns or NEVER)
-    return min(max([old.stop_ns, *times_ns]), timeout_ns)
+    def _list_last_contacts(self, timeout_ns: int, culprits: Sequence[Obstacle]) -> Iterator[Fact]:
+        """Yield the facts before which more than the timers was awaited: the leader was heard, or campaigns hidden."""
+        if role := self._raft.silent_candidacies.get(timeout_ns):
+            yield Fact(role.unheard_since_ns or 0, f"{role.node} last heard the leader")
+        later = walk_forward(self._raft.bursts, self._old.stop_ns, self._new.stop_ns if self._new else NEVER)
+        hidden = (each for each in later if each.kind in _CAMPAIGNS and each.has_waited)
+        if any(each.written_ns < timeout_ns and each.source != self._old.node for each in hidden):
+            yield from (each.end for each in culprits if each.strength is not Strength.BLOCKS)
 
+    def _select_blocks(self, since_ns: int, until_ns: int) -> list[Obstacle]:
+        return [each for each in self._acts.select(since_ns, until_ns) if each.strength is Strength.BLOCKS]
 
-def _list_campaigns(raft: RaftAccount, old: Tenure, until_ns: int, cuts: Sequence[Obstacle]) -> list[Burst]:
-    """Return the first request of each round after a tenure. A node that is cut off does not hold the others up."""
-    campaigns = []
-    last: dict[str, Burst] = {}
-    for burst in itertools.takewhile(lambda each: each.seen_ns < until_ns, walk_forward(raft.bursts, old.stop_ns)):
-        if burst.kind not in _CAMPAIGNS or burst.has_waited:
-            continue
-        before, last[burst.source] = last.get(burst.source), burst
-        if before is not None:
-            is_second_half = burst.kind == "MsgVote" and (before.kind == "MsgPreVote" or before.term == burst.term)
-            if is_second_half or burst.seen_ns - before.seen_ns <= MOMENT_NS:
+    def _list_campaigns(self, until_ns: int) -> list[Burst]:
+        """Return the first request of each round. A node that is cut off does not hold the others up."""
+        campaigns = []
+        last: dict[str, Burst] = {}
+        for burst in walk_forward(self._raft.bursts, self._old.stop_ns, until_ns):
+            if burst.kind not in _CAMPAIGNS or burst.has_waited:
                 continue
-        active = [each for each in cuts if each.start_ns <= burst.seen_ns < each.stop_ns]
-        if not find_culprits(active, None, burst.source, old.voters):
-            campaigns.append(burst)
-    return campaigns
+            before, last[burst.source] = last.get(burst.source), burst
+            if before is not None:
+                is_second_half = burst.kind == "MsgVote" and (before.kind == "MsgPreVote" or before.term == burst.term)
+                if is_second_half or burst.seen_ns - before.seen_ns <= MOMENT_NS:
+                    continue
+            blocks = self._select_blocks(burst.seen_ns, burst.seen_ns)
+            if not find_culprits(blocks, None, burst.source, self._account.list_voters(burst.seen_ns)):
+                campaigns.append(burst)
+        return campaigns
 
+    def _explain_loss(self, until_ns: int) -> tuple[str, list[Obstacle]]:
+        """Return a clause on how the old leader lost its majority, and the acts that led to that."""
+        old = self._old
+        until_ns = min(until_ns, old.end.latest_ns if old.end else NEVER)
+        if self._is_transfer and (movers := self._account.list_in_force(Mechanism.TRANSFER, old.stop_ns, until_ns)):
+            names = {each.name for each in movers}
+            earlier = self._acts.select(movers[0].start_ns, until_ns)
+            return "", [each for each in earlier if not names.isdisjoint(each.causes)]
 
-def _explain_loss(
-    account: Account, old: Tenure, until_ns: int, cuts: Sequence[Obstacle], *, is_transfer: bool
-) -> tuple[str, tuple[str, ...]]:
-    """Return a clause on how a leader lost its majority, and the names of what led to that."""
-    until_ns = min(until_ns, old.end.latest_ns if old.end else NEVER)
-    meanwhile = [each for each in cuts if each.start_ns <= until_ns and old.stop_ns < each.stop_ns]
-    culprits = find_culprits(meanwhile, None, old.node, old.voters)
-    clause = ""
-    if not culprits and not is_transfer and old.end and old.end.deposers:
-        rival = old.end.deposers[0]
-        clause = f", after {rival.source} deposed {old.node} with term {rival.term}"
-        earlier = [each for each in cuts if each.ends & {rival.source, old.node} and each.start_ns < until_ns]
-        culprits = sorted((each for each in earlier if each.stop_ns > old.start_ns), key=lambda each: each.stop_ns)[-1:]
-    suspects = account.list_suspects(old.stop_ns, until_ns, [old.node])
-    if culprits:
-        cut_ns = until_ns if clause else min(each.start_ns for each in culprits)
-        before = (each.name for each in suspects if old.stop_ns - MOMENT_NS <= each.start_ns < cut_ns)
-        return clause, (*before, *(name for each in culprits for name in each.causes))
-    movers = [each for each in suspects if is_transfer and Mechanism.TRANSFER in each.mechanisms]
-    return clause, tuple(each.name for each in movers or suspects)
+        meanwhile = self._acts.select(old.stop_ns, until_ns)
+        voters = self._account.list_voters(until_ns)
+        if culprits := find_strongest(meanwhile, None, old.node, voters):
+            first_ns = min(each.start_ns for each in culprits)
+            earlier = [each for each in meanwhile if old.stop_ns - MOMENT_NS <= each.start_ns < first_ns - MOMENT_NS]
+            return "", find_strongest(earlier, None, old.node, voters) + culprits
+        if self._is_transfer or not old.end or not old.end.deposers:
+            return "", []
 
+        deposer = old.end.deposers[0]
+        rivals = {
+            each.source for each in walk_forward(self._raft.bursts, old.stop_ns, until_ns) if each.kind in _CAMPAIGNS
+        }
+        for rival in sorted({deposer.source, *rivals}):
+            silent_ns = self._find_last_response_ns(rival, until_ns)
+            culprits += find_strongest(self._acts.select(silent_ns, until_ns), rival, old.node, [old.node])
+        return f", after {deposer.source} deposed {old.node} with term {deposer.term}", culprits
 
-def _explain_failures(
-    account: Account, campaigns: Sequence[Burst], stop_ns: int, causes: tuple[str, ...], loss: str
-) -> Obstacle:
-    """Return the phase of failed elections, with the reasons that their messages show."""
-    raft = account.raft
-    start_ns = campaigns[0].seen_ns
-    candidates = sort_numerically({each.source for each in campaigns})
-    reasons = []
-    for refusal in raft.refusals:
-        if refusal.group != raft.group or refusal.candidate not in candidates:
-            continue
-        if start_ns <= refusal.time_ns < stop_ns:
-            if refusal.longer_log:
-                reasons.append(f"the log of {refusal.candidate} was behind")
-            else:
-                reasons.append("the votes were split" if refusal.voted_for else f"{refusal.voter} refused its vote")
-    has_lost_votes = any(each.lost_voters and start_ns <= each.start_ns < stop_ns for each in raft.elections)
-    if has_lost_votes or not reasons:
-        reasons.append(
-            "votes were lost" if has_lost_votes else f"no majority answered {enumerated(candidates)} in time"
-        )
-        causes += tuple(each.name for each in account.list_suspects(start_ns, campaigns[-1].seen_ns, candidates))
-    text = f"{counted(len(campaigns), 'failed election')}{loss}: {'; '.join(dict.fromkeys(reasons))}"
-    return Obstacle(PhaseKind.FAILED_ELECTIONS, start_ns, stop_ns, text, causes)
+    def _find_last_response_ns(self, node: str, until_ns: int) -> int:
+        """Return when a node last followed the old leader."""
+        old = self._old
+        for burst in walk_back(self._raft.bursts, until_ns):
+            is_response = burst.kind in RESPONSES and burst.term in (0, old.term) and not burst.has_waited
+            if burst.seen_ns < old.start_ns or (is_response and burst.source == node):
+                return burst.seen_ns
+        return old.start_ns
+
+    def _explain_failures(self, campaigns: Sequence[Burst], won: Fact, causes: tuple[str, ...], loss: str) -> Obstacle:
+        """Return the phase of failed elections, with the reason of each defeat that has one."""
+        reasons: list[Obstacle] = []
+        next_round_ns: dict[str, int] = {}
+        for campaign in reversed(campaigns):
+            reasons[:0] = self._explain_defeat(campaign, next_round_ns.get(campaign.source, won.time_ns))
+            next_round_ns[campaign.source] = campaign.seen_ns
+        text = f"{counted(len(campaigns), 'failed election')}{loss}"
+        if reasons:
+            text += f": {'; '.join(dict.fromkeys(each.text for each in reasons))}"
+        grounds = tuple(each.begin for each in reasons)
+        causes += list_causes(reasons)
+        return Obstacle(PhaseKind.FAILED_ELECTIONS, cite(campaigns[0]), won, text, causes, grounds=grounds)
+
+    def _explain_defeat(self, campaign: Burst, until_ns: int) -> list[Obstacle]:
+        """Return the first setbacks of a round that left its candidate no majority, or nothing."""
+        voters = self._account.list_voters(campaign.seen_ns)
+        known = self._select_blocks(campaign.seen_ns, campaign.seen_ns)
+        setbacks = sorted(self._list_setbacks(campaign, until_ns), key=lambda each: each.stop_ns)
+        setbacks = [each for each in setbacks if not any(block.ends <= each.ends for block in known)]
+        for count in range(1, len(setbacks) + 1):
+            if culprits := find_culprits([*known, *setbacks[:count]], None, campaign.source, voters):
+                return [each for each in culprits if each not in known]
+        return []
+
+    def _list_setbacks(self, campaign: Burst, until_ns: int) -> Iterator[Obstacle]:
+        """Yield what took votes from a round. The ``end`` of each is when the vote was lost for certain."""
+        candidate = campaign.source
+        over = Fact(until_ns, "the round was over")
+        for act in self._acts.select(campaign.seen_ns, until_ns):
+            if act.strength is Strength.HOLDS_UP:
+                yield act._replace(end=over)
+            elif act.strength is Strength.BLOCKS and act.start_ns > campaign.seen_ns:
+                whose = "its" if act.ends == {candidate} else "the"
+                yield act._replace(end=act.begin, text=f"{act.begin.text} during {whose} election")
+
+        for refusal in select_between(self._raft.refusals, campaign.seen_ns, until_ns, key=lambda each: each.time_ns):
+            if (refusal.group, refusal.candidate) == (self._raft.group, candidate):
+                text = "the votes were split" if refusal.voted_for else f"{refusal.voter} refused its vote"
+                text = f"the log of {candidate} was behind" if refusal.longer_log else text
+                fact = Fact(refusal.time_ns, f"{refusal.voter} refused to vote for {candidate}", refusal.packet)
+                yield Obstacle(PhaseKind.FAILED_ELECTIONS, fact, fact, text, (), frozenset([candidate, refusal.voter]))
+
+        for election in self._raft.select_elections(campaign.seen_ns, until_ns):
+            for voter in election.lost_voters if election.candidacy.node == candidate else ():
+                fact = over._replace(text=f"the vote of {voter} had not reached {candidate}")
+                yield Obstacle(
+                    PhaseKind.FAILED_ELECTIONS, fact, fact, "votes were lost", (), frozenset([candidate, voter])
+                )
+
+        bursts = list(walk_forward(self._raft.bursts, campaign.seen_ns, until_ns))
+        asked = {each.target for each in bursts if each.source == candidate and each.kind in _CAMPAIGNS}
+        silent = asked - {each.source for each in bursts if each.target == candidate and each.kind in _VOTES}
+        blocks = self._select_blocks(campaign.seen_ns, until_ns)
+        silent = {voter for voter in silent if not any(each.ends <= {candidate, voter} for each in blocks)}
+        fact = over._replace(text=f"{enumerate_nodes(silent)} did not answer {candidate}")
+        for voter in sorted(silent) if until_ns - campaign.seen_ns > MOMENT_NS else ():
+            yield Obstacle(PhaseKind.FAILED_ELECTIONS, fact, fact, fact.text, (), frozenset([candidate, voter]))

@@ -1,130 +1,99 @@
-"""Finds what took a node or a link out of service, and decides whether a node or the cluster could do without it."""
+"""An obstacle lasts from one recorded fact to another. It counts only if a node or the cluster needed what it hit."""
 
 from __future__ import annotations
 
-import itertools
-from bisect import bisect_right
-from collections.abc import Collection, Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Collection, Iterable, Sequence
+from enum import IntEnum, auto
+from typing import Generic, NamedTuple, TypeVar
 
-from raftmon.driver.analysis.account.bursts import RESPONSES, walk_forward
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, RaftAccount, Reason, Stall
-from raftmon.driver.analysis.faults import Fault
+import numpy as np
+
+from raftmon.driver.analysis.account.bursts import Burst
 from raftmon.driver.analysis.incidents.record import PhaseKind
+from raftmon.driver.analysis.messages.links import Hold
 from raftmon.driver.histories.operation import NEVER
-from raftmon.monitor.raft.message import LEADER_KINDS
-from raftmon.setup.util.events import NodeDied, Status
 
-_BACKOFF = "TCP's backoff, until its next retransmission"
+
+class Fact(NamedTuple):
+    """A message, a connection, an event or a response. With ``earliest_ns``, ``time_ns`` is only its upper bound."""
+
+    time_ns: int
+    text: str
+    packet: int = 0  # packets count from 1
+    earliest_ns: int = 0
+
+
+NO_END = Fact(NEVER, "")
+
+
+def cite(burst: Burst) -> Fact:
+    """Return the first message of a burst as a fact."""
+    return Fact(burst.seen_ns, f"{burst.source} sent {burst.kind} to {burst.target}", burst.packet)
+
+
+class Strength(IntEnum):
+    """What an obstacle does to the clients that need its nodes, the strongest first."""
+
+    FREEZES = auto()  # nothing runs, so that nothing else is awaited
+    BLOCKS = auto()  # none can be served
+    HOLDS_UP = auto()  # some may wait as long as an outage lasts
+    SLOWS = auto()
+    UNMEASURED = auto()  # a fault acted on a node, and nothing shows for how long the node waited
 
 
 class Obstacle(NamedTuple):
     """A time in which something had to be awaited. ``ends`` has one node, both ends of a link, or nothing for all."""
 
     kind: PhaseKind
-    start_ns: int
-    stop_ns: int
+    begin: Fact
+    end: Fact
     text: str
     causes: tuple[str, ...] = ()
     ends: frozenset[str] = frozenset()
+    strength: Strength = Strength.BLOCKS
+    grounds: tuple[Fact, ...] = ()  # further facts, on which ``text`` and ``causes`` rest
+
+    @property
+    def start_ns(self) -> int:
+        """The time of ``begin``."""
+        return self.begin.time_ns
+
+    @property
+    def stop_ns(self) -> int:
+        """The time of ``end``."""
+        return self.end.time_ns
 
 
-def list_obstacles(account: Account, stalls: Sequence[Stall]) -> Iterator[Obstacle]:
-    """Yield the cuts and halts, and what follows them: TCP's backoff, restarts, reconnections and catching up."""
-    crashes = [each for each in account.log.downtimes if isinstance(each.cause, NodeDied)]
-    for crash in crashes:
-        cause, ends = f"a crash of {crash.node}", frozenset([crash.node])
-        yield Obstacle(PhaseKind.FAULT, crash.start_ns, crash.stop_ns or NEVER, cause, (cause,), ends)
-
-    for fault in (each for each in account.faults if each.has_acted):
-        yield from _list_backoffs(fault, stalls)
-        for cut in fault.cuts:
-            obstacle = Obstacle(
-                PhaseKind.FAULT, cut.start_ns, cut.stop_ns or NEVER, fault.title, (fault.name,), cut.ends
-            )
-            yield obstacle._replace(text=obstacle.text + _describe_handover(account.raft, obstacle))
-            yield from _find_return(account, obstacle, is_restart=fault.kills and len(cut.ends) == 1)
-    yield from _list_lags(account.raft)
-    for tenure in account.raft.tenures:
-        for voter in sorted(set(tenure.voters) - {tenure.node}):
-            elected = Obstacle(PhaseKind.ELECTION, 0, tenure.start_ns, "", ends=frozenset([voter, tenure.node]))
-            yield from _find_return(account, elected, is_restart=False)
+_Timed = TypeVar("_Timed", Obstacle, Hold)
 
 
-def _describe_handover(raft: RaftAccount, halt: Obstacle) -> str:
-    leaders = [each.node for each in raft.tenures if each.start_ns < halt.start_ns]
-    if halt.ends == set(leaders[-1:]):
-        for each in raft.elections:
-            if (
-                each.victory
-                and each.candidacy.reason is Reason.TRANSFER
-                and halt.start_ns < each.start_ns < halt.stop_ns
-            ):
-                return f"; it handed over to {each.victory.node} in term {each.victory.term}"
-    return ""
+class PeriodIndex(Generic[_Timed]):
+    """Finds obstacles or holds by their time."""
+
+    def __init__(self, periods: Iterable[_Timed]) -> None:
+        self._periods: list[_Timed] = sorted(periods, key=lambda each: each.start_ns)
+        self._starts_ns = np.array([each.start_ns for each in self._periods], np.int64)
+        self._stops_ns = np.array([each.stop_ns for each in self._periods], np.int64)
+
+    def select(self, since_ns: int, until_ns: int) -> list[_Timed]:
+        """Return those that touch a period, the earliest first."""
+        begun = self._starts_ns.searchsorted(until_ns, "right")
+        return [self._periods[position] for position in np.flatnonzero(self._stops_ns[:begun] >= since_ns)]
 
 
-def _list_backoffs(fault: Fault, stalls: Sequence[Stall]) -> Iterator[Obstacle]:
-    """Yield the time from each heal until a stream that had last tried before it tried again."""
-    for stall in stalls:
-        link = (stall.source, stall.target)
-        ends = frozenset(link)
-        heals_ns = [cut.stop_ns for cut in fault.cuts if cut.ends == ends]
-        if not fault.cuts and fault.links and not fault.spares(link):
-            heals_ns = [fault.stop_ns]
-        for heal_ns in filter(None, heals_ns):
-            if stall.previous_try_ns < fault.start_ns or not stall.spans(heal_ns):
-                continue
-            kind, text = PhaseKind.BACKOFF, _BACKOFF
-            if fault.ends_with_hit:  # nothing shows that the rule would have let an earlier try pass
-                kind, text = PhaseKind.FAULT, f"during {fault.name}"
-            yield Obstacle(kind, heal_ns, stall.stop_ns, text, (fault.name,), ends)
+def list_causes(obstacles: Iterable[Obstacle]) -> tuple[str, ...]:
+    """Return the causes of some obstacles, each once."""
+    return tuple(dict.fromkeys(name for each in obstacles for name in each.causes))
 
 
-def _find_return(account: Account, cut: Obstacle, *, is_restart: bool) -> Iterator[Obstacle]:
-    """Yield the time from the end of a cut to a new process's first message, and to the first response to a leader."""
-    raft = account.raft
-    if is_restart and not raft.bursts:
-        reports = (each for each in account.log.select(Status) if each.node in cut.ends and each.role != "silent")
-        if ready_ns := next((each.time_ns for each in reports if each.time_ns > cut.stop_ns), None):
-            yield Obstacle(PhaseKind.RESTART, cut.stop_ns, ready_ns, "the restart", cut.causes, cut.ends)
-
-    tenure = next((each for each in raft.tenures if each.stop_ns > cut.stop_ns), None)
-    if not is_restart and (tenure is None or len(cut.ends - {tenure.node}) > 1):
-        return  # followers do not answer each other
-    until_ns = tenure.stop_ns if tenure else 0
-    if tenure and tenure.end and any(each.source in cut.ends for each in tenure.end.deposers):
-        until_ns = tenure.end.latest_ns  # its first response may be what deposes the leader
-    for burst in walk_forward(raft.bursts, cut.stop_ns):
-        if not is_restart and burst.seen_ns > until_ns:
-            return
-        waiting = cut._replace(start_ns=cut.stop_ns, stop_ns=burst.seen_ns)
-        if is_restart and burst.source in cut.ends:
-            is_restart = False
-            yield waiting._replace(kind=PhaseKind.RESTART, text="the restart, until its first message")
-        if burst.kind in RESPONSES and cut.ends <= {burst.source, burst.target}:
-            if raft.find_leader(cut.stop_ns) in (None, burst.target):
-                yield waiting._replace(kind=PhaseKind.RECONNECTION, text="reconnecting with the leader")
-            return
-
-
-def _list_lags(raft: RaftAccount) -> Iterator[Obstacle]:
-    """Yield the times between a follower's responses in which it refused appends, or lacked committed entries."""
-    requests = [each for each in raft.bursts if each.kind in LEADER_KINDS]
-    commits = [0, *itertools.accumulate((each.commit for each in requests), max)]
-    matches: dict[str, int] = {}
-    behind_ns: dict[str, int] = {}
-    for burst in (each for each in raft.bursts if each.kind in RESPONSES):
-        node = burst.source
-        if burst.kind == "MsgAppResp":
-            if node in behind_ns:
-                period = behind_ns.pop(node), burst.last_seen_ns
-                yield Obstacle(PhaseKind.CATCH_UP, *period, f"{node} catching up", ends=frozenset([node]))
-            if burst.entry and not burst.reject:
-                matches[node] = burst.entry
-        commit = commits[bisect_right(requests, burst.seen_ns - MOMENT_NS, key=lambda each: each.seen_ns)]
-        if burst.reject or matches.get(node, commit) < commit:
-            behind_ns.setdefault(node, burst.seen_ns)
+def find_strongest(
+    acts: Sequence[Obstacle], node: str | None, leader: str | None, voters: Collection[str]
+) -> list[Obstacle]:
+    """Return the culprits among some acts. Weaker ones count only if the stronger ones do not suffice."""
+    for weakest in Strength:
+        if culprits := find_culprits([each for each in acts if each.strength <= weakest], node, leader, voters):
+            return culprits
+    return []
 
 
 def find_culprits(

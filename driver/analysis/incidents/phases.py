@@ -4,25 +4,46 @@ from __future__ import annotations
 
 import itertools
 import sqlite3
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Stall
-from raftmon.driver.analysis.faults import Fault
+from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets
+from raftmon.driver.analysis.incidents.acts import list_acts
+from raftmon.driver.analysis.incidents.clients import Waiting
 from raftmon.driver.analysis.incidents.failovers import list_failovers
-from raftmon.driver.analysis.incidents.obstacles import Obstacle, find_culprits, list_obstacles
-from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
-from raftmon.driver.histories.operation import NEVER
+from raftmon.driver.analysis.incidents.obstacles import (
+    Fact,
+    Obstacle,
+    PeriodIndex,
+    Strength,
+    find_culprits,
+    find_strongest,
+    list_causes,
+)
+from raftmon.driver.analysis.incidents.record import Evidence, Incident, Phase, PhaseKind
+from raftmon.driver.analysis.incidents.recovery import cite_victory, list_recoveries
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.quantities import enumerated
+from raftmon.setup.util.numeric_order import sort_numerically
 
-_CERTAIN = (
-    PhaseKind.NO_QUORUM, PhaseKind.FAULT, PhaseKind.BACKOFF, PhaseKind.RESTART, PhaseKind.NO_MAJORITY,
-    PhaseKind.ELECTION_TIMEOUT, PhaseKind.FAILED_ELECTIONS, PhaseKind.FAILOVER, PhaseKind.CLIENTS_STALLED,
-)  # fmt: skip
-"""No client can be served during these. The first that applies names the phase."""
-_RECOVERY = (PhaseKind.CATCH_UP, PhaseKind.ELECTION, PhaseKind.RECONNECTION)
-_REMAINDERS = (PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.UNEXPLAINED)
+_ORDER = {
+    Strength.FREEZES: (PhaseKind.CLIENTS_STALLED,),
+    Strength.BLOCKS: (
+        PhaseKind.FAULT, PhaseKind.BACKOFF, PhaseKind.RESTART, PhaseKind.NO_MAJORITY, PhaseKind.ELECTION_TIMEOUT,
+        PhaseKind.FAILED_ELECTIONS, PhaseKind.ELECTION, PhaseKind.FAILOVER, PhaseKind.CLIENTS_STALLED,
+    ),
+    Strength.HOLDS_UP: (
+        PhaseKind.FAULT, PhaseKind.BACKOFF, PhaseKind.CATCH_UP, PhaseKind.ELECTION, PhaseKind.RECONNECTION,
+    ),
+    Strength.SLOWS: (
+        PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.RESTART, PhaseKind.ERRORS, PhaseKind.FAULT,
+    ),
+    Strength.UNMEASURED: (PhaseKind.FAULT,),
+}  # fmt: skip
+"""The first that applies names the phase."""
+_NEED_A_LEADER = (PhaseKind.CATCH_UP, PhaseKind.RECONNECTION)
+_OUTAGE_NS = round(OUTAGE_MS * 1e6)
+_MOST_GROUNDS = 6
 _MOST_REPEATED = """
     SELECT COUNT(*) FROM messages WHERE time_ns BETWEEN ? AND ? AND +target = ? AND +grp = ?
         AND +kind = 'MsgApp' AND entries > 0 GROUP BY log_index ORDER BY 1 DESC LIMIT 1
@@ -30,87 +51,102 @@ _MOST_REPEATED = """
 
 
 class Investigation:
-    """Explains the outages of one recording. Its ``members`` are taken to vote unless the messages say who does."""
+    """Explains the outages of one recording."""
 
-    def __init__(
-        self, account: Account, members: Collection[str], stalls: Sequence[Stall], wire: sqlite3.Connection | None
-    ) -> None:
+    def __init__(self, account: Account, packets: Packets, wire: sqlite3.Connection | None) -> None:
         self._account = account
-        self._members = members
         self._wire = wire
-        obstacles = list(list_obstacles(account, stalls))
-        self._obstacles = [*obstacles, *list_failovers(account, obstacles)]
+        acts = list(list_acts(account, packets))
+        recoveries = list(list_recoveries(account, packets, acts))
+        self._acts = PeriodIndex([*acts, *(each for each in recoveries if each.kind is PhaseKind.BACKOFF)])
+        self._obstacles = PeriodIndex([*acts, *recoveries, *list_failovers(account, self._acts)])
 
-    def explain(self, outage: Outage, of_clients: Iterable[Obstacle] = ()) -> Incident:
-        """Return the incident of an outage. ``of_clients`` has the times in which the clients did not ask."""
-        account = self._account
-        start_ns, stop_ns = account.locate(outage)
-        near = [each for each in (*self._obstacles, *of_clients) if each.start_ns < stop_ns and start_ns < each.stop_ns]
-        times_ns = {each.start_ns for each in account.raft.tenures}
-        times_ns.update(time_ns for each in near for time_ns in (each.start_ns, each.stop_ns))
-        times_ns.update(time_ns for each in account.faults for time_ns in (each.start_ns, each.stop_ns or NEVER))
-        edges_ns = [start_ns, *sorted(each for each in times_ns if start_ns < each < stop_ns), stop_ns]
+    def explain(self, outage: Outage, waiting: Waiting | None = None) -> Incident:
+        """Return the incident of an outage. ``waiting`` is None for a recording without clients."""
+        start_ns, stop_ns = self._account.locate(outage)
+        waiting = waiting or Waiting(
+            outage.node,
+            Fact(start_ns, "the last response to a leader"),
+            Fact(stop_ns, "the recording ended" if outage.at_least else "the next response to a leader"),
+        )
+        near = [*_locate_clients(self._obstacles.select(start_ns, stop_ns), waiting), *waiting.obstacles]
+        parts = self._divide(outage, waiting, near)
+        first_causes = parts[0].causes or self._find_first_causes(waiting, parts)
 
-        parts = [self._explain_moment(outage.node, near, *period) for period in itertools.pairwise(edges_ns)]
-        parts = _join(_absorb_slivers(_join(self._blame_suspects(outage.node, parts))))
-        if not parts[0].causes:  # a fault may lose the requests that are under way, and leave the cluster intact
-            begun = (each for each in account.faults if each.has_acted and abs(each.start_ns - start_ns) <= MOMENT_NS)
-            parts[0] = parts[0]._replace(causes=tuple(each.name for each in begun))
-        if not parts[0].causes and len(parts) > 1 and parts[1].start_ns - start_ns < OUTAGE_MS * 1e6:
-            parts[0] = parts[0]._replace(causes=parts[1].causes)  # without those, the wait would be no outage
+        # A fault that left no measure of its effect counts only if the wait began under it, or went on for long under
+        # it when its other reasons had ended.
+        blamed = set(first_causes)
+        for before, part in itertools.pairwise(parts):
+            is_next = before.kind is not PhaseKind.UNEXPLAINED and before.strength < part.strength
+            if is_next and part.strength is Strength.UNMEASURED and _measure_ns(part) >= _OUTAGE_NS:
+                blamed.update(part.causes)
+        if unmeasured := [each for each in near if each.strength is Strength.UNMEASURED]:
+            near = [each for each in near if each.strength is not Strength.UNMEASURED]
+            near += [each._replace(strength=Strength.HOLDS_UP) for each in unmeasured if blamed >= set(each.causes)]
+            parts = self._divide(outage, waiting, near)
+        parts[0] = parts[0]._replace(causes=parts[0].causes or first_causes)
         return Incident(**vars(outage), phases=tuple(map(self._write_phase, parts)))
 
-    def _explain_moment(self, node: str | None, near: Sequence[Obstacle], start_ns: int, stop_ns: int) -> Obstacle:
+    def explain_refusals(self, outage: Outage, errors: Obstacle) -> Incident:
+        """Return the incident of a time in which only the writes failed."""
+        causes = self._find_first_causes(Waiting(None, errors.begin, errors.end), [errors])
+        return Incident(**vars(outage), phases=(self._write_phase(errors._replace(causes=causes)),))
+
+    def _divide(self, outage: Outage, waiting: Waiting, near: Sequence[Obstacle]) -> list[Obstacle]:
+        """Return the parts of a wait. Each begins and ends with a fact, and has those of its culprits as grounds."""
+        start_ns, stop_ns = waiting.begin.time_ns, waiting.end.time_ns
+        facts = [fact for each in near for fact in (each.begin, each.end)]
+        facts += map(cite_victory, self._account.raft.select_tenures(start_ns, stop_ns))
+        inner = {each.time_ns: each for each in facts if start_ns < each.time_ns < stop_ns}
+        edges = [waiting.begin, *sorted(inner.values()), waiting.end]
+        index = PeriodIndex(near)
+        parts = (self._explain_moment(outage, waiting.node, index, *each) for each in itertools.pairwise(edges))
+        return _join(_absorb_slivers(_join(parts)))
+
+    def _explain_moment(
+        self, outage: Outage, node: str | None, near: PeriodIndex[Obstacle], begin: Fact, end: Fact
+    ) -> Obstacle:
         """Return the first kind of obstacle that suffices, together with the kinds before it, to stop the service."""
-        raft = self._account.raft
-        leader = raft.find_leader(start_ns)
-        voters = next((each.voters for each in reversed(raft.tenures) if each.start_ns <= start_ns), self._members)
-        active = [each for each in near if each.start_ns <= start_ns < each.stop_ns]
+        leader = self._account.raft.find_leader(begin.time_ns)
+        voters = self._account.list_voters(begin.time_ns)
+        active = near.select(begin.time_ns + 1, begin.time_ns)
+        is_frozen = any(each.strength is Strength.FREEZES for each in active)
+        if outage.node is None and not is_frozen and (splitting := _find_lost_quorum(active, voters)):
+            return _make_part(PhaseKind.NO_QUORUM, begin, end, _describe_lost_quorum(splitting), splitting)
+
         local: list[Obstacle] = []
-        for kind in (*_CERTAIN, *_RECOVERY, *_REMAINDERS):
-            culprits = [each for each in active if each.kind is kind]
-            if culprits and culprits[0].ends:
-                local += culprits
-                culprits = find_culprits(local, node, leader, voters) if leader or kind in _CERTAIN else []
-            splitting = find_culprits(local, None, None, voters) if kind is PhaseKind.FAULT and node is None else []
-            culprits = splitting or culprits
-            if own := [each for each in culprits if each.kind is kind]:
+        for strength, kind in ((strength, kind) for strength, kinds in _ORDER.items() for kind in kinds):
+            own = [each for each in active if (each.strength, each.kind) == (strength, kind)]
+            culprits = [each for each in own if not each.ends]
+            if own and not culprits and (leader or kind not in _NEED_A_LEADER):
+                local += own
+                culprits = find_culprits(local, node, leader, voters)
+            if own := [each for each in culprits if each in own]:
                 texts = dict.fromkeys(each.text for each in own)
                 text = enumerated([each for each in texts if not any(other.startswith(f"{each};") for other in texts)])
-                causes = tuple(name for each in culprits for name in each.causes)
-                if splitting:
-                    return Obstacle(PhaseKind.NO_QUORUM, start_ns, stop_ns, f"no quorum: {text}", causes)
-                return Obstacle(kind, start_ns, stop_ns, text, causes, own[0].ends)
-        return Obstacle(PhaseKind.UNEXPLAINED, start_ns, stop_ns, "unexplained")
+                return _make_part(kind, begin, end, text, culprits)._replace(ends=own[0].ends, strength=strength)
+        return Obstacle(PhaseKind.UNEXPLAINED, begin, end, "unexplained", strength=Strength.SLOWS)
 
-    def _blame_suspects(self, node: str | None, parts: Sequence[Obstacle]) -> Iterator[Obstacle]:
-        """Give a fault that cuts nothing the time that began under it for no other reason, until the fault ends."""
-        onset_ns = parts[0].start_ns + MOMENT_NS
-        has_reason = any(each.kind in (*_CERTAIN, PhaseKind.ELECTION) and each.start_ns < onset_ns for each in parts)
-        open_since_ns = parts[0].start_ns
-        blamed: list[Fault] = []
-        for part in parts:
-            leader = self._account.raft.find_leader(part.start_ns)
-            acting = self._account.list_suspects(
-                part.start_ns, part.start_ns, [node, leader] if node and leader else ()
-            )
-            blamed = [each for each in acting if each in blamed or (each.name in part.causes and not part.ends)]
-            if part.start_ns < onset_ns:
-                is_open = not has_reason
-            else:
-                is_open = part.kind is PhaseKind.UNEXPLAINED and part.start_ns - open_since_ns <= MOMENT_NS
-            if is_open and not blamed:
-                blamed = acting
-
-            names = tuple(dict.fromkeys(each.name for each in blamed))
-            if blamed and part.kind is PhaseKind.FAULT:
-                yield part._replace(text=f"{part.text}, during {enumerated(names)}", causes=names + part.causes)
-            elif blamed and part.kind not in (*_CERTAIN, PhaseKind.ELECTION):
-                yield Obstacle(PhaseKind.FAULT, part.start_ns, part.stop_ns, f"during {enumerated(names)}", names)
-            else:
-                yield part
-            if blamed or part.kind is not PhaseKind.UNEXPLAINED:
-                open_since_ns = part.stop_ns
+    def _find_first_causes(self, waiting: Waiting, parts: Sequence[Obstacle]) -> tuple[str, ...]:
+        """Return what acted on the clients' nodes as they began to wait, for a first part that names no cause."""
+        start_ns = waiting.begin.time_ns
+        near = _locate_clients(self._acts.select(start_ns - _OUTAGE_NS, start_ns + MOMENT_NS), waiting)
+        # A call that was under way may be lost although the service goes on. If the first part has its own reason, an
+        # act that was in force all along is not needed to explain it.
+        has_reason = parts[0].strength <= Strength.BLOCKS or parts[0].kind is PhaseKind.ERRORS
+        acts = [
+            each
+            for each in near
+            if each.start_ns >= start_ns - _OUTAGE_NS or (each.stop_ns > start_ns and not has_reason)
+        ]
+        voters = self._account.list_voters(start_ns)
+        leader = self._account.raft.find_leader(start_ns - _OUTAGE_NS)
+        nodes = [waiting.node] if waiting.node else sorted(voters)
+        if causes := list_causes(each for node in nodes for each in find_strongest(acts, node, leader, voters)):
+            return causes
+        if len(parts) > 1 and parts[1].start_ns - start_ns < _OUTAGE_NS:
+            return parts[1].causes  # without those, the wait would be no outage
+        return ()
 
     def _write_phase(self, part: Obstacle) -> Phase:
         text = part.text
@@ -118,8 +154,61 @@ class Investigation:
             values = (part.start_ns, part.stop_ns, *part.ends, self._account.raft.group)
             for (times,) in self._wire.execute(_MOST_REPEATED, values):
                 text += f", while the leader sent it one append {times:,} times" if times > 2 else ""
-        start_s, end_s = (round((each - self._account.zero_ns) / 1e9, 4) for each in (part.start_ns, part.stop_ns))
-        return Phase(part.kind, start_s, end_s, text, tuple(dict.fromkeys(part.causes)))
+
+        grounds = sorted({each for each in part.grounds if each.time_ns <= part.stop_ns} - {part.begin, part.end})
+        if len(grounds) > _MOST_GROUNDS:
+            grounds[_MOST_GROUNDS // 2 : -_MOST_GROUNDS // 2] = []
+        evidence = tuple(map(self._write_evidence, sorted([part.begin, *grounds, part.end])))
+        end = self._write_evidence(part.end)
+        if end.earliest_s is not None:
+            text += f" (it ended {end.describe_time()})"
+        start_s = self._write_evidence(part.begin).time_s
+        return Phase(part.kind, start_s, end.time_s, text, tuple(dict.fromkeys(part.causes)), evidence)
+
+    def _write_evidence(self, fact: Fact) -> Evidence:
+        def to_seconds(time_ns: int) -> float:
+            return round((time_ns - self._account.zero_ns) / 1e9, 4)
+
+        earliest_ns = fact.earliest_ns or fact.time_ns
+        earliest_s = to_seconds(earliest_ns) if fact.time_ns - earliest_ns > MOMENT_NS else None
+        return Evidence(to_seconds(fact.time_ns), fact.text, fact.packet or None, earliest_s)
+
+
+def _locate_clients(obstacles: Iterable[Obstacle], waiting: Waiting) -> Iterator[Obstacle]:
+    """Yield the obstacles. One on the clients' own link to a node concerns only the clients of that node."""
+    for each in obstacles:
+        if each.ends.isdisjoint(waiting.hosts):
+            yield each
+        elif each.ends <= waiting.hosts:
+            yield each._replace(ends=frozenset(), strength=max(each.strength, Strength.SLOWS))
+        elif waiting.node is None or waiting.node in each.ends:
+            yield each._replace(ends=frozenset(), strength=max(each.strength, Strength.HOLDS_UP))
+
+
+def _find_lost_quorum(active: Sequence[Obstacle], voters: set[str]) -> list[Obstacle]:
+    """Return the cuts, halts and backoffs that leave no node a majority. Backoffs alone are a phase of their own."""
+    blocks = [each for each in active if each.strength is Strength.BLOCKS]
+    faults = [each for each in blocks if each.kind is PhaseKind.FAULT]
+    backoffs = [each for each in blocks if each.kind is PhaseKind.BACKOFF]
+    backoffs = [each for each in backoffs if not any(fault.ends <= each.ends for fault in faults)]
+    culprits = find_culprits(faults, None, None, voters) or find_culprits(faults + backoffs, None, None, voters)
+    return culprits if any(each.kind is PhaseKind.FAULT for each in culprits) else []
+
+
+def _describe_lost_quorum(culprits: Sequence[Obstacle]) -> str:
+    texts = list(dict.fromkeys(each.text for each in culprits if each.kind is PhaseKind.FAULT))
+    if links := {"<->".join(sort_numerically(each.ends)) for each in culprits if each.kind is PhaseKind.BACKOFF}:
+        texts.append(f"TCP's backoff on {', '.join(sort_numerically(links))}")
+    return f"no quorum: {enumerated(texts)}"
+
+
+def _make_part(kind: PhaseKind, begin: Fact, end: Fact, text: str, culprits: Sequence[Obstacle]) -> Obstacle:
+    grounds = tuple(fact for each in culprits for fact in (each.begin, *each.grounds, each.end))
+    return Obstacle(kind, begin, end, text, list_causes(culprits), grounds=grounds)
+
+
+def _measure_ns(part: Obstacle) -> int:
+    return part.stop_ns - part.start_ns
 
 
 def _join(parts: Iterable[Obstacle]) -> list[Obstacle]:
@@ -127,15 +216,15 @@ def _join(parts: Iterable[Obstacle]) -> list[Obstacle]:
     joined = []
     for _, group in itertools.groupby(parts, key=lambda each: (each.kind, each.text)):
         alike = list(group)
-        causes = tuple(name for each in alike for name in each.causes)
-        joined.append(alike[0]._replace(stop_ns=alike[-1].stop_ns, causes=causes))
+        grounds = tuple(dict.fromkeys(fact for each in alike for fact in each.grounds))
+        joined.append(alike[0]._replace(end=alike[-1].end, causes=list_causes(alike), grounds=grounds))
     return joined
 
 
 def _absorb_slivers(parts: Sequence[Obstacle]) -> Iterator[Obstacle]:
     """Add a part below a moment, such as the way of the answer, to the one before it. An election always stays."""
-    kept = [each for each in parts if each.stop_ns - each.start_ns >= MOMENT_NS or each.kind is PhaseKind.ELECTION]
-    kept = kept or [max(parts, key=lambda each: each.stop_ns - each.start_ns)]
-    edges_ns = [parts[0].start_ns, *(each.start_ns for each in kept[1:]), parts[-1].stop_ns]
-    for part, (start_ns, stop_ns) in zip(kept, itertools.pairwise(edges_ns), strict=True):
-        yield part._replace(start_ns=start_ns, stop_ns=stop_ns)
+    kept = [each for each in parts if _measure_ns(each) >= MOMENT_NS or each.kind is PhaseKind.ELECTION]
+    kept = kept or [max(parts, key=_measure_ns)]
+    edges = [parts[0].begin, *(each.begin for each in kept[1:]), parts[-1].end]
+    for part, (begin, end) in zip(kept, itertools.pairwise(edges), strict=True):
+        yield part._replace(begin=begin, end=end)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from typing import Any
 
@@ -33,18 +33,42 @@ class PhaseKind(StrEnum):
     CLIENT_TIMEOUT = "client-timeout"
     CLIENTS_IDLE = "clients-idle"
     CLIENTS_STALLED = "clients-stalled"
+    ERRORS = "errors"
     UNEXPLAINED = "unexplained"
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """A recorded fact. If its time is known only within bounds, these are ``earliest_s`` and ``time_s``."""
+
+    time_s: float
+    text: str
+    packet: int | None = None
+    earliest_s: float | None = None
+
+    def describe_time(self) -> str:
+        """Return ``at 1.250 s``, or ``between 1.2 s and 2.1 s``."""
+        if self.earliest_s is None:
+            return f"at {self.time_s:z.3f} s"
+        return f"between {self.earliest_s:z.1f} s and {self.time_s:z.1f} s"
+
+    def __str__(self) -> str:
+        return f"{self.describe_time()}: {self.text}" + ("" if self.packet is None else f"  [packet {self.packet}]")
 
 
 @dataclass(frozen=True, repr=False)
 class Phase:
-    """A part of an incident. ``causes`` names the faults, rules or findings that led to it."""
+    """A part of an incident. ``causes`` names the faults, rules or findings that led to it.
+
+    ``evidence`` has the facts that begin and end it, and those on which its text and its causes rest.
+    """
 
     kind: PhaseKind
     start_s: float
     end_s: float
     text: str
     causes: tuple[str, ...] = ()
+    evidence: tuple[Evidence, ...] = field(default=(), compare=False)
 
     @property
     def ms(self) -> float:
@@ -98,6 +122,13 @@ class Incident(Outage):
                 phases.append(Phase(alike[0].kind, 0, total_s, f"{text} ({times} times)" if times > 1 else text))
         return "\n".join([self.describe(), *(f"  {line}" for line in (*phases, *self.remarks))])
 
+    def format_evidence(self) -> str:
+        """Return the first line, and every phase with its facts."""
+        lines = [self.describe()]
+        for phase in self.phases:
+            lines += [f"  {phase}", *(f"{'':12}{each}" for each in phase.evidence)]
+        return "\n".join([*lines, *(f"  {each}" for each in self.remarks)])
+
     def to_json(self) -> dict[str, Any]:
         """Return the fields, with ``ms`` and the first line as ``text``."""
         phases = [{**asdict(phase), "ms": phase.ms} for phase in self.phases]
@@ -109,12 +140,16 @@ class Incident(Outage):
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> Incident:
         """Return the incident of ``to_json``. Raises KeyError, TypeError or ValueError for other content."""
-        phases = tuple(
-            Phase(PhaseKind(each["kind"]), each["start_s"], each["end_s"], each["text"], tuple(each["causes"]))
-            for each in row["phases"]
+        phases = tuple(map(_read_phase, row["phases"]))
+        outage = {name: row[name] for name in ("node", "start_s", "end_s", "at_least", "of_clients")}
+        return cls(
+            **outage, of_writes=row.get("of_writes", False), phases=phases, remarks=tuple(row.get("remarks", ()))
         )
-        outage = (row[name] for name in ("node", "start_s", "end_s", "at_least", "of_clients"))
-        return cls(*outage, phases=phases, remarks=tuple(row.get("remarks", ())))
+
+
+def _read_phase(row: Mapping[str, Any]) -> Phase:
+    evidence = tuple(Evidence(**each) for each in row.get("evidence", ()))
+    return Phase(PhaseKind(row["kind"]), row["start_s"], row["end_s"], row["text"], tuple(row["causes"]), evidence)
 
 
 def order_incidents(incidents: Iterable[Incident]) -> list[Incident]:

@@ -7,16 +7,20 @@ leaves at once. A process that cannot connect also keeps its messages, and sends
 from __future__ import annotations
 
 import functools
+import sqlite3
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
 
+from raftmon.driver.analysis.messages.links import Contact, Hold, LinkFollower
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.tcp_table import Segment, read_segment, reverse_key
 from raftmon.monitor.packets.view import ACK, RST, SYN
 from raftmon.monitor.raft.treatment import Effect, parse_treatment
+from raftmon.setup.errors import RaftmonError
+from raftmon.setup.util.run_log import RunLog
 
 _HALF_SPACE = 1 << 31
 _SEQUENCE_MASK = (1 << 32) - 1
@@ -27,6 +31,12 @@ BURST_NS = 20_000_000
 _FULL_BYTES = 350  # a smaller segment has emptied the sender's buffer. Linux may join no more than 17 small writes
 _REDIAL_NS = 3_000_000_000  # a process that needs a connection dials at least this often
 FLUSH_NS = 500_000_000  # to send what waited for a connection
+_RELEASED = f"""
+    SELECT last_packet, time_ns FROM (
+        SELECT last_packet, time_ns, MIN(time_ns) OVER (PARTITION BY channel) AS first_ns FROM messages
+        WHERE time_ns >= ?1 AND time_ns <= ?1 + ?4 + {FLUSH_NS} AND +source = ?2 AND +target = ?3
+    ) WHERE time_ns <= first_ns + {BURST_NS}
+"""
 
 
 class Retry(NamedTuple):
@@ -44,6 +54,8 @@ class Backlog:
 
     waits_ns: dict[int, int] = field(default_factory=dict)
     retries: list[Retry] = field(default_factory=list)
+    contacts: list[Contact] = field(default_factory=list)
+    holds: list[Hold] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -76,6 +88,27 @@ def read_backlog(capture: Path | None) -> Backlog:
     return _read_file(capture.resolve(), (status.st_size, status.st_mtime_ns))
 
 
+def read_all_waits_ns(wire: sqlite3.Connection, capture: Path | None, log: RunLog) -> dict[int, int]:
+    """Return ``Backlog.waits_ns``, with the waits behind cuts at the sender."""
+    waits_ns = dict(try_backlog(capture).waits_ns)
+    for cut in log.sender_cuts:  # it leaves no retransmission: each stream's backlog comes in one burst
+        if cut.stop_ns is None:
+            continue
+        backoff_ns = cut.stop_ns - cut.start_ns  # a stream to which nobody writes any more waits for TCP's timer
+        for link in cut.links:
+            released = wire.execute(_RELEASED, (cut.stop_ns, *link.split("->"), backoff_ns))
+            waits_ns.update((packet, seen_ns - cut.start_ns) for packet, seen_ns in released)
+    return waits_ns
+
+
+def try_backlog(capture: Path | None) -> Backlog:
+    """Return ``read_backlog``, or an empty backlog if the capture is missing or damaged."""
+    try:
+        return read_backlog(capture)
+    except (RaftmonError, OSError):  # the diagnosis reports a damaged capture
+        return Backlog()
+
+
 @functools.lru_cache(maxsize=1)
 def _read_file(capture: Path, _version: tuple[int, int]) -> Backlog:
     return find_backlog(read_capture(capture))
@@ -83,12 +116,13 @@ def _read_file(capture: Path, _version: tuple[int, int]) -> Backlog:
 
 def find_backlog(packets: Iterable[CapturedPacket]) -> Backlog:
     """Return the backlog among packets in the order of their capture."""
-    follower = _FlowFollower()
+    follower, links = _FlowFollower(), LinkFollower()
     for packet in packets:
         segment = read_segment(packet.data)
+        links.add(packet, segment)
         if segment is not None and not segment.flags & RST:
             follower.add(packet, segment)
-    return follower.backlog
+    return replace(follower.backlog, contacts=links.contacts, holds=links.finish())
 
 
 class _FlowFollower:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 from markupsafe import Markup, escape
 
-from raftmon.driver.analysis.incidents.record import SHOWN_INCIDENTS
+from raftmon.driver.analysis.incidents.record import SHOWN_INCIDENTS, Evidence
 from raftmon.driver.escaping import TURNS_DIRECTION, neutral
 from raftmon.driver.quantities import counted, format_duration
 from raftmon.driver.storage.index import LIKE
@@ -46,6 +46,7 @@ def _templates() -> Environment:
         "counted": counted,
         "drawn": drawn_text,
         "duration": format_duration,
+        "evidence": lambda row: str(Evidence(**row)),
         "json": embedded_json,
         "figure": format_figure,
     }

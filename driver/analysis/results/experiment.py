@@ -22,14 +22,14 @@ from raftmon.driver.analysis.results.rule_outcomes import (
 from raftmon.driver.checkers.availability.checker import answered, only_reads
 from raftmon.driver.checkers.availability.node_acts import list_node_acts
 from raftmon.driver.checkers.base import Result, Valid
-from raftmon.driver.histories.functions import MUTATING, TAKING, words
+from raftmon.driver.histories.functions import MUTATING, STORING, TAKING, words
 from raftmon.driver.histories.history import NEVER, OUTCOMES, History
 from raftmon.driver.histories.operation import Outcome
 from raftmon.driver.quantities import counted
 
 FaultRow = Mapping[str, Any]
 
-_WRITING = MUTATING | words("txn transact transfer send create update grant attach acquire")
+_WRITING = MUTATING | STORING | {"acquire"}
 _STORING_NOTHING = TAKING | words("list watch observe assign drain compact")
 """Functions whose success does not show that the system accepts data. Unknown functions may store something."""
 

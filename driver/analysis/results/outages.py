@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import contextlib
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from raftmon.driver.analysis.account.reading import open_messages, read_account, read_stalls
+from raftmon.driver.analysis.account.reading import open_messages, read_account, read_packets
 from raftmon.driver.analysis.account.record import MOMENT_NS, Account, RaftAccount, Stall
 from raftmon.driver.analysis.account.tenures import list_reported_tenures
-from raftmon.driver.analysis.incidents.obstacles import Obstacle
+from raftmon.driver.analysis.incidents.clients import find_refused_writes, read_waiting
 from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind, order_incidents
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
-from raftmon.driver.histories.outages import OUTAGE_MS, Requests, read_requests
+from raftmon.driver.histories.outages import OUTAGE_MS, read_requests
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.derived import DerivedResults
-from raftmon.driver.storage.run_folder import CONFIG, RunFolder
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import OutageRow, StoredResults
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.stored_counters import StoredCounters
@@ -36,12 +36,13 @@ class Downtime:
     incidents: Sequence[Incident] = ()
     outages: Sequence[OutageRow] = ()
     node_outages: Sequence[OutageRow] = ()
+    write_incidents: Sequence[Incident] = ()  # in which only the writes failed
 
 
 def recall_incidents(folder: RunFolder | None, results: StoredResults) -> list[Incident]:
-    """Return the incidents in a run's results. Those of an earlier release, or of a live run, are computed."""
+    """Return the incidents in a run's results, also those of writes. If it has none stored, they are computed."""
     with contextlib.suppress(KeyError, TypeError, ValueError):
-        return list(map(Incident.from_json, results["incidents"]))
+        return order_incidents(map(Incident.from_json, [*results["incidents"], *results.get("write_incidents", ())]))
     if folder is None or not folder.history.exists():
         return list(map(_read_outage, results.get("outages", ())))
 
@@ -83,17 +84,17 @@ def add_outages(
     waits = [
         (each["start_ns"], each["stop_ns"], each["at_least"]) for each in facts.connection_waits if each["is_outage"]
     ]
-    everyone = read_requests(history, timeout_ns, work_ended_ns(folder.config, facts), waits)
+    everyone = list(read_requests(history, timeout_ns, work_ended_ns(folder.config, facts), waits))
     found = [(requests, outage) for requests in everyone for outage in requests.find_outages(account.zero_ns, least_ms)]
-    if not found:
+    refusals = list(find_refused_writes(everyone[0], account.zero_ns))
+    if not found and not refusals:
         return Downtime()
 
-    members = list(folder.read(CONFIG).get("nodes") or ())
     if account.has_gaps:  # a gap would look like a leader without a majority
         account = replace(account, raft=RaftAccount())
     if not account.raft.tenures:
-        recoveries_ns = [account.locate(each)[1] for _, each in found if each.node is None and not each.at_least]
-        tenures = list(list_reported_tenures(account.log, account.faults, members, recoveries_ns))
+        of_cluster = [account.locate(each) for _, each in found if each.node is None]
+        tenures = list(list_reported_tenures(account.log, account.members, of_cluster))
         account = replace(account, raft=replace(account.raft, tenures=tenures))
 
     incidents: list[Incident] = []
@@ -102,37 +103,25 @@ def add_outages(
         wire = None
         with contextlib.suppress(RaftmonError, sqlite3.Error):
             wire = stack.enter_context(open_messages(folder.path / "messages.sqlite"))
-        stalls = read_stalls(account, wire)
-        investigation = Investigation(account, members, stalls, wire)
+        packets = read_packets(account, wire)
+        investigation = Investigation(account, packets, wire)
+        of_writes = [investigation.explain_refusals(*each) for each in refusals]
         for requests, outage in found:
-            period = account.locate(outage)
-            incident = investigation.explain(outage, _list_client_waits(account, requests, *period, timeout_ns))
-            if not incident.causes and requests.has_only_refusals(*period):
+            incident = investigation.explain(outage, read_waiting(account, requests, outage))
+            if not incident.causes and requests.has_only_refusals(*account.locate(outage)):
                 continue
+            is_of_writes = any(each.measure_shared_ms(outage.start_s, outage.end_s) for each in of_writes)
+            if is_of_writes and not incident.causes and requests.has_only_errors(*account.locate(outage)):
+                continue  # the clients happened to send nothing but writes
             own_ms, waited_ms = _measure_news_ms(incident, [each for each in incidents if each.node is None])
             if own_ms >= least_ms:
                 incidents.append(incident)
             if own_ms >= least_ms or own_ms + waited_ms < least_ms:
-                rows.append(_tabulate(incident, account, stalls, timeout_ns))
+                rows.append(_tabulate(incident, account, packets.stalls, timeout_ns))
 
     node_rows = sorted((row for row in rows if "node" in row), key=lambda row: row["start_s"])
     outages = [row for row in rows if "node" not in row]
-    return Downtime(order_incidents(incidents), outages, node_rows)
-
-
-def _list_client_waits(
-    account: Account, requests: Requests, start_ns: int, stop_ns: int, timeout_ns: int
-) -> Iterator[Obstacle]:
-    """Yield the times of an outage in which the clients could not have noticed a recovery."""
-    for stall in account.log.client_stalls:
-        yield Obstacle(
-            PhaseKind.CLIENTS_STALLED, stall.start_ns, stall.stop_ns or NEVER, "raftmon's clients stood still"
-        )
-    if pause := requests.find_last_pause(start_ns, stop_ns):
-        text = f"the clients waiting for earlier requests, with a timeout of {timeout_ns / 1e9:g} s"
-        yield Obstacle(PhaseKind.CLIENT_TIMEOUT, pause.start_ns, pause.idle_ns, text)
-        idle_ns = int(requests.call_ns[requests.call_ns < pause.stop_ns].max(initial=pause.idle_ns))  # of any node
-        yield Obstacle(PhaseKind.CLIENTS_IDLE, idle_ns, pause.stop_ns, "no client asked")
+    return Downtime(order_incidents(incidents), outages, node_rows, of_writes)
 
 
 def _measure_news_ms(incident: Incident, of_cluster: Sequence[Incident]) -> tuple[float, float]:

@@ -107,7 +107,8 @@ class Results:
     - ``notes`` are those of the sentences that no checker wrote: limits of what was checked.
     - ``checkers`` has ``Result.as_json`` by name.
     - For ``operations`` and ``latency_ms`` see ``statistics``. ``outages`` are those of the whole cluster.
-    - ``incidents`` has ``Incident.to_json``. It is None in runs of earlier releases.
+    - ``incidents`` has ``Incident.to_json``. It is None in runs of earlier releases. In ``write_incidents``, only
+      the writes failed.
     - ``monitor`` is the content of ``monitor.json``, or None. ``config`` is ``RunConfig.to_json``.
     - ``explanations`` has ``Explanation.to_json`` of each anomaly (raftmon.driver.analysis.diagnosis.explain).
     - ``rule_windows`` has rules that were active for a part of the run, as rows like those of faults.
@@ -140,6 +141,7 @@ class Results:
     latency_ms: dict[str, float] = field(default_factory=dict)
     node_outages: list[OutageRow] = field(default_factory=list)
     incidents: list[dict[str, Any]] | None = None
+    write_incidents: list[dict[str, Any]] = field(default_factory=list)
 
     def details(self, checker: str) -> dict[str, Any]:
         """Return the details of a checker's result. Empty if the checker did not run."""

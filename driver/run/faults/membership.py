@@ -22,6 +22,8 @@ from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, need_leader, select
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.topology import Host, node_at
+from raftmon.setup.util.eventlog import EventLog
+from raftmon.setup.util.events import MemberChanged
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.waiting import until
@@ -193,7 +195,7 @@ class MemberChanges:
         host = self._target.topology.host(node)
         system = self._target.capability(Members)
         self._change(
-            node,
+            MemberChanged(node=node, role="removed"),
             ask=lambda through: system.remove_member(through, host, ASK_S),
             done=lambda names: node not in map(_node_of_member, names),
         )
@@ -214,7 +216,7 @@ class MemberChanges:
 
         request = system.add_learner if learner else system.add_member
         self._change(
-            node,
+            MemberChanged(node=node, role="learner" if learner else "voter"),
             ask=lambda through: request(through, host, ASK_S),
             done=lambda names: len(names) > len(old_members),
             timeout_s=JOIN_S if starts_before_joining and start else None,
@@ -238,7 +240,7 @@ class MemberChanges:
         host = self._target.topology.host(node)
         system = self._target.capability(Members)
         self._change(
-            node,
+            MemberChanged(node=node, role="voter"),
             ask=lambda through: system.promote(through, host, ASK_S),
             done=lambda _names: self.roles().get(node) == VOTER,
             timeout_s=timeout_s,
@@ -257,13 +259,17 @@ class MemberChanges:
         return _retry(lambda: ask(system, self._choose_receiver(but)), CHANGE_S, "no node reported who the members are")
 
     def _change(
-        self, node: str, ask: Callable[[Host], None], done: Callable[[list[str]], bool], timeout_s: float | None = None
+        self,
+        change: MemberChanged,
+        ask: Callable[[Host], None],
+        done: Callable[[list[str]], bool],
+        timeout_s: float | None = None,
     ) -> None:
         """Send the request ``ask`` until it succeeds. After an unknown outcome, ``done(members)`` decides."""
         requests_ns = []
 
         def request() -> None:
-            receiver = self._choose_receiver(but=node)
+            receiver = self._choose_receiver(but=change.node)
             requests_ns.append(time.monotonic_ns())
             ask(receiver)
 
@@ -271,9 +277,11 @@ class MemberChanges:
             request,
             limit_s=CHANGE_S if timeout_s is None else timeout_s,
             why="the system refused to change its members",
-            happened=lambda: done(self.names(but=node)),
+            happened=lambda: done(self.names(but=change.node)),
         )
-        note_act(max(requests_ns, default=None))  # the earlier ones had no effect
+        time_ns = note_act(max(requests_ns, default=None))  # the earlier ones had no effect
+        if isinstance(log := getattr(self._target, "log", None), EventLog):  # a user's stand-in for a cluster has none
+            log.record(replace(change, time_ns=time_ns))
 
 
 def _retry(ask: Callable[[], Any], limit_s: float, why: str, happened: Callable[[], bool] = lambda: False) -> Any:

@@ -6,7 +6,7 @@ import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from raftmon.driver.analysis.account.reading import read_raft, read_stalls
+from raftmon.driver.analysis.account.reading import read_packets, read_raft
 from raftmon.driver.analysis.account.record import Account, Tenure
 from raftmon.driver.analysis.faults import Cut, Fault
 from raftmon.driver.analysis.findings.causes import Cause
@@ -33,8 +33,15 @@ def find_incidents(traffic: Traffic, troubles: list[Trouble], *, has_lost_quorum
         raft = replace(raft, first_commits_ns={})
     found = [_to_fault(traffic, each) for each in troubles if each.cause.traits.is_root and not each.injections]
     faults = [*traffic.run.injections, *found]
-    account = Account(zero_ns=traffic.zero_ns, raft=raft, log=traffic.run.log, faults=faults, capture=traffic.capture)
-    investigation = Investigation(account, traffic.members, read_stalls(account, traffic.database), traffic.database)
+    account = Account(
+        zero_ns=traffic.zero_ns,
+        raft=raft,
+        log=traffic.run.log,
+        faults=faults,
+        members=traffic.members,
+        capture=traffic.capture,
+    )
+    investigation = Investigation(account, read_packets(account, traffic.database), traffic.database)
     shorten = traffic.network.roster.names.shorten
     outages = _list_outages(traffic, troubles, raft.tenures, sees_all=has_lost_quorum or not traffic.capture_point)
     incidents = map(investigation.explain, outages)

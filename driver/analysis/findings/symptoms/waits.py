@@ -69,7 +69,7 @@ def list_waits(traffic: Traffic) -> dict[str, Waits]:
         for number, peer in enumerate(traffic.members):
             if measured := measure_debts(traffic, (member, peer)):
                 debts = Debts.merge(measured)
-                debts = debts[~to_delays(traffic.gaps).covers(debts)]
+                debts = debts[~to_delays(sorted([*traffic.gaps, *traffic.freezes])).covers(debts)]
                 holdup = _classify_by_link(traffic, (member, peer), debts)
                 parts.append(Waits(**vars(debts), peer=np.full(len(debts), number, np.uint16), holdup=holdup))
         if parts:

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from raftmon.driver.analysis.account.reading import list_freezes
 from raftmon.driver.analysis.faults import Fault, read_faults
 from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.analysis.messages.source import MessageSource
@@ -35,6 +36,7 @@ class Run:
     disturbances: Sequence[str] = ()  # as the verdict states them
     monitor_delay_s: float = 0.0  # the longest; 0 if it was not measured
     overload: Overload | None = None
+    freezes: Sequence[tuple[int, int]] = ()  # see ``list_freezes``
 
 
 def read_run(source: MessageSource) -> Run:
@@ -49,14 +51,16 @@ def read_run(source: MessageSource) -> Run:
     stall_s = (counters.get("stalls_ms") or {}).get("monitor", 0) / 1e3
     packet_s = (counters.get("own_time_us") or {}).get("max", 0) / 1e6
     wait_s = counters["load"]["wait_ms"]["max"] / 1e3 if "load" in counters else 0
+    log = folder.read_log(offset_ns)
     return Run(
-        log=folder.read_log(offset_ns),
+        log=log,
         injections=read_faults(folder, offset_ns),
         incidents=incidents if incidents or results.get("operations") else None,
         is_own_cluster=bool(results.get("config")) and not results["config"].get("attached"),
         disturbances=results.get("disturbed") or (),
         monitor_delay_s=max(stall_s, packet_s, wait_s),
         overload=_read_overload(counters, offset_ns),
+        freezes=list_freezes(log, counters),
     )
 
 

@@ -105,9 +105,14 @@ class Traffic:
         """The periods that the capture missed."""
         return find_capture_gaps(self.links.values(), self.period)
 
+    @cached_property
+    def freezes(self) -> list[Period]:
+        """The periods in which the whole run stood still. No member is to blame for its silence in them."""
+        return [self.to_period(*each) for each in self.run.freezes]
+
     def is_in_gap(self, period: Period) -> bool:
-        """Whether the capture missed most of a period."""
-        return sum(max(gap.overlap_s(period), 0) for gap in self.gaps) > period.length_s / 2
+        """Whether the capture missed most of a period, or the run stood still for most of it."""
+        return sum(max(gap.overlap_s(period), 0) for gap in (*self.gaps, *self.freezes)) > period.length_s / 2
 
     def shows_link(self, one: str, other: str) -> bool:
         """Whether the packets between two members pass the capture point."""

@@ -135,6 +135,8 @@ def _list_unseen(traffic: Traffic) -> Iterator[str]:
         longest = format_period(traffic, max(traffic.gaps, key=lambda gap: gap.length_s))
         more = f" and {counted(len(traffic.gaps) - 1, 'shorter gap')}" if len(traffic.gaps) > 1 else ""
         yield f"the time {longest}{more}, because the capture has no packet although TCP went on"
+    for freeze in traffic.freezes:
+        yield f"the time {format_period(traffic, freeze)}, because the whole run stood still"
     if here := traffic.capture_point:
         yield f"the links between other members, because the capture has only those of {roster.names.shorten(here)}"
     if Sight.ONE_GROUP not in sight:

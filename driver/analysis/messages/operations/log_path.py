@@ -61,7 +61,8 @@ class LogPath:
         elif proposal is not None:
             self._add_forwarding(trace, proposal)
         elif trace.entry is not None:
-            trace.add_part(Stage.REQUEST, first["time_ns"], f"{first['source']} sends entry {trace.entry.write.index}")
+            written_ns = self._recording.find_written_ns(first)
+            trace.add_part(Stage.REQUEST, written_ns, f"{first['source']} sends entry {trace.entry.write.index}")
             self._add_replication(trace, trace.entry, first["source"])
         if not call.is_answered or trace.entry is None or trace.entry.committed_by is None:
             trace.remarks.append(self._describe_result(trace.entry))
@@ -144,7 +145,7 @@ class LogPath:
 
     def _add_forwarding(self, trace: OperationTrace, proposal: sqlite3.Row) -> None:
         node = proposal["source"]
-        trace.add_part(Stage.REQUEST, proposal["time_ns"], f"{node} forwards the proposal")
+        trace.add_part(Stage.REQUEST, self._recording.find_written_ns(proposal), f"{node} forwards the proposal")
         hop = self._recording.find_hop(proposal, trace.call)
         entry = trace.entry
         if entry is None or entry.write.time_ns > trace.call.end_ns:
@@ -153,9 +154,10 @@ class LogPath:
             trace.explain_end(f"The proposal of {node} {self._recording.describe_arrival(proposal, trace.call)}.")
             return
 
-        leader = self._recording.read(entry.write.message)["source"]
-        link_ns = 0 if hop is None else hop.link_ns
-        trace.add_part(Stage.FORWARDING, entry.write.time_ns, f"{leader} sends entry {entry.write.index}", link_ns)
+        append = self._recording.read(entry.write.message)
+        link_ns, arrived_ns = (0, 0) if hop is None else (hop.link_ns, hop.arrived_ns)
+        written_ns = min(max(self._recording.find_written_ns(append), arrived_ns), append["time_ns"])
+        trace.add_part(Stage.FORWARDING, written_ns, f"{append['source']} sends entry {entry.write.index}", link_ns)
         self._add_replication(trace, entry, node)
 
     def _add_replication(self, trace: OperationTrace, entry: WriteTrace, node: str) -> None:

@@ -30,11 +30,12 @@ class Hop(NamedTuple):
 
     message: sqlite3.Row
     arrived_ns: int
+    wait_ns: int = 0  # for at most this long, TCP or a cut kept it in its sender
 
     @property
     def link_ns(self) -> int:
-        """For how long it was delayed on its link."""
-        return int(self.arrived_ns - self.message["time_ns"])
+        """For how long it was delayed on its link. ``add_part`` limits this to the time since the previous event."""
+        return int(self.arrived_ns - self.message["time_ns"]) + self.wait_ns
 
 
 class Part(NamedTuple):

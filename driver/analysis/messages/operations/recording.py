@@ -7,15 +7,15 @@ from collections.abc import Iterable
 from functools import cached_property
 
 from raftmon.driver.analysis.messages.arrivals import Arrivals
-from raftmon.driver.analysis.messages.backlog import read_backlog
+from raftmon.driver.analysis.messages.backlog import read_all_waits_ns
 from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.operations.record import Hop
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import list_members
 from raftmon.driver.analysis.messages.voters import Voters
+from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS
 from raftmon.monitor.raft.treatment import Fate
-from raftmon.setup.errors import InputError
 
 _ACKNOWLEDGEMENT_NS = 40_000_000  # the arrival of a late message is dated by an ACK, which Linux may delay this long
 
@@ -47,23 +47,26 @@ class Recording:
         arrived_ns = self.arrivals.find_time_ns(message)
         if arrived_ns is None:
             return None
+        wait_ns = self.find_wait_ns(message["first_packet"])
         if arrived_ns <= call.end_ns:
-            return Hop(message, arrived_ns)
+            return Hop(message, arrived_ns, wait_ns)
         if call.is_answered and message["arrival"] == Fate.LATE and arrived_ns - call.end_ns <= _ACKNOWLEDGEMENT_NS:
-            return Hop(message, call.end_ns)
+            return Hop(message, call.end_ns, wait_ns)
         return None
 
     def find_wait_ns(self, packet: int) -> int:
-        """Return for how long the bytes of a packet can have waited in their sender, behind lost packets."""
+        """Return for how long the bytes of a packet can have waited in their sender, behind lost packets or a cut."""
         return self._waits_ns.get(packet, 0)
+
+    def find_written_ns(self, message: sqlite3.Row) -> int:
+        """Return the earliest time at which a message can have been written."""
+        return int(message["time_ns"]) - self.find_wait_ns(message["first_packet"])
 
     @cached_property
     def _waits_ns(self) -> dict[int, int]:
         assert self.source.folder is not None
-        try:
-            return read_backlog(self.source.folder / "packets.pcapng").waits_ns
-        except (InputError, OSError):  # the capture is missing or damaged
-            return {}
+        folder = RunFolder(self.source.folder)
+        return read_all_waits_ns(self.connection, folder.packets, folder.read_log(self.source.run_offset_ns))
 
     def find_majority(self, request: sqlite3.Row, responses: Iterable[Hop]) -> Hop | None:
         """Return the response that gave the sender of ``request`` a majority. There is at most one per follower."""

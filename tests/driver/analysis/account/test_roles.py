@@ -15,7 +15,7 @@ from raftmon.driver.analysis.account.words import (
 from raftmon.driver.analysis.messages.voters import Voters
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
-from raftmon.setup.util.events import NodeDied, NodeKilled, NodeStarted, RunStarted, SendersCut, SendersJoined
+from raftmon.setup.util.events import NodeDied, NodeKilled, NodeStarted, RunStarted, SendersCut, SendersJoined, Status
 from raftmon.setup.util.run_log import RunLog
 from tests.monitor.raft.wire import message
 
@@ -221,3 +221,27 @@ def test_only_the_first_burst_after_a_cut_at_the_sender_has_waited(read, tmp_pat
 @pytest.mark.parametrize(("at_ms", "reason"), [(1004, "unknown"), (2004, "silence")])
 def test_a_pre_vote_that_crosses_a_heartbeat_follows_no_silence(read, at_ms, reason):
     assert read(message("MsgPreVote", "n3", "n2", 3, at_ms=at_ms)).raft.roles[-1].reason == reason
+
+
+@pytest.mark.parametrize(
+    ("late_ms", "text"),
+    [
+        (range(1100, 5001, 100), "n1 steps down: it received MsgHeartbeat of term 3 from n2"),
+        ([5000], "n1 stepped down between 1.00 s and 5.05 s: it received MsgApp of term 3 from n2"),
+    ],
+    ids=["punctual", "stalled"],
+)
+def test_the_heartbeats_of_a_stalled_leader_may_be_older_than_its_step_down(read, late_ms, text):
+    late = [message("MsgHeartbeat", "n1", "n3", 2, at_ms=at_ms) for at_ms in late_ms]
+    news = [message("MsgApp", "n2", "n1", 3, at_ms=2400), *lead("n2", ["n1"], 3, 5050, 5050)]
+    assert tell(read(*elect_n2(), *late, *news))[0] == text
+
+
+def test_a_heartbeat_after_the_report_that_its_sender_follows_has_waited(read):
+    reports = [
+        Status(node="n1", role=role, term=2, time_ns=ms * MS) for role, ms in (("leader", 500), ("follower", 2000))
+    ]
+    account = read(
+        message("MsgHeartbeat", "n1", "n3", 2, at_ms=7000), events=[RunStarted(config={}, time_ns=0), *reports]
+    )
+    assert tell(account)[0].startswith("n1 stepped down between 1.00 s and 2.00 s: it gave up by itself")

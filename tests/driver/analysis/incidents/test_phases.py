@@ -2,19 +2,24 @@
 
 import pytest
 
+from raftmon.driver.analysis.account import reading
 from raftmon.driver.analysis.account.reading import read_raft
-from raftmon.driver.analysis.account.record import Account
+from raftmon.driver.analysis.account.record import Account, Packets, Stall
 from raftmon.driver.analysis.account.words import describe_election, describe_refusals
-from raftmon.driver.analysis.faults import Cut, Fault
+from raftmon.driver.analysis.faults import Cut, Fault, InForce, list_faults
 from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.incidents.record import Incident, PhaseKind, tell_incidents
+from raftmon.driver.analysis.messages.links import Contact, Hold
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
+from raftmon.monitor.raft.treatment import Effect
+from raftmon.setup.util.events import MemberChanged, NodeStarted, RuleSignalled, Status
+from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
-from tests.driver.analysis.account.test_roles import MS, elect_n2, lead
+from tests.driver.analysis.account.test_roles import MS, WAITED, elect_n2, lead
 from tests.driver.analysis.messages.recordings import record
 from tests.driver.analysis.results.test_outages import FACTS, ask
 from tests.monitor.raft.wire import message
@@ -29,17 +34,22 @@ KILL = cut("kill", 1010, 9000, "n1")
 
 
 @pytest.fixture
-def explain(tmp_path):
-    def explain(node, end_s, messages, *faults):
+def explain(tmp_path, monkeypatch):
+    monkeypatch.setattr(reading, "read_waits_ns", lambda *_: {WAITED: 1000 * MS})
+
+    def explain(node, end_s, messages, *faults, events=(), **packets):
         store = MessageStore(tmp_path / "messages.sqlite", live=False)
         for sent in sorted([*lead("n1", ["n2", "n3"], 2, 100, 1000), *messages], key=lambda each: each.time_ns):
             store.add(sent)
         store.finish([], {}, [])
         wire = open_store(store.path)
-        account = Account(raft=read_raft(wire, None, RunLog()), faults=faults)
-        incident = Investigation(account, [], [], wire).explain(Outage(node, 1.01, end_s))
+        log = RunLog(events)
+        account = Account(raft=read_raft(wire, None, log), faults=faults, log=log)
+        incident = Investigation(account, Packets(**packets), wire).explain(Outage(node, 1.01, end_s))
         assert sum(phase.ms for phase in incident.phases) == pytest.approx(incident.ms)
-        assert Incident.from_json(incident.to_json()) == incident
+        assert Incident.from_json(incident.to_json()).format_evidence() == incident.format_evidence()
+        for phase in incident.phases:
+            assert {phase.start_s, phase.end_s} <= {each.time_s for each in phase.evidence}
         return incident
 
     return explain
@@ -73,14 +83,12 @@ def test_two_faults_that_only_together_take_the_quorum_are_both_named(explain, m
     assert (str(incident.phases[0]), incident.causes) == ("990 ms  no quorum: kill and cut", ("kill", "cut"))
 
 
-def test_a_returning_node_that_deposes_the_leader_leads_back_to_its_cut(explain):
-    incident = explain(
-        None, 2.31, [message("MsgAppResp", "n2", "n1", 3, at_ms=1005), *elect_n2()], cut("cut", 200, 600, "n1 n2")
-    )
-    assert (incident.phases[0].text, incident.causes) == (
-        "the election timeout, after n2 deposed n1 with term 3",
-        ("cut",),
-    )
+@pytest.mark.parametrize(("heal_ms", "causes"), [(1004, ("cut",)), (600, ())])
+def test_a_node_that_deposes_the_leader_leads_back_to_its_cut_unless_it_has_followed_since(explain, heal_ms, causes):
+    deposal = message("MsgAppResp", "n2", "n1", 3, at_ms=1005)
+    incident = explain(None, 2.31, [deposal, *elect_n2()], cut("cut", 200, heal_ms, "n1 n2"))
+    assert incident.phases[0].text == "the election timeout, after n2 deposed n1 with term 3"
+    assert incident.causes == causes
 
 
 def test_a_stopped_leader_names_its_successor(explain):
@@ -142,11 +150,14 @@ def test_a_refusal_with_an_older_term_answers_the_last_request(tmp_path):
     assert describe_refusals(raft.refusals) == "n2 is refused a vote for term 8 by n3 (it stays in term 7)"
 
 
-def test_the_time_in_which_a_rule_hides_campaigns_is_no_election_timeout(explain):
-    deposal = [*lead("n1", ["n2"], 2, 1100, 2000, is_answered=False), message("MsgAppResp", "n2", "n1", 3, at_ms=2005)]
-    rule = Fault("rule mine", 1010 * MS, 2100 * MS, "rule mine")
-    first = explain(None, 2.31, [*deposal, *elect_n2()], cut("cut", 200, 600, "n1 n3"), rule).phases[0]
-    assert (first.kind, first.end_s, first.causes[0]) == ("no-majority", 2.1, "rule mine")
+@pytest.mark.parametrize(("packet", "end_s"), [(WAITED, 2.1), (0, 2.0)])
+def test_the_time_in_which_a_rule_hides_campaigns_is_no_election_timeout(explain, packet, end_s):
+    unanswered = lead("n1", ["n2"], 2, 1100, 2000, is_answered=False)
+    late = message("MsgPreVote", "n3", "n1", 3, at_ms=2400, packet=packet)
+    first = explain(None, 2.31, [*unanswered, *elect_n2(), late], Fault("rule mine", 1010 * MS, 2100 * MS, "")).phases[
+        0
+    ]
+    assert (first.kind, first.end_s, first.causes) == ("no-majority", end_s, ("rule mine",))
 
 
 def test_many_phases_are_told_as_totals(explain):
@@ -162,3 +173,106 @@ def test_the_cluster_s_clients_are_not_idle_while_they_ask_another_node(tmp_path
     rare = list(ask("n1", 900, 1100))[::10]
     downtime = add_outages(Account(), RunFolder(tmp_path), History([*rare, *others]), FACTS)
     assert downtime.incidents[0].measure_ms(PhaseKind.CLIENTS_IDLE) == idle_ms
+
+
+VOTES_FOR_N3 = [message("MsgVote", "n3", "n2", 3, at_ms=1500), message("MsgVoteResp", "n2", "n3", 3, at_ms=1501)]
+
+
+def elect_n2_later():
+    yield message("MsgVote", "n2", "n3", 4, at_ms=2290)
+    yield from lead("n2", ["n3"], 4, 2300, 3000)
+
+
+def rule(name, start_ms, stop_ms, link, mechanism, **fields):
+    known = {"links": frozenset([link]), "mechanisms": frozenset([mechanism]), "is_in_monitor": True}
+    return Fault(name, start_ms * MS, stop_ms * MS, name, nodes=frozenset(link.split("->")), **known, **fields)
+
+
+def hold(link, effect, start_ms, stop_ms, wait_ms=0, **fields):
+    return Hold(link, effect, 9, start_ms * MS, stop_ms * MS, stop_ms * MS, wait_ms * MS, **fields)
+
+
+@pytest.mark.parametrize(("votes", "reason"), [(VOTES_FOR_N3, ""), (VOTES_FOR_N3[:1], ": n2 did not answer n3")])
+def test_a_failed_election_has_no_default_reason(explain, votes, reason):
+    failed = explain(None, 2.31, [*votes, *elect_n2_later()], KILL).phases[1]
+    assert (failed.text, failed.causes) == (f"1 failed election{reason}", ("kill",))
+
+
+def test_a_candidate_that_is_killed_with_its_votes_loses_for_that_reason(explain):
+    killing = RuleSignalled(node="n3", what="killed", rule="r1", packet_ns=0, done_ns=1502 * MS)
+    events = [killing, NodeStarted(node="n3", time_ns=1503 * MS)]
+    faults = list_faults({}, RunLog(events), {})
+    back = {"n3": [Contact("n3", 1504 * MS, 1, is_answer=False)]}
+    incident = explain(None, 2.31, [*VOTES_FOR_N3, *elect_n2_later()], KILL, *faults, events=events, contacts=back)
+    assert "1 failed election: n3 was killed by a rule during its election" in str(incident)
+    assert incident.causes == ("kill", "rule r1")
+
+
+def test_a_rule_that_drops_the_votes_prolongs_the_failover(explain):
+    dropping = rule("rule r1", 0, 2000, "n2->n3", Mechanism.MESSAGES)
+    holds = [hold("n2->n3", Effect.DROP, 1501, 1501, kind="MsgVoteResp")]
+    incident = explain(None, 2.31, [*VOTES_FOR_N3, *elect_n2_later()], KILL, dropping, holds=holds)
+    assert "due to kill, prolonged by rule r1" in str(incident)
+    assert "1 failed election: rule r1 dropped MsgVoteResp" in str(incident)
+
+
+@pytest.mark.parametrize(
+    ("link", "hit_link", "fields", "causes"),
+    [
+        ("n1->n3", "n1->n3", {}, ("rule mine",)),
+        ("n2->n3", "n2->n3", {}, ()),  # followers do not need each other
+        ("n1->n3", "n1->n2", {}, ()),  # it was in force, and another rule acted
+        ("n1->n3", "n1->n3", {"delay_s": 0.001}, ()),  # another rule made the long delay
+        ("n1->n3", "n1->n3", {"in_force": (InForce(0, 900 * MS),)}, ()),
+    ],
+)
+def test_a_rule_is_a_cause_only_if_it_held_up_what_the_clients_waited_for(explain, link, hit_link, fields, causes):
+    delaying = rule("rule mine", 0, 3000, link, Mechanism.DELAY, **fields)
+    incident = explain("n3", 3.0, [], delaying, holds=[hold(hit_link, Effect.DELAY_PACKET, 1000, 3000, 900)])
+    assert incident.causes == causes
+
+
+@pytest.mark.parametrize(("window_ms", "end_s"), [(2000, 2.0), (9000, 1.7)], ids=["window", "last drop"])
+def test_a_rule_in_python_that_drops_everything_is_a_cut(explain, window_ms, end_s):
+    holds = [Hold("n1->n3", Effect.DROP_PACKET, 9, 1010 * MS, 1700 * MS, 2900 * MS, is_total=True)]
+    stalls = [Stall("n1", "n3", 1700 * MS, 2900 * MS)]
+    dropping = rule("rule mine", 1000, window_ms, "n1->n3", Mechanism.LOSS)
+    incident = explain("n3", 2.9, [], dropping, holds=holds, stalls=stalls)
+    assert [(each.kind, each.end_s) for each in incident.phases] == [("fault", end_s), ("backoff", 2.9)]
+
+
+def test_a_link_in_backoff_counts_against_the_quorum(explain):
+    faults = cut("cut", 200, 1005, "n2 n3"), cut("pause", 1010, 3000, "n1")
+    incident = explain(None, 2.5, [], *faults, stalls=[Stall("n2", "n3", 900 * MS, 2500 * MS)])
+    assert incident.describe().endswith("due to pause and cut; no quorum: pause and TCP's backoff on n2<->n3")
+
+
+@pytest.mark.parametrize(("role", "kind"), [("voter", "no-quorum"), ("learner", "unexplained")])
+def test_a_voter_that_has_not_started_counts_against_the_quorum(explain, role, kind):
+    contacts = {"n4": [Contact("n4", 1500 * MS, 1, is_answer=False), Contact("n4", 3000 * MS, 2, is_answer=True)]}
+    events = [MemberChanged(node="n4", role=role, time_ns=1005 * MS)]
+    (phase,) = explain(None, 3.0, [], cut("kill", 500, 9000, "n3"), events=events, contacts=contacts).phases
+    assert phase.kind == kind
+
+
+@pytest.mark.parametrize(
+    ("sign", "text"),
+    [
+        ({"contacts": {node: [Contact(node, 1500 * MS, 1, is_answer=False)] for node in ("n2", "n3")}}, "the restart"),
+        (
+            {"events": [Status(node=node, role="follower", time_ns=1500 * MS) for node in ("n2", "n3")]},
+            "the restart (it ended between 1.2 s and 1.5 s)",
+        ),
+    ],
+    ids=["connection", "status"],
+)
+def test_the_wait_for_an_election_is_no_part_of_a_restart(explain, sign, text):
+    kill = cut("kill", 1010, 1200, "n1", "n2", "n3")._replace(mechanisms=frozenset([Mechanism.KILL]))
+    _, restart, timeout, _ = explain(None, 2.31, list(elect_n2()), kill, **sign).phases
+    assert (restart.text, restart.end_s, timeout.kind) == (text, 1.5, "election-timeout")
+
+
+@pytest.mark.parametrize(("node", "causes"), [("n3", ("slow-disk",)), ("n2", ())])
+def test_a_slow_disk_is_a_cause_only_on_a_node_that_the_clients_need(explain, node, causes):
+    disk = Fault("slow-disk", 0, None, "", nodes=frozenset([node]), mechanisms=frozenset([Mechanism.DISK]))
+    assert explain("n3", 3.0, [], disk).causes == causes

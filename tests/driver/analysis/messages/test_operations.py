@@ -184,7 +184,8 @@ def test_a_read_whose_request_is_lost_waits_for_the_retry(trace):
 def test_a_request_that_waited_behind_lost_packets_says_so(trace, monkeypatch):
     request = ask(8)
     monkeypatch.setattr(Recording, "_waits_ns", {request.first_packet: 405 * MILLISECOND_NS})
-    remarks = trace(("read", "n2", 5, 425, "ok"), *idle(400), request, answer(8))[2]
+    _, parts, remarks = trace(("read", "n2", 5, 425, "ok"), *idle(400), request, answer(8))
+    assert parts.startswith("request 0, forwarding 405/405, ")
     assert remarks == "TCP held back what n2 wrote to n1 after 0.000 s, behind lost packets."
 
 

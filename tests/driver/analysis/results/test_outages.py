@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from raftmon.driver.analysis.account.record import Account, RaftAccount, Role, RoleChange, Stall, Tenure
+from raftmon.driver.analysis.account.record import Account, Packets, RaftAccount, Role, RoleChange, Stall, Tenure
 from raftmon.driver.analysis.faults import Cut, Fault, list_faults
 from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.analysis.report.timeline import _bin_operations
@@ -75,7 +75,7 @@ def measure(tmp_path):
     ],
 )
 def test_an_outage_of_a_node_outlasts_its_fault(measure, monkeypatch, stall, kind):
-    monkeypatch.setattr(outages, "read_stalls", lambda *_: [stall])
+    monkeypatch.setattr(outages, "read_packets", lambda *_: Packets([stall]))
     cuts = tuple(Cut(1000 * MS, 4400 * MS, frozenset([peer, "n3"])) for peer in ("n1", "n2"))
     faults = [Fault("cut", 1000 * MS, 4400 * MS, "cut", cuts=cuts), Fault("failed", 0, None, "error", has_acted=False)]
     account = measure(ask("n1"), ask("n3", 1000, 7700, wait_ms=50), faults=faults)

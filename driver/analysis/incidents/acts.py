@@ -1,0 +1,153 @@
+"""Finds what faults, rules, crashes and changes of members did to nodes and links while they were in force."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets, RaftAccount, Reason
+from raftmon.driver.analysis.faults import Fault, InForce
+from raftmon.driver.analysis.incidents.obstacles import NO_END, Fact, Obstacle, PeriodIndex, Strength
+from raftmon.driver.analysis.incidents.record import PhaseKind
+from raftmon.driver.analysis.incidents.recovery import find_first_sign
+from raftmon.driver.analysis.messages.links import HARMLESS_NS, SEVERE_NS, Hold
+from raftmon.driver.histories.operation import NEVER
+from raftmon.monitor.raft.treatment import Effect
+from raftmon.setup.util.events import MemberChanged, NodeDied
+from raftmon.setup.util.mechanisms import Mechanism
+
+_ON_PACKETS: dict[Effect, tuple[Mechanism, ...]] = {
+    Effect.DROP_PACKET: (Mechanism.LOSS, Mechanism.REJECT, Mechanism.RATE),
+    Effect.DELAY_PACKET: (Mechanism.DELAY, Mechanism.RATE),
+}
+_ON_MESSAGES = (Mechanism.MESSAGES,)
+_ON_LINKS = {Mechanism.LOSS, Mechanism.REJECT, Mechanism.DELAY, Mechanism.RATE, Mechanism.MESSAGES}
+_LASTING = {Mechanism.DISK, Mechanism.PAUSE, Mechanism.MAINTENANCE, *_ON_LINKS}  # the others act when they begin
+_VERBS = {
+    Effect.DROP_PACKET: "dropped", Effect.DROP: "dropped", Effect.DELAY_PACKET: "delayed", Effect.DELAY: "delayed",
+    Effect.HOLD: "held", Effect.FORGE: "forged", Effect.REPLAY: "replayed",
+}  # fmt: skip
+
+
+def list_acts(account: Account, packets: Packets) -> Iterator[Obstacle]:
+    """Yield the cuts, halts and absent members, the data that rules kept back, and the other faults on nodes."""
+    cuts = list(_list_cuts(account))
+    yield from cuts
+    yield from _list_absent_members(account, packets)
+
+    cut_index, holds = PeriodIndex(cuts), PeriodIndex(packets.holds or ())
+    for fault in account.faults:
+        is_brief = fault.delay_s is not None and fault.delay_s * 1e9 <= HARMLESS_NS
+        is_harmless = is_brief or fault.mechanisms == {Mechanism.DUPLICATE}
+        if not fault.has_acted or is_harmless or (fault.cuts and Mechanism.MEMBERS not in fault.mechanisms):
+            continue
+        is_on_links = fault.is_in_monitor or not fault.mechanisms.isdisjoint(_ON_LINKS)
+        for period in fault.periods:
+            if packets.holds is None or not is_on_links:
+                yield from _list_unmeasured(fault, period)
+                continue
+            for hold in holds.select(period.start_ns, period.stop_ns or NEVER):
+                if _may_have_made(fault, hold):
+                    yield from _leave_out(cut_index, _describe_hold(fault, period, hold), hold)
+
+
+def _cite_period(fault: Fault, start_ns: int, stop_ns: int | None) -> tuple[Fact, Fact]:
+    return Fact(start_ns, f"{fault.name} began"), Fact(stop_ns, f"{fault.name} ended") if stop_ns else NO_END
+
+
+def _list_cuts(account: Account) -> Iterator[Obstacle]:
+    signals = {}
+    for halt in (*account.log.downtimes, *account.log.pauses):
+        ends = frozenset([halt.node])
+        end = Fact(halt.stop_ns, f"{halt.node} ran again") if halt.stop_ns else NO_END
+        signals[ends, halt.stop_ns] = Fact(halt.signalled_ns, f"{halt.node} {halt.predicate}"), end
+        if isinstance(halt.cause, NodeDied):
+            cause = f"a crash of {halt.node}"
+            yield Obstacle(PhaseKind.FAULT, *signals[ends, halt.stop_ns], cause, (cause,), ends)
+
+    for fault in (each for each in account.faults if each.has_acted):
+        for cut in fault.cuts:
+            began, ended = _cite_period(fault, cut.start_ns, cut.stop_ns)
+            signal, end = signals.get((cut.ends, cut.stop_ns), (began, ended))
+            begin = signal if signal.time_ns - cut.start_ns < MOMENT_NS else began
+            obstacle = Obstacle(PhaseKind.FAULT, begin, end, fault.title, (fault.name,), cut.ends, grounds=(signal,))
+            yield _add_handover(account.raft, obstacle)
+
+
+def _add_handover(raft: RaftAccount, halt: Obstacle) -> Obstacle:
+    tenure = raft.find_last_tenure(halt.start_ns)
+    if tenure is None or halt.ends != {tenure.node}:
+        return halt
+    for each in raft.select_elections(halt.start_ns, halt.stop_ns):
+        if each.victory and each.candidacy.reason is Reason.TRANSFER:
+            text = f"{halt.text}; it handed over to {each.victory.node} in term {each.victory.term}"
+            led = Fact(each.victory.latest_ns, f"{each.victory.node} led", each.victory.packet or 0)
+            return halt._replace(text=text, grounds=(*halt.grounds, led))
+    return halt
+
+
+def _list_absent_members(account: Account, packets: Packets) -> Iterator[Obstacle]:
+    """Yield the time from the addition of a voter until it first answered. It counts towards the quorum meanwhile."""
+    for change in (each for each in account.log.select(MemberChanged) if each.role == "voter"):
+        node, time_ns = change.node, change.time_ns
+        ends_ns = (each.start_ns for each in account.log.downtimes if each.node == node and each.start_ns < time_ns)
+        sign = find_first_sign(account, packets, node, max(ends_ns, default=0), needs_answer=True)
+        if sign.time_ns > time_ns:
+            faults = account.list_in_force(Mechanism.MEMBERS, time_ns, time_ns + MOMENT_NS)
+            causes = tuple(each.name for each in faults) or (f"the addition of {node}",)
+            text = f"{node} was added, and had not joined yet"
+            yield Obstacle(PhaseKind.FAULT, Fact(time_ns, change.describe()), sign, text, causes, frozenset([node]))
+
+
+def _list_unmeasured(fault: Fault, period: InForce) -> Iterator[Obstacle]:
+    """Yield a fault on each of its nodes or links. A slow disk, for example, leaves no record of its single waits."""
+    is_lasting = not fault.mechanisms or not fault.mechanisms.isdisjoint(_LASTING)
+    begin, end = _cite_period(fault, *period)
+    end = end if is_lasting else begin
+    places = [link.split("->") for link in sorted(fault.links)] or [[node] for node in sorted(fault.nodes)] or [[]]
+    for ends in map(frozenset, places):
+        yield Obstacle(PhaseKind.FAULT, begin, end, f"during {fault.name}", (fault.name,), ends, Strength.UNMEASURED)
+
+
+def _may_have_made(fault: Fault, hold: Hold) -> bool:
+    """Whether a fault acted at the time of a hold, on its link, and in its way."""
+    is_meanwhile = fault.overlaps(hold.start_ns - MOMENT_NS, hold.last_ns + MOMENT_NS)
+    is_on_link = not fault.links or hold.link in fault.links
+    return (
+        is_meanwhile and is_on_link and fault.may_act(hold.link.split("->"), _ON_PACKETS.get(hold.effect, _ON_MESSAGES))
+    )
+
+
+def _leave_out(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: Hold) -> Iterator[Obstacle]:
+    """Yield a hold of dropped packets without a beginning or an end in which a cut dropped them anyway."""
+    for cut in cuts.select(hold.start_ns, hold.last_ns + MOMENT_NS):
+        if hold.effect is not Effect.DROP_PACKET or not cut.ends <= obstacle.ends:
+            continue
+        if cut.start_ns - MOMENT_NS <= obstacle.start_ns:
+            obstacle = obstacle._replace(begin=max(obstacle.begin, cut.end))
+        elif cut.stop_ns >= hold.last_ns:
+            obstacle = obstacle._replace(end=min(obstacle.end, cut.begin))
+    if obstacle.start_ns <= min(hold.last_ns, obstacle.stop_ns):
+        yield obstacle
+
+
+def _describe_hold(fault: Fault, period: InForce, hold: Hold) -> Obstacle:
+    """Return the part of a hold in which its fault was in force."""
+    verb = _VERBS.get(hold.effect, "changed")
+    what = f"{fault.name} {verb} {hold.kind or 'a packet'} on {hold.link}"
+    begin = Fact(hold.start_ns, what, hold.packet)
+    end = Fact(hold.last_ns, f"{what} for the last time")
+    if hold.longest_ns and hold.stop_ns > hold.last_ns:
+        end = Fact(hold.stop_ns, f"the data that waited on {hold.link} arrived")
+    elif hold.effect is Effect.DELAY and fault.delay_s:
+        end = Fact(hold.last_ns + round(fault.delay_s * 1e9), f"the last delayed {hold.kind} on {hold.link} was due")
+    began, ended = _cite_period(fault, *period)
+    if ended.time_ns <= max(hold.stop_ns, end.time_ns) or hold.effect is Effect.HOLD:
+        end = ended
+
+    wait_ns = (fault.delay_s or 0) * 1e9 or hold.longest_ns or SEVERE_NS  # a lost message never arrives
+    strength = Strength.HOLDS_UP if wait_ns >= SEVERE_NS and hold.effect in _VERBS else Strength.SLOWS
+    if hold.is_total:
+        strength = Strength.BLOCKS
+    text = f"{fault.name} {verb} {hold.kind or 'packets'}"
+    ends = frozenset(hold.link.split("->"))
+    return Obstacle(PhaseKind.FAULT, max(begin, began), end, text, (fault.name,), ends, strength)

@@ -1,0 +1,161 @@
+"""Finds what the clients did in an outage, and what they were told. This needs only the history."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from raftmon.driver.analysis.account.record import Account
+from raftmon.driver.analysis.incidents.obstacles import Fact, Obstacle, Strength
+from raftmon.driver.analysis.incidents.record import PhaseKind
+from raftmon.driver.checkers.availability.checker import only_reads
+from raftmon.driver.histories.functions import STORING
+from raftmon.driver.histories.history import OUTCOME_OK, Integers
+from raftmon.driver.histories.outage import Outage
+from raftmon.driver.histories.outages import OUTAGE_MS, Requests
+
+_LEAST_REFUSALS = 10  # fewer in a row may be conflicts
+
+
+class Waiting(NamedTuple):
+    """The wait of some clients for a ``node``, or for any. ``obstacles`` are those that only they know of."""
+
+    node: str | None
+    begin: Fact
+    end: Fact
+    obstacles: tuple[Obstacle, ...] = ()
+    hosts: frozenset[str] = frozenset()  # of all clients
+
+
+def read_waiting(account: Account, requests: Requests, outage: Outage) -> Waiting:
+    """Return how the clients went through an outage. If they all asked one node, they waited for that node."""
+    start_ns, stop_ns = account.locate(outage)
+    rows = requests.select_calls(start_ns, stop_ns)
+    asked = {requests.find_node(row) for row in rows.tolist()}
+    first = requests.find_node(rows[0]) if len(rows) else None
+    begin = Fact(start_ns, f"a client asked {first or 'the cluster'}, and got no answer in time")
+    last = requests.find_answering_node(stop_ns)
+    end = Fact(stop_ns, "the clients stopped" if outage.at_least else f"{last or 'a node'} answered a client")
+
+    obstacles = [*_list_pauses(account, requests, begin, end), *_list_errors(requests, start_ns, stop_ns)]
+    if last and not outage.at_least:
+        obstacles += _list_restarts(account, last, start_ns, end)
+    hosts = frozenset(host for _, host in requests.columns.places if host)
+    return Waiting(asked.pop() if len(asked) == 1 else outage.node, begin, end, tuple(obstacles), hosts)
+
+
+def _list_restarts(account: Account, node: str, since_ns: int, response: Fact) -> Iterator[Obstacle]:
+    """Yield the time from a start of a node during an outage to its response, which ended the outage."""
+    for downtime in account.log.downtimes:
+        if downtime.node == node and downtime.stop_ns and since_ns < downtime.stop_ns < response.time_ns:
+            causes = tuple(each.name for each in account.faults for cut in each.cuts if cut.stop_ns == downtime.stop_ns)
+            started = Fact(downtime.stop_ns, f"{node} ran again")
+            text = "the rest of the restart, until its first response"
+            yield Obstacle(PhaseKind.RESTART, started, response, text, causes, strength=Strength.SLOWS)
+
+
+def _list_pauses(account: Account, requests: Requests, begin: Fact, end: Fact) -> Iterator[Obstacle]:
+    """Yield the times of an outage in which the clients could not have noticed a recovery."""
+    for stall in account.log.client_stalls:
+        who = "the whole run" if (stall.start_ns, stall.stop_ns) in account.freezes else "raftmon's clients"
+        facts = Fact(stall.start_ns, f"{who} stopped running"), Fact(stall.stop_ns, f"{who} ran again")
+        strength = Strength.FREEZES if who == "the whole run" else Strength.BLOCKS
+        yield Obstacle(PhaseKind.CLIENTS_STALLED, *facts, f"{who} stood still", strength=strength)
+
+    if pause := requests.find_last_pause(begin.time_ns, end.time_ns):
+        last_call = Fact(pause.start_ns, "the last call in vain began")
+        last_end = Fact(pause.idle_ns, "the last call in vain ended")
+        text = f"the clients waiting for earlier requests, with a timeout of {requests.timeout_ns / 1e9:g} s"
+        if not requests.has_only_errors(begin.time_ns - requests.timeout_ns, end.time_ns):
+            yield Obstacle(PhaseKind.CLIENT_TIMEOUT, last_call, last_end, text, strength=Strength.SLOWS)
+        last_ns = int(requests.call_ns[max(int(requests.call_ns.searchsorted(pause.stop_ns)) - 1, 0)])  # of any node
+        idle = max(last_end, Fact(min(last_ns, pause.stop_ns), "a client asked another node"))
+        asking = Fact(pause.stop_ns, "a client asked again")
+        yield Obstacle(PhaseKind.CLIENTS_IDLE, idle, asking, "no client asked", strength=Strength.SLOWS)
+
+
+def _list_errors(requests: Requests, start_ns: int, stop_ns: int) -> Iterator[Obstacle]:
+    """Yield the times in which calls ended with one error before their timeout, again and again."""
+    runs = []  # the first and the last call of each
+    newest: dict[str, list[int]] = {}
+    for position in sorted(requests.select_calls(start_ns, stop_ns).tolist(), key=requests.find_end_ns):
+        if error := _generalize(requests.find_error(position)):
+            run = newest.get(error)
+            if not run or requests.find_end_ns(position) - requests.find_end_ns(run[-1]) > requests.timeout_ns:
+                newest[error] = run = [position, position]
+                runs.append(run)
+            run[-1] = position
+    for first, last in runs:
+        text = f"calls ended with: {requests.find_error(first)}"
+        facts = _cite_error(requests, first), _cite_error(requests, last)
+        yield Obstacle(PhaseKind.ERRORS, *facts, text, strength=Strength.SLOWS)
+
+
+def _cite_error(requests: Requests, row: int) -> Fact:
+    return Fact(
+        requests.find_end_ns(row), f"a call to {requests.find_node(row)} ended with: {requests.find_error(row)}"
+    )
+
+
+def _generalize(error: str) -> str:
+    """Return an error without the numbers in it, which differ by node, key or call."""
+    return re.sub(r"\d+", "", error)
+
+
+def find_refused_writes(requests: Requests, zero_ns: int) -> Iterator[tuple[Outage, Obstacle]]:
+    """Yield the times in which no write succeeded, and nodes that served other calls refused the writes."""
+    columns = requests.columns
+    positions = np.flatnonzero(
+        (requests.rows >= 0) & (requests.call_ns >= zero_ns) & (requests.call_ns < requests.end_ns)
+    )
+    rows = requests.rows[positions]
+    is_write, is_ok = columns.are_of(STORING)[rows], columns.outcome[rows] == OUTCOME_OK
+    is_failed = is_write & ~requests.is_answered[positions] & ~requests.is_failed_cas[positions]
+    if is_failed.sum() < _LEAST_REFUSALS:
+        return
+    for each in np.flatnonzero(columns.are_of(["txn"])[rows] & is_ok).tolist():
+        is_write[each] = not only_reads(columns.operation(int(rows[each])))
+
+    edges = np.array([-1, *np.flatnonzero(is_write & is_ok), len(rows)])
+    failures = np.diff(np.flatnonzero(is_failed).searchsorted(edges))
+    for gap in np.flatnonzero(failures >= _LEAST_REFUSALS).tolist():
+        between = slice(edges[gap] + 1, edges[gap + 1])
+        refused = _select_refusals(requests, positions[between], is_write[between], is_failed[between])
+        if len(refused) < max(_LEAST_REFUSALS, failures[gap] / 2):
+            continue
+        begin, end = _cite_error(requests, refused[0]), _cite_error(requests, refused[-1])
+        at_least = between.stop == len(rows)
+        if not at_least:
+            end = Fact(int(requests.until_ns[positions[between.stop]]), "a write succeeded")
+        if end.time_ns - begin.time_ns >= OUTAGE_MS * 1e6:
+            start_s, end_s = (round((each.time_ns - zero_ns) / 1e9, 4) for each in (begin, end))
+            text = f"{len(refused):,} writes ended with: {requests.find_error(refused[0])}"
+            outage = Outage(None, start_s, end_s, bool(at_least), of_writes=True)
+            yield outage, Obstacle(PhaseKind.ERRORS, begin, end, text)
+
+
+def _select_refusals(
+    requests: Requests, positions: Integers, is_write: NDArray[np.bool_], is_failed: NDArray[np.bool_]
+) -> list[int]:
+    """Return the failed writes with the most frequent error, if their nodes mostly answered the read before."""
+    serving = set()
+    by_error = defaultdict(list)
+    while_serving: Counter[str] = Counter()
+    for position, writes, has_failed in zip(positions.tolist(), is_write, is_failed, strict=True):
+        node = requests.asked[position]
+        if not writes and requests.is_answered[position]:
+            serving.add(node)
+        elif not writes:
+            serving.discard(node)
+        elif has_failed and (error := requests.find_error(position)):
+            by_error[_generalize(error)].append(position)
+            while_serving[_generalize(error)] += node in serving
+    for error, count in while_serving.most_common(1):
+        if 2 * count >= len(by_error[error]):
+            return by_error[error]
+    return []

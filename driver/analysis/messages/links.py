@@ -1,0 +1,151 @@
+"""Finds in packets what needs no decoding: when a node's process connected, and what the rules kept from a receiver."""
+
+from __future__ import annotations
+
+import ipaddress
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from raftmon.driver.histories.operation import NEVER
+from raftmon.monitor.packets.link_layer import CapturedPacket
+from raftmon.monitor.packets.tcp_table import Segment, reverse_key
+from raftmon.monitor.packets.view import ACK, SYN
+from raftmon.monitor.raft.treatment import REMOVALS, Effect, parse_treatment
+
+HARMLESS_NS = 60_000_000  # a read behind another takes eight trips, which then stay below the shortest outage
+SEVERE_NS = 250_000_000  # one such wait in each direction is an outage
+_REPEAT_NS = 600_000_000  # acts that follow each other this closely are one hold
+_REDIAL_NS = 100_000_000
+_LEAST_IN_A_ROW = 6  # fewer drops in a row may be random loss
+_CHANGES = (Effect.REWRITE, Effect.REWRITE_PACKET, Effect.FORGE, Effect.REPLAY)
+_HALF_SPACE = 1 << 31
+
+
+class Contact(NamedTuple):
+    """A process dialled a peer, or it first wrote on a connection that it had accepted (``is_answer``)."""
+
+    sender: str  # a node, or an address if tcpdump made the capture
+    time_ns: int
+    packet: int
+    is_answer: bool
+
+
+@dataclass(slots=True)
+class Hold:
+    """A time in which the monitor kept data on a ``link`` from their receiver. ``packet`` is the first.
+
+    It lasts until the receiver had the data, or else until ``last_ns``, the last act. In a hold that ``is_total``,
+    every packet of the link was dropped, and it lasts until the next one passed.
+    """
+
+    link: str
+    effect: Effect
+    packet: int
+    start_ns: int
+    last_ns: int
+    stop_ns: int
+    longest_ns: int = 0  # of the waits of single packets, if they can be measured
+    kind: str = ""  # of the message, for a rule on messages
+    acts: int = 1
+    is_total: bool = False
+
+    def shift(self, by_ns: int) -> Hold:
+        """Return the hold on another clock."""
+        return replace(self, start_ns=self.start_ns + by_ns, last_ns=self.last_ns + by_ns, stop_ns=self.stop_ns + by_ns)
+
+
+class LinkFollower:
+    """Takes the packets of a capture in their order."""
+
+    def __init__(self) -> None:
+        self.contacts: list[Contact] = []
+        self._holds: list[Hold] = []
+        self._newest: dict[tuple[str, Effect, str, bool], Hold] = {}
+        self._drops_in_a_row: dict[str, Hold] = {}
+        self._missing: dict[bytes, tuple[int, Hold]] = {}  # the first dropped byte, by the key of its acknowledgement
+        self._accepted: set[bytes] = set()
+        self._contacts_ns: dict[tuple[bytes, bool], int] = {}
+
+    def add(self, packet: CapturedPacket, segment: Segment | None) -> None:
+        """Take a packet. ``segment`` is None unless it is one of TCP."""
+        if segment is not None and (segment.flags & SYN or segment.key in self._accepted):
+            self._add_contact(packet, segment)
+        if packet.comment and self._add_acts(packet, segment):
+            return
+        if self._drops_in_a_row and (drops := self._drops_in_a_row.pop(packet.interface, None)):
+            self._add_total(drops, packet.time_ns)
+        if segment is not None and segment.key in self._missing:
+            seq, hold = self._missing[segment.key]
+            if segment.flags & ACK and 0 < (segment.ack - seq) % (2 * _HALF_SPACE) < _HALF_SPACE:
+                del self._missing[segment.key]
+                self._add_wait(hold, packet.time_ns)
+
+    def finish(self) -> list[Hold]:
+        """Return the holds, after the last packet."""
+        for drops in self._drops_in_a_row.values():
+            self._add_total(drops, NEVER // 2)
+        for _, hold in self._missing.values():
+            self._add_wait(hold, hold.last_ns)
+        return self._holds
+
+    def _add_contact(self, packet: CapturedPacket, segment: Segment) -> None:
+        is_answer = bool(segment.flags & ACK)
+        if segment.flags & SYN and is_answer:  # the kernel accepts connections before the process serves them
+            self._accepted.add(segment.key)
+        elif segment.payload or not is_answer:
+            self._accepted.discard(segment.key)
+            address = segment.key[: len(segment.key) // 2 - 2]
+            if packet.time_ns - self._contacts_ns.get((address, is_answer), 0) > _REDIAL_NS:
+                self._contacts_ns[address, is_answer] = packet.time_ns
+                node, is_named, _ = packet.interface.partition("->")
+                sender = node if is_named else str(ipaddress.ip_address(address))
+                self.contacts.append(Contact(sender, packet.time_ns, packet.number, is_answer))
+
+    def _add_acts(self, packet: CapturedPacket, segment: Segment | None) -> bool:
+        """Take what the rules did to a packet, and return whether they dropped it."""
+        treatment = parse_treatment(packet.comment)
+        time_ns = packet.time_ns
+
+        def begin(effect: Effect, kind: str = "") -> Hold:
+            return Hold(packet.interface, effect, packet.number, time_ns, time_ns, time_ns, kind=kind)
+
+        has_data = segment is None or bool(segment.payload or segment.flags & SYN)
+        if treatment.has(Effect.DROP_PACKET):
+            if drops := self._drops_in_a_row.get(packet.interface):
+                drops.last_ns, drops.acts = time_ns, drops.acts + 1
+            else:
+                self._drops_in_a_row[packet.interface] = begin(Effect.DROP_PACKET)
+            if segment is None or treatment.steps[-1].rejects:  # nothing retransmits it
+                self._merge(begin(Effect.DROP_PACKET))
+            elif has_data:
+                _, hold = self._missing.setdefault(reverse_key(segment.key), (segment.seq, begin(Effect.DROP_PACKET)))
+                hold.last_ns = time_ns
+            return True
+
+        if has_data and treatment.delay_ms * 1e6 > HARMLESS_NS:
+            self._add_wait(begin(Effect.DELAY_PACKET), time_ns + round(treatment.delay_ms * 1e6))
+        for step in treatment.steps:
+            if step.effect in REMOVALS or step.effect in _CHANGES:
+                self._merge(begin(step.effect, step.kind))
+        return False
+
+    def _add_total(self, drops: Hold, passed_ns: int) -> None:
+        if drops.acts >= _LEAST_IN_A_ROW and drops.last_ns - drops.start_ns >= 2 * SEVERE_NS:
+            drops.stop_ns, drops.is_total = passed_ns, True
+            self._holds.append(drops)
+
+    def _add_wait(self, hold: Hold, stop_ns: int) -> None:
+        if stop_ns - hold.start_ns > HARMLESS_NS:
+            hold.stop_ns, hold.longest_ns = stop_ns, stop_ns - hold.start_ns
+            self._merge(hold)
+
+    def _merge(self, hold: Hold) -> None:
+        """Add a hold, or extend the one before it. A long wait does not make the short ones around it long."""
+        key = (hold.link, hold.effect, hold.kind, hold.longest_ns >= SEVERE_NS)
+        before = self._newest.get(key)
+        if before is None or hold.start_ns > before.stop_ns + _REPEAT_NS or hold.start_ns < before.start_ns:
+            self._newest[key] = hold
+            self._holds.append(hold)
+            return
+        before.last_ns, before.stop_ns = max(before.last_ns, hold.last_ns), max(before.stop_ns, hold.stop_ns)
+        before.longest_ns = max(before.longest_ns, hold.longest_ns)

@@ -1,0 +1,92 @@
+"""What the servers answered, from made-up histories of three nodes. The clients work for 9 s."""
+
+import json
+
+import pytest
+
+from raftmon.driver.analysis.account.record import Account
+from raftmon.driver.analysis.faults import Cut, Fault
+from raftmon.driver.analysis.incidents.record import Incident
+from raftmon.driver.analysis.results.outages import add_outages
+from raftmon.driver.histories.readers.formats import read_history
+from raftmon.driver.storage import shared_copy
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.setup.util.events import ClientsStalled, NodeKilled, NodeStarted
+from raftmon.setup.util.run_log import RunLog
+from tests.driver.analysis.results.test_outages import FACTS, MS
+
+NODES = ("n1", "n2", "n3")
+FULL = "database space exceeded"
+
+
+@pytest.fixture
+def measure(tmp_path):
+    def measure(functions, find_error, took_ms=1, **known):
+        """Each node gets a call per 100 ms. ``find_error`` takes its node, its function and its time."""
+        events = []
+        for step in range(90):
+            for node in NODES:
+                function, at_ms = functions[step % len(functions)], 100 * step
+                error = find_error(node, function, at_ms)
+                common = {"process": len(events), "f": function, "key": "k", "value": 1, "node": node}
+                ending = {"type": "info", "error": error} if error else {"type": "ok"}
+                events.append({**common, "type": "invoke", "time_ns": at_ms * MS})
+                events.append({**common, **ending, "time_ns": (at_ms + (took_ms if error else 1)) * MS})
+        path = tmp_path / "history.jsonl"
+        path.write_text("".join(json.dumps(each) + "\n" for each in sorted(events, key=lambda each: each["time_ns"])))
+        return add_outages(Account(members=NODES, **known), RunFolder(tmp_path), read_history(path), FACTS)
+
+    return measure
+
+
+@pytest.mark.parametrize(("until_ms", "length"), [(9000, "at least 6.9 s"), (6000, "4.0 s")])
+def test_writes_that_are_all_refused_are_told_while_reads_succeed(measure, until_ms, length):
+    functions = ["write"] * 7 + ["read"]  # each node is also without an answer for 0.7 s
+    downtime = measure(functions, lambda _, f, at_ms: f == "write" and 2000 <= at_ms < until_ms and FULL)
+    (incident,) = downtime.write_incidents
+    assert incident.describe().startswith(f"the whole cluster accepted no write for {length}")
+    assert incident.describe().endswith(f"writes ended with: {FULL}")
+    assert (downtime.incidents, downtime.outages) == ([], [])
+
+
+@pytest.mark.parametrize(("took_ms", "text"), [(1, f"calls ended with: {FULL}"), (2000, "unexplained")])
+def test_an_outage_has_the_error_of_its_calls_unless_they_timed_out(measure, took_ms, text):
+    downtime = measure(["write"], lambda _, _f, at_ms: at_ms >= 2000 and FULL, took_ms)
+    assert [each.phases[0].text for each in downtime.incidents] == [text]
+    assert not downtime.write_incidents
+
+
+@pytest.mark.parametrize("down", [NODES, NODES[:1]])
+def test_nodes_that_are_down_do_not_refuse_only_writes(measure, down):
+    downtime = measure(["write", "read"], lambda node, _, at_ms: node in down and 2000 < at_ms < 6000 and "refused")
+    assert len(downtime.incidents) == 1
+    assert not downtime.write_incidents
+
+
+def test_a_restart_lasts_until_the_first_response(measure):
+    log = RunLog([NodeKilled(node="n3", time_ns=2000 * MS), NodeStarted(node="n3", time_ns=4000 * MS)])
+    kill = Fault("kill", 2000 * MS, 4000 * MS, "kill", cuts=(Cut(2000 * MS, 4000 * MS, frozenset(["n3"])),))
+    downtime = measure(
+        ["read"], lambda node, _, ms: node == "n3" and 2000 <= ms < 5000 and "no", log=log, faults=[kill]
+    )
+    assert [(each.kind, each.end_s) for each in downtime.incidents[0].phases] == [("fault", 4), ("restart", 5.001)]
+
+
+@pytest.mark.parametrize(
+    ("freezes", "kinds"), [([], ["fault"]), ([(3000 * MS, 5000 * MS)], ["fault", "clients-stalled", "fault"])]
+)
+def test_a_freeze_of_the_whole_run_is_no_time_of_a_fault(measure, freezes, kinds):
+    log = RunLog([ClientsStalled(host="c1", time_ns=3000 * MS, length_ns=2000 * MS)])
+    pause = Fault("pause", 2000 * MS, 6000 * MS, "pause", cuts=(Cut(2000 * MS, 6000 * MS, frozenset(["n3"])),))
+    known = {"log": log, "faults": [pause], "freezes": freezes}
+    downtime = measure(["read"], lambda node, _, at_ms: node == "n3" and 2000 <= at_ms < 6000 and "no", **known)
+    assert [each.kind for each in downtime.incidents[0].phases] == kinds
+
+
+def test_a_copy_to_share_has_no_error_that_an_incident_quotes(measure):
+    downtime = measure(["write"], lambda _, _f, at_ms: 2000 <= at_ms < 6000 and "the value is hunter2")
+    results = {"incidents": [each.to_json() for each in downtime.incidents]}
+    assert "hunter2" in json.dumps(results)
+    (incident,) = shared_copy._drop_evidence(results)["incidents"]
+    assert "hunter2" not in json.dumps(incident)
+    assert Incident.from_json(incident).ms == downtime.incidents[0].ms

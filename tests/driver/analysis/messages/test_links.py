@@ -1,0 +1,58 @@
+"""When a process connected, and what the rules kept from a receiver. Packets are numbered by their time."""
+
+import pytest
+
+from raftmon.driver.analysis.messages.backlog import find_backlog
+from raftmon.monitor.packets.view import ACK, SYN
+from tests.driver.analysis.messages.test_backlog import MS, Capture
+
+
+def list_holds(capture):
+    holds = find_backlog(capture.packets).holds
+    return [(each.effect, each.start_ns // MS, each.stop_ns // MS, each.is_total) for each in holds]
+
+
+def test_a_connection_that_only_the_kernel_has_accepted_is_no_answer():
+    capture = Capture()
+    capture.send(1000, 0, "client", flags=SYN)
+    capture.send(1001, 0, flags=SYN | ACK)
+    capture.send(1002, 50, "client")
+    capture.send(1003, 0)
+    capture.send(3000, 50)
+    capture.send(4000, 50)
+    assert [(each.packet, each.is_answer) for each in find_backlog(capture.packets).contacts] == [
+        (1000, False),
+        (3000, True),
+    ]
+
+
+@pytest.mark.parametrize(("repaired_ms", "holds"), [(1010, []), (1200, [("drop packet", 1000, 1201, False)])])
+def test_a_dropped_packet_holds_its_stream_until_it_is_acknowledged(repaired_ms, holds):
+    capture = Capture()
+    capture.send(1000, 50, comment="loss")
+    capture.send(repaired_ms, 50, again=True)
+    capture.send(repaired_ms + 1, 0, "client")
+    assert list_holds(capture) == holds
+
+
+@pytest.mark.parametrize(("passing_ms", "is_total"), [(None, True), (1350, False)])
+def test_a_hold_is_total_only_if_no_packet_passes(passing_ms, is_total):
+    capture = Capture()
+    for at_ms in sorted(filter(None, [*range(1000, 1800, 100), passing_ms])):
+        capture.send(at_ms, 50, comment="" if at_ms == passing_ms else "drop")
+    capture.send(3000, 50)
+    assert (("drop packet", 1000, 3000, True) in list_holds(capture)) == is_total
+
+
+def test_only_delays_that_clients_can_notice_are_holds_and_close_ones_are_one():
+    capture = Capture()
+    for at_ms, delay_ms in ((1000, 1), (2000, 300), (2100, 300), (5000, 300)):
+        capture.send(at_ms, 50, comment=f"delay {delay_ms}.000 ms")
+    assert list_holds(capture) == [("delay packet", 2000, 2400, False), ("delay packet", 5000, 5300, False)]
+
+
+def test_a_hold_of_messages_has_their_kind():
+    capture = Capture()
+    for at_ms in (1000, 1100):
+        capture.send(at_ms, 50, comment="drop MsgHeartbeat term 2 index 0")
+    assert [(each.kind, each.last_ns) for each in find_backlog(capture.packets).holds] == [("MsgHeartbeat", 1100 * MS)]
