@@ -18,12 +18,13 @@ import subprocess
 import sys
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from raftmon.setup.process.python_child import end_with_parent
 from tests.tools.soak_verdicts.execution import OBSERVED
+from tests.tools.soak_verdicts.pairs import draw_first_plan, try_comparison
 from tests.tools.soak_verdicts.plans import draw_election_plan, draw_incident_plan, draw_plan
 from tests.tools.soak_verdicts.trial import CHECKS, Failure, Trial, try_plan
 
@@ -47,6 +48,7 @@ def parse_arguments(words: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--list", action="store_true", help="print each seed's command line, and run nothing")
     parser.add_argument("--elections", action="store_true", help="draw only short runs of etcd in which roles change")
     parser.add_argument("--incidents", action="store_true", help="draw runs with outages, every second one not of etcd")
+    parser.add_argument("--pairs", action="store_true", help="draw runs that differ in one thing, and compare causes")
     arguments = parser.parse_args(words)
     arguments.draw = draw_election_plan if arguments.elections else draw_plan
     if arguments.elections:
@@ -54,6 +56,9 @@ def parse_arguments(words: Sequence[str] | None) -> argparse.Namespace:
     elif arguments.incidents:
         arguments.draw = draw_incident_plan
         arguments.store /= "incidents"
+    elif arguments.pairs:
+        arguments.draw = draw_first_plan
+        arguments.store /= "pairs"
     return arguments
 
 
@@ -102,6 +107,8 @@ def run_trials(arguments: argparse.Namespace, seeds: Sequence[int]) -> Iterator[
         if time.monotonic() > deadline_s:
             return None
         store = arguments.store / f"seed-{seed}"
+        if arguments.pairs:
+            return try_comparison(raftmon, seed, store, keep=arguments.keep)
         return try_plan(raftmon, arguments.draw(seed), store, keep=arguments.keep, reuse=arguments.recheck)
 
     pool = ThreadPoolExecutor(arguments.jobs)
@@ -127,19 +134,20 @@ def describe_causes(trials: Sequence[Trial], arguments: argparse.Namespace) -> I
     other = ["--raftmon", str(arguments.raftmon)] if arguments.raftmon else []
     other += ["--elections"] if arguments.elections else []
     other += ["--incidents"] if arguments.incidents else []
+    other += ["--pairs"] if arguments.pairs else []
     for (check, kind), by_seed in sorted(details.items()):
         seed = min(by_seed, key=measure_size)
         yield f"{check}: {kind} (seeds {', '.join(map(str, by_seed))})"
         yield f"  seed {seed}: {by_seed[seed]}"
         yield f"  ran:    raftmon run {shlex.join(arguments.draw(seed).list_arguments())}"
-        yield f"  kept:   {arguments.store / f'seed-{seed}' / 'latest'}"
+        yield f"  kept:   {arguments.store / f'seed-{seed}' / ('' if arguments.pairs else 'latest')}"
         yield f"  repeat: {shlex.join(['python', '-m', str(__package__), '--again', '--seed', str(seed), *other])}\n"
 
 
-def describe_totals(trials: Sequence[Trial]) -> Iterator[str]:
+def describe_totals(trials: Sequence[Trial], checks: Iterable[str]) -> Iterator[str]:
     verdicts = Counter(trial.verdict for trial in trials)
     yield "verdicts: " + ", ".join(f"{count} {verdict}" for verdict, count in verdicts.most_common())
-    for number, check in enumerate(CHECKS, 1):
+    for number, check in enumerate(checks, 1):
         failed = sum(any(failure.check == check for failure in trial.failures) for trial in trials)
         yield f"check {number}, {check}: failed in {failed} runs"
     yield f"{sum(bool(trial.failures) for trial in trials)} of {len(trials)} runs had a wrong statement"
@@ -171,7 +179,8 @@ def main(words: Sequence[str] | None = None) -> int:
             print(f"seed {trial.seed} ({trial.verdict}, {trial.seconds:.0f} s): {kinds}", file=sys.stderr)
 
     trials = [done[seed] for seed in seeds if seed in done]
-    print("\n".join([*describe_causes(trials, arguments), *describe_totals(trials)]))
+    checks = ["pairs"] if arguments.pairs else CHECKS
+    print("\n".join([*describe_causes(trials, arguments), *describe_totals(trials, checks)]))
     for name, is_etcd in (("etcd", True), ("other systems", False)):
         own = [each for each in trials if arguments.draw(each.seed).server.startswith("etcd") == is_etcd]
         if total_s := sum(each.incidents_s for each in own):

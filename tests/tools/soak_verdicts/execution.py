@@ -8,7 +8,7 @@ import os
 import shutil
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -31,14 +31,28 @@ def execute(raftmon: Sequence[str] | None, plan: Plan, store: Path) -> None:
     store.mkdir(parents=True)
     for name, source in plan.write_sources().items():
         (store / name).write_text(source)
-    command = [
-        *(raftmon or module_command("raftmon.driver.cli")),
-        "run",
-        "--store",
-        str(store),
-        *plan.list_arguments(store),
-    ]
-    deadline_s = time.monotonic() + plan.duration_s + PATIENCE_S
+    watchers: dict[int, ProcessWatcher] = {}
+
+    def look(pid: int) -> None:
+        if pid not in watchers:
+            watchers[pid] = ProcessWatcher(pid)
+        watchers[pid].look()
+
+    run = run_to_end(raftmon, plan.list_arguments(store), store, plan.duration_s, look)
+    call = functools.partial(call_program, raftmon) if raftmon else call_in_fork
+    outputs = collect_outputs(call, run, find_folder(store))
+    plan = replace(plan, rules=tuple(_add_times_of_acts(rule, store) for rule in plan.rules))
+    stretches = [stretch for watcher in watchers.values() for stretch in watcher.stretches]
+    observed = {"plan": plan.to_json(), "outputs": asdict(outputs), "stretches": stretches}
+    (store / OBSERVED).write_text(json.dumps(observed))
+
+
+def run_to_end(
+    raftmon: Sequence[str] | None, arguments: Sequence[str], store: Path, duration_s: float, look: Callable[[int], None]
+) -> Printed:
+    """Execute ``raftmon run`` in the folder ``store``. Meanwhile, call ``look`` with its process id again and again."""
+    command = [*(raftmon or module_command("raftmon.driver.cli")), "run", "--store", str(store), *arguments]
+    deadline_s = time.monotonic() + duration_s + PATIENCE_S
     with (store / "run.txt").open("w") as output:
         process = subprocess.Popen(
             command,
@@ -49,21 +63,14 @@ def execute(raftmon: Sequence[str] | None, plan: Plan, store: Path) -> None:
             preexec_fn=end_with_parent,
             start_new_session=True,  # Linux shares the CPU by session, so one run's start does not starve the others
         )
-        watcher = ProcessWatcher(process.pid)
         while process.poll() is None:
-            watcher.look()
+            look(process.pid)
             time.sleep(_LOOK_EVERY_S)
             if time.monotonic() > deadline_s:
                 process.kill()
     for data in store.glob("latest/nodes/*/data"):
         shutil.rmtree(data, ignore_errors=True)
-
-    run = Printed(process.returncode, (store / "run.txt").read_text())
-    call = functools.partial(call_program, raftmon) if raftmon else call_in_fork
-    outputs = collect_outputs(call, run, find_folder(store))
-    plan = replace(plan, rules=tuple(_add_times_of_acts(rule, store) for rule in plan.rules))
-    observed = {"plan": plan.to_json(), "outputs": asdict(outputs), "stretches": watcher.stretches}
-    (store / OBSERVED).write_text(json.dumps(observed))
+    return Printed(process.returncode, (store / "run.txt").read_text())
 
 
 def _add_times_of_acts(rule: Injection, store: Path) -> Injection:

@@ -1,0 +1,64 @@
+"""Each comparison passes right statements, and catches the wrong ones that it is for."""
+
+import pytest
+
+from tests.tools.soak_verdicts.pairs import Seen, check_cuts, check_freeze, check_rules, check_timeouts
+
+KILL = {"name": "kill-leader", "start_ns": 10 * 10**9}
+
+
+def see(node, *phases, findings=(), **steps_s):
+    """Return a run with one incident. A phase is its kind, start, end and causes."""
+    rows = [
+        {"kind": kind, "text": kind, "start_s": start, "end_s": end, "ms": 1000 * (end - start), "causes": causes}
+        for kind, start, end, *causes in phases
+    ]
+    incident = {"node": node, "text": "", "phases": rows, "causes": [name for row in rows for name in row["causes"]]}
+    results = {"incidents": [incident], "faults": [KILL], "began_ns": 0}
+    return Seen(results, {"findings": findings, "condition": "healthy"}, steps_s)
+
+
+def list_kinds(mistakes):
+    return [each.kind for each in mistakes]
+
+
+@pytest.mark.parametrize(
+    ("phases", "kinds"),
+    [
+        ([("fault", 1, 4, "rule mine"), ("backoff", 4, 6, "rule mine")], []),
+        ([("fault", 1, 6, "rule mine")], ["a cut has a phase after its end"]),
+        ([("unexplained", 1, 4)], ["one cut has different causes"]),
+        (
+            [("fault", 1, 4, "rule cut-n2"), ("restart", 12, 13, "rule cut-n2")],
+            ["a cut that is over is blamed for a kill"],
+        ),
+    ],
+)
+def test_cuts(phases, kinds):
+    seen = {"one-line rule": see("n2", ("fault", 1, 4, "rule cut")), "other": see("n2", *phases)}
+    assert list_kinds(check_cuts(seen, "n2", 4)) == kinds
+
+
+def test_rules():
+    quiet, named = see("n3", ("fault", 1, 3, "kill-n3")), see("n3", ("fault", 3, 6, "rule mine"))
+    assert not list(check_rules({"harmless": quiet, "harmful": named}))
+    assert len(list(check_rules({"harmless": named, "harmful": quiet}))) == 2
+
+
+@pytest.mark.parametrize(("kind", "mistakes"), [("election-timeout", 0), ("failover", 0), ("restart", 2)])
+def test_timeouts(kind, mistakes):
+    seen = {"short": see(None, (kind, 4, 5.5)), "long": see(None, (kind, 4, 10))}
+    assert len(list(check_timeouts(seen))) == mistakes
+
+
+@pytest.mark.parametrize(
+    ("kind", "findings", "mistakes"),
+    [
+        ("clients-stalled", [], 0),
+        ("election-timeout", [], 1),
+        ("clients-stalled", [{"start_s": 2, "end_s": 8, "symptom": ""}], 1),
+    ],
+)
+def test_a_freeze(kind, findings, mistakes):
+    frozen = see(None, (kind, 2, 8), findings=findings, freeze=2, thaw=8)
+    assert len(list(check_freeze({"control": see(None), "frozen": frozen}))) == mistakes
