@@ -149,6 +149,7 @@ class StoredCounters(TypedDict, total=False):
     queue_length_most: int | None
     queue_kernel_dropped: int | None
     queue_user_dropped: int | None
+    queue_dropped_ns: int | None
     load: LoadCounts
     whole_segments: bool
     socket_limit_bytes: int | None

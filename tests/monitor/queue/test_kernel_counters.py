@@ -1,5 +1,7 @@
 import socket
+import time
 
+from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.queue.loop import QueueCounters
 from tests.monitor.live import until
 
@@ -18,6 +20,7 @@ def test_the_row_of_the_own_queue_is_read(tmp_path):
         "queue_length_most": 12,
         "queue_kernel_dropped": 3,
         "queue_user_dropped": 4,
+        "queue_dropped_ns": counters.dropped_ns,
     }
 
 
@@ -29,6 +32,22 @@ def test_counts_stay_when_the_queue_is_gone(tmp_path):
     table.write_text("")
     counters.read()
     assert counters.as_dict()["queue_user_dropped"] == 4
+
+
+def test_only_a_wait_during_which_the_queue_dropped_packets_is_excused(tmp_path):
+    table = tmp_path / "table"
+    table.write_text(TABLE)
+    counters = QueueCounters({7: -1}, table=table)
+    counters.read()
+
+    def describe_wait(text):
+        began_ns = time.monotonic_ns()
+        table.write_text(text)
+        counters.read()
+        return describe_starvation(counters.as_dict(), began_ns, time.monotonic_ns())
+
+    assert describe_wait(TABLE) == ""
+    assert "queue was full, and dropped 12 packets" in describe_wait(TABLE.replace("  4  ", "  9  "))
 
 
 def test_a_table_that_cannot_be_read_is_said_and_gives_no_counts(tmp_path):
@@ -50,6 +69,7 @@ def test_where_the_table_is_closed_the_socket_tells_what_found_no_room_in_it(tmp
         "queue_length_most": None,
         "queue_kernel_dropped": None,
         "queue_user_dropped": 0,
+        "queue_dropped_ns": None,
     }
 
 
@@ -72,7 +92,9 @@ def test_a_queue_that_is_not_in_the_table_has_lost_nothing(tmp_path):
 
     counters.read()
 
-    assert set(counters.as_dict().values()) == {"proc", 0}
+    counts = counters.as_dict()
+    assert counts.pop("queue_dropped_ns") is None
+    assert set(counts.values()) == {"proc", 0}
 
 
 def test_the_losses_of_both_queues_are_added_up(tmp_path):

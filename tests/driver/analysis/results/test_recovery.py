@@ -126,7 +126,8 @@ def test_a_silence_that_the_monitors_own_drops_may_explain_is_unknown(counter):
     monitor = {"finished": True, counter: 9}
     valid, sentence = judged(served=False, monitor=monitor)
     assert valid is Valid.UNKNOWN
-    assert "no quorum served clients within 60 s, which packets that the monitor itself dropped may explain" in sentence
+    assert "no quorum served clients within 60 s; the monitor" in sentence
+    assert "dropped 9 " in sentence
     assert "--allow-crash" not in sentence
     assert judged(monitor=monitor) == (None, "")
     assert judged(ended=[("n2", 4)], monitor=monitor)[0] is Valid.NO, "a server has to survive lost packets"
