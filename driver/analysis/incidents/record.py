@@ -53,7 +53,7 @@ class Evidence:
         return f"between {self.earliest_s:z.1f} s and {self.time_s:z.1f} s"
 
     def __str__(self) -> str:
-        return f"{self.describe_time()}: {self.text}" + ("" if self.packet is None else f"  [packet {self.packet}]")
+        return f"{self.describe_time()}: {self.text}" + ("" if self.packet is None else f" [packet {self.packet}]")
 
 
 @dataclass(frozen=True, repr=False)
@@ -126,7 +126,9 @@ class Incident(Outage):
         """Return the first line, and every phase with its facts."""
         lines = [self.describe()]
         for phase in self.phases:
-            lines += [f"  {phase}", *(f"{'':12}{each}" for each in phase.evidence)]
+            if len(self.phases) > 1:
+                lines.append(f"  {phase}")
+            lines += [f"{'':12}{each}" for each in phase.evidence]
         return "\n".join([*lines, *(f"  {each}" for each in self.remarks)])
 
     def to_json(self) -> dict[str, Any]:

@@ -78,7 +78,8 @@ def _list_backoffs(act: Obstacle, stalls: Sequence[Stall]) -> Iterator[Obstacle]
         if act.ends == {stall.source, stall.target} and is_due_to_act:
             end = Fact(stall.stop_ns, f"{stall.source} retransmitted to {stall.target}", stall.packet)
             text = "TCP's backoff, until its next retransmission"
-            yield Obstacle(PhaseKind.BACKOFF, act.end, end, text, act.causes, act.ends)
+            last_try = Fact(stall.previous_try_ns, f"{stall.source} last tried to send to {stall.target}")
+            yield Obstacle(PhaseKind.BACKOFF, act.end, end, text, act.causes, act.ends, grounds=(last_try,))
 
 
 def _find_reconnection(

@@ -103,6 +103,7 @@ def total_faults(
     """
     if len(faults) <= _MOST_LISTED:
         return None
+    incidents = [each for each in incidents if not each.of_writes]
     counts = Counter(each.fault.name for each in faults)
     outages = {}
     for name in counts:

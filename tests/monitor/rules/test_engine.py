@@ -192,10 +192,11 @@ def test_a_counted_rule_is_remembered_by_its_first_and_last_hit() -> None:
     for at_ms in (5, 7, 9):
         engine.chain(0)(PACKET, at_ms * MS)  # type: ignore[misc]
     spans = [{"name": "two", "rule": "* drop count 2", "first_ns": 5 * MS, "last_ns": 7 * MS, "hits": 2, **DROPPED}]
-    assert engine.list_hit_spans() == [spans[0] | {"start_ns": 0, "stop_ns": None}]
+    spans[0] |= {"start_ns": 0, "stop_ns": 7 * MS}
+    assert engine.list_hit_spans() == spans
 
     engine.load(RuleSet((), NAMES), 10 * MS)
-    assert engine.list_hit_spans() == [spans[0] | {"start_ns": 0, "stop_ns": 10 * MS}]
+    assert engine.list_hit_spans() == spans
 
 
 def test_a_later_rule_knows_the_age_of_each_connection():
