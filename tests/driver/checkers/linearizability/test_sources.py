@@ -11,7 +11,7 @@ from raftmon.driver.checkers.linearizability.models import CasRegister
 from raftmon.driver.checkers.linearizability.sources import RegisterSources
 from tests.driver.checkers import every_order
 from tests.driver.checkers.linearizability.test_search import cas_deed, nearly
-from tests.driver.checkers.making import INFO, op, steps
+from tests.driver.checkers.making import FAIL, INFO, op, steps
 from tests.driver.checkers.thoroughness import TIMES
 
 SWAPS = "; ".join(["0 cas [0, 3]; 0 cas [3, 0]"] * 30)
@@ -88,3 +88,10 @@ def test_an_indefinite_swap_stays_without_the_old_writes_that_it_may_have_replac
     kept, _, _ = shrink([swap, *operations], CasRegister(), timeout_s=60)
 
     assert kept == [swap, *operations[-3:]]
+
+
+@pytest.mark.parametrize(("end", "count"), [(1, 2), (2, 1)])
+def test_a_change_that_ends_at_the_call_of_the_next_may_follow_it(end, count):
+    rest = [op(1, "write", 2, 2, 3), op(1, "cas", [2, 3], 4, 5, outcome=FAIL, mismatch=True)]
+
+    assert RegisterSources([op(0, "write", 1, 0, end), *rest], CasRegister()).keep_closed(rest) == rest[:count]
