@@ -16,8 +16,14 @@ from tests.retries import attempts, record_retries_in
 
 pytestmark = [pytest.mark.servers, pytest.mark.extended]
 
-_NOT_APPLICABLE = ("forwarded_write_appended_once", "read_waits_for_apply", "one_vote")
-"""The example's followers serve no client, and with ranked terms no two candidates share a term."""
+_NOT_APPLICABLE = (
+    "forwarded_write_appended_once",
+    "read_waits_for_apply",
+    "one_vote",
+    "old_vote_not_counted",
+    "old_heartbeat_confirms_no_read",
+)
+"""The example's followers serve no client, its calls time out soon, and no two candidates share a ranked term."""
 
 
 def _run_tests(variant: ServerVariant, folder: Path) -> tuple[Trial, dict[str, str]]:

@@ -177,12 +177,51 @@ _CLEARS_VOTE = Edit(
     'if self.role != "follower": self.voted_for = None\n        @',
 )
 
+_ENDS_WRITES_SOON = Edit("COMMIT_S = 15.0", "COMMIT_S = 2.0")
+_OWN_ENTRY_CHECK = 'self.log[index]["term"] != term'
+_ACKS_ANY = Edit(
+    'if command["key"] not in self.store:', 'if "value" in command:\n            return 200, command\n        @'
+)
+_FORGETS_OWN_ENTRIES = Edit(
+    "self.term = term\n",
+    '@            if self.role == "leader":\n'
+    "                del self.log[self.commit_index + 1 :]\n"
+    "                self.persist()\n",
+)
+_READS_AT_ONCE = Edit(
+    "term = self.term\n        index = self.append(command)",
+    'if "value" not in command:\n'
+    '            value = self.store.get(command["key"])\n'
+    '            return (200, {"value": value}) if value else (404, {"error": "key not found"})\n'
+    "        @",
+)
+
+
+def _reset_timer_as(role: str, method: str) -> Edit:
+    return Edit(f"def {method}(self, request):", f'@\n        if self.role == "{role}": self.reset_timer()')
+
+
+_OF_OVERWRITES = ("overwritten_write_not_acknowledged", "self_overwritten_write_not_acknowledged")
 _OF_KEPT_VOTES = ("vote_outlasts_leader", "own_vote_outlasts_candidacy")
 _OF_FIGURE_8 = ("old_entry_not_committed_by_counting",)
 _OF_CLIENTS = ("leader_alone_commits_nothing", "forwarded_write_appended_once")
 _OF_ACKS = ("acknowledged_entry_is_durable", "ack_covers_only_its_entries")
 
 LEGAL = {
+    "ends_writes_soon": ServerVariant("a write times out after 2 s", _OF_OVERWRITES, [_ENDS_WRITES_SOON]),
+    "ends_writes_with_term": ServerVariant(
+        "a leader ends all open writes when it steps down (hashicorp/raft)",
+        _OF_OVERWRITES,
+        [
+            Edit("self.term = term\n", "@            self.changed.notify_all()\n"),
+            Edit("lambda: self.commit_index >= index", "@ or self.term != term"),
+            Edit(_OWN_ENTRY_CHECK, "self.term != term"),
+        ],
+    ),
+    "impatient_calls": ServerVariant(
+        "a caller gives up before the shortest election timeout, so no response is late",
+        ("old_vote_not_counted", "old_heartbeat_confirms_no_read"),
+    ),
     "steps_down_with_new_timer": ServerVariant(
         "a candidate or leader starts a new timer when it steps down (hashicorp/raft)",
         (
@@ -197,12 +236,14 @@ LEGAL = {
     ),
     "sticky_leader": ServerVariant(
         "a leader ignores requests for votes, and never resigns",
-        ("old_ack_not_counted",),
+        ("old_ack_not_counted", "minority_reads_nothing"),
         _IS_STICKY,
         [_DECLARES_STICKY, Edit(_TIMEOUTS, "@traits.refuses_silently = true\n")],
     ),
     "pre_votes": ServerVariant(
-        "nodes ask for pre-votes, and a leader has no separate heartbeats", _OF_KEPT_VOTES, _PRE_VOTES_AMONG_THREE
+        "nodes ask for pre-votes, and a leader has no separate heartbeats",
+        (*_OF_KEPT_VOTES, "no_pre_vote_for_shorter_log", "old_candidate_keeps_timer", "old_leader_keeps_timer"),
+        _PRE_VOTES_AMONG_THREE,
     ),
     "begins_without_entry": ServerVariant(
         "a new leader appends nothing, and counts only the responses to appends with entries",
@@ -283,6 +324,59 @@ LEGAL = {
 }
 
 FAULTY = {
+    "acks_by_index": ServerVariant(
+        "a write is acknowledged when any entry at its index is committed, unless it has timed out after 2 s",
+        _OF_OVERWRITES[:1],
+        [_ENDS_WRITES_SOON, Edit(_OWN_ENTRY_CHECK, f'{_OWN_ENTRY_CHECK} and "value" not in command'), _ACKS_ANY],
+    ),
+    "leader_acks_by_index": ServerVariant(
+        "the same, but only by a node that leads",
+        _OF_OVERWRITES[1:],
+        [_ENDS_WRITES_SOON, Edit(_OWN_ENTRY_CHECK, 'self.role != "leader"'), _ACKS_ANY],
+    ),
+    "searches_only_short_logs": ServerVariant(
+        "a leader goes back only to the end of a follower's log, and forgets its uncommitted entries as it steps down",
+        ("leader_finds_matching_entry",),
+        [
+            _FORGETS_OWN_ENTRIES,
+            Edit('"success": False}', '"success": False, "lastLogIndex": self.last_index}', after="previous = request"),
+            Edit("max(1, next_index - step)", 'min(next_index, reply.get("lastLogIndex", next_index) + 1)'),
+            Edit("step *= 2", "self.changed.wait(HEARTBEAT_S)"),
+        ],
+    ),
+    "reads_without_own_entry": ServerVariant(
+        "a new leader appends nothing, and reads its store at once",
+        ("new_leader_serves_reads",),
+        [_NO_FIRST_ENTRY, _READS_AT_ONCE],
+    ),
+    "one_follower_confirms_read": ServerVariant(
+        "a leader answers a read as soon as any follower has its entry",
+        ("minority_reads_nothing",),
+        [
+            Edit("self.match_index[peer] = next_index - 1", "@\n                    self.changed.notify_all()"),
+            Edit(
+                "lambda: self.commit_index >= index",
+                '@ or "value" not in command and max(self.match_index.values()) >= index',
+            ),
+        ],
+    ),
+    "counts_late_vote": ServerVariant(
+        "a candidate counts a vote of an earlier term, and its calls wait long enough for one",
+        ("old_vote_not_counted",),
+        [_PATIENT_CALLS, Edit(' and self.term == request["term"]', "")],
+    ),
+    **{
+        f"{role}_resets_timer_in_{test}": ServerVariant(
+            f"only a {role} resets its timer before it checks a request", (test,), [_reset_timer_as(role, method)]
+        )
+        for role, method, test in (
+            ("follower", "request_vote", "worse_log_in_later_term_keeps_timer"),
+            ("follower", "request_vote", "old_candidate_keeps_timer"),
+            ("follower", "append_entries", "old_leader_keeps_timer"),
+            ("candidate", "request_vote", "old_candidate_keeps_timer"),
+            ("candidate", "append_entries", "old_leader_keeps_timer"),
+        )
+    },
     "vote_keeps_timer": ServerVariant(
         "a granted vote does not reset the timer",
         ("granted_vote_resets_timer",),
@@ -407,16 +501,7 @@ FAULTY = {
     "reads_at_once": ServerVariant(
         "a leader reads its store without a commit, and its followers answer with an error like any other",
         ("new_leader_reads_after_commit",),
-        [
-            Edit(
-                "term = self.term\n        index = self.append(command)",
-                'if "value" not in command:\n'
-                '            value = self.store.get(command["key"])\n'
-                '            return (200, {"value": value}) if value else (404, {"error": "key not found"})\n'
-                "        @",
-            ),
-            Edit(_REFUSAL, "return 500, {}"),
-        ],
+        [_READS_AT_ONCE, Edit(_REFUSAL, "return 500, {}")],
         [_ONLY_LEADER_ANSWERS],
     ),
 }

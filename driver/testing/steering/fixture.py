@@ -310,6 +310,11 @@ class TestRaft(SteeredNetwork):
             return
 
         self._silence(node)
+        self.overtake(node, *others, terms=terms)
+
+    @takes_nodes("raft", "node", "others")
+    def overtake(self, node: str, *others: str, terms: int = 2) -> None:
+        """Do ``get_ahead`` in the current step, in which ``node`` must start elections that it cannot win."""
         with self.paused(*others):
             self.await_term(node, self.advance_term(self.newest_term(*others), terms))
 

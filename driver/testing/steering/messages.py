@@ -79,6 +79,11 @@ class MessageLog:
         index: int | None = self._database.execute(query, (append.id, key)).fetchone()[0]
         return index
 
+    def has_arrived_late(self, message: Message) -> bool:
+        """Whether a held or delayed message has reached its receiver by now."""
+        query = "SELECT late_ns IS NOT NULL FROM messages WHERE id = ?"
+        return bool(self._database.execute(query, (message.id,)).fetchone()[0])
+
     def find_transfer(self, snapshot: Message) -> Transfer | None:
         """Return the transfer that a MsgSnap began, or None if its connection is not recorded yet."""
         query = (

@@ -138,6 +138,11 @@ class SteeredNetwork:
         self._step_ns = self.now()
         self.monitor.release(name, _ALL_HELD)
 
+    def require_awaited(self, responses: str) -> None:
+        """End the test as not applicable if the callers of all such held or delayed responses had given up."""
+        if self.has_calls and not self.sent(responses, self._log.has_arrived_late, after=0, within_s=self.quiet_s):
+            not_applicable("a node gives up its call before the response is late enough")
+
     def messages(self, condition: str, where: Where = bool, *, after: Message | int | None = None) -> list[Message]:
         """Return the recorded messages that match the condition and the function ``where``, oldest first."""
         if isinstance(after, Message):

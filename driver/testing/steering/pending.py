@@ -14,13 +14,14 @@ from raftmon.setup.util.waiting import MISTAKES
 class Pending:
     """A call on its own thread. Once it has ended, ``result`` is what it returned, or ``error`` what it raised.
 
-    ``duration_s`` is how long it took, or 0 while it is running.
+    ``duration_s`` is how long it took, and ``ended_ns`` when it ended. Both are 0 while it is running.
     """
 
     def __init__(self, call: Callable[[], Any]) -> None:
         self.result: Any = None
         self.error: Exception | None = None
         self.duration_s = 0.0
+        self.ended_ns = 0
         self._ended = threading.Event()
         threading.Thread(target=self._run, args=(call,), daemon=True).start()
 
@@ -38,6 +39,7 @@ class Pending:
         except Exception as error:
             self.error = error
         self.duration_s = time.monotonic() - began_s
+        self.ended_ns = time.monotonic_ns()
         self._ended.set()
 
 

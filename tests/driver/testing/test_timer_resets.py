@@ -10,8 +10,8 @@ from raftmon.driver.testing.scripts.raft.timer_resets import Stimulus, Timeouts
 TIMEOUTS = Timeouts.estimate([1.2, 1.5, 1.9], 1.0)
 
 
-def at(seconds):
-    return SimpleNamespace(time_ns=int(seconds * 1e9))
+def at(seconds, kind="", term=0):
+    return SimpleNamespace(time_ns=int(seconds * 1e9), kind=kind, term=term)
 
 
 def simulate(seed, *, resets):
@@ -61,3 +61,10 @@ def test_a_stalled_node_shows_nothing():
 
 def test_an_election_that_races_with_a_response_is_not_early():
     assert not TIMEOUTS.find_early([Stimulus(at(5), at(5.01))], [at(5.02)])
+
+
+@pytest.mark.parametrize(("response_term", "count"), [(3, 1), (4, 0)])
+def test_an_election_whose_term_the_response_has_is_not_early(response_term, count):
+    stimulus = Stimulus(at(1.0), at(1.01, term=response_term))
+
+    assert len(TIMEOUTS.find_early([stimulus], [at(1.3, "MsgVote", 4)])) == count

@@ -9,15 +9,13 @@ import time
 from dataclasses import dataclass
 
 from raftmon.driver.testing.outcomes import not_applicable
-from raftmon.driver.testing.scripts.raft.situations import stand_in_one_term
+from raftmon.driver.testing.scripts.raft.situations import replicate_to, stand_in_one_term
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
     LEADS,
-    accepted,
     delivered,
     pre_votes,
-    replication,
     votes,
 )
 from raftmon.driver.testing.steering.fixture import TestRaft
@@ -33,6 +31,7 @@ class Ballot:
 
     request: Message
     response: Message | None
+    arrived_ns: int
 
     @property
     def granted(self) -> bool:
@@ -40,33 +39,57 @@ class Ballot:
         return self.response is not None and not self.response.reject
 
 
-def await_response(raft: TestRaft, request: Message, after: Message | int) -> Ballot:
-    """Wait for the voter's response to a request that arrived after ``after``."""
+def await_response(raft: TestRaft, request: Message, released_ns: int = 0) -> Ballot:
+    """Wait for the voter's response to a request that has arrived, or that was held until ``released_ns``."""
+    arrived_ns = released_ns or request.time_ns
     responses = f"{request.target}->{request.source} {request.kind}Resp"
     if raft.codec.instead_of is not None and not raft.has_pre_vote:
         # A voter that was paused first refuses what it got instead of the dropped requests.
         responses += f" and (not reject or term >= {request.term})"
     if raft.traits.refuses_silently:
-        return Ballot(request, raft.sent(responses, after=after, within_s=raft.quiet_s))
-    return Ballot(request, raft.expect(responses, after=after))
+        return Ballot(request, raft.sent(responses, after=arrived_ns, within_s=raft.quiet_s), arrived_ns)
+    return Ballot(request, raft.expect(responses, after=arrived_ns), arrived_ns)
 
 
-def ask_free_voter(raft: TestRaft, candidate: str, voter: str, third: str, *, answered: bool = False) -> Ballot:
+def _list_earlier_requests(raft: TestRaft, ballot: Ballot) -> list[Message]:
+    return raft.messages(f"source {ballot.request.target} {ASKS}", lambda own: own.time_ns < ballot.arrived_ns, after=0)
+
+
+def _had_left_term(raft: TestRaft, ballot: Ballot) -> bool:
+    if ballot.response is not None:
+        return ballot.response.term > ballot.request.term
+    return any(own.kind == "MsgVote" and own.term > ballot.request.term for own in _list_earlier_requests(raft, ballot))
+
+
+def check_refused(raft: TestRaft, ballot: Ballot, voter: str, *evidence: Message | None) -> None:
+    """Check that a node that has voted in a term refuses a second vote. ``voter`` describes it, with its first vote."""
+    request = ballot.request
+    if ballot.granted:
+        raft.broken(f"{voter}, and then voted for {request.source}", *evidence, request, ballot.response)
+
+    # A later term or a better log would be other reasons to refuse.
+    raft.need(not _had_left_term(raft, ballot), f"{request.target} had left term {request.term} when it was asked")
+    for own in _list_earlier_requests(raft, ballot)[-1:]:
+        is_current = (request.log_term, request.index) >= (own.log_term, own.index)
+        raft.need(is_current, f"{request.target} had a better log than {request.source}")
+    raft.kept(f"{voter}, and then refused {request.source}", *evidence, request, ballot.response)
+
+
+def ask_free_voter(raft: TestRaft, candidate: str, voter: str, *others: str, answered: bool = False) -> Ballot:
     """Let a candidate ask a voter that has not voted in its term. Only if ``answered``, the response arrives.
 
-    No node may hear a leader. The pre-vote is that of ``third``, whose log must not be better than the candidate's.
+    No node may hear a leader. ``others`` grant the pre-votes, so their logs must not be better than the candidate's.
     """
     requests = f"{candidate}->{voter} MsgVote"
     responses = [f"{voter}->{candidate} MsgVoteResp"] if answered else []
     for _ in range(_ATTEMPTS):
         raft.get_ahead(candidate, voter)
-        raft.only(pre_votes(candidate, third), requests, *responses)
+        raft.only(pre_votes(candidate, *others), requests, *responses)
         request = raft.expect(requests, delivered)
-        ballot = await_response(raft, request, request)
+        ballot = await_response(raft, request)
 
         own_candidacy = raft.sent(f"source {voter} MsgVote term = {request.term}", after=0)
-        had_moved_on = ballot.response is not None and ballot.response.term > request.term
-        if ballot.granted or not (own_candidacy or had_moved_on):
+        if ballot.granted or not (own_candidacy or _had_left_term(raft, ballot)):
             break
     else:
         raft.need(False, f"{voter} was a candidate, or in a later term, whenever {candidate} asked it")
@@ -85,10 +108,7 @@ def choose_later_term(raft: TestRaft, behind: str) -> int:
     """
     _require_shared_terms(raft)
     (other,) = set(raft.nodes) - {raft.leader, behind}
-    raft.only(replication(raft.leader, other), raft.heartbeats(raft.leader))
-    write = raft.propose(raft.leader)
-    raft.expect(f"{other}->{raft.leader} MsgAppResp index >= {write.index}", accepted)
-
+    replicate_to(raft, other)
     raft.stand(*raft.nodes)
     return raft.newest_term() + _TERMS_AHEAD
 
@@ -113,15 +133,10 @@ def elect_in_term(raft: TestRaft, winner: str, voter: str, term: int, also: str)
 
 
 def release_request(raft: TestRaft, hold: str, requests: str) -> Ballot:
-    """Let a held request for a vote arrive, and wait for the response. Raises NotSetUp if the voter left the term."""
+    """Let a held request for a vote arrive, and wait for the response."""
     released_ns = raft.now()
     raft.release(hold)
-    request = raft.expect(requests, after=0)
-    ballot = await_response(raft, request, released_ns)
-
-    moved_on = ballot.response is not None and ballot.response.term > request.term
-    raft.need(not moved_on, f"{request.target} had left term {request.term} when the request arrived")
-    return ballot
+    return await_response(raft, raft.expect(requests, after=0), released_ns)
 
 
 class Rivals:
@@ -205,14 +220,11 @@ class Rivals:
             raft.cluster.resume(candidate)
             if candidate in self._restarted and raft.expect(f"source {candidate} MsgVote").term < self.term:
                 self._give_head_start(candidate)
-            asked = raft.expect(request, delivered)
-            return await_response(raft, asked, asked)
+            return await_response(raft, raft.expect(request, delivered))
 
         if also:
             raft.only(*also)
-        released_ns = raft.now()
-        raft.release(self._holds[candidate])
-        return await_response(raft, raft.expect(request, after=0), released_ns)
+        return release_request(raft, self._holds[candidate], request)
 
     def _give_head_start(self, candidate: str) -> None:
         """Let a candidate's timer expire and restart the voter, so that it is asked before its own timer expires."""
@@ -237,8 +249,3 @@ class Rivals:
             raft.cluster.pause(candidate)
             # Its timer expires meanwhile, so it asks as soon as it resumes.
             time.sleep(raft.traits.election_timeout_s[1])
-
-    def need_same_term(self, ballot: Ballot) -> None:
-        """Raise NotSetUp if the voter refused because it had gone on to a later term."""
-        moved_on = ballot.response is not None and ballot.response.term > self.term
-        self._raft.need(not moved_on, f"{self._voter} had left term {self.term} when the request arrived")

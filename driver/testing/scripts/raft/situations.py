@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-from collections.abc import Iterator
-from dataclasses import dataclass
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 from typing import NoReturn
 
 from raftmon.adapters.hooks import CRASH, why_not_survived
 from raftmon.driver.testing.outcomes import RuleBroken, not_applicable, note
-from raftmon.driver.testing.steering.conditions import ASKS, FOLLOWS, LEADS, accepted, pre_votes, replication
+from raftmon.driver.testing.steering.conditions import ASKS, FOLLOWS, LEADS, accepted, pre_votes, replication, votes
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.pending import Proposal
@@ -21,32 +22,70 @@ NS_PER_S = 1_000_000_000
 
 @dataclass(frozen=True, slots=True)
 class Orphans:
-    """Entries ``first`` to ``last`` of a former leader, which no other node has, and the writes that made them."""
+    """Entries ``first`` to ``last`` of ``raft.nodes[0]``, which no other node has, and the writes that made them."""
 
     first: int
     last: int
     writes: list[Proposal]
 
 
-def leave_orphans(raft: TestRaft, count: int = 1, value: object = 1, *, in_one_term: bool = False) -> Orphans:
-    """Give the leader ``count`` writes that reach no follower, and end its term. All messages stay dropped.
-
-    ``in_one_term`` ends it by ``stand_in_one_term``.
-    """
+def replicate_to(raft: TestRaft, follower: str, *, is_counted: bool = True) -> tuple[Proposal, Message]:
+    """Let a write reach only one follower. Return it, and the acknowledgement, which arrives only if ``is_counted``."""
     leader = raft.leader
-    raft.only(raft.heartbeats(leader))
-    first = raft.propose(leader, value=value)
+    if is_counted:
+        raft.only(raft.heartbeats(leader), replication(leader, follower))
+    else:
+        others = (node for node in raft.nodes[1:] if node != follower)
+        raft.only(raft.heartbeats(leader, *others), f"{leader}->{follower} {LEADS}")
+    write = raft.propose(leader)
+    return write, raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
 
+
+def leave_orphans(raft: TestRaft, count: int = 1, value: object = 1, *, in_one_term: bool = False) -> Orphans:
+    """Give one node ``count`` entries that no other has, and end the term. All messages stay dropped.
+
+    That node is the leader. If the leader forgets uncommitted entries, a follower gets a single one instead, and
+    becomes the first of ``raft.nodes``. ``in_one_term`` ends the term by ``stand_in_one_term``.
+    """
+    orphans = abandon_writes(raft, count, value, in_one_term=in_one_term)
+    if orphans.last >= orphans.first:
+        return orphans
+
+    raft.settle()
+    leader, follower, third = raft.nodes
+    write, _ = replicate_to(raft, follower, is_counted=False)
+    raft.nodes = [follower, leader, third]
+    own, of_leader, _ = stand_in_one_term(raft) if in_one_term else raft.stand(*raft.nodes)
+    raft.need(own.index >= write.index > of_leader.index, "no node's request shows an entry that the others lack")
+    return Orphans(write.index, own.index, [write])
+
+
+def abandon_writes(
+    raft: TestRaft, count: int, value: object = 1, *, in_one_term: bool = False, gap_s: float = 0.0
+) -> Orphans:
+    """Do ``begin_orphans``, and end the leader's term. ``last`` is where its log ends then."""
+    raft.only(raft.heartbeats(raft.leader))
+    orphans = begin_orphans(raft, count, value, gap_s=gap_s)
+    # A leader need not send further entries to a follower that lacks the first, so this wait may end without a message.
+    raft.sent(f"source {raft.leader} MsgApp", lambda append: append.last_index >= orphans.last, within_s=raft.quiet_s)
+    request, *_ = stand_in_one_term(raft) if in_one_term else raft.stand(*raft.nodes)
+    return replace(orphans, last=request.index)
+
+
+def begin_orphans(raft: TestRaft, count: int, value: object = 1, *, gap_s: float = 0.0) -> Orphans:
+    """Begin writes at the leader, whose appends must be dropped. The first one begins ``gap_s`` before the others."""
+    first = raft.propose(raft.leader, value=value)
     writes = [first]
     if raft.traits.concurrent_writes:
+        time.sleep(gap_s)
         writes += [_append_write(raft, first.index + number, value, wait=count < 10) for number in range(1, count)]
-    # A leader need not send further entries to a follower that lacks the first, so this wait may end without a message.
-    last = first.index + len(writes) - 1
-    raft.sent(f"source {leader} MsgApp", lambda append: append.last_index >= last, within_s=raft.quiet_s)
+    return Orphans(first.index, first.index + len(writes) - 1, writes)
 
-    request, *_ = stand_in_one_term(raft) if in_one_term else raft.stand(*raft.nodes)
-    last_sent = max(append.last_index for append in raft.messages(f"source {leader} MsgApp", after=0))
-    return Orphans(first.index, max(request.index, last_sent), writes)
+
+def need_orphans(raft: TestRaft, orphans: Orphans) -> None:
+    """Raise NotSetUp if a request shows that their node has deleted the orphans, as some do when a write times out."""
+    request = raft.sent(f"source {raft.nodes[0]} {ASKS} index < {orphans.first}", after=orphans.writes[0].append)
+    raft.need(not request, f"{raft.nodes[0]} did not keep its uncommitted entry {orphans.first}\n{request}")
 
 
 def stand_in_one_term(raft: TestRaft, *nodes: str) -> list[Message]:
@@ -90,6 +129,23 @@ def commit_in_new_term(raft: TestRaft, leader: str, *followers: str) -> Message:
     return max(raft.messages(appends), key=lambda append: (append.term, append.last_index))
 
 
+def take_over(raft: TestRaft, node: str, leader: str, *voters: str, also: Sequence[str] = ()) -> int:
+    """Elect a follower sooner than ``raft.elect`` does, and return its term. The leader learns nothing of it.
+
+    Only voters are paused, and the messages that ``also`` allows arrive all the time.
+    """
+    term = raft.newest_term(leader)
+    allowed = [pre_votes(node, *voters), votes(node, *voters), replication(node, *voters), *also]
+    # Without pre-vote, a voter that hears no leader votes for itself.
+    if not (raft.has_pre_vote or raft.traits.leader_stickiness or raft.traits.check_quorum):
+        allowed.append(f"{replication(leader, *voters)} term <= {term}")
+    elif not raft.has_pre_vote:
+        raft.only(*also)
+        raft.overtake(node, *voters)
+    raft.only(*allowed)
+    return raft.expect(f"source {node} {LEADS} term > {term}").term
+
+
 def is_lost(raft: TestRaft, node: str, write: Proposal) -> bool:
     """Whether a node does not return the value of a write. A node with local reads gets time to apply it."""
     wait_s = raft.patience_s if raft.traits.reads == "local" else 0.0
@@ -109,25 +165,22 @@ def await_repair(raft: TestRaft, follower: str, append: Message) -> Message:
     return ack
 
 
-def outrun_leader(raft: TestRaft, node: str, third: str) -> Message:
-    """Bring a node into a later term, while the leader stays in office with ``third``. Return the node's request."""
+def outrun_leader(raft: TestRaft, node: str, *loyal: str, also: Sequence[str] = ()) -> Message:
+    """Bring a node into a later term, while the leader stays in office with ``loyal``. Return the node's request."""
     leader = raft.leader
     request = f"source {node} MsgVote"
+    lasting = [replication(leader, *loyal), *also]
     if not raft.has_pre_vote:
-        raft.only(replication(leader, third))
+        raft.only(*lasting)
         return raft.expect(request)
 
-    # The third node grants a pre-vote only if it hears no leader. The leader must not notice that.
-    if raft.codec.instead_of is not None:  # dropped requests are refused, which shows the leader that its peer is alive
-        raft.only(pre_votes(node, third), f"{third}->{leader} {FOLLOWS}")
+    # The loyal nodes grant a pre-vote only if they hear no leader. The leader must not notice that, so it is paused.
+    # With some codecs, dropped requests are refused instead, which shows the leader that its peer is alive.
+    paused = [leader] if raft.codec.instead_of is None else []
+    with raft.paused(*paused):
+        raft.only(pre_votes(node, *loyal), *(lasting if paused else [f"{','.join(loyal)}->{leader} {FOLLOWS}", *also]))
         asked = raft.expect(request)
-        raft.only(replication(leader, third))
-        return asked
-
-    with raft.paused(leader):
-        raft.only(pre_votes(node, third), replication(leader, third))
-        asked = raft.expect(request)
-        raft.only(replication(leader, third))
+        raft.only(*lasting)
     return asked
 
 
@@ -147,6 +200,15 @@ def find_commit(raft: TestRaft, leader: str, write: Proposal) -> str | None:
     if raft.sent(f"source {leader} {LEADS} commit >= {write.index}", after=write.append.time_ns - 1):
         return f"{leader} committed entry {write.index}"
     return None
+
+
+def check_too_few_copies(raft: TestRaft, follower: str, which: str, advice: str = "") -> None:
+    """Check that the leader does not commit an entry that only one follower has. ``which`` describes that entry."""
+    write, ack = replicate_to(raft, follower)
+    if commit := find_commit(raft, raft.leader, write):
+        raft.broken(f"{commit}, which {which}{advice}", write.append, ack)
+    need_in_office(raft, raft.leader, write.append.term, ack)
+    raft.kept(f"{raft.leader} did not commit entry {write.index}, which {which}", write.append, ack)
 
 
 def find_victory(raft: TestRaft, candidate: str, term: int) -> Message | None:

@@ -14,6 +14,9 @@ from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
 from raftmon.driver.testing.scripts.raft.quorums import count_nodes_with_quorum_of_three, suggest_half
 from raftmon.driver.testing.scripts.raft.situations import (
     leave_orphans,
+    need_in_office,
+    need_orphans,
+    replicate_to,
     require_all_vote,
 )
 from raftmon.driver.testing.scripts.raft.stores import check_same_store, lacks_stores
@@ -34,26 +37,26 @@ def test_uncommitted_not_applied(raft: TestRaft) -> None:
     """Neither a leader nor a follower applies an entry before it is committed (3.5)."""
     require_all_vote(raft)
     leader, follower, *_ = raft.nodes
-    raft.only(raft.heartbeats(leader), replication(leader, follower))
-    write = raft.propose(leader)
-    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+    write, ack = replicate_to(raft, follower)
 
     what = f"entry {write.index}, which 2 of {len(raft.nodes)} nodes have"
     if early := raft.within(
         lambda: [node for node in (leader, follower) if raft.has_applied(node, write.key)], raft.quiet_s
     ):
         raft.broken(f"{' and '.join(early)} applied {what}{suggest_half(raft)}", write.append, ack)
+    need_in_office(raft, leader, write.append.term, ack)
     raft.kept(f"neither {leader} nor {follower} applied {what}", write.append, ack)
 
 
 def test_own_log_is_not_committed(raft: TestRaft) -> None:
     """Neither a restart nor an election commits the entries in a node's log (figure 2, commitIndex; 3.8)."""
-    leader, voter, _ = raft.nodes
     orphans = leave_orphans(raft)
+    leader, voter, _ = raft.nodes
     raft.crash(leader)
     term = raft.elect(leader, voter)
     raft.begin_write(leader)  # a heartbeat need not carry the commit index
     append = raft.expect(f"source {leader} MsgApp term >= {term}")
+    need_orphans(raft, orphans)
 
     what = f"entry {orphans.first}, which no follower has"
     if commit := raft.sent(f"source {leader} {LEADS} commit >= {orphans.first}", within_s=raft.quiet_s):
@@ -94,6 +97,7 @@ def test_applied_once(raft: TestRaft) -> None:
             raft.need_connected(leader, refusal)
         except Indefinite as error:
             raise NotSetUp(f"a compare-and-set has an unknown outcome: {error}") from error
+    raft.need(not changes or raft.read(leader, key) == 1, f"{leader} refused a compare-and-set whose condition held")
     raft.write(leader)
     check_same_store(raft, follower, "before the restart")
 

@@ -2,20 +2,29 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
-from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
 from raftmon.driver.testing.scripts.raft.quorums import count_nodes_with_quorum_of_three, suggest_half
 from raftmon.driver.testing.scripts.raft.situations import (
+    NS_PER_S,
     Orphans,
+    abandon_writes,
     await_repair,
+    begin_orphans,
+    check_too_few_copies,
     commit_in_new_term,
     count_padding,
     find_commit,
     is_lost,
     leave_orphans,
     need_in_office,
+    need_orphans,
+    replicate_to,
     require_all_vote,
+    take_over,
 )
 from raftmon.driver.testing.steering.conditions import (
     FOLLOWS,
@@ -32,6 +41,9 @@ pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _STALE_ENTRIES = 7  # more than two new leaders append with their first writes
 _LARGEST_VALUE = 200_000
+_GAP_S = 0.4  # between two writes, so that a timeout cannot end both at once
+_RACE_NS = 30_000_000  # a server may end a write as it appends another entry at that index, just before it sends that
+_MOST_ROUNDS = 4
 
 
 def test_leader_alone_commits_nothing(raft: TestRaft) -> None:
@@ -50,18 +62,9 @@ def test_commit_needs_majority(raft: TestRaft) -> None:
     """An entry is committed only when more than half of the nodes have it. Each node counts once (3.5)."""
     require_all_vote(raft)
     leader, follower, *_ = raft.nodes
-    acks = f"{follower}->{leader} MsgAppResp"
     if "duplicate" not in raft.codec.refuses:
-        raft.intercept(f"{acks} index > {raft.index}", "duplicate 2 count 3")
-    raft.only(raft.heartbeats(leader), replication(leader, follower))
-    write = raft.propose(leader)
-    ack = raft.expect(f"{acks} index >= {write.index}", accepted)
-
-    holders = f"2 of {len(raft.nodes)} nodes"
-    if commit := find_commit(raft, leader, write):
-        raft.broken(f"{commit}, which {holders} have{suggest_half(raft)}", write.append, ack)
-    need_in_office(raft, leader, write.append.term, ack)
-    raft.kept(f"{leader} did not commit entry {write.index}, which {holders} have", write.append, ack)
+        raft.intercept(f"{follower}->{leader} MsgAppResp index > {raft.index}", "duplicate 2 count 3")
+    check_too_few_copies(raft, follower, f"2 of {len(raft.nodes)} nodes have", suggest_half(raft))
 
 
 def test_ack_covers_only_its_entries(raft: TestRaft) -> None:
@@ -128,8 +131,8 @@ def _check_uncommitted(raft: TestRaft, write: Proposal, follower: str) -> None:
 
 def test_old_entry_not_committed_by_counting(raft: TestRaft) -> None:
     """A leader commits an entry of an earlier term only together with one of its own term (3.6.2; figure 8)."""
-    leader, follower, _ = raft.nodes
     first, last, appends = _prepare_old_entries(raft)
+    leader, follower, _ = raft.nodes
 
     acks = f"{follower}->{leader} MsgAppResp"
     term = raft.elect(leader, follower, also=[f"{leader}->{follower} MsgApp {appends}", acks])
@@ -199,10 +202,7 @@ def _prepare_old_entries(raft: TestRaft) -> tuple[int, int, str]:
         size = min(_LARGEST_VALUE, traits.append_bytes // 4 + 1)
         orphans = leave_orphans(raft, traits.append_bytes // size + 2, "v" * size)
     else:
-        leader, follower, third = raft.nodes
-        raft.only(raft.heartbeats(leader, third), f"{leader}->{follower} {LEADS}")
-        write = raft.propose(leader)
-        raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+        write, _ = replicate_to(raft, raft.nodes[1], is_counted=False)
         end, *_ = raft.stand(*raft.nodes)
         return write.index, end.index, "entries = 0"
 
@@ -259,9 +259,9 @@ def test_old_ack_not_counted(raft: TestRaft) -> None:
 
 def test_follower_commits_only_matching(raft: TestRaft) -> None:
     """A follower commits only entries that are known to match its leader's (figure 2, AppendEntries 5)."""
-    follower, second, leader = raft.nodes
-    raft.has_applied(follower, raft.new_key())  # ends the test at once if stores cannot be read
+    raft.has_applied(raft.leader, raft.new_key())  # ends the test at once if stores cannot be read
     orphans = leave_orphans(raft, 5)
+    follower, second, leader = raft.nodes
     with raft.paused(follower):
         commit_in_new_term(raft, second, leader)
         raft.expect(f"{second}->{leader} {LEADS} commit >= {orphans.first}", delivered)
@@ -275,51 +275,92 @@ def test_follower_commits_only_matching(raft: TestRaft) -> None:
     write = orphans.writes[0]
     if raft.within(lambda: raft.has_applied(follower, write.key), raft.quiet_s):
         raft.broken(f"{follower} applied its entry {write.index}, but another one was committed", write.append, heard)
+    need_orphans(raft, orphans)
+    raft.need(response.term <= heard.term, f"{follower} was in a later term")
     raft.kept(f"{follower} did not apply its entry {write.index}, at which another one was committed", heard, response)
 
 
 def test_overwritten_write_not_acknowledged(raft: TestRaft) -> None:
     """A write is acknowledged when its own entry is applied, not another one at its index (figure 2, Leaders)."""
-    old, leader, third = raft.nodes
-    orphans = leave_orphans(raft, 3)
-    commit_in_new_term(raft, leader, third, old)
+    _check_unacknowledged(raft, 3, _overwrite_by_successor)
+
+
+def _overwrite_by_successor(raft: TestRaft, orphans: Orphans, append: Message) -> Message:
+    old, leader = raft.leader, append.source
     for _ in orphans.writes:
         raft.write(leader)
-    commit = raft.expect(f"{leader}->{old} {LEADS} commit >= {orphans.last}", delivered)
+    last = raft.expect(f"{leader}->{old} MsgApp", lambda sent: sent.delivered and sent.last_index >= orphans.last)
     raft.expect(f"{old}->{leader} MsgAppResp index >= {orphans.last}", accepted)
-    _check_unacknowledged(raft, orphans, leader, commit)
+    return raft.expect(f"{leader}->{old} {LEADS} commit >= {orphans.last}", delivered, after=last.time_ns - 1)
 
 
 def test_self_overwritten_write_not_acknowledged(raft: TestRaft) -> None:
     """A leader that is elected again does not acknowledge an old write for its new entry at that index (figure 2)."""
     if not raft.traits.concurrent_writes:
         not_applicable("a leader has at most one uncommitted write")
-    old, interim, third = raft.nodes
-    orphans = leave_orphans(raft, _STALE_ENTRIES)
+    _check_unacknowledged(raft, _STALE_ENTRIES, _overwrite_by_itself)
 
+
+def _overwrite_by_itself(raft: TestRaft, orphans: Orphans, append: Message) -> Message:
     # The interim leader replaces only the first entries, which cuts off the others.
-    append = commit_in_new_term(raft, interim, third, old)
+    old, interim, third = raft.nodes
     await_repair(raft, old, append)
     raft.need(append.last_index < orphans.last, f"{interim} replaced all entries by itself")
-    term = raft.elect(old, interim, third, also=[replication(old, interim, third)])
+    term = take_over(raft, old, interim, third)
 
     # A new write may fail, because the old one still occupies its index.
     for _ in orphans.writes:
         raft.begin_write(old).succeeded(raft.quiet_s)
-    commit = raft.expect(f"source {old} {LEADS} term = {term} commit >= {orphans.last}")
-    _check_unacknowledged(raft, orphans, old, commit)
+    raft.expect(f"source {old} {LEADS} term = {term} commit >= {orphans.last}")
+    return raft.expect(f"source {old} MsgApp term = {term}", lambda sent: sent.last_index >= orphans.last)
 
 
-def _check_unacknowledged(raft: TestRaft, orphans: Orphans, leader: str, commit: Message) -> None:
-    """Report whether the first leader acknowledged a write whose entry was replaced. ``leader`` leads now."""
-    old = raft.leader
-    raft.within(lambda: any(write.succeeded() for write in orphans.writes), raft.quiet_s)
-    for write in orphans.writes:
-        if write.succeeded() and is_lost(raft, leader, write):
-            raft.broken(f"{old} acknowledged the write of {write.key}, whose entry was replaced", commit)
+def _check_unacknowledged(
+    raft: TestRaft, count: int, overwrite: Callable[[TestRaft, Orphans, Message], Message]
+) -> None:
+    """Check that a replaced leader acknowledges none of its writes. If they time out, try again in a faster way.
 
-    # Only a client that still waited, or that got an answer, could have been told the wrong thing.
-    last = orphans.writes[-1]
-    raft.need(last.duration_s < raft.patience_s, f"the client of {old} gave up before its entry was replaced")
-    raft.need_connected(old, last.error)
-    raft.kept(f"{old} acknowledged no write of its replaced entries {orphans.first}..{orphans.last}", commit)
+    ``overwrite`` takes the successor's last append, and returns the leader's message that decides on the last write.
+    """
+    for number in range(_MOST_ROUNDS):
+        old = raft.leader
+        orphans, append = _replace_leader(raft, count, is_urgent=bool(number))
+        decision = overwrite(raft, orphans, append)
+
+        last = orphans.writes[: max(1, orphans.last - orphans.first + 1)][-1]  # further ones have no entry
+        last.succeeded(raft.quiet_s)
+        for write in orphans.writes:
+            if write.succeeded() and is_lost(raft, decision.source, write):
+                raft.broken(f"{old} acknowledged the write of {write.key}, whose entry was replaced", decision)
+        raft.need_connected(old, last.error)
+        if not 0 < last.ended_ns < decision.time_ns - _RACE_NS or _has_ended_with_term(raft, last, orphans.writes[0]):
+            raft.kept(f"{old} acknowledged no write of its replaced entries {orphans.first}..{orphans.last}", decision)
+            return
+        raft.settle()
+    raise NotSetUp(f"{old} ended the writes after {last.duration_s:.1f} s, before their entries were replaced")
+
+
+def _replace_leader(raft: TestRaft, count: int, *, is_urgent: bool) -> tuple[Orphans, Message]:
+    """Leave the leader with open writes, and let it follow a successor. Return them, and the successor's append."""
+    old, new, third = raft.nodes
+    if not is_urgent:
+        return abandon_writes(raft, count, gap_s=_GAP_S), commit_in_new_term(raft, new, third, old)
+    if raft.traits.check_quorum:  # it would resign before it took writes after the election
+        raft.only(raft.heartbeats(old))
+        return begin_orphans(raft, count, gap_s=_GAP_S), commit_in_new_term(raft, new, third, old)
+
+    with raft.paused(old):
+        append = commit_in_new_term(raft, new, third)
+    orphans = begin_orphans(raft, append.last_index - raft.index + 2, gap_s=_GAP_S)
+    raft.only(replication(new, old, third))
+    return orphans, append
+
+
+def _has_ended_with_term(raft: TestRaft, write: Proposal, first: Proposal) -> bool:
+    """Whether a write ended because its node stepped down or lost the entry, and not by a timeout."""
+    if write is not first and write.duration_s > first.duration_s - _GAP_S / 2:
+        return False
+    led = raft.messages(f"source {raft.leader} {LEADS} term = {raft.term}", after=0)[-1]
+    repair = raft.expect(f"target {raft.leader} MsgApp term > {raft.term}", delivered, after=0)
+    timeouts_later = (write.ended_ns - led.time_ns) / NS_PER_S / raft.traits.election_timeout_s[0]
+    return -0.5 < timeouts_later < 1 or write.ended_ns > repair.time_ns

@@ -11,8 +11,8 @@ from raftmon.driver.testing.scripts.raft.members import (
     lacks_learners,
 )
 from raftmon.driver.testing.scripts.raft.situations import (
+    check_too_few_copies,
     commit_in_new_term,
-    find_commit,
     need_in_office,
 )
 from raftmon.driver.testing.steering.conditions import (
@@ -40,16 +40,7 @@ def _add_learner(raft: TestRaft) -> str:
 def test_learner_copy_does_not_count(raft: TestRaft) -> None:
     """A learner's copy of an entry does not count for its commit (4.2.1)."""
     learner = _add_learner(raft)
-    leader = raft.leader
-    raft.only(raft.heartbeats(leader), replication(leader, learner))
-    write = raft.propose(leader)
-    ack = raft.expect(f"{learner}->{leader} MsgAppResp index >= {write.index}", accepted)
-
-    what = f"which only it and the learner {learner} have"
-    if commit := find_commit(raft, leader, write):
-        raft.broken(f"{commit}, {what}", write.append, ack)
-    need_in_office(raft, leader, raft.term, ack)
-    raft.kept(f"{leader} did not commit entry {write.index}, {what}", write.append, ack)
+    check_too_few_copies(raft, learner, f"only it and the learner {learner} have")
 
 
 def test_learner_confirms_no_read(raft: TestRaft) -> None:

@@ -15,9 +15,11 @@ from raftmon.driver.testing.scripts.raft.members import (
 )
 from raftmon.driver.testing.scripts.raft.quorums import suggest_half
 from raftmon.driver.testing.scripts.raft.situations import (
+    check_too_few_copies,
     commit_in_new_term,
     find_commit,
     need_in_office,
+    replicate_to,
 )
 from raftmon.driver.testing.steering.conditions import (
     LEADS,
@@ -37,6 +39,13 @@ def _leave_change_open(raft: TestRaft) -> Message:
     raft.only(raft.heartbeats(raft.leader))
     begin_removal(raft, raft.leader, raft.nodes[-1])
     return raft.expect(f"source {raft.leader} MsgApp op = {_CHANGE}")
+
+
+def _end_term_with_open_change(raft: TestRaft) -> Message:
+    change = _leave_change_open(raft)
+    end, *_ = raft.stand(*raft.nodes)
+    raft.need(end.index >= change.last_index, f"{raft.leader} did not keep its uncommitted change")
+    return change
 
 
 def _check_no_second_change(raft: TestRaft, first: Message, term: int) -> None:
@@ -77,17 +86,14 @@ def test_one_change_at_a_time(raft: TestRaft) -> None:
 def test_inherited_change_blocks_next(raft: TestRaft) -> None:
     """A new leader begins no membership change while one of an earlier term is not committed (4.1)."""
     leader, follower, _ = raft.nodes
-    first = _leave_change_open(raft)
-    raft.stand(*raft.nodes)
-    _check_no_second_change(raft, first, raft.elect(leader, follower))
+    _check_no_second_change(raft, _end_term_with_open_change(raft), raft.elect(leader, follower))
 
 
 @pytest.mark.cluster(nodes=4)
 def test_replaced_change_is_undone(raft: TestRaft) -> None:
     """A node whose uncommitted membership change is replaced goes back to the previous members (4.1)."""
     old, leader, *others = raft.nodes
-    _leave_change_open(raft)
-    raft.stand(*raft.nodes)
+    _end_term_with_open_change(raft)
     commit_in_new_term(raft, leader, *others)
     raft.settle()
     check_half_elects_nobody(raft, old, leader, "after its removal of a member was replaced")
@@ -100,17 +106,7 @@ def test_added_member_counts(raft: TestRaft) -> None:
         not_applicable("2 of 4 members may commit (trait commits_with_half)")
     added = add_spare(raft)
     raft.settle()
-    leader, follower, *_ = raft.nodes
-    raft.only(raft.heartbeats(leader), replication(leader, follower))
-    write = raft.propose(leader)
-    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
-
-    if commit := find_commit(raft, leader, write):
-        raft.broken(
-            f"after {added} was added, {commit}, which 2 of 4 members have{suggest_half(raft)}", write.append, ack
-        )
-    need_in_office(raft, leader, raft.term, ack)
-    raft.kept(f"after {added} was added, {leader} did not commit an entry that 2 of 4 members have", write.append, ack)
+    check_too_few_copies(raft, raft.nodes[1], f"2 of 4 members have after {added} was added", suggest_half(raft))
 
 
 @pytest.mark.cluster(spares=1)
@@ -134,9 +130,7 @@ def test_removed_member_does_not_count(raft: TestRaft) -> None:
     raft.settle()
 
     leader, follower, _ = raft.nodes
-    raft.only(raft.heartbeats(leader), replication(leader, follower))
-    write = raft.propose(leader)
-    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+    write, ack = replicate_to(raft, follower)
 
     what = f"entry {write.index}, which 2 of 3 members have"
     if not write.succeeded(raft.patience_s) and not find_commit(raft, leader, write):

@@ -10,12 +10,13 @@ import pytest
 
 from raftmon.adapters.hooks import CRASH, why_not_survived
 from raftmon.driver.testing.outcomes import not_applicable
-from raftmon.driver.testing.scripts.raft.ballots import Rivals
+from raftmon.driver.testing.scripts.raft.ballots import Rivals, check_refused
 from raftmon.driver.testing.scripts.raft.situations import (
     await_repair,
     commit_in_new_term,
     explain_failure,
     leave_orphans,
+    need_orphans,
     require_late_delivery,
     require_pre_vote,
 )
@@ -82,15 +83,21 @@ def test_own_term_is_durable(raft: TestRaft) -> None:
 
 def test_learned_term_is_durable(raft: TestRaft) -> None:
     """A node stores a later term before it responds in it, even if it neither votes nor appends (3.8)."""
-    voter, candidate, third = raft.nodes
     leave_orphans(raft)  # so that the voter refuses
+    voter, candidate, third = raft.nodes
     raft.get_ahead(candidate, voter, terms=3)
+    # Otherwise the voter may start an election before its crash, and store a term for that reason.
+    raft.intercept(f"{voter}->{candidate} MsgVoteResp term > {raft.newest_term(voter, candidate)}", f"pause {voter}")
     raft.only(pre_votes(candidate, third), f"{candidate}->{voter} MsgVote")
     request = raft.expect(f"{candidate}->{voter} MsgVote", delivered)
 
     # A node that refuses silently shows the term only when it stands.
     kinds = "(MsgVoteResp or MsgVote)" if raft.traits.refuses_silently else "MsgVoteResp"
-    _check_term(raft, voter, raft.expect(f"source {voter} {kinds} term >= {request.term}"))
+    message = raft.expect(f"source {voter} {kinds} term >= {request.term}")
+    if message.kind == "MsgVoteResp":
+        has_stood = raft.sent(f"source {voter} MsgVote term >= {request.term}")
+        raft.need(message.reject and not has_stood, f"{voter} voted in term {message.term}")
+    _check_term(raft, voter, message)
 
 
 def _check_term(raft: TestRaft, node: str, message: Message) -> None:
@@ -151,12 +158,8 @@ def _check_vote(raft: TestRaft, rivals: Rivals) -> None:
         wait_s = max(shortest_s / 4, shortest_s - _RELEASE_S)
         raft.within(lambda: raft.messages(f"{second}->{voter} MsgVote", after=started_ns), wait_s)
 
-    ballot = rivals.ask(second)
-    what = f"{voter} voted for {first} in term {rivals.term}, and after a {fault}"
-    if ballot.granted:
-        raft.broken(f"{what} for {second}", vote.response, ballot.request, ballot.response)
-    rivals.need_same_term(ballot)
-    raft.kept(f"{what} it refused {second}", vote.response, ballot.request, ballot.response)
+    voted = f"{voter} voted for {first} in term {rivals.term}, had a {fault}"
+    check_refused(raft, rivals.ask(second), voted, vote.response)
 
 
 def test_acknowledged_entry_is_durable(raft: TestRaft) -> None:
@@ -195,10 +198,11 @@ def test_leader_counts_only_durable_copy(raft: TestRaft) -> None:
 
 def test_truncation_is_durable(raft: TestRaft) -> None:
     """Entries that a follower replaced do not come back after a restart (3.5, 3.8)."""
+    orphans = leave_orphans(raft, 5)
     follower, leader, third = raft.nodes
-    leave_orphans(raft, 5)
     append = commit_in_new_term(raft, leader, third, follower)
     ack = await_repair(raft, follower, append)
+    need_orphans(raft, orphans)
 
     fault = _crash(raft, follower)
     end = _first_request(raft, follower, fault)

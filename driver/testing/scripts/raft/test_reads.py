@@ -12,11 +12,13 @@ from raftmon.driver.testing.scripts.raft.situations import (
     need_in_office,
     require_all_vote,
     require_late_delivery,
+    take_over,
 )
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
     LEADS,
+    accepted,
     delivered,
     replication,
 )
@@ -132,17 +134,28 @@ def test_minority_reads_nothing(raft: TestRaft) -> None:
     readers = {node: Reader(raft, node, key) for node in situations}
     _equalize_logs(raft)
 
-    with raft.paused(old, follower):
-        append = _overwrite(raft, key, new, *others)
+    # A pause may keep the leader from resigning. But without pre-vote, the follower may leave the term after it.
+    resigns = raft.traits.check_quorum
+    paused = [old, follower] if resigns and (raft.has_pre_vote or raft.variant.reads_asked) else []
+    responses = f"{follower}->{old} {FOLLOWS} term <= {raft.term}"
+    with raft.paused(*paused):
+        take_over(raft, new, old, *others, also=[f"{old}<->{follower}"])
+        raft.write(new, key, _NEW)
+        append = raft.expect(f"source {new} MsgApp")
         if "duplicate" not in raft.codec.refuses:
-            raft.intercept(f"{follower}->{old} {FOLLOWS}", "duplicate 2 count 20")
+            raft.intercept(responses, "duplicate 2 count 20")
         raft.only(f"{old}<->{follower}", replication(new, *others))
         reads = {node: reader.begin() for node, reader in readers.items()}
+
+    # A leader that ran on and resigned has counted its follower already.
+    if not reads[old].succeeded(raft.quiet_s) and (paused or not resigns):
+        confirmation = raft.sent(responses, _is_for_read if raft.variant.reads_asked else accepted)
+        if not confirmation and paused and not raft.variant.reads_asked:
+            not_applicable(f"{old} resigned after its pause, without waiting for responses")
+        raft.need(confirmation, f"{old} lost its leadership before {follower} could confirm a read")
+        raft.need(raft.variant.reads_asked or raft.newest_term(follower) == raft.term, f"{follower} left the term")
     for node, situation in situations.items():
         readers[node].check(reads[node], situation, append)
-    if raft.variant.reads_asked:
-        confirmation = raft.sent(f"{follower}->{old} MsgHeartbeatResp", _is_for_read)
-        raft.need(confirmation, f"{old} lost its leadership before {follower} could confirm a read")
     for reader in readers.values():
         reader.check_late_result()
 
@@ -198,10 +211,18 @@ def _read_with_late_responses(raft: TestRaft, *, earlier_read_waits: bool) -> No
 
     raft.release(late)
     released_ns = raft.now()
+    if not read.succeeded():
+        raft.require_awaited(responses)
     reader.check(read, f"when responses arrived that {new} had sent before {successor} became the leader", append)
     if raft.variant.reads_asked:
         need_in_office(raft, old, old_term, released_ns)
     reader.check_late_result()
+
+
+def _hide_commit(raft: TestRaft, key: str, follower: str) -> None:
+    """Commit the new value with the copy of one follower. No follower learns of the commit."""
+    raft.only(f"source {raft.leader} {LEADS} commit <= {raft.index}", f"{follower}->{raft.leader} {FOLLOWS}")
+    raft.write(raft.leader, key, _NEW)
 
 
 def test_new_leader_reads_after_commit(raft: TestRaft) -> None:
@@ -211,9 +232,7 @@ def test_new_leader_reads_after_commit(raft: TestRaft) -> None:
     reader = Reader(raft, new, key, is_served=_serves_reads(raft, new, key))
     _equalize_logs(raft)
 
-    # The followers get the new value, and do not learn that it is committed.
-    raft.only(f"source {old} {LEADS} commit <= {raft.index}", f"{new}->{old} {FOLLOWS}")
-    raft.write(old, key, _NEW)
+    _hide_commit(raft, key, new)
     with raft.paused(old):
         term = raft.elect(new, third)
         read = reader.begin()
@@ -230,8 +249,10 @@ def test_new_leader_serves_reads(raft: TestRaft) -> None:
     client = raft.client(new, 2 * raft.quiet_s)
     _equalize_logs(raft)
 
-    term = raft.elect(new, also=[replication(new, old, third)])
-    entries = f"source {new} MsgApp entries > 0"
+    # A leader that knows its whole log to be committed needs no entry. The old leader's log stays unknown, too.
+    _hide_commit(raft, key, new)
+    term = raft.elect(new, third, also=[replication(new, third)])
+    end = raft.expect(f"source {new} MsgVote").index
     reads: list[Pending] = []
 
     def read_once() -> bool:
@@ -240,12 +261,17 @@ def test_new_leader_serves_reads(raft: TestRaft) -> None:
 
     is_answered = raft.within(read_once, raft.patience_s)
     raft.need_asked(client, reads[-1].error)
+    own_entry = raft.sent(f"source {new} MsgApp", lambda append: append.last_index > end)
+    leads = raft.sent(f"source {new} {LEADS}")
     if not is_answered:
         need_in_office(raft, new, term, raft.now())
-        raft.need(not raft.sent(entries), f"{new} answered no read")
-        leads = raft.sent(f"source {new} {LEADS}")
+        raft.need(not own_entry, f"{new} answered no read")
         raft.broken(f"{new} appended no entry in term {term}, and answered no read for {raft.patience_s:g} s", leads)
-    raft.kept(f"{new} answered a read in term {term} before any write", raft.sent(entries))
+    if reads[-1].result != _NEW:
+        raft.broken(f"{new} returned a stale value in term {term}, before it had committed an entry", leads)
+    if own_entry is None:
+        raft.broken(f"{new} answered a read in term {term} without an entry of that term", leads)
+    raft.kept(f"{new} answered a read in term {term} before any write", own_entry)
 
 
 def test_old_read_index_not_used(raft: TestRaft) -> None:
@@ -312,6 +338,7 @@ def test_read_waits_for_apply(raft: TestRaft) -> None:
     raft.only(f"not ({leader}->{follower} MsgApp or {ASKS})")
     write = raft.propose(leader, key, _NEW)
     raft.until(write.succeeded, "the commit of a write")
+    raft.need(not raft.sent(f"source {follower} {ASKS}"), f"{follower} lost its leader before the read")
     reader.check(reader.begin(), f"while it lacked the committed entry {write.index}", write.append)
     if raft.has_pre_vote:  # without it, the follower ends the term by itself
         need_in_office(raft, leader, write.append.term, raft.now())  # or the read failed for lack of a leader

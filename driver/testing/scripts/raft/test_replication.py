@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.driver.testing.outcomes import not_applicable
+from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
 from raftmon.driver.testing.scripts.raft.situations import (
+    abandon_writes,
     await_repair,
     commit_in_new_term,
     count_padding,
     is_lost,
     leave_orphans,
+    need_orphans,
+    replicate_to,
     require_late_delivery,
 )
 from raftmon.driver.testing.steering.conditions import (
@@ -31,12 +34,13 @@ pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _ORPHANS = 5  # more than a new leader appends with its first write
 _MANY_RESPONSES = 20
+_MOST_ROUNDS = 4
 
 
 def test_gap_refused(raft: TestRaft) -> None:
     """A follower refuses an append if it lacks the entry before it (figure 2, AppendEntries 2)."""
-    leader, follower, third = raft.nodes
     orphans = leave_orphans(raft, 1 + count_padding(raft), in_one_term=True)
+    leader, follower, third = raft.nodes
 
     beyond_log = f"{leader}->{follower} {LEADS} index >= {orphans.first}"
     raft.elect(leader, third, also=[beyond_log, replication(leader, third)])
@@ -47,8 +51,8 @@ def test_previous_term_checked(raft: TestRaft) -> None:
     """A follower refuses an append if the preceding entry's term does not match (figure 2, AppendEntries 2)."""
     if not raft.traits.concurrent_writes:
         not_applicable("a leader has at most one uncommitted write")
-    follower, second, leader = raft.nodes
     orphans = leave_orphans(raft, _ORPHANS + count_padding(raft))
+    follower, second, leader = raft.nodes
 
     # The first append of the third leader follows an entry of the second one.
     with raft.paused(follower):
@@ -57,6 +61,7 @@ def test_previous_term_checked(raft: TestRaft) -> None:
             raft.write(second)
     conflicting = f"{leader}->{follower} {LEADS} log_term > {raft.term} index <= {orphans.last}"
     raft.elect(leader, second, also=[conflicting, replication(leader, second)])
+    need_orphans(raft, orphans)
     _check_refused(raft, conflicting, f"which has term {raft.term} in its log")
 
 
@@ -76,9 +81,10 @@ def _check_refused(raft: TestRaft, appends: str, reason: str) -> None:
 
 def test_conflict_truncated(raft: TestRaft) -> None:
     """A follower deletes a conflicting entry, and all that follow it (figure 2, AppendEntries 3)."""
-    follower, leader, third = raft.nodes
     orphans = leave_orphans(raft, _ORPHANS)
+    follower, leader, third = raft.nodes
     append = commit_in_new_term(raft, leader, third, follower)
+    need_orphans(raft, orphans)
     acks = f"{follower}->{leader} MsgAppResp"
     if raft.sent(f"{acks} index >= {append.last_index}", accepted, within_s=raft.patience_s):
         ack = await_repair(raft, follower, append)
@@ -114,12 +120,10 @@ def test_late_append_cuts_nothing(raft: TestRaft) -> None:
 def test_late_heartbeat_cuts_nothing(raft: TestRaft) -> None:
     """An append without entries conflicts with none, so it deletes none (figure 2, AppendEntries 3)."""
     require_late_delivery(raft)
-    leader, follower, third = raft.nodes
+    leader, follower, _ = raft.nodes
     late = raft.hold(f"{leader}->{follower} (MsgHeartbeat or MsgApp entries = 0)", 1)
     raft.wait_held(late)
-    raft.only(raft.heartbeats(leader, third), f"{leader}->{follower} {LEADS}")
-    write = raft.propose(leader)
-    ack = raft.expect(f"{follower}->{leader} MsgAppResp index >= {write.index}", accepted)
+    _, ack = replicate_to(raft, follower, is_counted=False)
     _check_log_stays(raft, late, ack, "a late heartbeat", response_kinds=FOLLOWS)
 
 
@@ -159,8 +163,7 @@ def _find_late_response(raft: TestRaft, ack: Message, kinds: str, released_ns: i
 def test_leader_keeps_its_entries(raft: TestRaft) -> None:
     """A leader never deletes or changes its own entries, and commits older entries together with them (3.5, 3.6)."""
     leader, *followers = raft.nodes
-    orphans = leave_orphans(raft)
-    write = orphans.writes[0]
+    write = abandon_writes(raft, 1).writes[0]
     append = commit_in_new_term(raft, leader, *followers)
 
     if changed := raft.sent(f"source {leader} {LEADS} index = {write.index} log_term > {raft.term}"):
@@ -172,12 +175,14 @@ def test_leader_keeps_its_entries(raft: TestRaft) -> None:
 
 def test_lost_append_is_repeated(raft: TestRaft) -> None:
     """A leader sends an entry again until every follower has it, even after the commit (3.5)."""
-    index = _lose_append(raft)
-    ack = raft.sent(f"source {raft.nodes[1]} MsgAppResp index >= {index}", accepted, within_s=raft.patience_s)
-    if ack is not None and ack.index > index:  # an entry that the system appended by itself revealed the loss
-        raft.settle()
+    for _ in range(_MOST_ROUNDS):
         index = _lose_append(raft)
-    _check_catches_up(raft, raft.leader, raft.nodes[1], index)
+        ack = raft.sent(f"source {raft.nodes[1]} MsgAppResp index >= {index}", accepted, within_s=raft.patience_s)
+        if ack is None or (ack.index == index and ack.term <= raft.term):
+            _check_catches_up(raft, raft.leader, raft.nodes[1], index)
+            return
+        raft.settle()
+    raise NotSetUp("each time, an election or a further entry revealed the loss to the leader")
 
 
 def _lose_append(raft: TestRaft) -> int:
@@ -193,12 +198,18 @@ def _lose_append(raft: TestRaft) -> int:
 
 def test_leader_finds_matching_entry(raft: TestRaft) -> None:
     """After a refusal, a leader goes back in its log until the follower accepts (figure 2, nextIndex)."""
+    orphans = leave_orphans(raft, 2)
     follower, second, leader = raft.nodes
-    leave_orphans(raft, 2)
     with raft.paused(follower):
         append = commit_in_new_term(raft, second, leader)
+        for _ in range(count_padding(raft)):
+            raft.write(second)
 
     raft.elect(leader, second, also=[replication(leader, second, follower)])
+    first = raft.expect(f"{leader}->{follower} MsgApp", delivered)
+    need_orphans(raft, orphans)
+    if first.index < orphans.first and not raft.sent(f"{follower}->{leader} {FOLLOWS}", rejected):
+        not_applicable(f"a new leader's first append begins after entry {first.index}, so no follower refuses it")
     _check_catches_up(raft, leader, follower, append.last_index)
 
 

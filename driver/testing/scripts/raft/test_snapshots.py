@@ -225,6 +225,8 @@ def test_snapshot_brings_members(raft: TestRaft) -> None:
     if raft.traits.defers_compaction:  # if the new member needs a snapshot, no compaction may follow for a while
         miss_writes(raft, follower)
     add_spare(raft)
-    _install_snapshot(raft, follower)
+    change = raft.expect("MsgApp op = conf_change", lambda append: append.last_index > raft.index, after=0)
+    snapshot, _ = _install_snapshot(raft, follower)
+    raft.need(snapshot.snapshot_index >= change.last_index, "the snapshot is older than the change of the members")
     raft.settle()
     check_half_elects_nobody(raft, follower, leader, "after a snapshot with an added member")

@@ -6,6 +6,7 @@ from typing import NoReturn
 
 import pytest
 
+from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter, await_response, choose_later_term, elect_in_term
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
@@ -37,6 +38,7 @@ _SURE_SHARE = 0.7  # of the shortest election timeout; a timer that counts ticks
 _RACE_NS = 40_000_000  # responses that are closer together may have waited in one buffer
 _IGNORED_MESSAGES = 6
 _MANY_ELECTIONS = 5
+_MOST_ROUNDS = 5
 
 
 def test_leader_steps_down_at_later_term(raft: TestRaft) -> None:
@@ -193,6 +195,26 @@ def test_old_candidate_refused(raft: TestRaft) -> None:
     raft.write(voter)
     raft.stand(*raft.nodes)
 
+    for _ in range(_MOST_ROUNDS):
+        later = _deliver_old_request(raft, voter, candidate, behind)
+        released_ns = raft.now()
+        # It is harmless to repeat the vote of the later term.
+        repeats = f" term < {later.term}" if later.source == candidate else ""
+        if vote := raft.sent(f"{voter}->{candidate} MsgVoteResp{repeats}", accepted, within_s=raft.quiet_s):
+            raft.broken(f"{voter}, in term {later.term}, granted a request of an earlier term", later, vote)
+        refusal = raft.sent(f"{voter}->{candidate} MsgVoteResp")
+        if raft.has_calls and not raft.traits.refuses_silently:  # a server may discard a call whose caller has given up
+            raft.need(refusal, f"{voter} did not respond to the late request")
+
+        own = raft.sent(f"source {voter} MsgVote term >= {later.term}", after=0)
+        if own is None or own.time_ns > (refusal.time_ns if refusal else released_ns):
+            raft.kept(f"{voter}, in term {later.term}, did not grant a request of an earlier term", later, refusal)
+            return
+    raise NotSetUp(f"{voter} had voted for itself whenever the late request arrived")
+
+
+def _deliver_old_request(raft: TestRaft, voter: str, candidate: str, behind: str) -> Message:
+    """Let a candidate's request arrive after one of a later term, and return the latter."""
     late = raft.hold(f"{candidate}->{voter} MsgVote", 1)
     raft.only(pre_votes(candidate, behind))
     raft.wait_held(late)
@@ -206,19 +228,10 @@ def test_old_candidate_refused(raft: TestRaft) -> None:
     news = f"{herald}->{voter} MsgVote term > {old_term}"
     raft.only(pre_votes(candidate, behind), news)
     later = raft.expect(news, delivered)
-    await_response(raft, later, later)
+    await_response(raft, later)
     raft.only()
     raft.release(late)
-
-    responses = f"{voter}->{candidate} MsgVoteResp"
-    if herald == candidate:  # it is harmless to repeat the vote of the later term
-        responses += f" term <= {old_term}"
-    if vote := raft.sent(responses, accepted, within_s=raft.quiet_s):
-        raft.broken(f"{voter}, in term {later.term}, granted a request of an earlier term", later, vote)
-    refusal = raft.sent(f"{voter}->{candidate} MsgVoteResp")
-    if raft.has_calls and not raft.traits.refuses_silently:  # a server may discard a call whose caller has given up
-        raft.need(refusal, f"{voter} did not respond to the late request")
-    raft.kept(f"{voter}, in term {later.term}, did not grant a request of an earlier term", later, refusal)
+    return later
 
 
 def test_old_vote_not_counted(raft: TestRaft) -> None:
@@ -240,6 +253,7 @@ def test_old_vote_not_counted(raft: TestRaft) -> None:
         raft.broken(
             f"{candidate} won term {leads.term} by a vote of term {ballot.request.term}", ballot.response, leads
         )
+    raft.require_awaited(f"{voter}->{candidate} MsgVoteResp")
     raft.kept(
         f"{candidate}, in term {again.term}, ignored a vote of term {ballot.request.term}", ballot.response, again
     )

@@ -11,12 +11,22 @@ import pytest
 
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
-from raftmon.driver.testing.scripts.raft.situations import NS_PER_S, leave_orphans, outrun_leader, stand_in_one_term
+from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter
+from raftmon.driver.testing.scripts.raft.situations import (
+    NS_PER_S,
+    leave_orphans,
+    need_orphans,
+    outrun_leader,
+    require_all_vote,
+    stand_in_one_term,
+)
 from raftmon.driver.testing.scripts.raft.timer_resets import (
     EarlyElection,
     Stimulus,
     Timeouts,
+    find_role,
     list_own_elections,
+    list_role_changes,
     measure_span_s,
     measure_timeouts,
 )
@@ -46,6 +56,7 @@ _MANY_ELECTIONS = 20
 _PREDICTED_IN_TIME = 5  # and as many again for each late election, which a busy machine can cause
 _MOST_ROUNDS = 8
 _TERMS_AHEAD = 5
+_SILENT_TIMEOUTS = 3
 _WATCH_PATIENCES = 8
 
 
@@ -188,121 +199,172 @@ def _why_refusals_prove_nothing(adapter: object) -> str | None:
 @pytest.mark.cluster(unless=_why_refusals_prove_nothing)
 def test_worse_log_in_later_term_keeps_timer(raft: TestRaft) -> None:
     """A follower that refuses a vote keeps its timer, even if it adopts the candidate's term (figure 2, Followers)."""
+    orphans = leave_orphans(raft)
     voter = raft.leader
-    leave_orphans(raft)
     timeouts = _measure(raft, *raft.nodes)
     _besiege_leader(raft)
 
     def list_refusals() -> list[Stimulus]:
-        refusals = [ballot for ballot in _list_ballots(raft, voter) if rejected(ballot.response)]
-        if raft.has_ranked_terms:  # a term is adopted only with a vote
-            return refusals
-        own = raft.messages(f"source {voter} (MsgVote or MsgVoteResp)")
-        adopted = {later.id for earlier, later in itertools.pairwise(own) if later.term > earlier.term}
-        return [ballot for ballot in refusals if ballot.response.id in adopted]
+        need_orphans(raft, orphans)
+        return [ballot for ballot in _list_ballots(raft, voter) if rejected(ballot.response)]
 
+    def list_adoptions() -> list[Stimulus]:
+        changes = list_role_changes(raft, voter)
+        # A ranked term is adopted only with a vote.
+        return [ballot for ballot in list_refusals() if raft.has_ranked_terms or ballot.response in changes]
+
+    watch = _TimerWatch(raft, voter, timeouts)
     advice = "\nif every later term resets the timer by design, as in etcd, set traits.later_term_resets_timer = true"
-    _check_timer_kept(raft, voter, timeouts, list_refusals, "refusing votes", advice)
+    watch.check(list_adoptions, "refusing votes", advice, may_step_down=True)
+    if not raft.has_ranked_terms:  # most of those requests have met a candidate
+        watch.check_as("follower", list_refusals, "refusing votes")
+    watch.report("" if raft.has_ranked_terms else ", also as a follower")
 
 
+@pytest.mark.cluster(nodes=5)
 def test_old_candidate_keeps_timer(raft: TestRaft) -> None:
-    """A node keeps its timer at a request of an earlier term, or of a term in which it has voted (figure 2)."""
-    first, voter, second = raft.nodes
+    """Neither a follower nor a candidate resets its timer at a request of an earlier or a used term (figure 2)."""
+    require_all_vote(raft)
+    first, voter, herald, *others = raft.nodes
+    behind = [first, *others]
+    names = ",".join(behind)
     raft.stand(*raft.nodes)
-    timeouts = _measure(raft, *raft.nodes)
-    early: list[EarlyElection] = []
-    predicted = 0.0
+    watch = _TimerWatch(raft, voter, _measure(raft, *raft.nodes))
 
-    def is_round_over() -> bool:
-        found = timeouts.find_early(_list_outdated_requests(raft, voter), list_own_elections(raft, voter))
-        return len(early + found) >= _EARLY_TO_KEEP or raft.newest_term(first, second) >= raft.newest_term(voter)
+    def grant_later_term() -> None:
+        _take_lead(raft, herald, *behind)
+        ask_free_voter(raft, herald, voter, *behind)
+        raft.only(f"{names}->{names} (MsgPreVote or MsgPreVoteResp)", f"{names}->{voter} MsgVote")
 
-    # The candidates catch up with the voter's term, so it needs a new lead for each round.
-    for _ in range(_MOST_ROUNDS):
-        _take_lead(raft, voter, first, second)
-        raft.only(pre_votes(first, second), pre_votes(second, first), f"target {voter} MsgVote")
-        _watch(raft, voter, is_round_over)
+    def list_requests() -> list[Stimulus]:
+        if raft.newest_term(*behind) >= raft.newest_term(voter):
+            grant_later_term()
+        return watch.list_outdated(f"{names}->{voter} MsgVote")
 
-        stimuli = _list_outdated_requests(raft, voter)
-        elections = list_own_elections(raft, voter)
-        early += timeouts.find_early(stimuli, elections)
-        if len(early) >= _EARLY_TO_KEEP:
-            raft.kept(f"{_describe_early(early)} of an outdated request", early[-1].request, early[-1].election)
-            return
-
-        predicted += timeouts.predict_early(stimuli)
-        lull = timeouts.find_lull(stimuli, elections)
-        if lull and predicted >= _PREDICTED_EARLY:
-            (alone,) = raft.stand(voter)  # its timer still works
-            raft.broken(f"{_describe_lull(voter, lull)} while it got outdated requests", lull[0], lull[-1], alone)
-    raise NotSetUp(f"the elections of {voter} do not show whether its timer was reset")
+    watch.check_as("follower", list_requests, "getting outdated requests", grant_later_term)
+    watch.check_as("candidate", list_requests, "getting outdated requests")
+    watch.report(", also as a candidate")
 
 
 def _take_lead(raft: TestRaft, node: str, *others: str) -> None:
     """Bring a node several terms ahead of the others."""
     if raft.has_pre_vote:
-        raft.only(pre_votes(node, others[0]))
+        raft.only(pre_votes(node, *others))
         raft.await_term(node, raft.advance_term(raft.newest_term(*others), _TERMS_AHEAD))
     if raft.newest_term(node) < raft.advance_term(raft.newest_term(*others), _TERMS_AHEAD - 1):
         # These candidates raise their terms without pre-votes.
         raft.only()
-        with raft.paused(*others):
-            raft.await_term(node, raft.advance_term(raft.newest_term(*others), _TERMS_AHEAD))
+        raft.overtake(node, *others, terms=_TERMS_AHEAD)
 
 
-def _list_outdated_requests(raft: TestRaft, voter: str) -> list[Stimulus]:
-    """Return the requests that reached a node after its own candidacy in their term or a later one."""
-    own = raft.messages(f"source {voter} MsgVote", after=0)
-    return [
-        Stimulus(request, request)  # it need not respond
-        for request in raft.messages(f"target {voter} MsgVote", delivered)
-        if any(stood.id < request.id and stood.term >= request.term for stood in own)
-    ]
-
-
+@pytest.mark.cluster(nodes=lambda adapter: 5 if traits_of(adapter).check_quorum else 3)
 def test_old_leader_keeps_timer(raft: TestRaft) -> None:
-    """The messages of an earlier term's leader do not keep a node from starting elections (figure 2, Followers)."""
-    leader, ahead, third = raft.nodes
-    outrun_leader(raft, ahead, third)
-    timeouts = _measure(raft, ahead)
-    requests = f"{leader}->{ahead} {LEADS}"
-    raft.only(replication(leader, third), requests)
+    """The messages of an earlier term's leader keep neither a follower nor a candidate from an election (figure 2)."""
+    require_all_vote(raft)
+    voter = raft.nodes[1]
+    requests = f"target {voter} {LEADS}"
+    raft.stand(*raft.nodes)
+    timeouts = _measure(raft, *raft.nodes)
+    watch = _TimerWatch(raft, voter, timeouts)
+
+    def grant_later_term() -> None:
+        # A leader may back off from a node that does not respond. So each round has a new term, and cuts the node late.
+        raft.settle()
+        while raft.leader == voter:
+            raft.elect(raft.nodes[1])
+            raft.settle()
+        leader, herald, *loyal = (node for node in raft.nodes if node != voter)
+        if not raft.has_pre_vote:
+            raft.only(replication(leader, voter, *loyal))
+            raft.await_term(herald, raft.advance_term(raft.term, 2))
+
+        began_ns = raft.now()
+        allowed = [f"{herald}->{voter} MsgVote", f"{voter}->{leader} {FOLLOWS} term <= {raft.term}"]
+        if loyal:
+            outrun_leader(raft, herald, *loyal, also=allowed)
+        else:
+            raft.only(pre_votes(herald, voter), *allowed)
+        raft.sent(f"{voter}->{herald} MsgVoteResp", accepted, after=began_ns, within_s=raft.patience_s / 4)
+        raft.only(requests, *(replication(leader, node) for node in loyal))
 
     def list_requests() -> list[Stimulus]:
-        raft.need(not raft.messages(f"source {leader} {ASKS}"), f"{leader} lost its leadership too early")
-        return [Stimulus(request, request) for request in raft.messages(requests, delivered)]  # it need not respond
+        if not raft.messages(requests, after=raft.now() - int(_SILENT_TIMEOUTS * timeouts.usual_ns)):
+            grant_later_term()
+        return watch.list_outdated(requests)
 
-    _check_timer_kept(raft, ahead, timeouts, list_requests, f"hearing the leader of the earlier term {raft.term}")
+    doing = "hearing the leader of an earlier term"
+    watch.check_as("follower", list_requests, doing, grant_later_term)
+    watch.check_as("candidate", list_requests, doing)
+    watch.report(", also as a candidate")
 
 
-def _check_timer_kept(
-    raft: TestRaft,
-    node: str,
-    timeouts: Timeouts,
-    list_stimuli: Callable[[], list[Stimulus]],
-    doing: str,
-    advice: str = "",
-) -> None:
-    """Watch a node until its elections show whether the stimuli leave its timer running."""
+class _TimerWatch:
+    """Watches a node from now on, until its elections show whether some messages leave its timer running."""
 
-    def is_decided() -> bool:
-        stimuli = list_stimuli()
-        elections = list_own_elections(raft, node)
-        early = timeouts.find_early(stimuli, elections)
-        if len(early) >= _EARLY_TO_KEEP:
-            raft.kept(f"{_describe_early(early)} of {doing}", early[-1].response, early[-1].election)
-            return True
+    def __init__(self, raft: TestRaft, node: str, timeouts: Timeouts) -> None:
+        self._raft = raft
+        self._node = node
+        self._timeouts = timeouts
+        self._began_ns = raft.now()
+        self._findings: list[tuple[str, Message, Message]] = []
 
-        lull = timeouts.find_lull(stimuli, elections)
-        if lull and timeouts.predict_early(stimuli) >= _PREDICTED_EARLY:
-            (alone,) = raft.stand(node)  # its timer still works
-            raft.broken(f"{_describe_lull(node, lull)} while {doing}{advice}", lull[0], lull[-1], alone)
+    def list_outdated(self, requests: str) -> list[Stimulus]:
+        """Return the requests that arrived after the node had voted in their term, or had entered a later one."""
+        raft = self._raft
+        own = [each for each in list_role_changes(raft, self._node) if each.kind != "MsgPreVote"]
+        responses = raft.messages(f"source {self._node} (MsgVoteResp or {FOLLOWS})", after=self._began_ns)
+        stimuli = []
+        for request in raft.messages(requests, delivered, after=self._began_ns):
+            term = max((each.term for each in own if each.time_ns < request.time_ns), default=0)
+            if term > request.term or (term == request.term and request.kind == "MsgVote"):
+                of_link = [each for each in responses if each.target == request.source] or [request]  # it may be silent
+                stimuli += [Stimulus(request, each) for each in of_link if each.time_ns >= request.time_ns][:1]
+        return stimuli
 
-        # A candidate may start a new timer when it steps down. Early elections are rare then, but none is late.
-        needed = _PREDICTED_IN_TIME * (1 + timeouts.count_late(stimuli, elections))
-        if len(elections) >= _MANY_ELECTIONS and timeouts.predict_early(stimuli) >= needed:
-            raft.kept(f"{node} started {len(elections)} elections in time while {doing}", *stimuli[-1], elections[-1])
-            return True
-        return False
+    def check_as(
+        self, role: str, list_stimuli: Callable[[], list[Stimulus]], doing: str, assume: Callable[[], None] = bool
+    ) -> None:
+        """Do ``check`` with the stimuli that met the node in a role. ``assume`` is called while it has another one."""
 
-    _watch(raft, node, is_decided)
+        def list_in_role() -> list[Stimulus]:
+            if find_role(list_role_changes(self._raft, self._node), self._raft.now()) != role:
+                assume()
+            stimuli = list_stimuli()
+            changes = list_role_changes(self._raft, self._node)
+            return [each for each in stimuli if find_role(changes, each.request.time_ns) == role]
+
+        self.check(list_in_role, f"{doing} as a {role}")
+
+    def check(
+        self, list_stimuli: Callable[[], list[Stimulus]], doing: str, advice: str = "", *, may_step_down: bool = False
+    ) -> None:
+        """Wait for early elections. With ``may_step_down``, a stimulus may end a candidacy, and with it the timer."""
+        raft, node, timeouts = self._raft, self._node, self._timeouts
+
+        def is_decided() -> bool:
+            stimuli = list_stimuli()
+            elections = list_own_elections(raft, node, self._began_ns)
+            early = timeouts.find_early(stimuli, elections)
+            if len(early) >= _EARLY_TO_KEEP:
+                self._findings.append((f"{_describe_early(early)} of {doing}", early[-1].response, early[-1].election))
+                return True
+
+            lull = timeouts.find_lull(stimuli, elections)
+            if lull and timeouts.predict_early(stimuli) >= _PREDICTED_EARLY:
+                (alone,) = raft.stand(node)  # its timer still works
+                raft.broken(f"{_describe_lull(node, lull)} while {doing}{advice}", lull[0], lull[-1], alone)
+
+            # Early elections are rare if a candidate starts a new timer when it steps down, but none is late.
+            needed = _PREDICTED_IN_TIME * (1 + timeouts.count_late(stimuli, elections))
+            if may_step_down and len(elections) >= _MANY_ELECTIONS and timeouts.predict_early(stimuli) >= needed:
+                text = f"{node} started {len(elections)} elections in time while {doing}"
+                self._findings.append((text, stimuli[-1].response, elections[-1]))
+                return True
+            return False
+
+        _watch(raft, node, is_decided)
+
+    def report(self, more: str) -> None:
+        """Report that the rule was kept in all checks: with the words of the first, and ``more`` for the others."""
+        evidence = [message for _, *messages in self._findings for message in messages]
+        self._raft.kept(self._findings[0][0] + more, *evidence)

@@ -247,6 +247,10 @@ def test_pre_vote_keeps_timer(raft: TestRaft, answer: str) -> None:
         leave_orphans(raft)
         voters = [raft.leader]
     raft.stand(*raft.nodes)
+    # A node may treat requests differently once it asks for pre-votes itself. A later term makes it a follower.
+    first, herald, third = raft.nodes
+    raft.only(pre_votes(herald, third), f"source {herald} MsgVote")
+    raft.expect(f"{herald}->{first} MsgVote", delivered)
     raft.only("MsgPreVote")
 
     def have_stood() -> bool:

@@ -11,6 +11,7 @@ from raftmon.driver.testing.scripts.raft.ballots import (
     announcements,
     ask_free_voter,
     await_response,
+    check_refused,
     choose_later_term,
     elect_in_term,
     release_request,
@@ -20,6 +21,8 @@ from raftmon.driver.testing.scripts.raft.situations import (
     end_without,
     find_victory,
     leave_orphans,
+    need_orphans,
+    replicate_to,
     require_all_vote,
     require_late_delivery,
     require_pre_vote,
@@ -52,12 +55,7 @@ def test_one_vote(raft: TestRaft) -> None:
     rivals = Rivals(raft, voter, first, second)
     vote = rivals.ask(first)
     raft.need(vote.granted, f"{voter} refused the first candidate")
-
-    ballot = rivals.ask(second)
-    if ballot.granted:
-        raft.broken(f"{voter} voted for {first} and {second} in term {rivals.term}", vote.response, ballot.response)
-    rivals.need_same_term(ballot)
-    raft.kept(f"{voter} voted for {first}, and refused {second}", vote.response, ballot.request, ballot.response)
+    check_refused(raft, rivals.ask(second), f"{voter} voted for {first} in term {rivals.term}", vote.response)
 
 
 def test_candidate_votes_for_itself(raft: TestRaft) -> None:
@@ -66,12 +64,7 @@ def test_candidate_votes_for_itself(raft: TestRaft) -> None:
     rivals = Rivals(raft, voter, rival)
     raft.only(f"{pre_votes(voter, third)} term <= {rivals.term}")
     own = raft.expect(f"source {voter} MsgVote term = {rivals.term}")
-
-    ballot = rivals.ask(rival)
-    if ballot.granted:
-        raft.broken(f"{voter}, a candidate of term {rivals.term}, voted for {rival}", own, ballot.response)
-    rivals.need_same_term(ballot)
-    raft.kept(f"{voter}, a candidate of term {rivals.term}, refused {rival}", own, ballot.request, ballot.response)
+    check_refused(raft, rivals.ask(rival), f"{voter} became a candidate of term {rivals.term}", own)
 
 
 def test_vote_outlasts_leader(raft: TestRaft) -> None:
@@ -80,11 +73,7 @@ def test_vote_outlasts_leader(raft: TestRaft) -> None:
     winner, voter, rival = raft.nodes
     ask = _ask_former_follower if raft.has_pre_vote else _ask_follower
     follows, ballot = ask(raft, voter, winner, rival)
-
-    if ballot.granted:
-        term = ballot.request.term
-        raft.broken(f"{voter} elected {winner} in term {term}, then voted for {rival}", follows, ballot.response)
-    raft.kept(f"{voter} followed {winner}, and still refused {rival}", follows, ballot.request, ballot.response)
+    check_refused(raft, ballot, f"{voter} elected and followed {winner} in term {ballot.request.term}", follows)
 
 
 def _require_follower_to_decide(raft: TestRaft) -> None:
@@ -118,10 +107,7 @@ def _ask_former_follower(raft: TestRaft, voter: str, winner: str, rival: str) ->
         raft.only(announcements(raft, winner, voter))
     follows = raft.expect(f"{voter}->{winner} {FOLLOWS}")
     _lose_leader(raft, voter, rivals.term)
-
-    ballot = rivals.ask(rival)
-    rivals.need_same_term(ballot)
-    return follows, ballot
+    return follows, rivals.ask(rival)
 
 
 def _ask_follower(raft: TestRaft, voter: str, winner: str, rival: str) -> tuple[Message, Ballot]:
@@ -153,9 +139,7 @@ def test_own_vote_outlasts_candidacy(raft: TestRaft) -> None:
         _lose_leader(raft, voter, term)
 
     ballot = release_request(raft, late, f"{winner}->{voter} MsgVote term = {term}")
-    if ballot.granted:
-        raft.broken(f"{voter} voted for itself in term {term}, and later for {winner}", own, follows, ballot.response)
-    raft.kept(f"{voter} gave up its candidacy in term {term}, and did not vote again", own, follows, ballot.response)
+    check_refused(raft, ballot, f"{voter} voted for itself in term {term}, gave up its candidacy", own, follows)
 
 
 def _lose_as_first_candidate(raft: TestRaft, loser: str, winner: str, third: str) -> tuple[Message, str]:
@@ -190,47 +174,48 @@ def _lose_as_late_candidate(raft: TestRaft, loser: str, winner: str, third: str)
 
 def test_no_vote_for_shorter_log(raft: TestRaft) -> None:
     """A node refuses a candidate whose log ends in the same term as its own, but is shorter (3.6.1)."""
-    voter, candidate, third = raft.nodes
     orphans = leave_orphans(raft, in_one_term=True)
+    voter, candidate, third = raft.nodes
     ballot = ask_free_voter(raft, candidate, voter, third)
-
-    logs = f"{candidate}, whose log lacks its entry {orphans.last}"
-    if ballot.granted:
-        raft.broken(f"{voter} voted for {logs}", orphans.writes[0].append, ballot.request, ballot.response)
-    raft.kept(f"{voter} refused {logs}", ballot.request, ballot.response)
+    need_orphans(raft, orphans)
+    _check_log_refused(raft, ballot, f"whose log lacks its entry {orphans.last}", orphans.writes[0].append)
 
 
 def test_no_pre_vote_for_shorter_log(raft: TestRaft) -> None:
     """A node grants a pre-vote only to a candidate whose log is up to date (4.2.3, 9.6)."""
     require_pre_vote(raft)
-    voter, candidate, _ = raft.nodes
     orphans = leave_orphans(raft, in_one_term=True)
+    own, *others = raft.stand(*raft.nodes)
+    voter = own.source
+    candidate = max(others, key=lambda request: request.term).source  # one of them may have ended the leader's term
     raft.only(f"{candidate}->{voter} MsgPreVote")
     request = raft.expect(f"{candidate}->{voter} MsgPreVote", delivered)
-    ballot = await_response(raft, request, request)
+    raft.need(request.term >= own.term, f"{voter} was in a later term than {candidate}")
+    ballot = await_response(raft, request)
+    need_orphans(raft, orphans)
+    _check_log_refused(raft, ballot, f"whose log lacks its entry {orphans.last}", own)
 
-    logs = f"{candidate}, whose log lacks its entry {orphans.last}"
+
+def _check_log_refused(raft: TestRaft, ballot: Ballot, log: str, evidence: Message) -> None:
+    request = ballot.request
     if ballot.granted:
-        raft.broken(f"{voter} granted a pre-vote to {logs}", request, ballot.response)
-    raft.kept(f"{voter} refused {logs}", request, ballot.response)
+        verb = "voted for" if request.kind == "MsgVote" else "granted a pre-vote to"
+        raft.broken(f"{request.target} {verb} {request.source}, {log}", evidence, request, ballot.response)
+    raft.kept(f"{request.target} refused {request.source}, {log}", request, ballot.response)
 
 
 def test_no_vote_for_longer_older_log(raft: TestRaft) -> None:
     """A node refuses a candidate whose log ends in an earlier term than its own, however long it is (3.6.1)."""
-    longer, newer, third = raft.nodes
     end = _diverge(raft)
+    longer, newer, third = raft.nodes
     ballot = ask_free_voter(raft, longer, newer, third)
-
-    logs = f"{longer}, whose longer log ends in term {raft.term}, before its own term {end.log_term}"
-    if ballot.granted:
-        raft.broken(f"{newer} voted for {logs}", end, ballot.request, ballot.response)
-    raft.kept(f"{newer} refused {logs}", ballot.request, ballot.response)
+    _check_log_refused(raft, ballot, f"whose longer log ends in term {raft.term}, before term {end.log_term}", end)
 
 
 def test_vote_for_shorter_newer_log(raft: TestRaft) -> None:
     """A node that has not voted grants its vote to a log that ends in a later term, however short it is (3.6.1)."""
-    longer, newer, third = raft.nodes
     end = _diverge(raft)
+    longer, newer, third = raft.nodes
 
     logs = f"{newer}, whose shorter log ends in the later term {end.log_term}"
     for _ in range(_REFUSALS):
@@ -245,23 +230,22 @@ def _diverge(raft: TestRaft) -> Message:
     """Give the first node a longer log, and the second one a later last term. Return the second one's request."""
     if not raft.traits.concurrent_writes:
         not_applicable("a leader has at most one uncommitted write")
-    _, newer, third = raft.nodes
     orphans = leave_orphans(raft, _ORPHANS, in_one_term=True)
+    _, newer, third = raft.nodes
 
     raft.elect(newer, third)
     if not raft.sent(f"source {newer} MsgApp entries > 0", within_s=raft.quiet_s / 2):
         raft.propose(newer)  # this system begins a term without an entry
     end, _ = stand_in_one_term(raft, newer, third)
     raft.need(end.log_term > raft.term and end.index < orphans.last, f"{newer} has no shorter log of a later term")
+    need_orphans(raft, orphans)
     return end
 
 
 def test_request_names_last_entry(raft: TestRaft) -> None:
     """A candidate's request has the index and the term of its last entry, committed or not (figure 2, RequestVote)."""
-    leader, candidate, third = raft.nodes
-    raft.only(raft.heartbeats(leader, third), f"{leader}->{candidate} {LEADS}")
-    write = raft.propose(leader)
-    ack = raft.expect(f"{candidate}->{leader} MsgAppResp index >= {write.index}", accepted)
+    _, candidate, third = raft.nodes
+    write, ack = replicate_to(raft, candidate, is_counted=False)
 
     # In the second election, the candidate's previous term is no longer that of its last entry.
     raft.only(pre_votes(candidate, third))
@@ -278,8 +262,8 @@ def test_refusal_is_no_vote(raft: TestRaft) -> None:
     """A candidate counts only the votes that were granted (3.4)."""
     if raft.traits.refuses_silently:
         not_applicable("a node that refuses a vote sends no response")
-    voter, candidate, third = raft.nodes
     leave_orphans(raft, in_one_term=True)
+    voter, candidate, third = raft.nodes
     ballot = ask_free_voter(raft, candidate, voter, third, answered=True)
 
     leads = find_victory(raft, candidate, ballot.request.term)
@@ -305,6 +289,7 @@ def test_pre_vote_is_no_vote(raft: TestRaft) -> None:
 
     if leads := find_victory(raft, candidate, request.term):
         raft.broken(f"{candidate} won term {leads.term} by a pre-vote", request, grant, leads)
+    raft.require_awaited(late)
     raft.kept(f"{candidate} did not win term {request.term} by a late pre-vote", request, grant)
 
 

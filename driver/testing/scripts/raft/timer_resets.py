@@ -65,6 +65,8 @@ class Timeouts:
         early = []
         for election in elections:
             for request, response in stimuli:
+                if election.kind == "MsgVote" and election.term <= response.term:
+                    continue  # it began before the response, and its request was slow
                 if response.time_ns + _RACE_SHARE * self.early_ns < election.time_ns < request.time_ns + self.early_ns:
                     early.append(EarlyElection(request, response, election))
                     break
@@ -108,9 +110,30 @@ def measure_span_s(messages: Sequence[Message]) -> float:
     return (messages[-1].time_ns - messages[0].time_ns) / NS_PER_S
 
 
-def list_own_elections(raft: TestRaft, node: str) -> list[Message]:
-    """Return one request of each election that a node has started in this step."""
-    return list_elections(raft.messages(f"{node}->{raft.cluster.others(node)[0]} {ASKS}"))
+def list_own_elections(raft: TestRaft, node: str, after: int | None = None) -> list[Message]:
+    """Return one request of each election that a node has started in this step, or ``after`` a time."""
+    return list_elections(raft.messages(f"{node}->{raft.cluster.others(node)[0]} {ASKS}", after=after))
+
+
+def list_role_changes(raft: TestRaft, node: str) -> list[Message]:
+    """Return a node's own requests, and the responses by which it became a follower of a new term."""
+    own = raft.messages(f"source {node} ({ASKS} or MsgVoteResp)", after=0)
+    candidacies = {message.term for message in own if message.kind == "MsgVote"}
+    changes = []
+    term = 0
+    for message in own:
+        if message.kind == "MsgPreVote":
+            changes.append(message)
+        elif message.term > term and (message.kind == "MsgVote" or message.term not in candidacies):
+            changes.append(message)
+            term = message.term
+    return changes
+
+
+def find_role(changes: Sequence[Message], time_ns: int) -> str:
+    """Return ``follower`` or ``candidate``: what a node with these role changes, which has stood, was at a time."""
+    last = next(change for change in reversed(changes) if change.time_ns < time_ns)
+    return "follower" if last.kind == "MsgVoteResp" else "candidate"
 
 
 def measure_timeouts(raft: TestRaft, node: str) -> list[float]:

@@ -124,8 +124,8 @@ class Disagreement:
 def _make_logs(raft: TestRaft, log: Log) -> tuple[str, str, str]:
     """Give the nodes these logs. Return the last leader, whose log is the best, and the survivors A and B."""
     if log is Log.CONFLICT:
-        b, leader, a = raft.nodes
         leave_orphans(raft, _ORPHANS, in_one_term=True)
+        b, leader, a = raft.nodes
         commit_in_new_term(raft, leader, a)
         return leader, a, b
 
