@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
+from signal import SIGKILL, SIGTERM
 
 from raftmon.driver.storage.run_folder import RunFolder, json_lines
-from raftmon.setup.util.events import NodeDied, ProgramDied, parse_event
+from raftmon.setup.util.events import NodeDied, NodeStopped, ProgramDied, parse_event
+from raftmon.setup.util.numeric_order import sort_numerically
+from raftmon.setup.util.run_log import RunLog
 from raftmon.setup.util.shell_commands import shorten_path
 
 KNOWN_CRASH = "known bug"
 """The topic of the note that names the bug behind a crash."""
+_EXITS_OF_STOPS = (None, 0, -SIGTERM, 128 + SIGTERM, -SIGKILL)
 
 
 def describe_crash(program: str, exit_code: int | None, last_word: str, log: Path) -> str:
@@ -22,6 +27,15 @@ def describe_logged_crash(folder: RunFolder, event: NodeDied | ProgramDied) -> s
     """Return ``describe_crash`` for an event that has a ``log``."""
     program = event.node if isinstance(event, NodeDied) else f"{event.program} of {event.node}"
     return describe_crash(program, event.exit_code, event.last_word, folder.path / "nodes" / event.log)
+
+
+def list_crashed_stops(log: RunLog) -> list[str]:
+    """Return a warning for each way in which nodes crashed in their shutdown."""
+    nodes: dict[str, set[str]] = defaultdict(set)
+    for stop in log.select(NodeStopped):
+        if stop.exit_code not in _EXITS_OF_STOPS:
+            nodes[f"ended with exit code {stop.exit_code} after SIGTERM: {stop.last_word}"].add(stop.node)
+    return [f"{', '.join(sort_numerically(names))} {ending}" for ending, names in nodes.items()]
 
 
 def list_crashes(folder: RunFolder, deaths: Sequence[str] = ()) -> list[str]:

@@ -56,6 +56,7 @@ from raftmon.driver.testing.client_host import find_client_host, keep_on_host, o
 from raftmon.driver.testing.grpc_tunnel import tunnel_grpc
 from raftmon.driver.testing.hosts import Names, flatten, resolve_host, resolve_hosts
 from raftmon.driver.testing.members_fixture import TestMembers
+from raftmon.driver.testing.outcomes import note
 from raftmon.driver.testing.plain_writes import watch_writes
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS, RecordedClient
 from raftmon.driver.testing.recorded_messages import Message, select_by_filter
@@ -436,7 +437,9 @@ class TestCluster:
         was_running = self._is_running(host)
         self._injector.inject("stop", host, grace_s=grace_s)
         if was_running and self.inner.node_processes[host].exit_codes[-1] == -SIGKILL:
-            self._warn(f"{host} did not end within {grace_s:g} s of SIGTERM, so it was killed")
+            warning = f"{host} did not end within {grace_s:g} s of SIGTERM, so it was killed"
+            self._warn(warning)
+            note(f"warning: {warning}")
 
     def _kill_applications(self, host: str) -> None:
         ended = [application for application in self._find_applications(host) if not application.alive]

@@ -24,7 +24,7 @@ from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess
 from raftmon.setup.util import syscalls
 from raftmon.setup.util.eventlog import EventLog
-from raftmon.setup.util.events import NodeDied, ProgramDied
+from raftmon.setup.util.events import NodeDied, NodeStopped, ProgramDied
 
 _LONGEST_QUOTE = 300
 
@@ -120,6 +120,11 @@ class NodeLives:
     def stop(self, node: str, grace_s: float = 5.0) -> None:
         """End a node with SIGTERM, and with SIGKILL after ``grace_s``."""
         self._end(node, signal.SIGTERM, lambda: self._processes[node].stop(grace_s))
+
+    def to_stop_event(self, node: str) -> NodeStopped:
+        """Return the event for a node whose process the driver has just ended."""
+        process = self._processes[node]
+        return NodeStopped(node=node, exit_code=process.exit_codes[-1], last_word=process.last_word()[:_LONGEST_QUOTE])
 
     def resume(self, node: str) -> None:
         """Continue a node, whoever has paused it."""

@@ -6,10 +6,11 @@ import pytest
 
 from raftmon.driver.cli import main
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
-from raftmon.driver.storage.crashes import list_crashes
+from raftmon.driver.storage.crashes import list_crashed_stops, list_crashes
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing import observed_cluster
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.waiting import until
 from tests.driver.analysis.results.test_verdict_assembly import Run
 from tests.driver.run.cluster import simulation as simulation_module
 from tests.driver.run.conftest import simulation, virtual_time  # noqa: F401
@@ -68,6 +69,20 @@ def test_only_the_known_crash_of_a_removed_member_is_borne(
     (sentence,) = list_crashes(cluster.folder)
     assert sentence.endswith(f"{last_word} (log: {log})")
     assert last_word in log.read_text()
+
+
+@pytest.mark.parametrize(("exit_code", "is_crash"), [(0, False), (143, False), (1, True)])
+def test_a_stop_that_ends_in_a_crash_has_a_warning(simulation, exit_code, is_crash):  # noqa: F811
+    handler = f"echo {PANIC}; exit {exit_code}"
+    simulation.system.programs["n2"] = ["sh", "-c", f"trap '{handler}' TERM; echo ready; sleep 600 & wait"]
+    cluster = simulation.start()
+    assert until(cluster.node_processes["n2"].output, 30, 0.01)
+
+    for node in ("n1", "n2", "n2"):
+        cluster.stop(node, grace_s=30)
+
+    expected = [f"n2 ended with exit code 1 after SIGTERM: {PANIC}"] if is_crash else []
+    assert list_crashed_stops(cluster.folder.read_log()) == expected
 
 
 @pytest.mark.parametrize("is_named", [True, False])
