@@ -209,7 +209,8 @@ def test_no_vote_for_longer_older_log(raft: TestRaft) -> None:
     end = _diverge(raft)
     longer, newer, third = raft.nodes
     ballot = ask_free_voter(raft, longer, newer, third)
-    _check_log_refused(raft, ballot, f"whose longer log ends in term {raft.term}, before term {end.log_term}", end)
+    log = f"whose longer log ends in term {raft.term}, before its own term {end.log_term}"
+    _check_log_refused(raft, ballot, log, end)
 
 
 def test_vote_for_shorter_newer_log(raft: TestRaft) -> None:
