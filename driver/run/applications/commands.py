@@ -28,7 +28,7 @@ def parse_command(command: str | Sequence[str | Path], where: str, search_path: 
     except InputError as error:
         raise InputError(f"{where}: {error}") from error
     except ValueError as error:
-        raise InputError(f"{where} {name_program(command)}: {error}; give a command as for a shell") from error
+        raise InputError(f"{where} {name_program(str(command))}: {error}; give a command as for a shell") from error
     if not argv:
         raise InputError(f"{where} needs a command, such as './my-load-test'")
 
