@@ -407,7 +407,8 @@ class TestCluster:
     def _require_started(self, call: str, hosts: Iterable[str]) -> None:
         for host in hosts:
             if host not in self.client_hosts and host not in self.inner.node_processes:
-                raise InputError(f"{call}: {host} is a spare host without a node: call cluster.members.add first")
+                step = "cluster.start" if host in self.inner.unstarted_members else "cluster.members.add"
+                raise InputError(f"{call}: {host} is a spare host without a node: call {step} first")
 
     def _is_running(self, host: str) -> bool:
         return host in self.inner.alive() or any(program.alive for program in self.inner.applications.on_host(host))
@@ -454,7 +455,7 @@ class TestCluster:
         A role means the nodes that were killed or stopped in that role. ``flags`` are added for this start only.
         """
         hosts = self._resolve_former_victims("cluster.start", nodes, self._down_as)
-        self._require_started("cluster.start", hosts)
+        self._require_started("cluster.start", set(hosts).difference(self.inner.unstarted_members))
         for host in hosts:
             if flags:
                 self._start_with(host, shlex.split(flags) if isinstance(flags, str) else flags)

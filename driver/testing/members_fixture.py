@@ -26,7 +26,10 @@ class TestMembers(MemberChanges):
         return super().roles()
 
     def add(self, node: str, *, learner: bool = False, start: bool = True) -> None:
-        """Add a node, as a ``learner`` without a vote. Unless ``start`` is false, start it with an empty disk."""
+        """Add a node, as a ``learner`` without a vote. It starts with an empty disk.
+
+        If ``start`` is false, it stays down until ``cluster.start``.
+        """
         super().add(resolve_host(self._cluster, "members.add", node), learner=learner, start=start)
 
     def promote(self, node: str, timeout_s: float = JOIN_S) -> None:

@@ -181,6 +181,7 @@ class MemberChanges:
 
     def __init__(self, target: Target) -> None:
         self._target = target
+        self._unstarted: dict[str, set[str]] = getattr(target, "unstarted_members", {})  # a user's stand-in has none
 
     def names(self, but: str = "") -> list[str]:
         """Return the names of the members, as reported by a node other than ``but``."""
@@ -199,7 +200,10 @@ class MemberChanges:
             ask=lambda through: system.remove_member(through, host, ASK_S),
             done=lambda names: node not in map(_node_of_member, names),
         )
-        self._target.kill(node)
+        for members in self._unstarted.values():
+            members.discard(node)
+        if self._unstarted.pop(node, None) is None:
+            self._target.kill(node)
 
     def add(self, node: str, *, learner: bool = False, start: bool = True) -> None:
         """Add a node, as a ``learner`` without a vote. Unless ``start`` is false, start it with an empty disk."""
@@ -222,9 +226,14 @@ class MemberChanges:
             timeout_s=JOIN_S if starts_before_joining and start else None,
         )
 
-        if not starts_before_joining and start:
+        for members in self._unstarted.values():
+            members.add(node)
+        if not starts_before_joining:
             until(lambda: not self._has_lagging_node(len(old_members), but=node), _SPREAD_S, PAUSE_S)
-            self._target.start_fresh(node, new_members)
+            if start:
+                self._target.start_fresh(node, new_members)
+        if not start and node not in self._target.alive():
+            self._unstarted[node] = set(new_members)
 
     def _has_lagging_node(self, old_count: int, but: str) -> bool:
         """Whether a node has yet to learn of a new member. A new etcd that asks such a node for the members exits."""
