@@ -62,7 +62,7 @@ def add_run_options(options: CommandParser) -> None:
     )
     options.add("--nodes N", "number of nodes", int, default=3)
     options.add("--leader NODE", "the node that leads when clients begin (default: the election's winner)")
-    options.add("--system-option K=V", "the adapter's own options (docs/your-server.md)", many=True)
+    options.add("--system-option K=V", "the adapter's own options (docs/reference/systems.md)", many=True)
     options.add("--server-flag FLAG", "an extra flag for the server; repeatable", many=True)
     options.add_start_timeout()
     options.add("--topology NAME", "simple, wan, wan:REGION,… or FILE.toml", default="simple")

@@ -90,6 +90,7 @@ class StoredFault(TypedDict, total=False):
     receipt: ReceiptRow | None
     terms: list[int] | None
     terms_at_least: bool
+    leader_terms: list[int] | None
     hits: int
     mechanisms: list[str]
     cuts: list[CutRow]

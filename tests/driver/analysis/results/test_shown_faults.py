@@ -80,7 +80,7 @@ def test_the_fault_of_a_test_has_the_name_of_that_test_except_in_json(tmp_path, 
     config = json.loads((tmp_path / "config.json").read_text())
     config["test"] = {"title": "leader hears nothing", "command": ["raftmon", "test", "partition"], "folder": ""}
     (tmp_path / "config.json").write_text(json.dumps(config))
-    for command in ("timeline", "check"):
+    for command in ("timeline", "check", "explain"):
         main([command, str(tmp_path)])
         text = capsys.readouterr().out.replace(str(tmp_path), "")
         assert "due to leader-hears-nothing" in text
