@@ -1,4 +1,4 @@
-"""How long each system takes from an empty cache of servers to its first verdict (docs/internals/installation.md).
+"""How long each system takes from an empty cache of servers to its first verdict (docs/results/benchmarks.md).
 
 ``make first-verdicts ARGS="etcd kafka"``. Not collected by pytest: it fetches and builds
 every server anew, into a folder of its own. The machine should have nothing else to do.
