@@ -21,7 +21,7 @@ from raftmon.driver.analysis.messages.formatting import CSV_COLUMNS, format_row
 from raftmon.driver.analysis.messages.query import MessageQuery
 from raftmon.driver.analysis.messages.selection import list_messages
 from raftmon.driver.analysis.messages.source import MessageSource
-from raftmon.driver.checkers.availability.rule_windows import by_one_clock
+from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.history import NEVER, OUTCOMES
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.atomic_write import written_whole
@@ -125,11 +125,11 @@ class RunRows:
 
     def faults(self) -> Iterator[tuple[int, dict[str, Any], int]]:
         """Yield (number from 1, row of results.json, end in ns) for each started fault. The run's end ends all."""
-        results = by_one_clock(self.folder.results())
+        results = self.folder.results()
         for number, fault in enumerate(results.get("faults") or [], 1):
-            if (start_ns := fault.get("start_ns")) is not None:
+            if (start_ns := in_force_ns(fault)) is not None:
                 end_ns = fault.get("stop_ns") or results.get("ended_ns") or start_ns
-                yield number, dict(fault), end_ns
+                yield number, {**fault, "start_ns": start_ns}, end_ns
 
 
 def text_of(value: Any) -> str | None:
