@@ -141,21 +141,22 @@ class _Failover:
 
         meanwhile = self._acts.select(old.stop_ns, until_ns)
         voters = self._account.list_voters(until_ns)
-        if culprits := find_strongest(meanwhile, None, old.node, voters):
+        culprits = find_strongest(meanwhile, None, old.node, voters)
+        is_cut_off = bool(culprits) and all(each.strength is Strength.BLOCKS for each in culprits)
+        if is_cut_off:
             first_ns = min(each.start_ns for each in culprits)
             earlier = [each for each in meanwhile if old.stop_ns - MOMENT_NS <= each.start_ns < first_ns - MOMENT_NS]
             return "", find_strongest(earlier, None, old.node, voters) + culprits
         if self._is_transfer or not old.end or not old.end.deposers:
-            return "", []
+            return "", culprits
 
         deposer = old.end.deposers[0]
-        rivals = {
-            each.source for each in walk_forward(self._raft.bursts, old.stop_ns, until_ns) if each.kind in _CAMPAIGNS
-        }
-        for rival in sorted({deposer.source, *rivals}):
+        campaigns = (each for each in walk_forward(self._raft.bursts, old.stop_ns, until_ns) if each.kind in _CAMPAIGNS)
+        of_rivals = []
+        for rival in sorted({deposer.source, *(each.source for each in campaigns)}):
             silent_ns = self._find_last_response_ns(rival, until_ns)
-            culprits += find_strongest(self._acts.select(silent_ns, until_ns), rival, old.node, [old.node])
-        return f", after {deposer.source} deposed {old.node} with term {deposer.term}", culprits
+            of_rivals += find_strongest(self._acts.select(silent_ns, until_ns), rival, old.node, [old.node])
+        return f", after {deposer.source} deposed {old.node} with term {deposer.term}", of_rivals or culprits
 
     def _find_last_response_ns(self, node: str, until_ns: int) -> int:
         """Return when a node last followed the old leader."""

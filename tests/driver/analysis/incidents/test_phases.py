@@ -276,3 +276,9 @@ def test_the_wait_for_an_election_is_no_part_of_a_restart(explain, sign, text):
 def test_a_slow_disk_is_a_cause_only_on_a_node_that_the_clients_need(explain, node, causes):
     disk = Fault("slow-disk", 0, None, "", nodes=frozenset([node]), mechanisms=frozenset([Mechanism.DISK]))
     assert explain("n3", 3.0, [], disk).causes == causes
+
+
+def test_a_fault_on_the_leader_does_not_hide_the_cut_of_the_node_that_deposed_it(explain):
+    disk = Fault("slow-disk", 0, None, "", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
+    deposal = message("MsgAppResp", "n2", "n1", 3, at_ms=1005)
+    assert explain(None, 2.31, [deposal, *elect_n2()], cut("cut", 200, 1004, "n1 n2"), disk).causes == ("cut",)
