@@ -111,6 +111,7 @@ class LoadCounts(TypedDict):
     busy: float
     busy_most: float
     bottleneck: NotRequired[Bottleneck]
+    starved_ns: NotRequired[list[tuple[int, int]]]
 
 
 class StoredCounters(TypedDict, total=False):

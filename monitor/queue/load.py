@@ -216,6 +216,8 @@ class LoadMeter:
         counts = LoadCounts(
             wait_ms=self._waits_ns.summary(1e6), busy=round(self._busy, 3), busy_most=round(self._busy_most, 3)
         )
+        if self._starved.periods:
+            counts["starved_ns"] = list(self._starved.periods)
         if self._longest_overload.periods >= _LEAST_PERIODS:
             counts["bottleneck"] = self._longest_overload.summarize()
         return counts

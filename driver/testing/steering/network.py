@@ -17,7 +17,7 @@ from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.outcomes import NotSetUp, RuleBroken, not_applicable, note
 from raftmon.driver.testing.steering.advice import suggest_traits
 from raftmon.driver.testing.steering.messages import Message, MessageLog
-from raftmon.monitor.fidelity import describe_backlog
+from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.message_rules.calls import NO_COPIES
 from raftmon.monitor.message_rules.reach import reach_of
 from raftmon.monitor.raft.codecs.base import Codec
@@ -263,8 +263,9 @@ class SteeredNetwork:
 
         if corrections := self._log.list_corrections():  # misread messages would suggest wrong traits
             return "\n".join([obstacle, *corrections])
-        if backlog := describe_backlog(stats):  # and so would late ones
-            return f"{obstacle}\n{backlog}"
+        since_ns = self.now() - round(self.patience_s * 1e9)
+        if starvation := describe_starvation(stats, since_ns, self.now()):  # and so would late ones
+            return f"{obstacle}\n{starvation}"
         messages = self.messages(ANY, after=0)
         hints = suggest_traits(messages, self.traits, self.cluster.inner.restarted(), self._step_ns)
         return "\n".join([obstacle, *hints])

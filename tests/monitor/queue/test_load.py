@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.driver.analysis.results.rule_outcomes import describe_idle_rules
 from raftmon.driver.testing.run_warnings import RunWarnings
-from raftmon.monitor.fidelity import Spoils, StarvedPeriods, describe_starvation, find_disturbances
+from raftmon.monitor.fidelity import Spoils, describe_starvation, find_disturbances
 from raftmon.monitor.queue.load import LoadMeter, ThreadTimes
 from raftmon.monitor.rules.actions.kinds import Call, MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
@@ -33,10 +33,8 @@ def measure(*rules, seconds=3, cpu=0.0, handling=None, starved=0.0, code=0.0, wa
     """Return the counters of a loop that spent these shares of each second."""
     engine = load(*rules)
     now_ns = 0
-    periods = StarvedPeriods()
     meter = LoadMeter(
         engine,
-        starved=periods,
         enqueue=lambda marker: meter.receive_marker(marker, now_ns + wait_ms * MS),
         clock_ns=lambda: now_ns,
         read_times=lambda: ThreadTimes(int(cpu * now_ns), int(starved * now_ns)),
@@ -48,8 +46,7 @@ def measure(*rules, seconds=3, cpu=0.0, handling=None, starved=0.0, code=0.0, wa
             engine.tallies["slow"].packets = int(code * now_ns) // (2 * MS)
         if now_ns % SECOND == 0:
             meter.end_period(int((handling or cpu) * now_ns), {BUSY_LINK: now_ns // MS, QUIET_LINK: now_ns // SECOND})
-    load_counts = {**meter.as_dict(), "starved_ns": list(periods.periods)}
-    return {"finished": True, "load": load_counts, "rules": engine.stats(), "rule_owners": {}}
+    return {"finished": True, "load": meter.as_dict(), "rules": engine.stats(), "rule_owners": {}}
 
 
 def describe(counters):
