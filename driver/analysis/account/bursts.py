@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+import sys
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -21,17 +22,19 @@ from raftmon.setup.util.run_log import RunLog
 _T = TypeVar("_T")
 RESPONSES = ("MsgAppResp", "MsgHeartbeatResp")
 _BURST_NS = 50_000_000
+_SLICE_NS = 1200 * _BURST_NS
 IS_RAFT_GROUP = "(grp != 'election' OR NOT EXISTS (SELECT 1 FROM channels WHERE system = 'zookeeper-election'))"
 """A condition in SQL. The terms of ZooKeeper's elections are rounds of notifications, which nobody answers or wins."""
+_NEXT_TIME = "SELECT MIN(time_ns) FROM messages WHERE time_ns >= ?"
 _BURSTS = f"""
     SELECT MIN(id), MAX(id), grp, source, target, kind, term, reject, channel, MIN(last_packet), MIN(time_ns),
         MAX(time_ns), MAX(COALESCE(last_index, log_index)), MAX(log_term), MAX(commit_index),
         MAX(context IS CAST('CampaignTransfer' AS BLOB))
-    FROM messages WHERE source IS NOT NULL AND action IS NOT 'forge'
+    FROM messages WHERE time_ns >= ?2 AND time_ns < ?3 AND source IS NOT NULL AND action IS NOT 'forge'
         AND {IS_RAFT_GROUP}
         AND +kind NOT IN ('MsgProp', 'MsgReadIndex', 'MsgReadIndexResp')
     GROUP BY time_ns / {_BURST_NS}, channel, kind, term, reject, grp, source, target, arrival,
-        last_packet IN (SELECT value FROM json_each(?))
+        last_packet IN (SELECT value FROM json_each(?1))
     ORDER BY MIN(time_ns), 1
 """
 
@@ -134,12 +137,21 @@ def read_groups(
 ) -> list[GroupTraffic]:
     """Return the traffic of each Raft group. ``waits_ns`` is that of a ``Backlog``."""
     groups: dict[str, list[Burst]] = defaultdict(list)
-    for row in connection.execute(_BURSTS, (orjson.dumps(list(waits_ns)).decode(),)):
+    for row in _query_bursts(connection, orjson.dumps(list(waits_ns)).decode()):
         written_ns = row["MIN(time_ns)"] - waits_ns.get(row["MIN(last_packet)"], 0)
-        groups[row["grp"]].append(Burst._make((*row, written_ns)))
+        values = (sys.intern(value) if type(value) is str else value for value in row)  # a third of a burst's memory
+        groups[row["grp"]].append(Burst._make((*values, written_ns)))
     if len(groups) == 1:  # otherwise, the nodes may report on another group
         groups = {name: list(_backdate_requests(bursts, log)) for name, bursts in groups.items()}
     return [GroupTraffic(bursts, connection, arrivals, log) for bursts in groups.values()]
+
+
+def _query_bursts(connection: sqlite3.Connection, waiting_packets: str) -> Iterator[sqlite3.Row]:
+    """Yield the rows of ``_BURSTS`` a minute at a time, because SQLite sorts all messages of a query in memory."""
+    end_ns = -NEVER
+    while (first_ns := connection.execute(_NEXT_TIME, (end_ns,)).fetchone()[0]) is not None:
+        end_ns = (first_ns // _SLICE_NS + 1) * _SLICE_NS
+        yield from connection.execute(_BURSTS, (waiting_packets, first_ns, end_ns))
 
 
 def _backdate_requests(bursts: Sequence[Burst], log: RunLog) -> Iterator[Burst]:

@@ -29,10 +29,13 @@ def find_final_terms(connection: sqlite3.Connection, group: str, sent: Iterable[
     for index, term in sent:
         terms_by_index[index].append(term)
 
-    rows = connection.execute(_PREVIOUS_ENTRIES, (group,)).fetchall()
     # The term that each leader stated for an index of its log, as the previous entry of an append.
-    named_terms = {(leader_term, index): term for leader_term, index, term in rows if term}
-    last_leader_term = max((leader_term for leader_term, _, _ in rows), default=0)
+    named_terms = {}
+    last_leader_term = 0
+    for leader_term, index, term in connection.execute(_PREVIOUS_ENTRIES, (group,)):
+        last_leader_term = max(last_leader_term, leader_term)
+        if term:
+            named_terms[leader_term, index] = term
 
     # The last leader's log ends with the last entry that it created or named, in its request for votes at least.
     elected_with = connection.execute(_ELECTED_WITH, {"group": group, "term": last_leader_term}).fetchone()

@@ -376,7 +376,7 @@ class Availability:
             number = seen[window.name]
             windows.append(window if number == 1 else replace(window, name=f"{window.name} #{number}"))
 
-        served = measure(history.operations, windows, self.answered)
+        served = measure(map(history.columns.operation, range(len(history))), windows, self.answered)
         label = self._choose_label(served, windows)
         evidence = [_describe_anomaly(windows, self.consistency)] if combine(self.consistency) is Valid.NO else []
         for period in find_unserved(served, windows, by_best_kind=False):

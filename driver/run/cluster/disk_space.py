@@ -18,8 +18,8 @@ _LAST_WRITES_S = 2.0  # for which the files may still grow when the work ends
 _MEASURING_S = 15.0  # before the first estimate
 _DATABASE = "messages.sqlite"
 _GROWING_FILES = ("*.jsonl", "*.pcapng", "nodes/*/*.log")
-_MEMORY_PER_BYTE = {"history.jsonl": 2.0, "packets.pcapng": 0.1}
-"""The memory that the judging takes for each byte of these files (docs/reference/limits.md)."""
+_MEMORY_PER_HISTORY_BYTE = 5
+_MEMORY_PER_RECORDED_S = 60_000  # messages are judged in bursts, so their number hardly counts
 
 
 def describe_shortage(folder: RunFolder) -> str:
@@ -59,9 +59,11 @@ class RunGrowth:
             return
 
         # The recorder may have postponed the decoding. The database then ends with half the size of the capture.
-        database_bytes = max(2 * self._measure_bytes(_DATABASE), self._measure_bytes("packets.pcapng") / 2)
+        capture_bytes = self._measure_bytes("packets.pcapng")
+        database_bytes = max(2 * self._measure_bytes(_DATABASE), capture_bytes / 2)
         disk_bytes = self._measure_bytes(*_GROWING_FILES) - self._first_bytes + database_bytes
-        memory_bytes = sum(factor * self._measure_bytes(name) for name, factor in _MEMORY_PER_BYTE.items())
+        memory_bytes = min(_MEMORY_PER_RECORDED_S * elapsed_s, capture_bytes)
+        memory_bytes += _MEMORY_PER_HISTORY_BYTE * self._measure_bytes("history.jsonl")
         for need, used_bytes, room_bytes in (
             ("of disk space", disk_bytes, disk_bytes + self._folder.free_bytes),
             ("of memory to be judged", memory_bytes, free_memory()),
