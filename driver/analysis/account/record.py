@@ -251,10 +251,6 @@ class RaftAccount:
         position = bisect_right(self.tenures, time_ns, key=lambda each: each.start_ns)
         return self.tenures[position - 1] if position else None
 
-    def select_tenures(self, since_ns: int, until_ns: int) -> Iterator[Tenure]:
-        """Yield the tenures that began in a period."""
-        return select_between(self.tenures, since_ns, until_ns, key=lambda each: each.start_ns)
-
     def select_elections(self, since_ns: int, until_ns: int) -> Iterator[Election]:
         """Yield the elections that began in a period."""
         return select_between(self.elections, since_ns, until_ns, key=lambda each: each.start_ns)
@@ -287,7 +283,7 @@ class Account:
         alike = (each for each in self.faults if mechanism in each.mechanisms and each.has_acted)
         return [each for each in alike if each.overlaps(start_ns, stop_ns)]
 
-    def list_voters(self, time_ns: int) -> set[str]:
+    def list_voters(self, time_ns: int) -> list[str]:
         """Return the nodes that had a vote at a time. The run's own changes are more exact than the messages."""
         tenure = self.raft.find_last_tenure(time_ns)
         has_vote: dict[str, bool] = {}
@@ -297,7 +293,7 @@ class Account:
             else:
                 has_vote.setdefault(change.node, change.role == "removed")
         nodes = {*(tenure.voters if tenure else self.members), *has_vote}
-        return {node for node in nodes if has_vote.get(node, True)}
+        return sorted(node for node in nodes if has_vote.get(node, True))
 
     @cached_property
     def member_changes(self) -> list[MemberChanged]:

@@ -12,7 +12,7 @@ from raftmon.driver.analysis.incidents.recovery import find_first_sign
 from raftmon.driver.analysis.messages.links import HARMLESS_NS, SEVERE_NS, Hold
 from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.raft.treatment import Effect
-from raftmon.setup.util.events import MemberChanged, NodeDied
+from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.mechanisms import Mechanism
 
 _ON_PACKETS: dict[Effect, tuple[Mechanism, ...]] = {
@@ -87,7 +87,7 @@ def _add_handover(raft: RaftAccount, halt: Obstacle) -> Obstacle:
 
 def _list_absent_members(account: Account, packets: Packets) -> Iterator[Obstacle]:
     """Yield the time from the addition of a voter until it first answered. It counts towards the quorum meanwhile."""
-    for change in (each for each in account.log.select(MemberChanged) if each.role == "voter"):
+    for change in (each for each in account.member_changes if each.role == "voter"):
         node, time_ns = change.node, change.time_ns
         ends_ns = (each.start_ns for each in account.log.downtimes if each.node == node and each.start_ns < time_ns)
         sign = find_first_sign(account, packets, node, max(ends_ns, default=0), needs_answer=True)

@@ -30,6 +30,7 @@ class Waiting(NamedTuple):
     end: Fact
     obstacles: tuple[Obstacle, ...] = ()
     hosts: frozenset[str] = frozenset()  # of all clients
+    answering_node: str | None = None
 
 
 def read_waiting(account: Account, requests: Requests, outage: Outage) -> Waiting:
@@ -42,21 +43,9 @@ def read_waiting(account: Account, requests: Requests, outage: Outage) -> Waitin
     last = requests.find_answering_node(stop_ns)
     end = Fact(stop_ns, "the clients stopped" if outage.at_least else f"{last or 'a node'} answered a client")
 
-    obstacles = [*_list_pauses(account, requests, begin, end), *_list_errors(requests, start_ns, stop_ns)]
-    if last and not outage.at_least:
-        obstacles += _list_restarts(account, last, start_ns, end)
+    obstacles = (*_list_pauses(account, requests, begin, end), *_list_errors(requests, start_ns, stop_ns))
     hosts = frozenset(host for _, host in requests.columns.places if host)
-    return Waiting(asked.pop() if len(asked) == 1 else outage.node, begin, end, tuple(obstacles), hosts)
-
-
-def _list_restarts(account: Account, node: str, since_ns: int, response: Fact) -> Iterator[Obstacle]:
-    """Yield the time from a start of a node during an outage to its response, which ended the outage."""
-    for downtime in account.log.downtimes:
-        if downtime.node == node and downtime.stop_ns and since_ns < downtime.stop_ns < response.time_ns:
-            causes = tuple(each.name for each in account.faults for cut in each.cuts if cut.stop_ns == downtime.stop_ns)
-            started = Fact(downtime.stop_ns, f"{node} ran again")
-            text = "the rest of the restart, until its first response"
-            yield Obstacle(PhaseKind.RESTART, started, response, text, causes, strength=Strength.SLOWS)
+    return Waiting(asked.pop() if len(asked) == 1 else outage.node, begin, end, obstacles, hosts, last)
 
 
 def _list_pauses(account: Account, requests: Requests, begin: Fact, end: Fact) -> Iterator[Obstacle]:

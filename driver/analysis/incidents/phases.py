@@ -6,6 +6,7 @@ import itertools
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 
+from raftmon.driver.analysis.account.bursts import select_between
 from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets
 from raftmon.driver.analysis.incidents.acts import list_acts
 from raftmon.driver.analysis.incidents.clients import Waiting
@@ -70,6 +71,10 @@ class Investigation:
             Fact(stop_ns, "the recording ended" if outage.at_least else "the next response to a leader"),
         )
         near = [*_locate_clients(self._obstacles.select(start_ns, stop_ns), waiting), *waiting.obstacles]
+        for restart in [each for each in near if each.kind is PhaseKind.RESTART]:
+            if restart.ends == {waiting.answering_node}:
+                text = "the rest of the restart, until its first response"
+                near.append(restart._replace(end=waiting.end, text=text, ends=frozenset(), strength=Strength.SLOWS))
         parts = self._divide(outage, waiting, near)
         first_causes = parts[0].causes or self._find_first_causes(waiting, parts)
 
@@ -95,8 +100,9 @@ class Investigation:
     def _divide(self, outage: Outage, waiting: Waiting, near: Sequence[Obstacle]) -> list[Obstacle]:
         """Return the parts of a wait. Each begins and ends with a fact, and has those of its culprits as grounds."""
         start_ns, stop_ns = waiting.begin.time_ns, waiting.end.time_ns
+        tenures = self._account.raft.tenures
         facts = [fact for each in near for fact in (each.begin, each.end)]
-        facts += map(cite_victory, self._account.raft.select_tenures(start_ns, stop_ns))
+        facts += map(cite_victory, select_between(tenures, start_ns, stop_ns, key=lambda each: each.start_ns))
         inner = {each.time_ns: each for each in facts if start_ns < each.time_ns < stop_ns}
         edges = [waiting.begin, *sorted(inner.values()), waiting.end]
         index = PeriodIndex(near)
@@ -141,7 +147,7 @@ class Investigation:
         ]
         voters = self._account.list_voters(start_ns)
         leader = self._account.raft.find_leader(start_ns - _OUTAGE_NS)
-        nodes = [waiting.node] if waiting.node else sorted(voters)
+        nodes = [waiting.node] if waiting.node else voters
         if causes := list_causes(each for node in nodes for each in find_strongest(acts, node, leader, voters)):
             return causes
         if len(parts) > 1 and parts[1].start_ns - start_ns < _OUTAGE_NS:
@@ -185,7 +191,7 @@ def _locate_clients(obstacles: Iterable[Obstacle], waiting: Waiting) -> Iterator
             yield each._replace(ends=frozenset(), strength=max(each.strength, Strength.HOLDS_UP))
 
 
-def _find_lost_quorum(active: Sequence[Obstacle], voters: set[str]) -> list[Obstacle]:
+def _find_lost_quorum(active: Sequence[Obstacle], voters: Sequence[str]) -> list[Obstacle]:
     """Return the cuts, halts and backoffs that leave no node a majority. Backoffs alone are a phase of their own."""
     blocks = [each for each in active if each.strength is Strength.BLOCKS]
     faults = [each for each in blocks if each.kind is PhaseKind.FAULT]

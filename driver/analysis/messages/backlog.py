@@ -6,6 +6,7 @@ leaves at once. A process that cannot connect also keeps its messages, and sends
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import sqlite3
 from collections.abc import Iterable
@@ -81,16 +82,17 @@ class _Flow:
 
 
 def read_backlog(capture: Path | None) -> Backlog:
-    """Return the backlog in a capture, which is read once while it stays the same. Raises InputError."""
-    if capture is None:
-        return Backlog()
-    status = capture.stat()
-    return _read_file(capture.resolve(), (status.st_size, status.st_mtime_ns))
+    """Return the backlog in a capture, which is read once while it stays the same. A damaged capture has none."""
+    with contextlib.suppress(RaftmonError, OSError):  # the diagnosis reports the damage
+        if capture is not None:
+            status = capture.stat()
+            return _read_file(capture.resolve(), (status.st_size, status.st_mtime_ns))
+    return Backlog()
 
 
 def read_all_waits_ns(wire: sqlite3.Connection, capture: Path | None, log: RunLog) -> dict[int, int]:
     """Return ``Backlog.waits_ns``, with the waits behind cuts at the sender."""
-    waits_ns = dict(try_backlog(capture).waits_ns)
+    waits_ns = dict(read_backlog(capture).waits_ns)
     for cut in log.sender_cuts:  # it leaves no retransmission: each stream's backlog comes in one burst
         if cut.stop_ns is None:
             continue
@@ -99,14 +101,6 @@ def read_all_waits_ns(wire: sqlite3.Connection, capture: Path | None, log: RunLo
             released = wire.execute(_RELEASED, (cut.stop_ns, *link.split("->"), backoff_ns))
             waits_ns.update((packet, seen_ns - cut.start_ns) for packet, seen_ns in released)
     return waits_ns
-
-
-def try_backlog(capture: Path | None) -> Backlog:
-    """Return ``read_backlog``, or an empty backlog if the capture is missing or damaged."""
-    try:
-        return read_backlog(capture)
-    except (RaftmonError, OSError):  # the diagnosis reports a damaged capture
-        return Backlog()
 
 
 @functools.lru_cache(maxsize=1)

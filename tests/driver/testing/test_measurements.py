@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from raftmon.driver.cli import main
-from raftmon.testing import Incident, InputError, NotSetUp
+from raftmon.testing import Incident, InputError, NotSetUp, eventually
 
 FILTER = "MsgVote time > 0s"
 TEST = f"""
@@ -67,3 +67,14 @@ def test_an_append_has_the_entries_and_keys_that_filters_name(cluster):
 
     assert append.keys == ["colour"]
     assert append.entries == append.last_index - append.index > 0
+
+
+@pytest.mark.cluster(nodes=1, spares=1, server_flags="--strict-reconfig-check=false")
+def test_a_voter_that_was_added_and_not_started_costs_the_quorum(cluster, clients, history):
+    with clients.working(clients=2, rate=10) as work:
+        eventually(lambda: work.so_far().ok, "an answer")
+        cluster.members.add("n2", start=False)
+        eventually(lambda: [each for each in history.outages(1500) if each.at_least], "an outage that goes on")
+    assert history.outages()[-1].phases[-1].text == "no quorum: n2 was added, and had not joined yet"
+    cluster.start("n2")
+    eventually(lambda: cluster.inner.serves("n2", 1.0), "an answer of n2", 60)

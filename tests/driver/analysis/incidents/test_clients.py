@@ -11,7 +11,7 @@ from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage import shared_copy
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.setup.util.events import ClientsStalled, NodeKilled, NodeStarted
+from raftmon.setup.util.events import ClientsStalled, NodeKilled, NodeStarted, Status
 from raftmon.setup.util.run_log import RunLog
 from tests.driver.analysis.results.test_outages import FACTS, MS
 
@@ -64,12 +64,13 @@ def test_nodes_that_are_down_do_not_refuse_only_writes(measure, down):
 
 
 def test_a_restart_lasts_until_the_first_response(measure):
-    log = RunLog([NodeKilled(node="n3", time_ns=2000 * MS), NodeStarted(node="n3", time_ns=4000 * MS)])
+    up = Status(node="n3", role="follower", time_ns=4050 * MS)
+    log = RunLog([NodeKilled(node="n3", time_ns=2000 * MS), NodeStarted(node="n3", time_ns=4000 * MS), up])
     kill = Fault("kill", 2000 * MS, 4000 * MS, "kill", cuts=(Cut(2000 * MS, 4000 * MS, frozenset(["n3"])),))
     downtime = measure(
         ["read"], lambda node, _, ms: node == "n3" and 2000 <= ms < 5000 and "no", log=log, faults=[kill]
     )
-    assert [(each.kind, each.end_s) for each in downtime.incidents[0].phases] == [("fault", 4), ("restart", 5.001)]
+    assert [(each.kind, each.end_s) for each in downtime.incidents[0].phases] == [("fault", 4.05), ("restart", 5.001)]
 
 
 @pytest.mark.parametrize(
