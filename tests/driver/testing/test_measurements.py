@@ -75,6 +75,6 @@ def test_a_voter_that_was_added_and_not_started_costs_the_quorum(cluster, client
         eventually(lambda: work.so_far().ok, "an answer")
         cluster.members.add("n2", start=False)
         eventually(lambda: [each for each in history.outages(1500) if each.at_least], "an outage that goes on")
-    assert history.outages()[-1].phases[-1].text == "no quorum: n2 was added, and had not joined yet"
-    cluster.start("n2")
-    eventually(lambda: cluster.inner.serves("n2", 1.0), "an answer of n2", 60)
+        assert history.outages()[-1].phases[0].text == "no quorum: n2 was added, and had not joined yet"
+        cluster.start("n2")
+        eventually(lambda: cluster.inner.serves("n2", 1.0), "an answer of n2", 60)
