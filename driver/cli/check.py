@@ -46,7 +46,6 @@ from raftmon.driver.histories.readers.formats import FORMATS, Reading, histories
 from raftmon.driver.storage.atomic_write import refuse_foreign, refuse_source
 from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
-from raftmon.driver.storage.saved_facts import awaits_verdict
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
@@ -190,7 +189,7 @@ def _check_recording(path: Path, arguments: argparse.Namespace) -> int:
 
 def _finish_judging(folder: RunFolder, arguments: argparse.Namespace) -> None:
     """Give a run its verdict and its report, if it ended before it had them."""
-    if not awaits_verdict(folder) or folder.is_held or folder.outward_link is not None:
+    if not folder.awaits_verdict or folder.is_held or folder.outward_link is not None:
         return
     from raftmon.driver.run.finish import conclude_later
 

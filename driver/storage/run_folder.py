@@ -38,6 +38,9 @@ from raftmon.setup.version import read_version
 
 CONFIG = "config.json"
 RESULTS = "results.json"
+FACTS = "facts.json"
+"""What only the live run knew. It exists from the end of the run until its verdict is saved."""
+FACTS_FORMAT = 1
 STORES = "stores.jsonl"
 MARK = ".raftmon-run"
 REPLACEABLE = ".until-next-test"
@@ -50,15 +53,14 @@ _OUTER_PID = "RAFTMON_OUTER_PID"
 SCENE = "scene.json"
 TYPED = "typed.txt"
 """What a stepped cluster looks like, and what was typed on its page (raftmon step --serve)."""
+_JSON_OPTIONS = orjson.OPT_INDENT_2 | orjson.OPT_NON_STR_KEYS | orjson.OPT_SERIALIZE_NUMPY
 _RESERVE = ".reserve"
 _RESERVE_BYTES = 128 << 10
 _OWN_FILE = re.compile(
     r"(config|plan|monitor|facts|results|live|heads|scene|derived)\.json|(events|history|stores)\.jsonl|packets\.pcapng|report\.html|"
     r"applications\.jsonl|messages\.sqlite(-wal|-shm)?|(typed|trace)\.txt|monitor\.sock"
 )
-_WORKING_FILE = re.compile(
-    r"monitor(-config\.json|\.log)|failure\.json|(monitor|heads)\.tmp|messages\.(wanted|sqlite-journal)"
-)
+_WORKING_FILE = re.compile(r"monitor(-config\.json|\.log)|(monitor|heads)\.tmp|messages\.(wanted|sqlite-journal)")
 _NAME = re.compile(r"[^\s./-](?:[^/]{0,98}[^\s/])?")
 """One path component that is neither hidden nor an option, nor begins or ends with a blank."""
 _NAME_BYTES = 255
@@ -247,8 +249,7 @@ class RunFolder:
         """Write ``value`` as JSON, completely or not at all."""
         target = self.path / name
         partial = target.with_suffix(target.suffix + ".partial")
-        options = orjson.OPT_INDENT_2 | orjson.OPT_NON_STR_KEYS | orjson.OPT_SERIALIZE_NUMPY
-        data = orjson.dumps(value, default=str, option=options) + b"\n"
+        data = orjson.dumps(value, default=str, option=_JSON_OPTIONS) + b"\n"
 
         try:
             partial.write_bytes(data)
@@ -263,6 +264,18 @@ class RunFolder:
         partial.replace(target)
         if name == RESULTS:
             (self.path / _RESERVE).unlink(missing_ok=True)
+
+    def save_failure(self, results: dict[str, Any]) -> None:
+        """Write the results of a failed run, unless it has results, which another thread may be saving."""
+        with contextlib.suppress(OSError):  # also a disk that was full before the run began
+            (self.path / _RESERVE).unlink(missing_ok=True)
+            with (self.path / RESULTS).open("xb") as file:
+                file.write(orjson.dumps(results, default=str, option=_JSON_OPTIONS))
+
+    @property
+    def awaits_verdict(self) -> bool:
+        """Whether the run has saved its facts, and has no results of checkers."""
+        return (self.path / FACTS).exists() and "checkers" not in self.read(RESULTS)
 
     def save_config(self, plan: dict[str, Any]) -> None:
         """Write the ``config.json`` of a new run, with the version of raftmon that records it."""

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.storage.saved_facts import save_failure
 
 
 @dataclass(slots=True)
@@ -42,7 +41,7 @@ def open_scratch_run(store: Path) -> Iterator[ScratchRun]:
     finally:
         log = next(folder.path.rglob("stdout.log"), None) if scratch.has_failed else None
         if log is not None:
-            save_failure(folder, {"valid": "unknown", "error": failure})
+            folder.save_failure({"valid": "unknown", "error": failure})
             folder.hand_over()
             print(f"the nodes' output is in {log.parents[1]}", file=sys.stderr, flush=True)
         else:

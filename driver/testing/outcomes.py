@@ -9,6 +9,7 @@ from typing import NoReturn
 import pytest
 
 from raftmon.setup.errors import InputError
+from raftmon.setup.util.waiting import find_mark
 
 
 class Ending(enum.StrEnum):
@@ -75,9 +76,7 @@ def mark_failed_request(error: BaseException, how: str) -> None:
 
 def find_failed_request(error: BaseException | None) -> str:
     """Return the mark of an error or of one of its causes, or an empty text."""
-    while error is not None and not hasattr(error, _FAILED_REQUEST):
-        error = error.__cause__
-    return getattr(error, _FAILED_REQUEST, "")
+    return find_mark(error, _FAILED_REQUEST) or ""
 
 
 def not_applicable(reason: str) -> NoReturn:

@@ -19,7 +19,7 @@ from raftmon.monitor.fidelity import describe_starvation
 from raftmon.monitor.rules.node_signals import start_ticks
 from raftmon.setup.errors import NotFormed, RaftmonError
 from raftmon.setup.process.node import NodeStartError, of_threads
-from raftmon.setup.util.waiting import find_timeout
+from raftmon.setup.util.waiting import TIMEOUT_MARK, find_mark
 
 _LONGEST_STALL_TIMEOUTS = 0.5
 _LARGEST_WAITING_SHARE = 0.25
@@ -40,7 +40,7 @@ def was_starved(cluster: Cluster) -> bool:
 
 def excuse_timeout(error: BaseException, run: Path) -> BaseException:
     """Return NotSetUp if ``error`` ended a wait during which the run's monitor was starved, and else ``error``."""
-    wait_ns = None if isinstance(error, BadVerdict) else find_timeout(error)
+    wait_ns = None if isinstance(error, BadVerdict) else find_mark(error, TIMEOUT_MARK)
     if wait_ns is None or not (starvation := describe_starvation(_read_counters(RunFolder(run)), *wait_ns)):
         return error
     if isinstance(error, NodeStartError | NotFormed):  # the message of a start has the reason

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from raftmon.setup.errors import InputError, RaftmonError
 
 T = TypeVar("T")
 E = TypeVar("E", bound=BaseException)
-_WAIT = "raftmon_wait_ns"
+TIMEOUT_MARK = "raftmon_wait_ns"
+"""The attribute of an error that has the start and the end of its wait (CLOCK_MONOTONIC)."""
 
 MISTAKES = (NameError, TypeError, AttributeError, ImportError, NotImplementedError, InputError)
 """Exceptions after which repeating a call does not help."""
@@ -23,15 +24,15 @@ class NotInTime(RaftmonError, AssertionError):
 def mark_timeout(error: E, waited_s: float) -> E:
     """Return ``error``, marked as the end of a wait of ``waited_s``. It shows slowness, and no wrong answer."""
     now_ns = time.monotonic_ns()
-    setattr(error, _WAIT, (now_ns - round(waited_s * 1e9), now_ns))
+    setattr(error, TIMEOUT_MARK, (now_ns - round(waited_s * 1e9), now_ns))
     return error
 
 
-def find_timeout(error: BaseException | None) -> tuple[int, int] | None:
-    """Return the period of the wait (CLOCK_MONOTONIC) if an error or one of its causes is marked as a timeout."""
-    while error is not None and not hasattr(error, _WAIT):
+def find_mark(error: BaseException | None, name: str) -> Any:
+    """Return the attribute ``name`` of an error or of one of its causes, or None."""
+    while error is not None and not hasattr(error, name):
         error = error.__cause__
-    return getattr(error, _WAIT, None)
+    return getattr(error, name, None)
 
 
 def attempt(

@@ -26,7 +26,6 @@ from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
 from raftmon.driver.checkers.supported_operations import PerKey, explaining
 from raftmon.driver.histories.history import History
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.driver.storage.saved_facts import awaits_verdict
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +84,7 @@ def check_run_problems(folder: RunFolder) -> list[Result]:
     stored = folder.results()
     results = [result_of_test(stored["test"])] if "test" in stored else []
     problems = list_run_problems(stored)
-    if not problems and awaits_verdict(folder):
+    if not problems and folder.awaits_verdict:
         problems = ["the run's judging is not finished, so its recovery was not checked"]
     if problems:
         results.append(Result(Valid.UNKNOWN, RUN, f"unknown: {'; '.join(problems)}"))

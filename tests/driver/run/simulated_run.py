@@ -11,8 +11,7 @@ from raftmon.driver.run import runner
 from raftmon.driver.run.clients.fleet import FleetStats
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.storage import run_folder
-from raftmon.driver.storage.run_folder import RESULTS, find_run
-from raftmon.driver.storage.saved_facts import FACTS
+from raftmon.driver.storage.run_folder import FACTS, RESULTS, find_run
 
 
 class FakeFleet:

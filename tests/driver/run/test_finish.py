@@ -10,8 +10,7 @@ from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.cli import main
 from raftmon.driver.run import finish, interruption
 from raftmon.driver.run.interruption import Interruption
-from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
-from raftmon.driver.storage.saved_facts import FACTS, save_facts
+from raftmon.driver.storage.run_folder import CONFIG, FACTS, RESULTS, RunFolder
 from raftmon.setup.util.eventlog import open_event_log
 from tests.promises.kept import unpacked
 
@@ -67,7 +66,7 @@ def test_check_finishes_the_judging_from_the_saved_facts(unjudged, capsys):
 
 def test_check_replaces_no_saved_verdict(folder):
     saved = (folder.path / RESULTS).read_bytes()
-    save_facts(folder, RunFacts(interrupted=True).to_json())
+    folder.save(FACTS, {"format": 1, **RunFacts(interrupted=True).to_json()})
 
     assert main(["check", str(folder.path)]) == 0
     assert (folder.path / RESULTS).read_bytes() == saved

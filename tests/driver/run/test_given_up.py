@@ -5,7 +5,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftmon.driver.storage.saved_facts import awaits_verdict
 from raftmon.setup.errors import InputError, NotFormed, RaftmonError
 from raftmon.setup.plugins.user_code import UserCodeFailed
 from tests.driver.run.cluster.simulation import read_events
@@ -85,7 +84,7 @@ def test_a_run_whose_judging_fails_is_our_failure_and_can_be_judged_later(simula
 
     assert caught.value.exit_status == 70
     assert simulated_run.read_final_results()["valid"] == "unknown"
-    assert awaits_verdict(simulated_run.folder)
+    assert simulated_run.folder.awaits_verdict
 
 
 def test_a_failure_after_the_verdict_does_not_replace_it(simulated_run):

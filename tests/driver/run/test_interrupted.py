@@ -12,7 +12,7 @@ from raftmon.driver.run import interruption, runner
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.interruption import Interruption, end_as_by_ctrl_c, get_interruption
 from raftmon.driver.run.runner import run
-from raftmon.driver.storage.saved_facts import FACTS, awaits_verdict
+from raftmon.driver.storage.run_folder import FACTS
 from tests.driver.run.cluster.simulation import read_events
 
 WORK = ["working", "first progress"]
@@ -70,7 +70,7 @@ def test_a_run_that_is_interrupted_before_its_work_keeps_results_that_say_so(sim
 
     saved = simulated_run.read_final_results()
     assert (saved["valid"], saved["interrupted"], saved["error"]) == ("unknown", True, "KeyboardInterrupt")
-    assert not awaits_verdict(simulated_run.folder)
+    assert not simulated_run.folder.awaits_verdict
 
 
 @pytest.mark.usefixtures("on_terminal")
