@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import NoReturn
 
 import pytest
@@ -195,13 +196,17 @@ def test_old_candidate_refused(raft: TestRaft) -> None:
     raft.write(voter)
     raft.stand(*raft.nodes)
 
+    is_certain = not raft.traits.refuses_silently  # a silent node may have stalled, and not handled the later term
     for _ in range(_MOST_ROUNDS):
         later = _deliver_old_request(raft, voter, candidate, behind)
         released_ns = raft.now()
         # It is harmless to repeat the vote of the later term.
         repeats = f" term < {later.term}" if later.source == candidate else ""
         if vote := raft.sent(f"{voter}->{candidate} MsgVoteResp{repeats}", accepted, within_s=raft.quiet_s):
-            raft.broken(f"{voter}, in term {later.term}, granted a request of an earlier term", later, vote)
+            if is_certain:
+                raft.broken(f"{voter}, in term {later.term}, granted a request of an earlier term", later, vote)
+            is_certain = True
+            continue
         refusal = raft.sent(f"{voter}->{candidate} MsgVoteResp")
         if raft.has_calls and not raft.traits.refuses_silently:  # a server may discard a call whose caller has given up
             raft.need(refusal, f"{voter} did not respond to the late request")
@@ -228,7 +233,10 @@ def _deliver_old_request(raft: TestRaft, voter: str, candidate: str, behind: str
     news = f"{herald}->{voter} MsgVote term > {old_term}"
     raft.only(pre_votes(candidate, behind), news)
     later = raft.expect(news, delivered)
-    await_response(raft, later)
+    if raft.traits.refuses_silently:  # it must handle the request, but its timer must not expire
+        time.sleep(raft.traits.election_timeout_s[0] / 4)
+    else:
+        await_response(raft, later)
     raft.only()
     raft.release(late)
     return later

@@ -317,8 +317,11 @@ class _TimerWatch:
         for request in raft.messages(requests, delivered, after=self._began_ns):
             term = max((each.term for each in own if each.time_ns < request.time_ns), default=0)
             if term > request.term or (term == request.term and request.kind == "MsgVote"):
-                of_link = [each for each in responses if each.target == request.source] or [request]  # it may be silent
-                stimuli += [Stimulus(request, each) for each in of_link if each.time_ns >= request.time_ns][:1]
+                due_ns = request.time_ns + self._timeouts.usual_ns
+                timely = (each for each in responses if request.time_ns < each.time_ns < due_ns)
+                response = next((each for each in timely if each.target == request.source), None)
+                if response or due_ns < raft.now():  # it need not respond
+                    stimuli.append(Stimulus(request, response or request))
         return stimuli
 
     def check_as(
