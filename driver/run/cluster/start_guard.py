@@ -16,8 +16,10 @@ from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.driver.run.cluster.user_rules import RuleWatch
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import MonitorClient
+from raftmon.monitor.fidelity import describe_starvation
 from raftmon.setup.errors import NotFormed, RaftmonError
 from raftmon.setup.process.node import NodeProcess, NodeStartError
+from raftmon.setup.util.waiting import TIMEOUT_MARK, find_mark
 
 _POLL_S = 0.5
 
@@ -76,7 +78,8 @@ class StartGuard:
                 thread.join()
         except (NodeStartError, NotFormed) as error:
             reason = self._lifted_because or self._describe(watch, missing)
-            if not reason:
+            wait_ns = find_mark(error, TIMEOUT_MARK)
+            if not reason or (wait_ns and describe_starvation(cluster.monitor.stats(), *wait_ns)):  # the error names it
                 raise
             if crashed := self._list_crashed_nodes():
                 if not watch.has_changed_data():

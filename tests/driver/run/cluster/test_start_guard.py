@@ -9,6 +9,7 @@ from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.run.cluster.start_guard import StartGuard
 from raftmon.setup.errors import NotFormed
 from raftmon.setup.process.node import NodeStartError
+from raftmon.setup.util.waiting import mark_timeout
 from tests.driver.run.cluster.leaks import LeakWatch
 from tests.driver.run.cluster.simulation import read_events
 
@@ -104,6 +105,18 @@ def test_a_lifted_rule_is_blamed_only_for_the_step_that_it_blocked(simulation):
 def test_a_rule_that_did_not_act_is_not_blamed(simulation):
     with pytest.raises(NodeStartError):
         fail_step(simulation.start(rules=RULES), lambda: None)
+
+
+def test_a_timeout_under_a_starved_monitor_is_not_blamed_on_a_rule(simulation):
+    def time_out():
+        simulation.monitor.hit("mine")
+        raise mark_timeout(NodeStartError("n1 was not ready"), 5)
+
+    cluster = simulation.start(rules=RULES)
+    simulation.monitor.counters["load"] = {"starved_ns": [[0, 1 << 62]]}
+
+    with pytest.raises(NodeStartError, match=r"^n1 was not ready$"):
+        fail_step(cluster, time_out)
 
 
 def test_a_crash_is_not_blamed_on_a_rule(simulation):
