@@ -18,6 +18,8 @@ from raftmon.driver.testing.steering.pending import Proposal
 
 _BISECTION_MARGIN = 24  # a leader may round the middle of its log down
 NS_PER_S = 1_000_000_000
+SURE_SHARE = 0.7
+"""The part of an election timeout in which no timer expires. One that counts ticks may fire a tick early."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,10 +120,10 @@ def _append_write(raft: TestRaft, index: int, value: object, *, wait: bool) -> P
     return write
 
 
-def commit_in_new_term(raft: TestRaft, leader: str, *followers: str) -> Message:
+def commit_in_new_term(raft: TestRaft, leader: str, *followers: str, key: str | None = None, value: int = 1) -> Message:
     """Elect a leader that reaches only these followers, and commit a write. Return the leader's last append."""
     term = raft.elect(leader, *followers, also=[replication(leader, *followers)])
-    raft.write(leader)
+    raft.write(leader, key, value)
 
     appends = f"source {leader} MsgApp term >= {term}"
     raft.expect(appends)  # a faulty leader acknowledges first

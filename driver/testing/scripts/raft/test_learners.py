@@ -15,6 +15,7 @@ from raftmon.driver.testing.scripts.raft.situations import (
     commit_in_new_term,
     need_in_office,
 )
+from raftmon.driver.testing.scripts.raft.test_reads import Reader
 from raftmon.driver.testing.steering.conditions import (
     ASKS,
     FOLLOWS,
@@ -50,24 +51,16 @@ def test_learner_confirms_no_read(raft: TestRaft) -> None:
     learner = _add_learner(raft)
     old, leader, voter = (node for node in raft.nodes if node != learner)
     key = raft.write(old)
-    client = raft.client(old, raft.patience_s)
-    client.read(key)  # it connects, so that the next read arrives while the node still leads
+    reader = Reader(raft, old, key)  # it connects, so that the next read arrives while the node still leads
     raft.expect(f"{leader}->{old} MsgAppResp index > {raft.index}", accepted)
 
     with raft.paused(old):
-        commit_in_new_term(raft, leader, voter)
-        raft.write(leader, key, 2)
+        commit_in_new_term(raft, leader, voter, key=key, value=2)
         raft.only(replication(old, learner), replication(leader, voter))
-        read = raft.begin(lambda: client.read(key))
+        read = reader.begin()
 
     response = raft.expect(f"{learner}->{old} {FOLLOWS}", delivered)
-    has_succeeded = read.succeeded(raft.quiet_s)
-    raft.need_asked(client, read.error)
-    if has_succeeded and read.result != 2:
-        raft.broken(
-            f"{old} returned a replaced value after only the learner {learner} confirmed it as leader", response
-        )
-    raft.kept(f"{old} returned no replaced value while only the learner {learner} confirmed it as leader", response)
+    reader.check(read, f"while only the learner {learner} confirmed it as the leader", response)
 
 
 def test_learner_does_not_stand(raft: TestRaft) -> None:

@@ -7,6 +7,7 @@ import pytest
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.testing.outcomes import not_applicable, take_notes
 from raftmon.driver.testing.scripts.raft.situations import (
+    commit_in_new_term,
     end_without,
     explain_failure,
     need_in_office,
@@ -101,13 +102,6 @@ def _equalize_logs(raft: TestRaft) -> None:
     raft.need(raft.term == term, "another election intervened")
 
 
-def _overwrite(raft: TestRaft, key: str, leader: str, *followers: str) -> Message:
-    """Elect a leader, and write the new value through it. Return its first append."""
-    raft.elect(leader, *followers, also=[replication(leader, *followers)])
-    raft.write(leader, key, _NEW)
-    return raft.expect(f"source {leader} MsgApp")
-
-
 def test_deposed_leader_reads_nothing(raft: TestRaft) -> None:
     """A leader makes sure that it is still the leader before it answers a read (6.4)."""
     old, new, third = raft.nodes
@@ -116,7 +110,7 @@ def test_deposed_leader_reads_nothing(raft: TestRaft) -> None:
     _equalize_logs(raft)
 
     with raft.paused(old):
-        append = _overwrite(raft, key, new, third)
+        append = commit_in_new_term(raft, new, third, key=key, value=_NEW)
         read = reader.begin()
     reader.check(read, f"after {new} had replaced it as the leader", append)
     reader.check_late_result()
@@ -196,7 +190,7 @@ def _read_with_late_responses(raft: TestRaft, *, earlier_read_waits: bool) -> No
         # If reads are entries, a leader that waits for the held response has sent this one to the third node alone.
         is_third_ahead = raft.sent(f"{old}->{third} MsgApp entries > 0", delivered)
         successor, voter = (third, new) if is_third_ahead else (new, third)
-        append = _overwrite(raft, key, successor, voter)
+        append = commit_in_new_term(raft, successor, voter, key=key, value=_NEW)
         read = reader.begin()
 
     # The read must arrive before the responses. One that waits behind an earlier read causes no message.

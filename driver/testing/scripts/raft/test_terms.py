@@ -11,6 +11,7 @@ from raftmon.driver.testing.outcomes import NotSetUp
 from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter, await_response, choose_later_term, elect_in_term
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
+    SURE_SHARE,
     commit_in_new_term,
     end_without,
     find_victory,
@@ -35,7 +36,6 @@ from raftmon.driver.testing.steering.network import ANY
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
 _MANY_MESSAGES = 10
-_SURE_SHARE = 0.7  # of the shortest election timeout; a timer that counts ticks may fire a tick early
 _RACE_NS = 40_000_000  # responses that are closer together may have waited in one buffer
 _IGNORED_MESSAGES = 6
 _MANY_ELECTIONS = 5
@@ -133,7 +133,7 @@ def _check_follows_in_own_term(raft: TestRaft) -> None:
         return
 
     # Its timer may have expired as the last message arrived, but the one before must have reset it.
-    since_ns = again.time_ns - int(_SURE_SHARE * shortest_s * NS_PER_S)
+    since_ns = again.time_ns - int(SURE_SHARE * shortest_s * NS_PER_S)
     recent = raft.messages(f"{winner}->{candidate} {LEADS} term = {term}", delivered, after=since_ns)
     answers = [response for response in responses if recent and recent[0].id < response.id < again.id]
     is_certain = len(answers) > 1 and answers[-1].time_ns - answers[0].time_ns > _RACE_NS

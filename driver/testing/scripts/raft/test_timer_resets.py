@@ -14,6 +14,7 @@ from raftmon.driver.testing.outcomes import NotSetUp, not_applicable
 from raftmon.driver.testing.scripts.raft.ballots import ask_free_voter
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
+    SURE_SHARE,
     leave_orphans,
     need_orphans,
     outrun_leader,
@@ -51,7 +52,6 @@ _MEASURED_TIMEOUTS = 3
 _EARLY_TO_KEEP = 2
 _EARLY_TO_BREAK = 3  # a busy machine can make single elections look early
 _PREDICTED_EARLY = 8  # fewer than two occur instead in 1 of 300 series, so a broken rule also needs a lull
-_SURE_SHARE = 0.7  # of the declared shortest timeout
 _MANY_ELECTIONS = 20
 _PREDICTED_IN_TIME = 5  # and as many again for each late election, which a busy machine can cause
 _MOST_ROUNDS = 8
@@ -72,9 +72,7 @@ def _measure(raft: TestRaft, *nodes: str) -> Timeouts:
 
 def _limit_to_declared(raft: TestRaft, timeouts: Timeouts) -> Timeouts:
     """Return timeouts by which a follower may be accused. The measured ones are a candidate's, and may be longer."""
-    return replace(
-        timeouts, early_ns=min(timeouts.early_ns, _SURE_SHARE * raft.traits.election_timeout_s[0] * NS_PER_S)
-    )
+    return replace(timeouts, early_ns=min(timeouts.early_ns, SURE_SHARE * raft.traits.election_timeout_s[0] * NS_PER_S))
 
 
 def _watch(raft: TestRaft, node: str, is_decided: Callable[[], bool]) -> None:

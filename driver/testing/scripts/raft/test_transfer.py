@@ -9,6 +9,7 @@ import pytest
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.driver.testing.scripts.raft.situations import (
     NS_PER_S,
+    SURE_SHARE,
     need_in_office,
 )
 from raftmon.driver.testing.scripts.raft.transfers import begin_transfer, lacks_transfer
@@ -21,8 +22,6 @@ from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 
 _RETRY_S = 0.02
-_SURE_SHARE = 0.7
-"""The part of an election timeout in which no transfer is aborted. A timer that counts ticks may fire a tick early."""
 
 
 pytestmark = pytest.mark.cluster(nodes=3, unless=lacks_transfer, thorough=True)
@@ -73,7 +72,7 @@ def test_transfer_pauses_writes(raft: TestRaft) -> None:
         return True
 
     # The messages are recorded with a delay, so the writes cannot wait until the transfer shows.
-    deadline_ns = raft.now() + _SURE_SHARE * raft.traits.election_timeout_s[0] * NS_PER_S
+    deadline_ns = raft.now() + SURE_SHARE * raft.traits.election_timeout_s[0] * NS_PER_S
     begin_transfer(raft, target)
     attempts = []
     while (began_ns := raft.now()) < deadline_ns:

@@ -24,6 +24,11 @@ def _exclude(raft: TestRaft, follower: str) -> tuple[str, str]:
 def miss_writes(raft: TestRaft, follower: str, value: object = 1) -> None:
     """Make so many writes without a follower that it needs a snapshot. It goes on getting only heartbeats."""
     raft.only(*_exclude(raft, follower))
+    cause_snapshot(raft, value)
+
+
+def cause_snapshot(raft: TestRaft, value: object = 1) -> None:
+    """Make so many writes that the nodes that get them compact their logs."""
     pad_past_kept_entries(raft.cluster, raft.leader)
     for _ in range(raft.traits.snapshot_writes or 0):
         raft.write(raft.leader, value=value)

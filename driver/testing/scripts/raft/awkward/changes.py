@@ -11,9 +11,11 @@ import enum
 from dataclasses import dataclass
 
 from raftmon.adapters.capabilities import Learners
-from raftmon.driver.testing.features import count_kept_entries, pad_past_kept_entries
+from raftmon.driver.testing.features import count_kept_entries
 from raftmon.driver.testing.scripts.raft.awkward.reached import Reached
 from raftmon.driver.testing.scripts.raft.members import add_spare, begin_removal, start_spare
+from raftmon.driver.testing.scripts.raft.situations import replicate_to
+from raftmon.driver.testing.scripts.raft.transfers import cause_snapshot
 from raftmon.driver.testing.steering.conditions import FOLLOWS, LEADS, accepted, delivered
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
@@ -60,7 +62,7 @@ class HalfChange:
         """Steer the cluster into this state. All messages stay dropped."""
         if self.restarted is not Member.NONE:
             # If the system takes snapshots, the node then starts from one and replays the change.
-            _cause_snapshot(raft)
+            cause_snapshot(raft)
             raft.settle()
         subject = self._prepare_subject(raft)
         # B is the last follower, because a new member may ask the first one for the members.
@@ -76,7 +78,7 @@ class HalfChange:
             self._write_after_change(raft, aware, unaware)
         facts = [self._describe(unaware, subject)]
         if longest := names.get(self.longest_log):
-            evidence.append(_extend_log(raft, longest, [a, b, subject]))
+            evidence.append(replicate_to(raft, longest, is_counted=False)[1])
             facts.append(f"{longest} had the longest log")
 
         raft.only()
@@ -136,7 +138,7 @@ class HalfChange:
         if self.compacted:
             if count_kept_entries(raft.cluster):  # or the leader answers each response with thousands of entries
                 raft.only(f"not (source {unaware} or target {unaware} (MsgApp or MsgSnap))")
-            _cause_snapshot(raft)
+            cause_snapshot(raft)
         write = raft.propose(raft.leader)
         for node in aware:
             raft.expect(f"{node}->{raft.leader} MsgAppResp index >= {write.index}", accepted)
@@ -149,17 +151,3 @@ class HalfChange:
         raft.need(not has_entry, f"{unaware} got entry {index}")
         if not self.committed:
             raft.need(not raft.sent(f"{LEADS} commit >= {index}", after=0), f"entry {index} was committed")
-
-
-def _cause_snapshot(raft: TestRaft) -> None:
-    pad_past_kept_entries(raft.cluster, raft.leader)
-    for _ in range(raft.traits.snapshot_writes or 0):
-        raft.write(raft.leader)
-
-
-def _extend_log(raft: TestRaft, node: str, followers: list[str]) -> Message:
-    """Give only this follower one more entry, and return its acknowledgement."""
-    leader = raft.leader
-    raft.only(raft.heartbeats(leader, *followers), f"{leader}->{node} MsgApp")
-    write = raft.propose(leader)
-    return raft.expect(f"{node}->{leader} MsgAppResp index >= {write.index}", accepted)
