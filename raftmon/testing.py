@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Literal, TypeVar, cast
 
 from raftmon.adapters.base import Definite, Indefinite, NoConnection
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, Precondition
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Precondition
 from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.run.applications.instance import Application
 from raftmon.driver.testing.anomalies import Anomaly

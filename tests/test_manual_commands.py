@@ -44,7 +44,7 @@ NOT_RUN = {
     "raftmon (serve|monitor|messages out --follow)": "goes on until it is interrupted",
     "raftmon ctl --run out": "a cluster that raftmon did not start: tests/driver/cli/test_attached.py has one",
     "raftmon servers (install|releases)": "asks a package registry, or builds",
-    "raftmon explain peers.pcap": "a capture: tests/driver/analysis/findings explains some",
+    "raftmon explain peers.pcap": "a capture: tests/driver/analysis/health explains some",
     "raftmon check clients.pcap": "a capture: tests/driver/analysis/captures checks some",
     "(make|git|pip|python3 -m venv|docker|buildah|sudo|mkdir|for|export|go) ": "installs, builds, or needs root",
     "(dask|python -m reckon|cd|SSLKEYLOGFILE=) ?": "another program",

@@ -1,6 +1,6 @@
 """The known bugs of antietcd that runs recognize."""
 
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 
 KNOWN_BUGS = (
     KnownBug(

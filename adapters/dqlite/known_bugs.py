@@ -1,6 +1,6 @@
 """The known bugs of dqlite that runs and searches recognize."""
 
-from raftmon.driver.analysis.diagnosis.known_bugs import RAFT_CHECKERS, KnownBug, Signature
+from raftmon.driver.analysis.anomalies.known_bugs import RAFT_CHECKERS, KnownBug, Signature
 
 KNOWN_BUGS = (
     KnownBug(

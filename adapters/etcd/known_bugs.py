@@ -2,14 +2,14 @@
 
 from functools import partial
 
-from raftmon.driver.analysis.diagnosis.known_bugs import (
+from raftmon.driver.analysis.anomalies.known_bugs import (
     CLIENT_CHECKERS,
     RAFT_CHECKERS,
     KnownBug,
     Precondition,
     Signature,
 )
-from raftmon.driver.analysis.diagnosis.step_patterns import has_copied_read, has_wait_without_copy
+from raftmon.driver.analysis.anomalies.step_patterns import has_copied_read, has_wait_without_copy
 
 _CHANGELOG = "https://github.com/etcd-io/etcd/blob/main/CHANGELOG/CHANGELOG-3.5.md"
 _WATCH_CHECKERS = ("watch", "kubernetes")  # each has its own names for the anomalies

@@ -1,6 +1,6 @@
 """The known bugs of Galera that runs and searches recognize."""
 
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, Signature
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Signature
 
 KNOWN_BUGS = (
     KnownBug(

@@ -1,6 +1,6 @@
 """The known bugs of nats-server that runs and searches recognize."""
 
-from raftmon.driver.analysis.diagnosis.known_bugs import (
+from raftmon.driver.analysis.anomalies.known_bugs import (
     CLIENT_CHECKERS,
     IGNORED_CONDITION,
     RAFT_CHECKERS,
@@ -8,7 +8,7 @@ from raftmon.driver.analysis.diagnosis.known_bugs import (
     Precondition,
     Signature,
 )
-from raftmon.driver.analysis.diagnosis.step_patterns import (
+from raftmon.driver.analysis.anomalies.step_patterns import (
     has_overtaken_message,
 )
 

@@ -1,6 +1,6 @@
 """The known bugs of PySyncObj that runs and searches recognize."""
 
-from raftmon.driver.analysis.diagnosis.known_bugs import (
+from raftmon.driver.analysis.anomalies.known_bugs import (
     CLIENT_CHECKERS,
     RAFT_CHECKERS,
     KnownBug,

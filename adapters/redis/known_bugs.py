@@ -1,6 +1,6 @@
 """The known bugs of Redis that runs and searches recognize."""
 
-from raftmon.driver.analysis.diagnosis.known_bugs import CLIENT_CHECKERS, KnownBug, Precondition, Signature
+from raftmon.driver.analysis.anomalies.known_bugs import CLIENT_CHECKERS, KnownBug, Precondition, Signature
 
 KNOWN_BUGS = (
     KnownBug(

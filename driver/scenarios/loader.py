@@ -14,7 +14,7 @@ from typing import Any
 
 from raftmon import adapters
 from raftmon.adapters.registry import SYSTEMS
-from raftmon.driver.analysis.diagnosis.known_bugs import known_bugs_of
+from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of
 from raftmon.driver.scenarios.scenario import Scenario, as_name
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.setup.errors import InputError

@@ -7,9 +7,9 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import NoReturn
 
-from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, Precondition
-from raftmon.driver.analysis.diagnosis.requests import HAS_COMPACTION
+from raftmon.driver.analysis.anomalies.evidence import RECOVERY
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Precondition
+from raftmon.driver.analysis.anomalies.requests import HAS_COMPACTION
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
 from raftmon.driver.testing.sightings import Sighting, record_sighting

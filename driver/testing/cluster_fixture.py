@@ -19,9 +19,9 @@ from typing import Any, cast
 from raftmon.adapters.base import Client
 from raftmon.adapters.capabilities import Backups
 from raftmon.adapters.hooks import hooks
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.analysis.applications.events import read_application_events
 from raftmon.driver.analysis.applications.verdict import check_holders
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
 from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.event_writer import EventWriter

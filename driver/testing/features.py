@@ -15,7 +15,7 @@ from typing import Any, Protocol, TypeVar
 from raftmon.adapters.api_spec import NotDone
 from raftmon.adapters.hooks import hooks
 from raftmon.adapters.raft_traits import traits_of
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.run.cluster.user_rules import RuleWatch
 from raftmon.driver.testing.anomalies import AnomalyJudge
 from raftmon.driver.testing.cluster_fixture import TestCluster

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
+from raftmon.driver.analysis.anomalies.evidence import RECOVERY
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import make_judge
 from raftmon.driver.testing.observed_cluster import ObservedCluster

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pytest
 
 from raftmon.adapters.registry import system, with_server
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, known_bugs_of
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, known_bugs_of
 from raftmon.driver.quantities import counted, enumerated
 from raftmon.driver.testing.features import features_of
 from raftmon.driver.testing.outcomes import UNDECIDED, Ending

@@ -14,7 +14,7 @@ from raftmon.adapters.etcd.model.accounts import ROOT
 from raftmon.adapters.etcd.model.membership import CORRUPT, NOSPACE
 from raftmon.adapters.etcd.scripts.administration import USERS
 from raftmon.adapters.etcd.scripts.session import Session
-from raftmon.driver.analysis.diagnosis.known_bugs import Precondition
+from raftmon.driver.analysis.anomalies.known_bugs import Precondition
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.features import await_result, require_no_crash
 from raftmon.driver.testing.outcomes import RuleBroken

@@ -9,8 +9,8 @@ from typing import Any
 
 from raftmon.adapters.etcd.configuration import ELECTION_MS, FLAG_OF_OPTION, HEARTBEAT_MS
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
-from raftmon.driver.analysis.diagnosis.evidence import RECOVERY
-from raftmon.driver.analysis.diagnosis.known_bugs import RAFT_CHECKERS, KnownBug, versions_of
+from raftmon.driver.analysis.anomalies.evidence import RECOVERY
+from raftmon.driver.analysis.anomalies.known_bugs import RAFT_CHECKERS, KnownBug, versions_of
 from raftmon.driver.scenarios.execution import call_play
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, scenarios
 from raftmon.driver.scenarios.stage import Stage

@@ -21,7 +21,7 @@ from raftmon.adapters.etcd.model.outcome import Standing, compare
 from raftmon.adapters.etcd.model.server import Model, Prediction
 from raftmon.adapters.etcd.scripts.connection import CallError, Connection
 from raftmon.adapters.etcd.services import Method
-from raftmon.driver.analysis.diagnosis.known_bugs import Precondition
+from raftmon.driver.analysis.anomalies.known_bugs import Precondition
 from raftmon.driver.testing.anomalies import Anomaly, AnomalyJudge
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.features import REQUEST_S, await_result, require_no_crash, scale_limit_s

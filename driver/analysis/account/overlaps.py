@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from raftmon.driver.analysis.account.bursts import GroupTraffic
 from raftmon.driver.analysis.account.record import Role, RoleChange
-from raftmon.driver.analysis.diagnosis.evidence import LeaderOverlap
+from raftmon.driver.analysis.anomalies.evidence import LeaderOverlap
 from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.raft.message import LEADER_KINDS
 from raftmon.setup.util.run_log import RunLog

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftmon.driver.analysis.account.bursts import Burst, select_between
-from raftmon.driver.analysis.diagnosis.evidence import LeaderOverlap
+from raftmon.driver.analysis.anomalies.evidence import LeaderOverlap
 from raftmon.driver.analysis.faults import Fault
 from raftmon.driver.analysis.messages.links import Contact, Hold
 from raftmon.driver.histories.outage import Outage

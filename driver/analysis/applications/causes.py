@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+from raftmon.driver.analysis.anomalies.explain import Explanation
 from raftmon.driver.analysis.applications.events import EventKind, read_application_events
 from raftmon.driver.analysis.applications.holders import HolderConflict, Tenure, collect_tenures, find_conflicts
 from raftmon.driver.analysis.applications.timeline import read_leases
-from raftmon.driver.analysis.diagnosis.explain import Explanation
 from raftmon.driver.analysis.messages.milestones import LeaseSpan
 from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, Result, Valid
 from raftmon.driver.histories.operation import NEVER

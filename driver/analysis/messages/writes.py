@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlite3
 from dataclasses import dataclass
 
-from raftmon.driver.analysis.diagnosis.collect import RecordedGroup
+from raftmon.driver.analysis.anomalies.collect import RecordedGroup
 from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
 
 _READS = ("range", "txn_range", "read", "get")

@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from raftmon.driver.analysis.account.reading import read_raft_of_source
-from raftmon.driver.analysis.findings.columns.tcp import Segments
-from raftmon.driver.analysis.findings.record import Condition, Diagnosis
-from raftmon.driver.analysis.findings.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.columns.tcp import Segments
+from raftmon.driver.analysis.health.record import Condition, Diagnosis
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.report.inspection import add_findings, add_messages
 from raftmon.driver.analysis.report.templates import render

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from raftmon.adapters.registry import SYSTEMS
-from raftmon.driver.analysis.diagnosis.evidence import MAJORITY, RECOVERY
+from raftmon.driver.analysis.anomalies.evidence import MAJORITY, RECOVERY
 from raftmon.driver.analysis.incidents.record import Incident, tell_incidents
 from raftmon.driver.analysis.results.outages import recall_incidents
 from raftmon.driver.analysis.results.recovery import LAST_READS_NAME

@@ -8,7 +8,7 @@ from typing import Any
 
 from raftmon.adapters.declarations import Documented
 from raftmon.adapters.registry import SYSTEMS
-from raftmon.driver.analysis.diagnosis.known_bugs import known_bugs_of, versions_of
+from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of, versions_of
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.checkers.local_reads import LocalReads
 from raftmon.driver.checkers.register import RegisterChecker

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from raftmon.driver.analysis.diagnosis.explain import Explanation
+from raftmon.driver.analysis.anomalies.explain import Explanation
 from raftmon.driver.checkers.base import TEST_NAME, Result, Valid, combine
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.stored_results import StoredResults, TestRow

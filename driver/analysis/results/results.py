@@ -110,10 +110,10 @@ class Results:
     - ``incidents`` has ``Incident.to_json``. It is None in runs of earlier releases. In ``write_incidents``, only
       the writes failed.
     - ``monitor`` is the content of ``monitor.json``, or None. ``config`` is ``RunConfig.to_json``.
-    - ``explanations`` has ``Explanation.to_json`` of each anomaly (raftmon.driver.analysis.diagnosis.explain).
+    - ``explanations`` has ``Explanation.to_json`` of each anomaly (raftmon.driver.analysis.anomalies.explain).
     - ``rule_windows`` has rules that were active for a part of the run, as rows like those of faults.
     - ``disturbed`` states why the monitor or raftmon's clients influenced times. This does not affect the verdict.
-    - ``leaders_at_once`` has nodes that were leaders at the same time (raftmon.driver.analysis.diagnosis.evidence).
+    - ``leaders_at_once`` has nodes that were leaders at the same time (raftmon.driver.analysis.anomalies.evidence).
     - ``interventions`` states which rules changed data, or killed or paused a node.
     - ``warnings`` states which rules and faults had no effect, and a missed rate. This does not affect the verdict.
     - ``verdicts`` has the separate verdicts on the ``cluster`` and the ``application``, if the run had an application.

@@ -19,7 +19,7 @@ from typing import Any
 import orjson
 
 from raftmon.adapters.api_spec import RECREATE, Api
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, Signature
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Signature
 from raftmon.driver.scenarios.loader import scenarios
 from raftmon.driver.search.api.faults import RENEWING
 from raftmon.driver.search.api.findings import FindingKind

@@ -10,7 +10,7 @@ from itertools import islice, product
 from random import Random
 from typing import NoReturn
 
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, Symptoms
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Symptoms
 from raftmon.driver.search.api.causes import Cause, avoiding, cause_of, rank_suspects
 from raftmon.driver.search.api.executor import ProgramResult
 from raftmon.driver.search.api.findings import FindingKind, worst

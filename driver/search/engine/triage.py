@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, Generic
 
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, Symptoms, known_bugs_of, recognize
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Symptoms, known_bugs_of, recognize
 from raftmon.driver.search.engine.budget import Turn
 from raftmon.driver.search.engine.records import Candidate, Case, Dismissal, Finding, Result
 from raftmon.driver.search.engine.search import Search

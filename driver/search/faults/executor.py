@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from raftmon.adapters.hooks import hooks
-from raftmon.driver.analysis.diagnosis.explain import tampered
+from raftmon.driver.analysis.anomalies.explain import tampered
 from raftmon.driver.analysis.results.recovery import exceeds_promises, recovery_result
 from raftmon.driver.analysis.results.results import FinalReads, RunFacts
 from raftmon.driver.analysis.results.verdict import judged

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from raftmon.driver.analysis.diagnosis.known_bugs import Symptoms
+from raftmon.driver.analysis.anomalies.known_bugs import Symptoms
 from raftmon.driver.analysis.results.verdict import explain_run
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.search.corpus import Corpus, Guide

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from markupsafe import escape
 
-from raftmon.driver.analysis.diagnosis.explain import Explanation
+from raftmon.driver.analysis.anomalies.explain import Explanation
 from raftmon.driver.analysis.report.report import render_report
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.results import RunFacts
@@ -111,7 +111,7 @@ def test_a_missing_capture_is_not_called_a_folder(tmp_path, capsys):
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ["'runs/my run/1'", "'runs/my run/1/packets.pcapng'", "--store runs --findings"])
 def test_an_advised_command_reads_the_recording_that_was_explained(source, tmp_path, monkeypatch, capsys):
-    findings = Path(__file__).parents[1] / "analysis" / "findings"
+    findings = Path(__file__).parents[1] / "analysis" / "health"
     monkeypatch.chdir(tmp_path)
     shutil.unpack_archive(findings / "runs" / "pause-beside-rules.tar.xz", "runs/my run/1")
     Path("runs/my run/1/history.jsonl").touch()

@@ -15,7 +15,7 @@ from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.directory import find_member_ids
 
-MID_STREAM = Path(__file__).parents[1] / "analysis" / "findings" / "data" / "dead.pcap.zst"
+MID_STREAM = Path(__file__).parents[1] / "analysis" / "health" / "data" / "dead.pcap.zst"
 LEADER, LEADER_ID = "10.77.3.2", "7e4e269b3ab52a4d"
 
 

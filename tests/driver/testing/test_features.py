@@ -9,7 +9,7 @@ import pytest
 
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
 from raftmon.adapters.registry import system
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug
 from raftmon.driver.analysis.results.results import Results, RunFacts
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.testing.anomalies import Anomaly

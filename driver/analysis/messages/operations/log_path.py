@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.driver.analysis.diagnosis.collect import find_logged_names, select_with_value
+from raftmon.driver.analysis.anomalies.collect import find_logged_names, select_with_value
 from raftmon.driver.analysis.messages.operations.calls import ClientCall, read_calls
 from raftmon.driver.analysis.messages.operations.record import OperationTrace, Stage
 from raftmon.driver.analysis.messages.operations.recording import Recording

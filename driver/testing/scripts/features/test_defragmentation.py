@@ -4,7 +4,7 @@ from functools import partial
 
 from raftmon.adapters.capabilities import Defragment, Snapshot
 from raftmon.adapters.hooks import CRASH
-from raftmon.driver.analysis.diagnosis.known_bugs import Precondition
+from raftmon.driver.analysis.anomalies.known_bugs import Precondition
 from raftmon.driver.testing.features import Occurrence, await_response, sending_once
 from raftmon.driver.testing.scripts.features.crossing import cross, mark_event
 

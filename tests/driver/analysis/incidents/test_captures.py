@@ -10,7 +10,7 @@ from raftmon.driver.cli import main
 from tests.tools.soak_verdicts.recorded import unpack
 
 pytestmark = pytest.mark.slow
-DATA = Path(__file__).parents[1] / "findings" / "data"
+DATA = Path(__file__).parents[1] / "health" / "data"
 NODES = [f"--node=n{number}=10.77.{number}.2" for number in (1, 2, 3)]
 
 

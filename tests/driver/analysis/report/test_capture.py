@@ -10,7 +10,7 @@ from tests.driver.analysis.report.failover import record_failover
 
 __all__ = ["browser"]
 
-DATA = Path(__file__).parents[1] / "findings" / "data"
+DATA = Path(__file__).parents[1] / "health" / "data"
 
 
 def open_report(browser, tmp_path, capture, *options):

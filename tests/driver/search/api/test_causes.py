@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from raftmon.driver.analysis.diagnosis.known_bugs import Symptoms, recognize
+from raftmon.driver.analysis.anomalies.known_bugs import Symptoms, recognize
 from raftmon.driver.search.api.causes import Recurrence, cause_of, known_faults, rank_suspects
 from raftmon.driver.search.api.findings import Failure, FailureSignature, FindingKind
 from raftmon.driver.search.api.generator import ProgramGenerator

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from raftmon.driver.analysis.diagnosis.known_bugs import KnownBug, Signature, Symptoms
+from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Signature, Symptoms
 from raftmon.driver.search.engine.budget import Budget
 from raftmon.driver.search.engine.loop import Engine
 from raftmon.driver.search.engine.records import Candidate, Dismissal

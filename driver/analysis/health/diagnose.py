@@ -1,0 +1,76 @@
+"""Runs the five steps on a recording. docs/reference/causes.md describes their evidence."""
+
+from __future__ import annotations
+
+import contextlib
+import sqlite3
+from pathlib import Path
+
+from raftmon.driver.analysis.health.explanation.condition import assess
+from raftmon.driver.analysis.health.record import Diagnosis
+from raftmon.driver.analysis.health.symptoms.detectors import observe
+from raftmon.driver.analysis.health.visibility.reading import read_clusters
+from raftmon.driver.analysis.health.visibility.run import read_run
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.words.diagnosis import write_diagnosis
+from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.packets.capture_reader import is_capture
+from raftmon.monitor.raft.database.reading import TABLES, open_store
+from raftmon.setup.errors import InputError
+
+LARGE_CAPTURE_BYTES = 64 << 20
+_EXAMINED_BYTES = 200  # of a packet. A large payload takes hardly any time
+_TOO_LARGE = "the members' health, because the recording is large: `raftmon explain` examines it"
+_NO_TRAFFIC = "the members' health, because the recording has no traffic between members"
+
+
+def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
+    """Return the findings of a recording. Raises InputError if its capture cannot be read.
+
+    A large run is skipped without ``any_size``, so that its report and its timeline do not have to wait.
+    """
+    is_skipped = not any_size and _is_large_run(source)
+    if not is_skipped and (clusters := read_clusters(source)):
+        return diagnose_clusters(clusters, source.zero_ns)
+    incidents = list(read_run(source).incidents or ())
+    unseen = [_TOO_LARGE if is_skipped else _NO_TRAFFIC]
+    return Diagnosis(unseen=unseen, zero_ns=source.zero_ns, is_skipped=is_skipped, incidents=incidents)
+
+
+def diagnose_clusters(clusters: list[Traffic], zero_ns: int) -> Diagnosis:
+    """Return the findings for the result of ``read_clusters``."""
+    if not clusters:
+        return Diagnosis(unseen=[_NO_TRAFFIC], zero_ns=zero_ns)
+    return write_diagnosis([assess(traffic, observe(traffic)) for traffic in clusters])
+
+
+def _is_large_run(source: MessageSource) -> bool:
+    if source.folder is None or source.capture is None:
+        return False
+    results = RunFolder(source.folder).results()
+    size = source.capture.stat().st_size
+    packets = (results.get("monitor") or {}).get("packets") or size
+    return bool(min(size, packets * _EXAMINED_BYTES) > LARGE_CAPTURE_BYTES)
+
+
+def diagnose_folder(folder: Path, *, any_size: bool = False) -> Diagnosis:
+    """Return the findings of a run or of an attached monitor. A missing or damaged recording has none."""
+    capture = folder / "packets.pcapng"
+    try:
+        with contextlib.closing(_open_messages(folder)) as database:
+            return diagnose(
+                MessageSource(database, folder, capture if is_capture(capture) else None), any_size=any_size
+            )
+    except (InputError, sqlite3.DatabaseError) as error:
+        return Diagnosis(unseen=[f"the members' health, because the recording cannot be read: {error}"])
+
+
+def _open_messages(folder: Path) -> sqlite3.Connection:
+    """Open the folder's messages. A system without a codec gets an empty database on the capture's clock."""
+    if (folder / "messages.sqlite").exists():
+        return open_store(folder / "messages.sqlite")
+    database = sqlite3.connect(":memory:")
+    database.row_factory = sqlite3.Row
+    database.executescript(f"""{TABLES} INSERT INTO meta VALUES ('clock', '"utc"')""")
+    return database

@@ -1,0 +1,115 @@
+"""Makes the incidents of a recording without clients. One lasts until a leader replicates to its members again."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from raftmon.driver.analysis.account.reading import read_packets, read_raft
+from raftmon.driver.analysis.account.record import Account, Tenure
+from raftmon.driver.analysis.faults import Cut, Fault
+from raftmon.driver.analysis.health.causes import Cause
+from raftmon.driver.analysis.health.columns.series import Period, merge_series
+from raftmon.driver.analysis.health.explanation.trouble import Trouble
+from raftmon.driver.analysis.health.visibility.timing import RETRY_S
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.incidents.phases import Investigation
+from raftmon.driver.analysis.incidents.record import Incident, order_incidents
+from raftmon.driver.histories.operation import NEVER
+from raftmon.driver.histories.outage import Outage
+from raftmon.setup.util.mechanisms import Mechanism
+from raftmon.setup.util.numeric_order import sort_numerically
+
+
+def find_incidents(traffic: Traffic, troubles: list[Trouble], *, has_lost_quorum: bool) -> list[Incident]:
+    """Return the times in which the cluster had no leader, or a member in trouble followed none."""
+    if not troubles:
+        return []
+    raft = read_raft(traffic.database, traffic.capture, traffic.run.log)
+    if traffic.foreign or not raft.tenures:
+        raft = replace(raft, tenures=list(_infer_tenures(traffic)), elections=())
+    if traffic.capture_point:  # a leader announces no commit to a member that lacks the entry
+        raft = replace(raft, first_commits_ns={})
+    found = [_to_fault(traffic, each) for each in troubles if each.cause.traits.is_root and not each.injections]
+    faults = [*traffic.run.injections, *found]
+    account = Account(
+        zero_ns=traffic.zero_ns,
+        raft=raft,
+        log=traffic.run.log,
+        faults=faults,
+        members=traffic.members,
+        capture=traffic.capture,
+    )
+    investigation = Investigation(account, read_packets(account, traffic.database), traffic.database)
+    shorten = traffic.network.roster.names.shorten
+    outages = _list_outages(traffic, troubles, raft.tenures, sees_all=has_lost_quorum or not traffic.capture_point)
+    incidents = map(investigation.explain, outages)
+    return order_incidents(replace(each, node=each.node and shorten(each.node)) for each in incidents)
+
+
+def _list_outages(
+    traffic: Traffic, troubles: list[Trouble], tenures: Sequence[Tenure], *, sees_all: bool
+) -> Iterator[Outage]:
+    def make_outage(member: str | None, gap: Period) -> Outage:
+        is_open = gap.end_s >= traffic.period.end_s
+        return Outage(member, round(gap.start_s, 3), round(gap.end_s, 3), is_open, of_clients=False)
+
+    least_s = traffic.stall_s if traffic.is_etcd else traffic.silence_s  # other systems' heartbeats may be rare
+    gaps = [gap for gap in traffic.list_vacancies(least_s) if any(each.period.overlap_s(gap) > 0 for each in troubles)]
+    if traffic.replications:
+        gaps += [traffic.to_period(old.stop_ns, new.start_ns) for old, new in itertools.pairwise(tenures)]
+    here = None if sees_all else traffic.capture_point
+    gaps += _list_silences(traffic, troubles, here, least_s) if here else []
+    vacancies: list[Period] = []
+    for gap in sorted(each.clip(traffic.period) for each in gaps):
+        if gap.length_s >= traffic.stall_s and not traffic.is_in_gap(gap):
+            vacancies.append(vacancies.pop().join(gap) if vacancies and gap.start_s <= vacancies[-1].end_s else gap)
+    yield from (make_outage(here, gap) for gap in vacancies)
+
+    for member in traffic.members:
+        for gap in _list_silences(traffic, troubles, member, least_s):
+            if gap.length_s - sum(max(gap.overlap_s(each), 0) for each in vacancies) >= traffic.stall_s:
+                yield make_outage(member, gap)
+
+
+def _list_silences(traffic: Traffic, troubles: list[Trouble], member: str, least_s: float) -> Iterator[Period]:
+    """Yield the visible times around a member's troubles in which it neither answered a leader nor was one."""
+    own = [each for each in troubles if member in each.members and each.cause.traits.is_root]
+    replies = merge_series(each.replies for each in traffic.rhythms if member in (each.leader, each.follower))
+    for gap in replies.find_gaps(traffic.period, least_s) if traffic.rhythms else ():
+        is_in_sight = all(traffic.shows_link(member, each) for each in traffic.find_leaders(gap))
+        if is_in_sight and not traffic.is_in_gap(gap) and any(each.period.overlap_s(gap) > 0 for each in own):
+            yield gap
+
+
+def _infer_tenures(traffic: Traffic) -> Iterator[Tenure]:
+    """Yield the tenures that the rhythm of the packets shows."""
+    runs = [(run.period, each.leader) for each in traffic.rhythms for run in each.replies.split(traffic.stall_s)]
+    groups = [list(same) for _, same in itertools.groupby(sorted(runs), key=lambda run: run[1])]
+    for group in groups:
+        first, leader = group[0]
+        start_ns, stop_ns = traffic.to_ns(Period(first.start_s, max(period.end_s for period, _ in group)))
+        yield Tenure(leader, 0, start_ns, NEVER if group is groups[-1] else stop_ns, traffic.members)
+
+
+def _to_fault(traffic: Traffic, trouble: Trouble) -> Fault:
+    """Return a trouble as something that acted. Its signs recur only now and then, so it may span a longer time."""
+    start_s, end_s = trouble.period
+    for silence in _list_silences(traffic, [trouble], trouble.member, traffic.stall_s):
+        if 0 < start_s - silence.start_s <= RETRY_S:
+            start_s = silence.start_s
+    start_ns, stop_ns = traffic.to_ns(Period(start_s, end_s))
+    if (
+        traffic.period.end_s - end_s <= RETRY_S
+        and traffic.find_next_reply_s(trouble.member, end_s) > traffic.period.end_s
+    ):
+        stop_ns = NEVER
+    names = ", ".join(map(traffic.network.roster.names.shorten, sort_numerically(trouble.members)))
+    name = f"{names} ({' or '.join(cause.traits.label for cause in trouble.causes)})"
+    ends = [{member} for member in trouble.members]
+    if trouble.peers and trouble.cause is not Cause.DEAD and not traffic.capture_point:
+        ends = [{member, peer} for member in trouble.members for peer in trouble.peers]
+    cuts = tuple(Cut(start_ns, stop_ns, frozenset(each)) for each in ends if trouble.cause.traits.silences)
+    mechanisms = frozenset([Mechanism.KILL] if trouble.cause is Cause.DEAD else [])
+    return Fault(name, start_ns, stop_ns, name, nodes=frozenset(trouble.members), mechanisms=mechanisms, cuts=cuts)

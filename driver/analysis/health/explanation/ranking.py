@@ -1,0 +1,65 @@
+"""Sorts troubles by importance: a cause comes before its effect, even if the effect lasts longer."""
+
+from __future__ import annotations
+
+from enum import IntEnum, auto
+
+from raftmon.driver.analysis.health.causes import Cause, Role
+from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.explanation.by_time import ByTime
+from raftmon.driver.analysis.health.explanation.trouble import Trouble
+from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, PROMPT_S
+
+
+class _Tier(IntEnum):
+    STANDSTILL = auto()  # raftmon stopped the whole cluster
+    STATED = auto()
+    CAUSE = auto()
+    EFFECT = auto()
+    UNKNOWN = auto()
+
+
+_TIERS = {
+    Role.STATED: _Tier.STATED,
+    Role.OPERATION: _Tier.STATED,
+    Role.ROOT: _Tier.CAUSE,
+    Role.EFFECT: _Tier.EFFECT,
+    Role.UNKNOWN: _Tier.UNKNOWN,
+}
+
+
+def rank_troubles(troubles: list[Trouble]) -> list[Trouble]:
+    """Return the troubles in order. What raftmon injected comes first, except for a mild rule, which comes last."""
+    roots = ByTime(each for each in troubles if each.cause.traits.is_root and each.cause.traits.explains)
+
+    def weigh(trouble: Trouble) -> tuple[bool, bool, _Tier, float]:
+        is_mild = trouble.cause is Cause.INJECTED and trouble.symptom.delay_s < PROMPT_S
+        return is_mild, not trouble.injections, _find_tier(trouble, roots), -_measure_harm_s(trouble)
+
+    return sorted(troubles, key=weigh)
+
+
+def _measure_harm_s(trouble: Trouble) -> float:
+    """Return the length of a trouble. Slowness counts half, as the member still takes part."""
+    return trouble.period.length_s / (2 if trouble.cause.traits.is_slowness else 1)
+
+
+def _find_tier(trouble: Trouble, roots: ByTime[Trouble]) -> _Tier:
+    period = trouble.period
+    underlying = [
+        root
+        for root in roots.find(period)
+        if (root.member == trouble.member or root.period.start_s <= period.start_s)
+        and root.period.overlap_s(period) >= min(period.length_s / 2, KEEPALIVE_S)
+    ]
+    if trouble.cause is Cause.NO_LEADER and trouble.injections:
+        return _Tier.STANDSTILL
+    if trouble.cause is Cause.SNAPSHOT and any(
+        root.period.start_s < period.start_s - KEEPALIVE_S for root in underlying
+    ):
+        return _Tier.EFFECT  # it needs the snapshot because of its earlier trouble
+    if trouble.cause is Cause.ELECTIONS and not underlying:
+        at_start = roots.find(Period(period.start_s, period.start_s))
+        if all(root.member != trouble.member for root in at_start):
+            return _Tier.CAUSE
+    return _TIERS[trouble.cause.traits.role]

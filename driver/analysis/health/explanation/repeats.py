@@ -1,0 +1,90 @@
+"""Decides which troubles only repeat what raftmon injected. Every command and page leaves those to the incidents."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+
+from raftmon.driver.analysis.health.causes import Cause, Role
+from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.explanation.condition import Assessment, find_course
+from raftmon.driver.analysis.health.explanation.trouble import Course, Trouble
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.incidents.record import Incident, PhaseKind
+from raftmon.setup.util.events import NodeDied
+
+_DEFECTS = (Cause.NO_ENTRIES, Cause.ALARM)
+"""These need the reader's attention even if raftmon provoked them, as does every operation that failed."""
+
+
+def find_repeats(assessment: Assessment) -> dict[Trouble, Incident | None]:
+    """Return the troubles that their faults and the incidents account for, each with its incident if it has one."""
+    traffic = assessment.traffic
+    repeats = {}
+    for trouble in assessment.troubles:
+        is_defect = trouble.cause in _DEFECTS or trouble.cause.traits.role is Role.OPERATION
+        if not trouble.injections or is_defect or find_crash(traffic, trouble):
+            continue
+        incidents = _select_incidents(trouble, assessment.incidents)
+        told = sorted(_list_told_periods(traffic, trouble, incidents))
+        if told and _measure_rest_s(find_extent(traffic, trouble), told) < traffic.stall_s:
+            repeats[trouble] = next(iter(incidents), None)
+    return repeats
+
+
+def find_extent(traffic: Traffic, trouble: Trouble) -> Period:
+    """Return a trouble's period. That of an ongoing one ends with the recording, and not with its last sign."""
+    if find_course(traffic, trouble) is Course.ONGOING:
+        return Period(trouble.period.start_s, traffic.period.end_s)
+    return trouble.period
+
+
+def find_crash(traffic: Traffic, trouble: Trouble) -> NodeDied | None:
+    """Return the crash that began a member's downtime. A fault may have provoked it, but did not intend it."""
+    if trouble.cause is not Cause.DEAD:
+        return None
+    for halt in traffic.run.log.downtimes:
+        if halt.node != trouble.member or not isinstance(halt.cause, NodeDied) or not halt.cause.exit_code:
+            continue
+        if traffic.to_period(halt.start_ns, halt.stop_ns).overlap_s(trouble.period) > 0:
+            return halt.cause
+    return None
+
+
+def _is_intended(trouble: Trouble) -> bool:
+    """Whether a trouble is the very thing that one of its faults does, as being down is for a kill."""
+    if trouble.is_logged:  # raftmon halted the node, also if that is only a step of its fault, as in an upgrade
+        return True
+    mechanisms = {each for cause in trouble.causes for each in cause.traits.mechanisms}
+    return trouble.cause is not Cause.MTU and any(mechanisms & fault.mechanisms for fault in trouble.injections)
+
+
+def _select_incidents(trouble: Trouble, incidents: Sequence[Incident]) -> list[Incident]:
+    """Return the incidents that a trouble's faults caused meanwhile, its members' first, and then the cluster's."""
+    names = {fault.name for fault in trouble.injections}
+    meanwhile = [each for each in incidents if each.measure_shared_ms(*trouble.period) and names & set(each.causes)]
+    own = [each for each in meanwhile if each.node in (None, *trouble.members)]
+    return sorted(own, key=lambda each: (each.node is None, -each.measure_shared_ms(*trouble.period)))
+
+
+def _list_told_periods(traffic: Traffic, trouble: Trouble, incidents: Sequence[Incident]) -> Iterator[Period]:
+    """Yield the times of which the reader knows already that the member was in this trouble."""
+    in_force = [traffic.to_period(each.periods[0].start_ns, each.periods[-1].stop_ns) for each in trouble.injections]
+    if _is_intended(trouble):
+        yield Period(-math.inf, min(in_force).start_s)  # a trouble is dated from the last sign of health
+        yield from in_force
+    for incident in incidents:
+        yield from (Period(each.start_s, each.end_s) for each in incident.phases if each.kind != PhaseKind.UNEXPLAINED)
+        if incident.at_least:  # it has no end, so only a member that never recovers from a healed fault is news
+            is_over = find_course(traffic, trouble) is not Course.ONGOING
+            yield Period(incident.end_s, math.inf if is_over else max(each.end_s for each in in_force))
+
+
+def _measure_rest_s(period: Period, covers: Sequence[Period]) -> float:
+    """Return the longest part of a period that none of some sorted periods covers."""
+    longest_s = 0.0
+    covered_s = period.start_s
+    for cover in covers:
+        longest_s = max(longest_s, min(cover.start_s, period.end_s) - covered_s)
+        covered_s = max(covered_s, cover.end_s)
+    return max(longest_s, period.end_s - covered_s)

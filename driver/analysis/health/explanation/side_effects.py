@@ -1,0 +1,93 @@
+"""Drops the troubles that another one produces. For example, a narrow link loses packets, and its member is late."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from raftmon.driver.analysis.health.causes import Cause, Role
+from raftmon.driver.analysis.health.columns.series import Period, to_delays
+from raftmon.driver.analysis.health.explanation.by_time import ByTime
+from raftmon.driver.analysis.health.explanation.sizes import find_least_delay_s, is_due_to_held_messages
+from raftmon.driver.analysis.health.explanation.trouble import Trouble
+from raftmon.driver.analysis.health.symptoms.signs import Sign
+from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S, START_S
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+
+_OF_LATE_TCP = (Cause.SLOW_LINK, Cause.PACKET_LOSS)  # what remains if nothing else explains it
+_SILENCING_LOSS = 0.15  # a link that loses a smaller share does not fall silent for seconds
+
+
+def drop_side_effects(traffic: Traffic, troubles: list[Trouble]) -> list[Trouble]:
+    """Return the troubles that no other explains."""
+    kept = []
+    causes = ByTime(each for each in troubles if each.is_logged)
+    for trouble in sorted(troubles, key=lambda each: (each.cause.traits.rank, -each.period.length_s)):
+        stays = trouble.cause.traits.role in (Role.OPERATION, Role.EFFECT) or trouble.cause is Cause.INJECTED
+        if stays or not _is_explained(traffic, trouble, causes):
+            is_on_link = trouble.symptom.sign is Sign.LATE_DELIVERIES and not traffic.is_from_monitor
+            kept.append(replace(trouble, causes=_OF_LATE_TCP) if is_on_link else trouble)
+            causes.add(trouble)
+    return kept
+
+
+def _is_explained(traffic: Traffic, effect: Trouble, causes: ByTime[Trouble]) -> bool:
+    """Whether other troubles of the member, or of its link, cover most of its waits or its period."""
+    near = [each for each in causes.find(effect.period.widen(RETRY_S)) if _concerns(each, effect)]
+    if any(each.cause is Cause.REMOVED_MEMBER for each in near):
+        return True  # it exits when it learns of that
+
+    fitting = (each for each in near if _has_kind(each, effect) and _has_size(traffic, each, effect))
+    times = effect.symptom.waits or to_delays([effect.period])
+    covered_s = sum(times.measure_cover_s(_find_reach(each, effect)) for each in fitting)
+    return covered_s > times.measure_cover_s(times.span) / 2
+
+
+def _concerns(cause: Trouble, effect: Trouble) -> bool:
+    """Whether two troubles meet at a member."""
+    reached = {*cause.members, cause.symptom.former_name} - {""}
+    if cause.cause is Cause.INJECTED or (cause.cause is Cause.MTU and effect.cause is Cause.PAUSED):
+        reached.update(cause.peers)  # a stuck stream silences both ends
+
+    concerned = {*effect.members, effect.symptom.witness}
+    if cause.cause is not effect.cause:
+        concerned.update(effect.symptom.link or ())
+    if effect.cause is Cause.NO_LEADER:
+        return True  # any member may be the one that a quorum lacks
+    return not reached.isdisjoint(concerned)
+
+
+def _has_kind(cause: Trouble, effect: Trouble) -> bool:
+    """Whether one kind of trouble can produce the other. What raftmon injected has no other cause."""
+    if effect.is_logged or not cause.cause.traits.explains:
+        return False
+    own = {each for each in effect.injections if each.mechanisms and effect.cause.traits.mechanisms}
+    if own and own.isdisjoint(cause.injections):
+        return False
+    if cause.cause is Cause.INJECTED and effect.symptom.sign in (Sign.SILENCE, Sign.ONLY_HEARTBEATS):
+        return False  # no rule on messages freezes a process, or keeps a leader from sending
+    return cause.cause.traits.rank <= effect.cause.traits.rank
+
+
+def _has_size(traffic: Traffic, cause: Trouble, effect: Trouble) -> bool:
+    """Whether a trouble is large enough to produce the other."""
+    if cause.cause is Cause.INJECTED:
+        return is_due_to_held_messages(traffic, effect.symptom)
+    if cause.cause is Cause.SLOW_LINK:
+        return cause.symptom.delay_s >= find_least_delay_s(effect.symptom)
+    if 0 < cause.symptom.loss < _SILENCING_LOSS:
+        return not effect.cause.traits.silences or effect.symptom.period.length_s < KEEPALIVE_S
+    return True
+
+
+def _find_reach(cause: Trouble, effect: Trouble) -> Period:
+    """Return the period in which a trouble has side effects. TCP and Raft take a while to recover."""
+    period = cause.period
+    if cause.cause is Cause.DEAD and period.overlap_s(effect.period) > -STALL_S:
+        if effect.cause.traits.is_slowness:  # Raft stops before the port closes, and resumes well after it has opened
+            return period.widen(RETRY_S)
+        if cause.is_logged and set(effect.injections) <= set(cause.injections):  # its new process has yet to listen
+            return Period(period.start_s - STALL_S, period.end_s + START_S)
+    if effect.cause is Cause.BEHIND and cause.cause.traits.silences and period.overlap_s(effect.period) > 0:
+        return Period(period.start_s - KEEPALIVE_S, period.end_s + max(period.length_s, RETRY_S))  # TCP backs off
+    longest_s = STALL_S if effect.cause is Cause.SLOW_LINK else KEEPALIVE_S
+    return period.widen(min(longest_s, period.length_s / 2))

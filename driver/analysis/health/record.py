@@ -1,0 +1,141 @@
+"""The findings that ``explain``, ``timeline``, the attached monitor's summary and the report show."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import asdict, dataclass, field, replace
+from enum import StrEnum
+from typing import Any, NamedTuple
+
+from raftmon.driver.analysis.health.causes import INDISTINGUISHABLE, Cause
+from raftmon.driver.analysis.incidents.record import Incident, tell_incidents
+from raftmon.driver.quantities import counted
+
+__all__ = ["INDISTINGUISHABLE", "NO_PROBLEM", "Cause", "Condition", "Diagnosis", "Finding", "Leadership"]
+
+NO_PROBLEM = "no problem found"
+WITHOUT_PACKETS = "the packets are missing, and messages that waited in TCP look like new ones"
+_MOST_INCIDENTS = 20
+_READING_COMMAND = re.compile(r"`raftmon (messages|timeline)\b")
+
+
+class Condition(StrEnum):
+    """The worst state of a cluster during a recording."""
+
+    HEALTHY = "healthy"
+    DEGRADED = "degraded"
+    NO_QUORUM = "no-quorum"
+    UNKNOWN = "unknown"
+
+
+class Leadership(NamedTuple):
+    """A time in which the rhythm of the packets shows a leader, and a follower if that answers."""
+
+    leader: str
+    follower: str | None
+    start_ns: int
+    end_ns: int
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A member's trouble. Times are on the clock of the message database."""
+
+    cause: Cause
+    member: str
+    start_ns: int
+    end_ns: int
+    symptom: str  # what happened, and when
+    reason: str  # the cause and its evidence
+    advice: str  # what to check next; empty for most injected faults
+    link: tuple[str, str] | None = None  # source and target, if the direction is known
+    alternatives: tuple[Cause, ...] = ()  # causes that would look the same in this recording
+    packets: tuple[int, ...] = ()  # numbered as in Wireshark
+    ongoing: bool = False  # it lasts until the recording ends
+    injected: str | None = None  # raftmon's faults and rules at that time; ``reason`` then begins with them
+    members: tuple[str, ...] = ()  # all that have this trouble, ``member`` first
+    time_of_day: str = ""  # of the period; empty for a cluster that raftmon ran
+    repeats_fault: bool = False  # the injected faults and the incidents tell all of it, so it is shown only on request
+
+    def to_json(self, zero_ns: int) -> dict[str, Any]:
+        """Return the fields, and the times in seconds after ``zero_ns``."""
+        return asdict(self) | {
+            "start_s": round((self.start_ns - zero_ns) / 1e9, 3),
+            "end_s": round((self.end_ns - zero_ns) / 1e9, 3),
+        }
+
+    def format_lines(self) -> list[str]:
+        """Return the symptom, and indented lines with the time, the cause and the advice."""
+        when = [f"  time: {self.time_of_day}"] if self.time_of_day else []
+        advice = [f"  next: {self.advice}"] if self.advice else []
+        return [self.symptom, *when, f"  cause: {self.reason}", *advice]
+
+
+@dataclass(frozen=True, slots=True)
+class Diagnosis:
+    """The condition of a cluster, and the findings of its recording, the most important first."""
+
+    findings: list[Finding] = field(default_factory=list)
+    examined: str = ""  # empty if the recording has no traffic between members
+    unseen: list[str] = field(default_factory=list)  # what this recording cannot show
+    zero_ns: int = 0  # the seconds in sentences count from here
+    is_skipped: bool = False  # because of the recording's size
+    condition: Condition = Condition.UNKNOWN
+    headline: str = ""  # states the condition; empty if nothing was examined
+    notes: list[str] = field(default_factory=list)  # remarks on what is no trouble
+    members: list[str] = field(default_factory=list)
+    leader: str | None = None  # at the end
+    heartbeat_s: float | None = None  # the measured interval
+    clusters: list[list[str]] = field(default_factory=list)  # the members of each
+    leaderships: list[Leadership] = field(default_factory=list)  # only if no message is decoded
+    incidents: list[Incident] = field(default_factory=list)
+
+    def select_findings(self, *, with_repeats: bool = False) -> list[Finding]:
+        """Return the findings to show."""
+        return [each for each in self.findings if with_repeats or not each.repeats_fault]
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the object that ``raftmon explain --findings --json`` prints."""
+        return {
+            "condition": self.condition,
+            "headline": self.headline,
+            "members": self.members,
+            "clusters": self.clusters,
+            "leader": self.leader,
+            "heartbeat_s": self.heartbeat_s,
+            "incidents": [incident.to_json() for incident in self.incidents],
+            "findings": [finding.to_json(self.zero_ns) for finding in self.findings],
+            "notes": self.notes,
+            "examined": self.examined,
+            "unseen": self.unseen,
+            "zero_ns": self.zero_ns,
+        }
+
+    def name_recording(self, arguments: str) -> Diagnosis:
+        """Return a copy whose advised commands read the recording with these quoted arguments, not the newest run.
+
+        A stored diagnosis has no path, because its folder may move.
+        """
+        findings = [
+            replace(finding, advice=_READING_COMMAND.sub(lambda command: f"{command[0]} {arguments}", finding.advice))
+            for finding in self.findings
+        ]
+        return replace(self, findings=findings)
+
+    def format_lines(self, *, with_repeats: bool = False, with_evidence: bool = False) -> list[str]:
+        """Return the condition, the incidents, the findings, the notes, what was examined, and what cannot be seen."""
+        lines = [self.headline] if self.headline else []
+        told = tell_incidents(self.incidents, _MOST_INCIDENTS)
+        for text in map(Incident.format_evidence, self.incidents) if with_evidence else told:
+            lines += ["", *text.split("\n")]
+        findings = self.select_findings(with_repeats=with_repeats)
+        for finding in findings:
+            lines += ["", *finding.format_lines()]
+        if self.findings or self.incidents:
+            lines.append("")
+        if repeats := len(self.findings) - len(findings):
+            lines.append(f"left out: {counted(repeats, 'finding')} of injected faults (`raftmon explain --findings`)")
+        lines += [f"note: {note}" for note in self.notes]
+        if self.examined:
+            lines.append(self.examined)
+        return lines + [f"not visible: {limit}" for limit in self.unseen]

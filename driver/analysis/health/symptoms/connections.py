@@ -1,0 +1,200 @@
+"""Detects connections that fail: a dead process, a firewall, resets, and a member that rejects its peer."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections import defaultdict
+from collections.abc import Iterator
+
+import numpy as np
+
+from raftmon.driver.analysis.health.columns.series import Period, merge_series
+from raftmon.driver.analysis.health.columns.tcp import Segments
+from raftmon.driver.analysis.health.members.roster import Link
+from raftmon.driver.analysis.health.symptoms.signs import Sign
+from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.visibility.timing import (
+    DRAIN_S,
+    KEEPALIVE_S,
+    MOMENT_S,
+    PROMPT_S,
+    RECURRENCE_S,
+    RETRY_S,
+    STALL_S,
+    START_S,
+)
+from raftmon.driver.analysis.health.visibility.traffic import STREAMS, Traffic
+from raftmon.monitor.packets.view import RST, SYN
+
+_MIN_ATTEMPTS = 3
+_LOSSY_SHARE = 0.1  # of retransmissions. Such a link may lose several dials in a row
+_CERTAIN_DIALS = 30  # a link that delivers anything does not lose so many in a row
+_TLS_CLOSE_BYTES = (23, 24, 31)  # an encrypted alert, by version and cipher
+_STRAY = 5  # one among so many new connections may end differently from the others
+_REJECTIONS = """
+    SELECT e.time_ns, e.packet AS last_packet, e.text, c.name, c.source_address, c.target_address
+    FROM events e JOIN channels c ON c.id = e.channel WHERE e.kind = 'refused' ORDER BY e.time_ns
+"""
+_ERRORS = {"cluster ID mismatch": Sign.CLUSTER_ID_ERROR, "removed": Sign.REMOVED_ERROR, "version": Sign.VERSION_ERROR}
+"""By the words in etcd's response. Its status is 412 for both a cluster ID and a version."""
+
+
+def find_refusals(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the periods in which a member's port refused a peer."""
+    for link, sent in traffic.links.items():
+        dials = sent[sent.is_dial]
+        is_accepted = np.isfinite(dials.acked_s)
+        for refused in dials[~is_accepted & np.isfinite(dials.reset_s)].split(RETRY_S, dials[is_accepted]):
+            is_lasting = len(refused) >= _MIN_ATTEMPTS and refused.period.length_s >= STALL_S / 2
+            if is_lasting and not _is_starting(traffic, link[1], refused.period):
+                yield from _classify_refusal(traffic, link, refused)
+
+
+def _is_starting(traffic: Traffic, member: str, period: Period) -> bool:
+    """Whether the member has yet to start for the first time, alone or with its cluster."""
+    life = traffic.signs_of_life[member]
+    if not life or life.period.start_s < period.start_s or period.length_s > START_S:
+        return False
+    is_new_peer = period.start_s > traffic.period.start_s + STALL_S or member == traffic.capture_point
+    is_new_cluster = bool(traffic.rhythms) and not traffic.find_leaders(Period(-np.inf, period.end_s - DRAIN_S))
+    return is_new_peer or is_new_cluster
+
+
+def _classify_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterator[Symptom]:
+    dialler, member = link
+    period = refused.period
+    port = int(refused.port[0])
+
+    # A process that shuts down closes its port first, and writes for a little longer.
+    life = traffic.signs_of_life[member]
+    later_half = Period(period.start_s + period.length_s / 2, period.end_s - DRAIN_S)
+    onset = Period(period.start_s - KEEPALIVE_S, period.end_s - MOMENT_S)
+    closed = traffic.find_exit((member, dialler), onset)
+    sent = traffic.links[link].during(later_half)
+    alive = life.during(later_half) or sent[sent.is_new_data & (sent.wait_s < STALL_S)]  # it still has a connection
+    has_exited = len(closed) >= STREAMS and period.length_s < START_S and period.end_s < traffic.period.end_s - PROMPT_S
+    if alive and not has_exited:
+        if period.length_s >= KEEPALIVE_S:
+            yield Symptom(
+                Sign.REFUSES_WHILE_RUNNING,
+                period,
+                refused.cite(),
+                member=member,
+                link=link,
+                port=port,
+                proof=alive.first_packet,
+            )
+    elif closed:
+        yield Symptom(
+            Sign.REFUSES_AFTER_EXIT,
+            period,
+            refused.cite(),
+            member=member,
+            peers=(dialler,),
+            port=port,
+            proof=closed.first_packet,
+        )
+    elif life.during(onset):
+        yield Symptom(Sign.REFUSES_WITHOUT_EXIT, period, refused.cite(), link=link, port=port)
+    else:
+        yield Symptom(Sign.REFUSES_IN_SILENCE, period, refused.cite(), member=member, peers=(dialler,), port=port)
+
+
+def find_filtered_ports(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the periods in which a port did not respond, although other connections of the same hosts worked."""
+    for (dialler, member), sent in traffic.links.items():
+        dials = sent[sent.is_dial]
+        is_ignored = np.isinf(dials.acked_s) & np.isinf(dials.reset_s)
+        for ignored in dials[is_ignored].split(RETRY_S, dials[~is_ignored]):
+            others = sent.during(ignored.period)
+            working = others[others.is_new_data & (others.wait_s < STALL_S / 2)]
+            repeats = others[others.is_repeat & (others.size > 0) & (others.port != ignored.port[0])]
+            is_lasting = working and working.period.length_s >= ignored.period.length_s / 3
+            may_be_chance = len(repeats) > _LOSSY_SHARE * len(working) and len(ignored) < _CERTAIN_DIALS
+            if may_be_chance or not is_lasting:
+                continue  # the link loses the packets of other ports too
+            if ignored.is_repeat.sum() >= 2 and working.count_ticks(STALL_S) >= max(2, ignored.period.length_s / 3):
+                yield Symptom(
+                    Sign.PORT_IGNORES, ignored.period, ignored.cite(), link=(dialler, member), port=int(ignored.port[0])
+                )
+
+
+def find_failing_dials(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the links on which many new connections failed, in whichever way."""
+    for link, sent in traffic.links.items():
+        dials = sent[sent.is_dial & sent.is_new & (sent.time_s < traffic.period.end_s - STALL_S)]
+        for run in dials[np.isinf(dials.acked_s)].split(RETRY_S):
+            life = traffic.signs_of_life[link[1]]
+            if life and life.period.start_s > run.period.end_s:
+                continue  # it has yet to start
+            if run.count_ticks(STALL_S) >= RETRY_S and len(run) >= len(dials.during(run.period)) / _STRAY:
+                yield Symptom(Sign.DIALS_FAIL, run.period, run.cite(), link=link)
+
+
+def find_resets(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the periods in which open connections between two running members were reset again and again."""
+    for link in traffic.links:
+        if link > link[::-1]:
+            continue
+        resets = merge_series(_select_aborts(traffic, direction) for direction in (link, link[::-1]))
+        for run in resets.split(RECURRENCE_S):
+            dials = [traffic.links[each].during(run.period) for each in (link, link[::-1])]
+            closed = sum(
+                np.count_nonzero(each.is_dial & (each.closed_s - each.time_s < STALL_S) & np.isinf(each.reset_s))
+                for each in dials
+            )
+            if closed >= max(_STRAY * len(run), 2 * run.period.length_s):
+                continue
+            if run.count_ticks(STALL_S) >= _MIN_ATTEMPTS and run.period.length_s >= KEEPALIVE_S:
+                yield Symptom(Sign.RESETS, run.period, run.cite(), link=link, is_directed=False)
+
+
+def _select_aborts(traffic: Traffic, link: Link) -> Segments:
+    """Return the resets that ended a working connection, unless their sender was closing others or was down."""
+    sent = traffic.links[link]
+    resets = sent[sent.has(RST) & (sent.time_s == sent.closed_s)]
+    if not resets:
+        return resets
+
+    received = traffic.links[link[::-1]]
+    refused = received[received.is_dial & np.isinf(received.acked_s)]
+    resets = resets[~np.isin(resets.flow ^ 1, refused.flow)]
+    is_down = refused.time_s.searchsorted(resets.time_s + STALL_S) > refused.time_s.searchsorted(
+        resets.time_s - STALL_S
+    )
+
+    # A host that gave up on a stalled connection resets it when its packets arrive again.
+    stalled = received[
+        received.is_repeat & np.isinf(received.acked_s) & (received.reset_s - received.time_s > MOMENT_S)
+    ]
+    unanswered = sent[sent.is_new_data & (np.minimum(sent.acked_s, sent.closed_s) - sent.time_s >= STALL_S)]
+    abandoned = np.concatenate([stalled.flow ^ 1, unanswered.flow[unanswered.acked_s >= unanswered.closed_s]])
+    for cut in traffic.run.log.sender_cuts:  # no packet shows that these stalled
+        if "->".join(link) in cut.links or "->".join(link[::-1]) in cut.links:
+            since_cut = sent.during(traffic.to_period(cut.start_ns, None))
+            older_flows = np.setdiff1d(since_cut.flow, since_cut.flow[since_cut.has(SYN)])
+            abandoned = np.append(abandoned, older_flows)
+
+    # So does one that closes a connection of TLS while the peer's farewell is unread.
+    farewells = [each.flow[np.isin(each.size, _TLS_CLOSE_BYTES) & (each.content > 0)] // 2 for each in (sent, received)]
+    is_orderly = np.isin(resets.flow // 2, np.concatenate(farewells))
+    return resets[~is_down & ~is_orderly & ~np.isin(resets.flow, abandoned)]
+
+
+def find_rejections(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the periods in which a member answered a peer's requests with an error."""
+    rejections: dict[tuple[str, str, str], list[sqlite3.Row]] = defaultdict(list)
+    for row in traffic.database.execute(_REJECTIONS):
+        # A stream's messages flow from the server, all others towards it.
+        ends = (row["source_address"], row["target_address"])
+        client, server = ends[::-1] if row["name"] in ("message", "msgapp") else ends
+        dialler = traffic.network.roster.find_name(client, listens=False)
+        rejections[dialler, traffic.network.roster.find_name(server, listens=True), row["text"]].append(row)
+
+    for (dialler, listener, text), rows in rejections.items():
+        sign = next((sign for words, sign in _ERRORS.items() if words in text), Sign.OTHER_ERROR)
+        for run in traffic.to_series(rows).during(traffic.period).split(RECURRENCE_S):
+            if sign is Sign.OTHER_ERROR and run.count_ticks(STALL_S) < RETRY_S:
+                continue  # members learn of a new peer at different times
+            member = dialler if sign is Sign.REMOVED_ERROR else ""
+            yield Symptom(sign, run.period, run.cite(), member=member, link=(dialler, listener), stated=text)

@@ -1,0 +1,203 @@
+"""Measures for how long a member owed a peer a message. ``waits.py`` decides why, and ``lateness.py`` if it matters."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import IntEnum, auto
+
+import numpy as np
+
+from raftmon.driver.analysis.health.columns.replication import Messages
+from raftmon.driver.analysis.health.columns.series import (
+    LOWER_QUARTILE,
+    Column,
+    Delays,
+    Period,
+    Series,
+    merge_series,
+    quantile,
+)
+from raftmon.driver.analysis.health.members.roster import Link
+from raftmon.driver.analysis.health.visibility.rhythm import (
+    EARLIEST_REPLY,
+    KEEPALIVE_EVERY_S,
+    Rhythm,
+    measure_interval_s,
+)
+from raftmon.driver.analysis.health.visibility.sight import Sight
+from raftmon.driver.analysis.health.visibility.timing import BURST_S, HANDOVER_SHARE, MOMENT_S, RETRY_S
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+
+_OVERDUE_BEATS = 1.5  # a heartbeat is missing after so many intervals
+_MIN_IGNORED = 6  # requests. Only etcd is known to answer each
+_PROBE_BYTES = range(91, 200)  # GET /raft/probing, with or without TLS
+
+
+class Debt(IntEnum):
+    """What a member owes."""
+
+    REPLY = auto()  # a follower: any reply to a heartbeat or an entry
+    ACK = auto()  # a follower: the acknowledgement of an entry, after it has synced that
+    HEARTBEAT = auto()  # a leader: any message within its heartbeat interval
+    COMMIT = auto()  # a leader: its next message after it has sent and synced an entry
+    PROBE = auto()  # any member: the response to a probe, or a keepalive. Neither waits for the disk
+
+
+@dataclass(frozen=True)
+class Debts(Delays):
+    """The times until a member sent what it owed, without the link's usual round trip."""
+
+    debt: Column  # see ``Debt``
+    is_writing: Column  # the member had an entry to sync
+
+
+def measure_debts(traffic: Traffic, link: Link) -> list[Debts]:
+    """Return what a link's source owed to its target."""
+    parts = []
+    for rhythm in traffic.rhythms:
+        if (rhythm.follower, rhythm.leader) == link and Sight.RESPONSE_TERMS in traffic.sight:
+            entries = _arrive(traffic, rhythm, rhythm.entries)
+            acks = _make_debts(Debt.ACK, entries, _find_acks_s(traffic, rhythm, rhythm.entries), is_writing=True)
+            parts += [_measure_replies(traffic, rhythm), acks]
+        elif (rhythm.leader, rhythm.follower) == link and traffic.is_etcd and rhythm.replies:
+            parts += [_measure_heartbeats(traffic, rhythm), _measure_commits(traffic, rhythm)]
+    if traffic.is_etcd and link in traffic.links:
+        parts += [_measure_probes(traffic, link), *_measure_keepalives(traffic, link)]
+    return parts
+
+
+def _make_debts(debt: Debt, starts: Series, ends_s: Column, *, is_writing: Column | bool) -> Debts:
+    """Return the debts that have an end."""
+    count = len(starts)
+    delays_s = np.maximum(ends_s - starts.time_s, 0)
+    debts = Debts(starts.time_s, starts.packet, delays_s, np.full(count, debt, np.uint8), np.full(count, is_writing))
+    return debts[np.isfinite(ends_s)]
+
+
+def _arrive(traffic: Traffic, rhythm: Rhythm, requests: Series) -> Series:
+    """Return the requests at the earliest times at which their replies can pass the capture point."""
+    trips_s = traffic.measure_trips_s((rhythm.leader, rhythm.follower), requests.time_s)
+    return Series(np.maximum.accumulate(requests.time_s + EARLIEST_REPLY * trips_s), requests.packet)
+
+
+def _find_acks_s(traffic: Traffic, rhythm: Rhythm, entries: Series) -> Column:
+    """Return when a follower acknowledged each entry. Under TLS, its next reply has to stand for that."""
+    if rhythm.replication and isinstance(entries, Messages):
+        return rhythm.replication.find_ack_times(entries.index)
+    return rhythm.replies.find_next_s(_arrive(traffic, rhythm, entries).time_s)
+
+
+def _measure_replies(traffic: Traffic, rhythm: Rhythm) -> Debts:
+    """Measure from the first request after each reply to the next reply."""
+    requests = _arrive(traffic, rhythm, merge_series((rhythm.beats, rhythm.entries)))
+    next_s = rhythm.replies.find_next_s(requests.time_s)
+    replies_s, first, ignored = np.unique(next_s, return_index=True, return_counts=True)
+    requests = requests[first]
+    replies_s[np.isinf(replies_s)] = rhythm.requests.period.end_s
+
+    entries = _arrive(traffic, rhythm, rhythm.possible_entries)
+    last_entry = entries.time_s.searchsorted(requests.time_s + BURST_S)
+    if rhythm.replication:
+        is_writing = np.append(-np.inf, _find_acks_s(traffic, rhythm, rhythm.entries))[last_entry] > requests.time_s
+    else:  # an entry that arrived during the previous wait is written during this one
+        since_s = np.minimum(requests.time_s - MOMENT_S, requests.find_previous_s(requests.time_s))
+        is_writing = np.append(-np.inf, entries.time_s)[last_entry] >= since_s
+    is_writing[:1] = True  # as far as is known
+    debts = _make_debts(Debt.REPLY, requests, replies_s, is_writing=is_writing)
+    if traffic.is_etcd:
+        return debts
+    return debts[(ignored >= _MIN_IGNORED) & bool(rhythm.replies)]
+
+
+def _measure_heartbeats(traffic: Traffic, rhythm: Rhythm) -> Debts:
+    """Measure the silences of a leader that lack a heartbeat."""
+    requests = traffic.requests[rhythm.leader]
+    interval_s = measure_interval_s(rhythm.beats)
+    overdue_s = _OVERDUE_BEATS * interval_s if interval_s else traffic.stall_s
+    last = requests.during(rhythm.requests.period.widen(BURST_S))
+    last = last[np.minimum(requests.find_next_s(last.time_s), traffic.period.end_s) - last.time_s > overdue_s]
+    ends_s = np.array([_find_end_of_silence_s(traffic, rhythm, float(start_s)) for start_s in last.time_s])
+
+    # A write begins with its append. Anything else may have begun up to an interval after the last message.
+    is_writing = rhythm.possible_entries.find_next_s(last.time_s - 2 * BURST_S) <= last.time_s
+    starts = Series(last.time_s + ~is_writing * (interval_s or 0) / 2, last.packet)
+    return _make_debts(Debt.HEARTBEAT, starts, ends_s, is_writing=is_writing)
+
+
+def _find_end_of_silence_s(traffic: Traffic, rhythm: Rhythm, start_s: float) -> float:
+    """Return when a leader next sent a message in any role. Infinity if it owed none, as it had ceased to lead."""
+    leader = rhythm.leader
+    end_s = traffic.requests[leader].find_after_s(start_s)
+    if end_s - start_s < HANDOVER_SHARE * traffic.stall_s:
+        return end_s
+
+    around = Period(start_s, start_s).widen(traffic.stall_s / 2)
+    if not rhythm.replies.during(around) or traffic.has_stopped_leading(leader, start_s):
+        return np.inf
+    for other in (each for each in traffic.rhythms if each.leader != leader):
+        replaced_s = other.requests.find_after_s(around.start_s)
+        if replaced_s - start_s < HANDOVER_SHARE * traffic.stall_s:
+            return np.inf
+        if other.follower == leader:
+            end_s = min(end_s, other.replies.find_after_s(start_s))
+        elif not traffic.shows_link(leader, other.leader):
+            end_s = min(end_s, replaced_s)
+    return min(end_s, traffic.find_next_message_s(leader, start_s + MOMENT_S))
+
+
+def _measure_commits(traffic: Traffic, rhythm: Rhythm) -> Debts:
+    """Measure the syncs of etcd's leader. It sends an entry, and then nothing until it has synced that.
+
+    Its silence shows a sync only if a message falls due meanwhile: the commit index, or a heartbeat.
+    """
+    entries, requests = rhythm.entries, traffic.requests[rhythm.leader]
+    majority_s = _find_majority_s(traffic, rhythm)
+    if rhythm.replication:
+        commit_s = traffic.commits.find_times(rhythm.replication.appends.index)
+    else:
+        commit_s = requests.find_next_s(majority_s)
+    next_s = requests.find_next_s(entries.time_s + BURST_S / 3)
+    beat_s = rhythm.beats.find_previous_s(entries.time_s + BURST_S / 3) + (measure_interval_s(rhythm.beats) or 0)
+
+    is_beat_late = (entries.time_s < beat_s) & (beat_s + BURST_S < next_s)
+    is_commit_late = (majority_s + BURST_S < commit_s) & ~is_beat_late
+    starts = Series(np.where(is_commit_late, majority_s, entries.time_s), entries.packet)
+    ends_s = np.where(is_commit_late, commit_s, np.minimum(next_s, commit_s))
+    is_shown = is_beat_late | is_commit_late | (ends_s - entries.time_s < BURST_S)
+    is_shown &= ends_s <= np.minimum(rhythm.requests.period.end_s + BURST_S, entries.time_s + traffic.stall_s)
+    return _make_debts(Debt.COMMIT, starts[is_shown], ends_s[is_shown], is_writing=True)
+
+
+def _find_majority_s(traffic: Traffic, rhythm: Rhythm) -> Column:
+    """Return when the commit of each entry can pass the capture point. Infinity if too few followers are visible."""
+    needed = max(len(traffic.members) // 2, 1)
+    acks_s = [np.full(len(rhythm.entries), np.inf)] * needed
+    for each in traffic.rhythms:
+        if each.leader == rhythm.leader and each.requests.during(rhythm.requests.period):
+            back_s = traffic.measure_trips_s((each.follower, each.leader), rhythm.entries.time_s)
+            acks_s.append(_find_acks_s(traffic, each, rhythm.entries) + EARLIEST_REPLY * back_s)
+    return np.asarray(np.sort(acks_s, axis=0)[needed - 1])
+
+
+def _measure_probes(traffic: Traffic, link: Link) -> Debts:
+    sent, received = traffic.links[link], traffic.links[link[::-1]]
+    probes = received[
+        received.is_new_data & np.isin(received.port, traffic.network.ports) & np.isin(received.size, _PROBE_BYTES)
+    ]
+    responses = sent[sent.is_new_data & np.isin(sent.flow, probes.flow ^ 1)]
+    ends_s = np.full(len(probes), np.inf)
+    for row, (time_s, flow) in enumerate(zip(probes.time_s, probes.flow, strict=True)):
+        later = responses.during(Period(time_s, time_s + RETRY_S))
+        ends_s[row] = later.time_s[later.flow == flow ^ 1].min(initial=np.inf)
+    arrivals = Series(probes.time_s + traffic.measure_trips_s(link[::-1], probes.time_s), probes.packet)
+    return _make_debts(Debt.PROBE, arrivals, ends_s, is_writing=False)
+
+
+def _measure_keepalives(traffic: Traffic, link: Link) -> Iterator[Debts]:
+    for stream, _ in traffic.streams[link]:
+        gaps_s = np.diff(stream.time_s)
+        every_s = max(KEEPALIVE_EVERY_S, quantile(gaps_s, LOWER_QUARTILE))  # --raft-read-timeout lengthens it
+        rows = np.flatnonzero(gaps_s > every_s - BURST_S)
+        due = Series(stream.time_s[rows] + every_s, stream.packet[rows + 1])
+        yield _make_debts(Debt.PROBE, due, stream.time_s[rows + 1], is_writing=False)

@@ -1,0 +1,175 @@
+"""Detects repeated elections, timers that differ, failed transfers, and times without a leader."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from raftmon.driver.analysis.health.columns.series import MEDIAN, Citation, Period, Series, merge_series, quantile
+from raftmon.driver.analysis.health.symptoms.signs import Sign
+from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.visibility.rhythm import Rhythm, measure_interval_s
+from raftmon.driver.analysis.health.visibility.timing import (
+    HANDOVER_SHARE,
+    KEEPALIVE_S,
+    MOMENT_S,
+    PROMPT_S,
+    RETRY_S,
+    STALL_S,
+    START_S,
+)
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+
+_MIN_CAMPAIGNS = 3  # a failover with a split vote takes two
+_CAMPAIGNS_WITHIN_S = 30.0
+_MISSED_CAMPAIGNS = 2.5  # a random timeout varies by a factor of two, so a longer pause ends a series
+_ALONE_SHARE = 0.8  # of all requests for votes
+_PUNCTUAL_BEATS = 1.2  # the longest time between two punctual heartbeats, in intervals
+_RARE_HEARTBEAT_S = 0.95  # the default election timeout, less the error of the measurement
+_FAILOVER_BEATS = 25  # an election timeout is 10 to 20 heartbeats
+_REDIALS_PER_S = 10  # at least. etcd dials each of two failed streams every 100 ms
+_EVEN_DIALS_PER_S = 0.7  # less than one heartbeat per second
+_TRANSFER_CONTEXT = b"CampaignTransfer"
+
+
+def find_repeated_elections(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the members that campaigned again and again. The split votes of a failover do not count."""
+    requests = [row for row in traffic.select_campaigns() if row["context"] != _TRANSFER_CONTEXT]
+    everyone = traffic.to_series(requests)
+    for member in sorted({row["source"] for row in requests}):
+        sent = traffic.to_series([row for row in requests if row["source"] == member])
+        for run in _split_campaigns(traffic, member, sent):
+            period = run.period
+            rounds = run.count_ticks(STALL_S)
+            if rounds < _MIN_CAMPAIGNS or period.length_s < 2 * STALL_S:
+                continue
+
+            leaders = [traffic.find_leaders(Period(time_s - STALL_S / 2, time_s)) - {member} for time_s in run.time_s]
+            opposed = [min(each) for each in leaders if each]
+            is_alone = len(sent.during(period)) >= _ALONE_SHARE * len(everyone.during(period))
+            evidence = sent.during(period.widen(PROMPT_S)).cite()
+            if len(opposed) >= _MIN_CAMPAIGNS:
+                yield Symptom(Sign.CAMPAIGNS_AGAINST_LEADER, period, evidence, member=member, peers=(opposed[0],))
+            elif (is_alone and rounds > _MIN_CAMPAIGNS) or rounds >= 2 * _MIN_CAMPAIGNS:
+                yield Symptom(Sign.CAMPAIGNS, period, evidence, member=member)
+
+
+def _split_campaigns(traffic: Traffic, member: str, requests: Series) -> Iterator[Series]:
+    """Yield each series of a member's campaigns. The end of a leader's process begins another: that is a failover."""
+    campaigns = requests[np.diff(requests.time_s // PROMPT_S, prepend=-np.inf) > 0]
+    usual_s = quantile(np.diff(campaigns.time_s), MEDIAN)
+    pause_s = min(max(_MISSED_CAMPAIGNS * usual_s, 4 * STALL_S), _CAMPAIGNS_WITHIN_S)
+
+    last_requests = []
+    for each in traffic.rhythms:
+        end_s = each.requests.period.end_s
+        life = traffic.signs_of_life.get(each.leader)
+        if each.leader != member and life and not life.during(Period(end_s + STALL_S / 2, end_s + 2 * STALL_S)):
+            last_requests.append(each.requests[-1:])
+    return campaigns.split(pause_s, merge_series(last_requests))
+
+
+def find_rare_heartbeats(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield a heartbeat interval that reaches etcd's default election timeout."""
+    if traffic.beat_s >= _RARE_HEARTBEAT_S:
+        yield Symptom(Sign.RARE_HEARTBEATS, traffic.period, usual_s=traffic.beat_s)
+
+
+def find_short_timeouts(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the followers that asked for votes between two punctual heartbeats."""
+    for rhythm in traffic.rhythms:
+        interval_s = measure_interval_s(rhythm.beats)
+        if interval_s is None or not (campaigns := _select_campaigns(traffic, rhythm, interval_s)):
+            continue
+        before_s = rhythm.beats.find_previous_s(campaigns.time_s)
+        after_s = rhythm.beats.find_next_s(campaigns.time_s)
+        silent_s = campaigns.time_s - rhythm.requests.find_previous_s(campaigns.time_s)
+        was_answered = rhythm.replies.find_next_s(before_s) < campaigns.time_s
+        is_early = (after_s - before_s < _PUNCTUAL_BEATS * interval_s) & was_answered & (silent_s > interval_s / 2)
+        is_early |= np.isinf(before_s) & (after_s - traffic.period.start_s < interval_s) & (interval_s >= STALL_S)
+        if (early := campaigns[is_early]) and (interval_s >= STALL_S / 2 or len(early) >= _MIN_CAMPAIGNS):
+            period = rhythm.requests.period.join(early.period)
+            yield Symptom(
+                Sign.CAMPAIGNS_BETWEEN_HEARTBEATS,
+                period,
+                early.cite(),
+                member=rhythm.follower,
+                peers=(rhythm.leader,),
+                usual_s=interval_s,
+            )
+
+
+def _select_campaigns(traffic: Traffic, rhythm: Rhythm, interval_s: float) -> Series:
+    """Return a follower's requests for votes. Under TLS, these are its messages that follow and precede a silence."""
+    if traffic.replications:
+        rows = traffic.select_campaigns()
+        link = (rhythm.follower, rhythm.leader)
+        return traffic.to_series(
+            [row for row in rows if (row["source"], row["target"]) == link and row["context"] != _TRANSFER_CONTEXT]
+        )
+
+    sent = rhythm.replies
+    is_alone = (
+        sent.time_s - merge_series((sent, rhythm.requests)).find_previous_s(sent.time_s) > HANDOVER_SHARE * STALL_S
+    )
+    is_ignored = rhythm.requests.find_next_s(sent.time_s) - sent.time_s > MOMENT_S / 2
+    return sent[is_alone & is_ignored & (interval_s >= STALL_S)]
+
+
+def find_failed_transfers(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the leadership transfers after which the chosen member did not lead."""
+    for message in traffic.select_messages("MsgTimeoutNow", "MsgTransferLeader"):
+        is_order = message["kind"] == "MsgTimeoutNow"
+        leader, member = (message["source"], message["target"]) if is_order else (message["target"], message["source"])
+        start_s = traffic.to_seconds(message["time_ns"])
+        period = Period(start_s, start_s + STALL_S)  # then the leader gives up
+        if not member or period.end_s > traffic.period.end_s or member in traffic.find_leaders(period):
+            continue
+
+        # A leader that hands over in order to shut down may not see its successor.
+        if not traffic.find_leaders(Period(start_s + STALL_S / 2, start_s + RETRY_S)) - {member}:
+            continue
+
+        votes = [row for row in traffic.select_messages("MsgVote", during=period) if row["source"] == member]
+        sign = Sign.TRANSFER_LOST if votes else Sign.TRANSFER_IGNORED
+        yield Symptom(
+            sign, period, Citation(message["last_packet"]), member=member, peers=(leader,), stated=message["kind"]
+        )
+
+
+def find_missing_leaders(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the periods, longer than a failover, without a leader. One member's capture speaks only for that member."""
+    for gap in traffic.list_vacancies(max(KEEPALIVE_S, _FAILOVER_BEATS * traffic.beat_s)):
+        if _is_first_election(traffic, gap):
+            continue
+        if here := traffic.capture_point:
+            candidates = {*_list_lasting_candidates(traffic, gap), *_list_leaderless_diallers(traffic, here, gap)}
+            yield Symptom(Sign.NO_LEADER_HERE, gap, member=here, others=tuple(sorted(candidates - {here})))
+        else:
+            yield Symptom(Sign.NO_LEADER, gap, member=traffic.members[0], others=tuple(traffic.members[1:]))
+
+
+def _list_lasting_candidates(traffic: Traffic, gap: Period) -> Iterator[str]:
+    """Yield the members that asked for votes for most of a period, and so had no leader either."""
+    requests = traffic.select_campaigns(gap)
+    for member in traffic.members:
+        own = traffic.to_series([row for row in requests if row["source"] == member])
+        if own.count_ticks(STALL_S) >= _MIN_CAMPAIGNS and own.period.length_s > gap.length_s / 2:
+            yield member
+
+
+def _list_leaderless_diallers(traffic: Traffic, here: str, gap: Period) -> list[str]:
+    """Return all peers if they redial a member equally often. A leader would also dial for each heartbeat."""
+    received = {link[0]: sent.during(gap) for link, sent in traffic.links.items() if link[1] == here}
+    rates = [np.count_nonzero(sent.is_dial & sent.is_new) / gap.length_s for sent in received.values()]
+    is_even = len(rates) > 1 and min(rates) >= _REDIALS_PER_S and np.ptp(rates) < _EVEN_DIALS_PER_S
+    return list(received) if is_even and traffic.is_etcd else []
+
+
+def _is_first_election(traffic: Traffic, gap: Period) -> bool:
+    """Whether the recording begins with the start of a cluster that soon has a leader."""
+    starts_s = [life.period.start_s for life in traffic.signs_of_life.values() if life]
+    last_start_s = max(starts_s, default=gap.start_s)
+    is_first = gap.start_s == traffic.period.start_s and gap.end_s < traffic.period.end_s
+    return is_first and last_start_s > gap.start_s + STALL_S / 2 and gap.end_s <= last_start_s + START_S

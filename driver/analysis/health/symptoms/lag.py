@@ -1,0 +1,100 @@
+"""Detects members that stay behind their leader."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import numpy as np
+
+from raftmon.driver.analysis.health.columns.series import Period, Series, merge_series
+from raftmon.driver.analysis.health.members.roster import Link
+from raftmon.driver.analysis.health.symptoms.signs import Sign
+from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+from raftmon.driver.analysis.health.visibility.timing import CATCH_UP_S, KEEPALIVE_S, STALL_S
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+
+_NO_ENTRIES_S = 3.0  # a leader that probes a follower sends an append sooner
+_BACK_OFF_S = 11.0  # hashicorp/raft waits up to 10.24 s before it tries a follower again
+
+
+def find_stuck_learners(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the learners that were still behind at the end. The recording must show them join."""
+    end_s = traffic.period.end_s
+    for (change, member), added_s in traffic.member_changes.items():
+        ended = (traffic.member_changes.get((later, member), -np.inf) for later in ("add_node", "remove_node"))
+        if change != "add_learner" or max(ended) >= added_s or member not in traffic.matches:
+            continue
+
+        offers = [each.requests for each in traffic.replications if each.follower == member]
+        match = traffic.matches[member]
+        is_behind = not match or match.at(end_s) < traffic.commits.at(end_s - STALL_S)
+        if not offers or not is_behind:
+            continue
+
+        commits = traffic.commits.during(Period(added_s, end_s))
+        in_time = commits[match.find_times(commits.index) - commits.time_s < STALL_S]
+        period = Period(in_time.period.end_s if in_time else offers[0].period.start_s, end_s)
+        if period.length_s >= CATCH_UP_S:
+            yield Symptom(Sign.LEARNER_BEHIND, period, offers[0].cite(), member=member)
+
+
+def find_starved_followers(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the followers that answered heartbeats and were behind at the end, and yet got no append."""
+    for replication in traffic.replications:
+        member, leader, requests = replication.follower, replication.leader, replication.requests
+        appends = requests[~requests.is_heartbeat]
+        match = traffic.matches[member].at(traffic.period.end_s)
+        lacking_s = float(traffic.commits.find_times(np.array([match + 1]))[0])
+        period = Period(max(lacking_s, (appends or requests[:1]).period.end_s), requests.period.end_s)
+        if not match or period.length_s < max(_NO_ENTRIES_S, 2 * traffic.stall_s):
+            continue
+
+        heartbeats = requests.during(period)
+        is_answering = not replication.responses.find_gaps(period, traffic.silence_s)
+        snapshots = [row for row in traffic.select_messages("MsgSnap") if row["target"] == member]
+        awaits_snapshot = any((row["snapshot_index"] or 0) > match for row in snapshots)
+        is_last = period.end_s >= traffic.period.end_s - traffic.stall_s or period.length_s >= _BACK_OFF_S
+        if not (is_answering and is_last) or awaits_snapshot or traffic.is_sending_bulk((leader, member), period):
+            continue
+
+        yield Symptom(Sign.ONLY_HEARTBEATS, period, heartbeats.cite(), member=member, link=(leader, member))
+
+
+def find_stragglers(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the followers that lacked committed entries for seconds."""
+    for replication in traffic.replications:
+        member, term = replication.follower, replication.requests.period
+        link = (replication.leader, member)
+        commits = traffic.commits.during(term)
+        acked_s = np.minimum(traffic.matches[member].find_times(commits.index), term.end_s)
+        is_late = acked_s - commits.time_s >= KEEPALIVE_S
+        for late in commits[is_late].split(np.inf, commits[~is_late]):
+            period = Period(late.period.start_s, float(acked_s[commits.index.searchsorted(late.index[-1])]))
+            if period.length_s >= CATCH_UP_S and traffic.matches[member]:
+                yield from classify_lag(traffic, Sign.LACKS_ENTRIES, link, period, late)
+
+
+def find_silent_members(traffic: Traffic) -> Iterator[Symptom]:
+    """Yield the members that keep connections to the leader, and exchange no Raft message with it."""
+    for (member, leader), sent in traffic.links.items():
+        own = [each for each in traffic.rhythms if (each.leader, each.follower) == (leader, member)]
+        if not {member, leader} <= set(traffic.members) or (own and traffic.replications):
+            continue
+        exchanged = merge_series(messages for each in own for messages in (each.requests, each.replies))
+        for term in traffic.requests[leader].split(traffic.silence_s):
+            for gap in exchanged.find_gaps(term.period, traffic.silence_s):
+                meanwhile = sent.during(gap)
+                is_lasting = gap.length_s >= CATCH_UP_S or gap.end_s >= traffic.period.end_s - STALL_S
+                if is_lasting and meanwhile and meanwhile.period.length_s >= gap.length_s / 2:
+                    yield from classify_lag(traffic, Sign.NO_MESSAGES, (leader, member), gap, meanwhile)
+
+
+def classify_lag(traffic: Traffic, sign: Sign, link: Link, period: Period, events: Series) -> Iterator[Symptom]:
+    """Yield a follower's lag, unless it is getting a snapshot. A decoded snapshot has its own detector."""
+    leader, member = link
+    is_decoded = any(row["target"] == member for row in traffic.select_messages("MsgSnap"))
+    sees_all = traffic.run.is_own_cluster and bool(traffic.replications)  # then other bulk data is posted appends
+    if not (traffic.is_etcd and traffic.is_sending_bulk(link, period)) or (sees_all and not is_decoded):
+        yield Symptom(sign, period, events.cite(), member=member, witness=leader)
+    elif not is_decoded:
+        yield Symptom(Sign.SNAPSHOT_FLOWS, period, member=member, link=link)

@@ -1,0 +1,106 @@
+"""Reads a recording into one ``Traffic`` per cluster."""
+
+from __future__ import annotations
+
+import itertools
+
+from raftmon.driver.analysis.account.bursts import IS_RAFT_GROUP
+from raftmon.driver.analysis.health.columns.headers import HeaderReader
+from raftmon.driver.analysis.health.columns.replication import read_replications
+from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.members.names import KnownNames
+from raftmon.driver.analysis.health.members.network import Network, read_network, split_into_clusters
+from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT
+from raftmon.driver.analysis.health.visibility.formation import find_formation_ns
+from raftmon.driver.analysis.health.visibility.run import read_run
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.messages.source import MessageSource
+from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.raft.database.query import read_meta
+
+_TIMES = "SELECT (SELECT MIN(time_ns) FROM messages), (SELECT MAX(time_ns) FROM messages)"
+_GROUPS = f"SELECT grp FROM states WHERE {IS_RAFT_GROUP} GROUP BY grp ORDER BY MAX(commit_index) DESC"
+_LEAD_IN_S = 0.2  # before a run's first operation or fault; it has the last heartbeats of the healthy cluster
+
+
+def read_clusters(source: MessageSource) -> list[Traffic]:
+    """Return the traffic of each cluster. The list is empty if the recording has none between members."""
+    database = source.connection
+    meta = read_meta(database)
+    zero_utc_ns = source.zero_ns + meta.get("wall_offset_ns", 0)
+
+    packets = iter(()) if source.capture is None else read_capture(source.capture)
+    first = list(itertools.islice(packets, 1))
+    reader = HeaderReader(zero_utc_ns)
+    names = KnownNames(database, source.names)
+    network = read_network(itertools.chain(first, packets), reader, names, meta.get("ports", ()))
+    period = _find_period(source, network)
+    if period is None:
+        return []
+
+    groups = [name for (name,) in database.execute(_GROUPS)] or [""]
+    replications = read_replications(database, groups[0], source.zero_ns, period)
+    pairs = [*network.links, *((each.leader, each.follower) for each in replications)]
+    everyone = {member for pair in pairs for member in pair}
+    clusters = [everyone]
+    absent = {}
+    if source.folder is None:
+        namesakes = [(member, names.shorten(member)) for member in everyone]
+        clusters = split_into_clusters([*pairs, *namesakes, network.roster.unpaired]) or clusters
+        seen = set(map(names.shorten, everyone))
+        absent = {name: address for address, name in source.names.items() if name not in seen}
+
+    systems = {system for (system,) in database.execute("SELECT DISTINCT system FROM channels")}
+    return [
+        Traffic(
+            database=database,
+            groups=groups,
+            zero_ns=source.zero_ns,
+            zero_utc_ns=zero_utc_ns,
+            period=period,
+            network=network.select(members, period),
+            replications=[each for each in replications if each.leader in members],
+            foreign=everyone - members,
+            listed_learners=reader.learners,
+            peer_urls={(reader.to_endpoint(code).host, urls): seen for (code, urls), seen in reader.peer_urls.items()},
+            named=set(source.names.values()),
+            absent=absent if members is clusters[0] else {},
+            run=read_run(source),
+            is_etcd="etcd" in systems or ETCD_PEER_PORT in network.ports,
+            is_from_monitor=any("->" in packet.interface for packet in first),
+            capture=source.capture,
+        )
+        for members in clusters
+    ]
+
+
+def _find_period(source: MessageSource, network: Network) -> Period | None:
+    """Return the time of the recording, without that in which the cluster was starting."""
+    tables = (*network.links.values(), *network.undelivered.values())
+    times_s = [time_s for rows in tables if rows for time_s in rows.period]
+    times_ns = source.connection.execute(_TIMES).fetchone()
+    times_s += [(time_ns - source.zero_ns) / 1e9 for time_ns in times_ns if time_ns is not None]
+    if not times_s:
+        return None
+    period = Period(min(times_s), max(times_s))
+    if source.folder is None or source.began_ns is None:
+        return period
+
+    faults_ns = [fault.get("start_ns") for fault in RunFolder(source.folder).results().get("faults", ())]
+    start_ns = min([source.began_ns, *(time_ns + source.run_offset_ns for time_ns in faults_ns if time_ns)])
+    start_s = (start_ns - source.zero_ns) / 1e9 - _LEAD_IN_S
+    if start_s < period.start_s and (formed_s := _find_formation_s(source, network)):  # an attached monitor came first
+        start_s = formed_s
+    return Period(start_s, period.end_s) if period.start_s < start_s < period.end_s else period
+
+
+def _find_formation_s(source: MessageSource, network: Network) -> float | None:
+    """Return when a new cluster got its first leader, unless rules may have put that off."""
+    members = {member for link in network.links for member in link}
+    formed_ns = find_formation_ns(source.connection, len(members))
+    if formed_ns is None:
+        return None
+    formed_s = (formed_ns - source.zero_ns) / 1e9
+    has_dropped = any(rows and rows.period.start_s < formed_s for rows in network.undelivered.values())
+    return None if has_dropped else formed_s

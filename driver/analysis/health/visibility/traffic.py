@@ -1,0 +1,392 @@
+"""What a recording shows of one cluster. The detectors examine nothing else."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Set
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from raftmon.driver.analysis.account.reading import read_waits_ns
+from raftmon.driver.analysis.health.columns.payloads import Content, Sighting
+from raftmon.driver.analysis.health.columns.replication import Progress, Replication, merge_progress
+from raftmon.driver.analysis.health.columns.series import LOWER_QUARTILE, Column, Delays, Period, Series, merge_series
+from raftmon.driver.analysis.health.columns.tcp import Segments
+from raftmon.driver.analysis.health.members.network import Network
+from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER, Link
+from raftmon.driver.analysis.health.visibility.holds import HeldMessages, read_held_messages
+from raftmon.driver.analysis.health.visibility.rhythm import (
+    Rhythm,
+    Stream,
+    infer_rhythms,
+    list_streams,
+    measure_interval_s,
+    read_rhythm,
+)
+from raftmon.driver.analysis.health.visibility.run import Run
+from raftmon.driver.analysis.health.visibility.sight import Sight, find_capture_gaps
+from raftmon.driver.analysis.health.visibility.timing import (
+    DEFAULT_HEARTBEAT_S,
+    DRAIN_S,
+    KEEPALIVE_S,
+    MOMENT_S,
+    PROMPT_S,
+    STALL_S,
+)
+from raftmon.monitor.packets.view import ACK, FIN
+from raftmon.monitor.raft.database.query import read_meta
+from raftmon.setup.util.events import RunStarted
+
+STREAMS = 4
+"""Between two members of etcd. A process that ends closes at least that many connections at once."""
+_STALL_BEATS = 2.5  # a silence of so many intervals lacks two heartbeats
+_STEADY_TICKS_PER_S = 4  # more than keepalives and probes cause
+_MIN_ACKS = 10  # so many acknowledgements show that data arrives which the capture lacks
+_BULK_BYTES = 20_000  # more than a handshake and a posted message
+_BULK_SEGMENT_BYTES = 500
+_COUNTER_BITS = 32  # above them, an index may hold an epoch, as in ZooKeeper
+_JUST_BEFORE_S = 0.01  # a member that recovers catches up at once
+
+
+@dataclass(frozen=True)
+class Traffic:
+    """The segments and messages between members in ``period``. Seconds count from ``zero_ns``."""
+
+    database: sqlite3.Connection
+    groups: list[str]  # of Raft. Only the first is examined, which is the busiest
+    zero_ns: int  # on the clock of the database
+    zero_utc_ns: int
+    period: Period
+    network: Network
+    replications: list[Replication]
+    listed_learners: dict[str, float]  # see ``HeaderReader.learners``
+    peer_urls: dict[tuple[str, str], Sighting]  # by a host and the URLs that it states as its own
+    foreign: Set[str]  # the members of the recording's other clusters
+    named: Set[str]  # by the user or the run
+    absent: dict[str, str]  # the address of each member that the user named, and that has no packet
+    run: Run
+    is_etcd: bool  # some detectors rely on the order in which etcd syncs and sends
+    is_from_monitor: bool  # the monitor records a packet before a rule drops or delays it
+    capture: Path | None = None
+
+    @property
+    def links(self) -> dict[Link, Segments]:
+        """The segments of each link and its reverse."""
+        return self.network.links
+
+    @cached_property
+    def members(self) -> list[str]:
+        """The names of the members that appear in the recording."""
+        pairs = [*self.links, *((each.leader, each.follower) for each in self.replications)]
+        return sorted({member for pair in pairs for member in pair} - {UNKNOWN_PEER, *self.network.roster.strangers})
+
+    @cached_property
+    def sight(self) -> Sight:
+        """What the recording shows."""
+        facts = {
+            Sight.ETCD: self.is_etcd,
+            Sight.BOTH_DIRECTIONS: self._has_both_directions(),
+            Sight.PAIRED: not self.network.roster.unpaired,
+            Sight.MESSAGES: bool(self.replications),
+            Sight.RESPONSE_TERMS: not any(each.termless_responses for each in self.replications),
+            Sight.ONE_GROUP: len(self.groups) == 1,
+            Sight.TLS: self.is_encrypted,
+            Sight.TCPDUMP: not self.is_from_monitor,
+            Sight.PROCESS_LOG: bool(self.run.log.select(RunStarted)),
+        }
+        return Sight(sum(sight.value for sight, holds in facts.items() if holds))
+
+    @cached_property
+    def gaps(self) -> list[Period]:
+        """The periods that the capture missed."""
+        return find_capture_gaps(self.links.values(), self.period)
+
+    @cached_property
+    def freezes(self) -> list[Period]:
+        """The periods in which the whole run stood still. No member is to blame for its silence in them."""
+        return [self.to_period(*each) for each in self.run.freezes]
+
+    def is_in_gap(self, period: Period) -> bool:
+        """Whether the capture missed most of a period, or the run stood still for most of it."""
+        return sum(max(gap.overlap_s(period), 0) for gap in (*self.gaps, *self.freezes)) > period.length_s / 2
+
+    def shows_link(self, one: str, other: str) -> bool:
+        """Whether the packets between two members pass the capture point."""
+        return self.capture_point in (None, one, other)
+
+    @cached_property
+    def held_messages(self) -> list[HeldMessages]:
+        """The messages that raftmon's rules held back."""
+        if self.links and not self.is_from_monitor:
+            return []
+        return list(read_held_messages(self.database, self.zero_ns, self.run.injections))
+
+    def _has_both_directions(self) -> bool:
+        """Whether the recording has replies too. If it has only one host's packets, its peers may all be silent."""
+        if any(self.round_trips.values()):
+            return True
+        acks = sum(int(np.sum((sent.flags == ACK) & (sent.size == 0))) for sent in self.links.values())
+        return acks < _MIN_ACKS
+
+    @cached_property
+    def capture_point(self) -> str | None:
+        """The member on which the capture was taken: the only member that is on all links."""
+        common = [member for member in self.members if all(member in link for link in self.links)]
+        may_be_partial = not self.is_from_monitor or (self.is_etcd and not self.run.log.events)
+        return common[0] if len(common) == 1 and may_be_partial else None
+
+    @cached_property
+    def is_encrypted(self) -> bool:
+        """Whether TLS hides the messages between the members."""
+        records = [Content.TLS_HANDSHAKE, Content.TLS_DATA]
+        return not self.replications and any(np.isin(sent.content, records).any() for sent in self.links.values())
+
+    @cached_property
+    def rhythms(self) -> list[Rhythm]:
+        """The exchanges between leaders and followers. If no message is decoded, etcd's packets show them."""
+        if self.replications or not self.is_etcd:
+            return [read_rhythm(replication) for replication in self.replications]
+        return infer_rhythms(self.network)
+
+    @cached_property
+    def requests(self) -> dict[str, Series]:
+        """The appends and heartbeats of each member to all its followers."""
+        return {
+            name: merge_series(each.requests for each in self.rhythms if each.leader == name)
+            for name in self.signs_of_life
+        }
+
+    @cached_property
+    def streams(self) -> dict[Link, list[Stream]]:
+        """The streams on which the source of each link writes."""
+        return {link: list(list_streams(self.network, link)) for link in self.links}
+
+    @cached_property
+    def heartbeat_s(self) -> float | None:
+        """The longest heartbeat interval of a leader, or None if none keeps a regular interval."""
+        return max(
+            filter(None, (measure_interval_s(each.beats) for each in self.rhythms if each.replies)), default=None
+        )
+
+    @cached_property
+    def stall_s(self) -> float:
+        """The shortest silence that is a trouble at this cluster's heartbeat interval."""
+        return max(STALL_S, _STALL_BEATS * self.beat_s)
+
+    @property
+    def beat_s(self) -> float:
+        """The measured heartbeat interval, or else etcd's default."""
+        return self.heartbeat_s or DEFAULT_HEARTBEAT_S
+
+    @property
+    def silence_s(self) -> float:
+        """A silence of this length lacks both heartbeats and a keepalive."""
+        return max(KEEPALIVE_S, self.stall_s)
+
+    @property
+    def ending(self) -> Period:
+        """The last part of the recording in which each running member must appear."""
+        return Period(self.period.end_s - self.silence_s, self.period.end_s)
+
+    @cached_property
+    def last_leader(self) -> str | None:
+        """The member that was seen to lead when the recording ended."""
+        signs = [(each.leader, self.select_signs_of_leading(each).during(self.ending)) for each in self.rhythms]
+        latest = [(seen.period.end_s, leader) for leader, seen in signs if seen]
+        return max(latest)[1] if latest else None
+
+    def select_signs_of_leading(self, rhythm: Rhythm) -> Series:
+        """Return the follower's replies. In its own capture, requests count instead: the others may well answer."""
+        return rhythm.requests if rhythm.follower == self.capture_point else rhythm.replies
+
+    def list_vacancies(self, least_s: float) -> list[Period]:
+        """Return the periods without a sign of a leader, if the recording would show one."""
+        signs = merge_series(map(self.select_signs_of_leading, self.rhythms))
+        if self.is_etcd and self.members:
+            return signs.find_gaps(self.period, least_s)
+        if signs and self.heartbeat_s:  # its Raft group may be created later
+            return signs.find_gaps(Period(signs.period.start_s, self.period.end_s), least_s)
+        return []
+
+    @cached_property
+    def writes(self) -> dict[Link, Series]:
+        """The packets that only a running process causes: new data and new connections."""
+        return {
+            link: Series(sent.time_s, sent.packet)[sent.is_new_data | (sent.is_new & sent.is_dial)]
+            for link, sent in self.links.items()
+        }
+
+    @cached_property
+    def signs_of_life(self) -> dict[str, Series]:
+        """The ``writes`` of each member to all its peers."""
+        return {
+            member: merge_series(writes for link, writes in self.writes.items() if link[0] == member)
+            for member in (*self.members, UNKNOWN_PEER, *self.network.roster.strangers)
+        }
+
+    @cached_property
+    def round_trips(self) -> dict[Link, Delays]:
+        """TCP's round trips between the capture point and the target of each link."""
+        return {
+            link: Delays(sent.time_s, sent.packet, sent.round_trip_s)[~np.isnan(sent.round_trip_s)]
+            for link, sent in self.links.items()
+        }
+
+    @cached_property
+    def commits(self) -> Progress:
+        """The highest commit index that a leader has announced."""
+        return merge_progress([(each.requests, each.requests.commit) for each in self.replications])
+
+    @cached_property
+    def matches(self) -> dict[str, Progress]:
+        """The highest entry that each member is known to have."""
+        matches = {}
+        for member in self.members:
+            parts: list[tuple[Series, Any]] = []
+            for each in self.replications:
+                if each.leader == member:
+                    parts.append((each.requests, np.maximum(each.requests.index, each.requests.commit)))
+                elif each.follower == member:
+                    parts.append((each.responses, each.responses.index))
+                    if self.is_etcd:  # its heartbeats announce no more than the follower has
+                        parts.append((each.requests, each.requests.commit * each.requests.is_heartbeat))
+            matches[member] = merge_progress(parts)
+        return matches
+
+    @cached_property
+    def member_changes(self) -> dict[tuple[str, str], float]:
+        """When each (change, member) was first sent. The changes are ``add_node``, ``add_learner``, ``remove_node``."""
+        names = read_meta(self.database).get("names", {})
+        query = """
+            SELECT e.detail, e.key, MIN(m.time_ns) FROM entries e CROSS JOIN messages m ON m.id = e.message
+            WHERE e.operation = 'conf_change' AND m.kind = 'MsgApp' GROUP BY 1, 2 ORDER BY 3
+        """
+        changes = {("add_learner", names.get(ident, ident)): at_s for ident, at_s in self.listed_learners.items()}
+        for change, ident, time_ns in self.database.execute(query):
+            changes[change, names.get(ident, ident)] = self.to_seconds(time_ns)
+        return changes
+
+    def to_seconds(self, time_ns: int) -> float:
+        """Return a time of the message database as seconds after ``zero_ns``."""
+        return (time_ns - self.zero_ns) / 1e9
+
+    def to_ns(self, period: Period) -> tuple[int, int]:
+        """Return a period's ends on the clock of the message database."""
+        return self.zero_ns + round(period.start_s * 1e9), self.zero_ns + round(period.end_s * 1e9)
+
+    def to_period(self, start_ns: int, stop_ns: int | None) -> Period:
+        """Return a period of the message database in seconds. Without ``stop_ns``, it ends with the recording."""
+        return Period(self.to_seconds(start_ns), self.period.end_s if stop_ns is None else self.to_seconds(stop_ns))
+
+    def select_messages(self, *kinds: str, during: Period | None = None) -> list[sqlite3.Row]:
+        """Return the messages of some rare kinds, in the order of time."""
+        query = f"""
+            SELECT * FROM messages WHERE kind IN ({",".join("?" * len(kinds))}) AND grp = ? AND source IS NOT NULL
+            AND time_ns BETWEEN ? AND ? ORDER BY time_ns
+        """
+        rows = self.database.execute(query, (*kinds, self.groups[0], *self.to_ns(during or self.period)))
+        return [row for row in rows if row["source"] not in self.foreign]
+
+    def select_campaigns(self, during: Period | None = None) -> list[sqlite3.Row]:
+        """Return the requests for votes that were written when they were seen. The others show no election then."""
+        requests = self.select_messages("MsgPreVote", "MsgVote", during=during)
+        waits_ns = read_waits_ns(self.database, self.capture, self.run.log) if requests else {}
+        return [row for row in requests if row["last_packet"] not in waits_ns]
+
+    def find_oldest_campaign_s(self, during: Period) -> float | None:
+        """Return since when the requests for votes that were seen in a period can have waited. None if none did."""
+        requests = self.select_messages("MsgVote", during=during)
+        waits_ns = read_waits_ns(self.database, self.capture, self.run.log) if requests else {}
+        late = (row for row in requests if row["last_packet"] in waits_ns)
+        return min((self.to_seconds(row["time_ns"] - waits_ns[row["last_packet"]]) for row in late), default=None)
+
+    def find_next_message_s(self, member: str, after_s: float) -> float:
+        """Return when a member next sent a Raft message, or else when the recording ends."""
+        query = "SELECT time_ns FROM messages WHERE time_ns > ? AND +source = ? ORDER BY time_ns LIMIT 1"
+        row = self.database.execute(query, (self.zero_ns + round(after_s * 1e9), member)).fetchone()
+        return self.period.end_s if row is None else self.to_seconds(row[0])
+
+    def to_series(self, messages: list[sqlite3.Row]) -> Series:
+        """Return the times and packets of rows with ``time_ns`` and ``last_packet``."""
+        times_s = [self.to_seconds(message["time_ns"]) for message in messages]
+        return Series(np.array(times_s), np.array([message["last_packet"] for message in messages]))
+
+    def find_leaders(self, period: Period) -> set[str]:
+        """Return the members that sent appends or heartbeats in a period."""
+        return {each.leader for each in self.rhythms if each.requests.during(period)}
+
+    def find_next_reply_s(self, member: str, after_s: float) -> float:
+        """Return when a member next answered a leader, or was answered as one. Infinity if it never did."""
+        own = (each for each in self.rhythms if member in (each.follower, each.leader))
+        return min((each.replies.find_after_s(after_s) for each in own), default=np.inf)
+
+    def has_stopped_leading(self, leader: str, at_s: float) -> bool:
+        """Whether a leader fell silent at a later term or without a quorum. One that stalls wakes up as leader."""
+        silence = Period(at_s, self.find_next_message_s(leader, at_s + MOMENT_S))
+        votes = self.select_messages("MsgPreVote", "MsgVote", "MsgPreVoteResp", during=silence)
+        if any(row["source"] == leader for row in votes):
+            return True
+        terms = [
+            each.term for each in self.replications if each.leader == leader and each.requests.period.start_s <= at_s
+        ]
+        around = Period(at_s - MOMENT_S, at_s + self.beat_s)
+        messages = self.select_messages("MsgAppResp", "MsgVote", during=around) if terms else ()
+        return any(row["target"] == leader and row["term"] > max(terms) for row in messages)
+
+    def find_exit(self, link: Link, period: Period) -> Segments:
+        """Return the FINs with which a link's source fell silent. A kernel sends them for a process that ends."""
+        life = self.signs_of_life[link[0]].during(period)
+        sent = self.links[link].during(Period(life.period.end_s - DRAIN_S, period.end_s) if life else period)
+        return sent[sent.has(FIN) & sent.is_new]
+
+    def measure_network_s(self, link: Link, period: Period, share: float = LOWER_QUARTILE) -> float:
+        """Return a quantile of a link's ``round_trips``. The upper quantiles include TCP's delayed acknowledgements."""
+        return self.round_trips[link].during(period).quantile(share) if link in self.links else 0.0
+
+    def measure_trips_s(self, link: Link, times_s: Column) -> Column:
+        """Return for each time the shortest of a link's ``round_trips`` in that second, or the last before it."""
+        trips = self.round_trips.get(link)
+        if not trips:
+            return np.zeros(len(times_s))
+        seconds, first = np.unique(np.floor(trips.time_s), return_index=True)
+        return np.asarray(np.minimum.reduceat(trips.delay_s, first)[seconds[1:].searchsorted(times_s, "right")])
+
+    def is_sending_bulk(self, link: Link, period: Period) -> bool:
+        """Whether a large transfer, such as a snapshot, still flows at the end of a period on a dialled connection."""
+        if link not in self.links:
+            return False
+        sent = self.links[link].during(period)
+        large = sent[sent.is_new & (sent.size >= _BULK_SEGMENT_BYTES) & np.isin(sent.port, self.network.ports)]
+        is_bulk = np.bincount(large.flow, large.size)[large.flow] >= _BULK_BYTES
+        return bool(large[is_bulk].during(Period(period.end_s - KEEPALIVE_S, period.end_s)))
+
+    def find_host(self, member: str) -> str:
+        """Return a member's IP address for a command, or its name if it is never dialled."""
+        return self.network.listeners[member].host if member in self.network.listeners else member
+
+    def has_steady_peer(self, member: str, other: str, period: Period) -> bool:
+        """Whether a member exchanges heartbeats with a peer besides ``other``. With TLS, their rate shows that."""
+        for each in self.replications:
+            pair = (each.leader, each.follower)
+            if member in pair and other not in pair and each.responses.during(period):
+                return True
+        return not self.replications and any(
+            writes.during(period).count_ticks() >= _STEADY_TICKS_PER_S * period.length_s
+            for (source, target), writes in self.writes.items()
+            if target == member and source != other
+        )
+
+    def measure_lag(self, member: str, time_s: float) -> int:
+        """Return how many committed entries a member lacked. 0 if that is not visible, or they were under way."""
+        leaders = self.find_leaders(Period(time_s - STALL_S, time_s))
+        if member not in self.matches or self.capture_point not in (None, member, *leaders):
+            return 0
+        match = self.matches[member].at(time_s - _JUST_BEFORE_S)
+        if Sight.RESPONSE_TERMS not in self.sight or not match or match >= self.commits.at(time_s - PROMPT_S):
+            return 0
+        commit = self.commits.at(time_s)
+        return commit - match if commit >> _COUNTER_BITS == match >> _COUNTER_BITS else 0

@@ -1,0 +1,145 @@
+"""Writes the diagnosis of a recording, with what was examined and what is not visible."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from raftmon.driver.analysis.health.explanation.condition import Assessment
+from raftmon.driver.analysis.health.explanation.repeats import find_repeats
+from raftmon.driver.analysis.health.explanation.trouble import Trouble
+from raftmon.driver.analysis.health.record import Condition, Diagnosis, Leadership
+from raftmon.driver.analysis.health.visibility.sight import Sight
+from raftmon.driver.analysis.health.visibility.timing import RETRY_S
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.words.fields import collect_fields
+from raftmon.driver.analysis.health.words.findings import describe_symptom, write_finding, write_remarks
+from raftmon.driver.analysis.health.words.headline import write_headline
+from raftmon.driver.analysis.health.words.quantities import format_period, format_time_of_day
+from raftmon.driver.analysis.incidents.record import Incident
+from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
+from raftmon.setup.util.numeric_order import sort_numerically
+
+_WORST_FIRST = (Condition.NO_QUORUM, Condition.DEGRADED, Condition.UNKNOWN, Condition.HEALTHY)
+_ONLY_IN_MESSAGES = "alarms, lag, clocks, elections, snapshots, learners, transfers, and why a peer is rejected"
+_MOST_OUTSIDERS = 5
+
+
+def write_diagnosis(clusters: list[Assessment]) -> Diagnosis:
+    """Return the diagnosis of one or more clusters. The worst gives its condition, its leader and its heartbeat."""
+    clusters = sorted(clusters, key=lambda each: _WORST_FIRST.index(each.condition))
+    worst, *others = clusters
+    traffic = worst.traffic
+
+    repeats = {trouble: incident for each in clusters for trouble, incident in find_repeats(each).items()}
+    findings = [
+        write_finding(each.traffic, trouble, repeats_fault=trouble in repeats)
+        for each in clusters
+        for trouble in each.troubles
+    ]
+
+    headline = write_headline(worst, repeats)
+    if others:
+        headline += f" The capture has {len(clusters)} clusters, and this one is {enumerated(worst.members)}."
+    notes = [f"another cluster is {enumerated(each.members)}: {write_headline(each, repeats)}" for each in others]
+    notes += [note for each in clusters for note in _list_notes(each)]
+    return Diagnosis(
+        findings=findings,
+        incidents=[incident for each in clusters for incident in _add_remarks(each, repeats)],
+        examined=_describe_examined(clusters),
+        unseen=list(dict.fromkeys(limit for each in clusters for limit in _list_unseen(each.traffic))),
+        zero_ns=traffic.zero_ns,
+        condition=worst.condition,
+        headline=headline,
+        notes=list(dict.fromkeys(notes)),
+        members=[member for each in clusters for member in each.members],
+        leader=traffic.last_leader and traffic.network.roster.names.shorten(traffic.last_leader),
+        heartbeat_s=traffic.heartbeat_s and float(f"{traffic.heartbeat_s:.2g}"),
+        clusters=[each.members for each in clusters],
+        leaderships=[leadership for each in clusters for leadership in _list_leaderships(each.traffic)],
+    )
+
+
+def _add_remarks(assessment: Assessment, repeats: Mapping[Trouble, Incident | None]) -> Iterator[Incident]:
+    for incident in assessment.incidents:
+        own = [each for each in assessment.troubles if repeats.get(each) is incident]
+        yield replace(incident, remarks=write_remarks(assessment.traffic, own))
+
+
+def _list_leaderships(traffic: Traffic) -> Iterator[Leadership]:
+    if traffic.replications:
+        return
+    for each in traffic.rhythms:
+        for requests in each.requests.split(traffic.stall_s):
+            period = requests.period
+            if period.length_s >= traffic.stall_s and traffic.select_signs_of_leading(each).during(period):
+                follower = each.follower if each.replies.during(period) else None
+                yield Leadership(each.leader, follower, *traffic.to_ns(period))
+
+
+def _list_notes(assessment: Assessment) -> Iterator[str]:
+    traffic = assessment.traffic
+    roster = traffic.network.roster
+    for symptom in {(each.sign, each.member, each.link): each for each in assessment.notes}.values():
+        yield describe_symptom(symptom, collect_fields(traffic, symptom, symptom.member))
+    for alias in roster.aliases:
+        yield f"{alias} counts as a second address of {roster.name_host(alias)}: one only dials, and one only listens."
+    if roster.outsiders:
+        hosts = sorted(roster.outsiders)
+        if len(hosts) > _MOST_OUTSIDERS:
+            hosts[_MOST_OUTSIDERS:] = ["others"]
+        connections = counted(sum(roster.outsiders.values()), "connection")
+        yield f"not examined: {connections} to a peer port from {enumerated(hosts)}, as of a sidecar or a health check."
+
+
+def _describe_examined(clusters: list[Assessment]) -> str:
+    traffics = [each.traffic for each in clusters]
+    first = traffics[0]
+    members = sort_numerically(
+        {first.network.roster.names.shorten(member) for each in traffics for member in each.members}
+    )
+    parts = [f"examined: {first.period.length_s:.1f} s of {enumerated(members) or 'traffic'}"]
+    if time_of_day := format_time_of_day(first, first.period):
+        parts.append(time_of_day)
+    if packets := sum(len(sent) for each in traffics for sent in each.links.values()):
+        parts.append(f"{counted(packets, 'packet')} for failed connections, loss, delay and pauses")
+    replications = [replication for each in traffics for replication in each.replications]
+    if messages := sum(len(each.requests) + len(each.responses) for each in replications):
+        parts.append(f"{counted(messages, 'Raft message')} for slow disks, lag, elections and snapshots")
+    return "; ".join(parts)
+
+
+def _list_unseen(traffic: Traffic) -> Iterator[str]:
+    sight = traffic.sight
+    roster = traffic.network.roster
+    if Sight.TLS in sight:
+        yield f"{_ONLY_IN_MESSAGES}, because TLS hides the Raft messages"
+    elif Sight.MESSAGES not in sight:
+        yield "slow disks and lag, because no append or heartbeat was decoded"
+    elif Sight.RESPONSE_TERMS not in sight:
+        yield "slow disks and lag, because this system's responses state no term"
+    elif not any(each.appends for each in traffic.replications):
+        yield "slow disks, narrow links and the MTU, because no entry was replicated"
+
+    if not traffic.links:
+        yield "the network and the processes, because the packets are missing: give the capture itself"
+    elif Sight.BOTH_DIRECTIONS not in sight:
+        yield "loss and delay, because no packet is acknowledged: capture both directions"
+    if Sight.PAIRED not in sight:
+        callers, listeners = (
+            enumerate_nodes(roster.strangers),
+            enumerate_nodes(roster.unpaired - roster.strangers),
+        )
+        yield f"the leader and slow members, because {callers} cannot be paired with {listeners}"
+    if traffic.gaps:
+        longest = format_period(traffic, max(traffic.gaps, key=lambda gap: gap.length_s))
+        more = f" and {counted(len(traffic.gaps) - 1, 'shorter gap')}" if len(traffic.gaps) > 1 else ""
+        yield f"the time {longest}{more}, because the capture has no packet although TCP went on"
+    for freeze in traffic.freezes:
+        yield f"the time {format_period(traffic, freeze)}, because the whole run stood still"
+    if here := traffic.capture_point:
+        yield f"the links between other members, because the capture has only those of {roster.names.shorten(here)}"
+    if Sight.ONE_GROUP not in sight:
+        yield "the Raft messages of other groups than the busiest"
+    if traffic.period.length_s < RETRY_S and Sight.TCPDUMP in sight:
+        yield "problems that develop slowly, because the capture is short (capture for 30 s)"

@@ -1,0 +1,184 @@
+"""Writes the first line: the condition, who is in trouble, whether that is over, and who leads."""
+
+from __future__ import annotations
+
+import itertools
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+
+from raftmon.driver.analysis.health.causes import Cause
+from raftmon.driver.analysis.health.explanation.condition import Assessment, Doubt, LostQuorum, find_course
+from raftmon.driver.analysis.health.explanation.trouble import Course, Trouble
+from raftmon.driver.analysis.health.record import NO_PROBLEM, WITHOUT_PACKETS
+from raftmon.driver.analysis.health.visibility.sight import Sight
+from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.words.quantities import format_delay, format_period
+from raftmon.driver.quantities import enumerate_nodes, enumerated
+
+_MOST_NAMED = 3
+_TLS_HIDES = "TLS hides lag, wrong clocks and most alarms"
+_OF_A_PATH = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cause.ONE_WAY_LOSS, Cause.MTU)
+_DOUBTS = {
+    Doubt.ONE_DIRECTION: "the capture has only one direction",
+    Doubt.UNPAIRED: "members dial from other addresses than those on which they listen, so their traffic cannot be "
+    "paired. Give each member both addresses, as in --node NAME=ADDRESS,ADDRESS",
+    Doubt.NO_LEADER: "no heartbeat or append is recognized at the end, so there is no evidence of a leader",
+    Doubt.SHORT: "the capture lasts only {length_s:.1f} s",
+    Doubt.TWO_MEMBERS: "only {members} are seen. A host that has been off for a while gets no packets: name all "
+    "members with --node, and capture ICMP too",
+    Doubt.NO_PACKETS: "the packets are missing, so failing connections cannot be seen",
+}
+
+
+def write_headline(assessment: Assessment, repeats: Collection[Trouble]) -> str:
+    """Return the first line for one cluster. Of the ``repeats``, it names only the faults."""
+    traffic = assessment.traffic
+    injected = _name_injections(assessment)
+    cause = f", after {injected}" if injected else ""
+    if lost := assessment.lost_quorum:
+        named = _list_troubles(traffic, [each for each in lost.troubles or assessment.troubles if each not in repeats])
+        state = f"no quorum: {_describe_lost_quorum(assessment, lost)}{named and ': '}{named}{cause}"
+    elif named := _list_troubles(traffic, [each for each in assessment.troubles if each not in repeats]):
+        state = f"degraded: {named}{cause}"
+    elif assessment.troubles:
+        state = f"degraded: {injected}"
+    elif assessment.incidents:
+        return f"degraded: clients had outages{cause or ', and no member shows a trouble'}."
+    elif assessment.doubt:
+        doubt = _DOUBTS[assessment.doubt].format(
+            length_s=traffic.period.length_s, members=enumerated(assessment.members)
+        )
+        return f"condition not known: {doubt}."
+    else:
+        return _describe_health(traffic)
+
+    sentences = [f"{state}.", _describe_course(assessment)]
+    if traffic.last_leader:
+        sentences.append(f"At the end, {_describe_leader(traffic)}.")
+    elif not assessment.lost_quorum:
+        sentences.append(_describe_missing_leader(traffic))
+    if not traffic.links:
+        sentences.append(f"This may name the wrong member, because {WITHOUT_PACKETS}.")
+    if traffic.is_encrypted and not assessment.lost_quorum:
+        sentences.append(f"{_TLS_HIDES}.")
+    return " ".join(filter(None, sentences))
+
+
+def _name_members(traffic: Traffic, members: Iterable[str]) -> str:
+    return enumerate_nodes(set(map(traffic.network.roster.names.shorten, members)))
+
+
+def _join_first(parts: list[str]) -> str:
+    return enumerated(parts if len(parts) <= _MOST_NAMED else [*parts[:_MOST_NAMED], "more"])
+
+
+def _name_injections(assessment: Assessment) -> str:
+    injections = [each for trouble in assessment.troubles for each in trouble.injections]
+    causes = {name for each in assessment.incidents for name in each.causes}
+    injections += [each for each in assessment.traffic.run.injections if each.name in causes]
+    if lost := assessment.lost_quorum:  # the line is only about that period
+        _, end_ns = assessment.traffic.to_ns(lost.period)
+        injections = [each for each in injections if each.start_ns < end_ns]
+    names = list(dict.fromkeys(each.name for each in injections))
+    return f"raftmon injected {_join_first(names)}" if names else ""
+
+
+def _list_troubles(traffic: Traffic, troubles: list[Trouble]) -> str:
+    by_label: dict[str, list[Trouble]] = defaultdict(list)
+    for trouble in troubles:
+        by_label[_choose_label(traffic, trouble)].append(trouble)
+
+    parts = []
+    for label, alike in by_label.items():
+        subjects = {subject for each in alike for subject in _list_subjects(traffic, each)}
+        periods = sorted(each.period for each in alike)
+        is_in_turn = (
+            len(subjects) > 1
+            and len(periods) > 1
+            and all(one.end_s < other.start_s for one, other in itertools.pairwise(periods))
+        )
+        parts.append(f"{_name_members(traffic, subjects)} ({label}{', one after the other' if is_in_turn else ''})")
+    return _join_first(parts)
+
+
+def _choose_label(traffic: Traffic, trouble: Trouble) -> str:
+    if trouble.episodes > 1:
+        return "keeps restarting"
+    labels = [cause.traits.label for cause in trouble.causes]
+    if trouble.cause is Cause.DEAD and find_course(traffic, trouble) is Course.OVER:
+        labels[0] = "restarted"
+    return labels[0] if trouble.injections else " or ".join(labels)  # what raftmon did needs no guess
+
+
+def _list_subjects(traffic: Traffic, trouble: Trouble) -> tuple[str, ...]:
+    """Return the members, or the link if the capture lacks the other links of its far end, which may be as bad."""
+    if trouble.cause in _OF_A_PATH and trouble.member == traffic.capture_point and len(trouble.peers) == 1:
+        return (f"the link between {_name_members(traffic, (trouble.member, *trouble.peers))}",)
+    return trouble.members
+
+
+def _describe_course(assessment: Assessment) -> str:
+    traffic, troubles = assessment.traffic, assessment.troubles
+    courses = {trouble: find_course(traffic, trouble) for trouble in troubles}
+    ongoing = [trouble for trouble in troubles if courses[trouble] is Course.ONGOING]
+    if len(ongoing) == len(troubles):
+        return "It lasts to the end."
+    if ongoing:
+        return f"It lasts to the end for {_name_members(traffic, (name for each in ongoing for name in each.members))}."
+    own = [(each.member, each.cause) for each in troubles if not each.injections]
+    if Course.UNCERTAIN in courses.values() or len(set(own)) < len(own):
+        return "It may not be over."
+    return "" if any(each.at_least for each in assessment.incidents) else "It is over."
+
+
+def _describe_leader(traffic: Traffic) -> str:
+    group = "" if Sight.ONE_GROUP in traffic.sight else f" the busiest Raft group {traffic.groups[0]}".rstrip()
+    return f"{_name_members(traffic, [str(traffic.last_leader)])} leads{group}"
+
+
+def _describe_missing_leader(traffic: Traffic) -> str:
+    """Say that no leader is seen, but only if the recording would show one."""
+    has_heartbeats = traffic.is_etcd or traffic.heartbeat_s
+    if not has_heartbeats or Sight.PAIRED | Sight.ONE_GROUP | Sight.BOTH_DIRECTIONS not in traffic.sight:
+        return ""
+    if here := traffic.capture_point:
+        return f"At the end, {_name_members(traffic, [here])} follows no leader; the others may have one."
+    return "No leader is seen at the end."
+
+
+def _describe_lost_quorum(assessment: Assessment, lost: LostQuorum) -> str:
+    traffic = assessment.traffic
+    size = len(assessment.members)
+    outages = [each for each in assessment.incidents if each.node is None]
+    when = "" if lost.period == traffic.period else f" {format_period(traffic, lost.period)}"
+    if told := next((each for each in outages if each.measure_shared_ms(*lost.period)), None):
+        when = f" in the outage at {told.start_s:z.1f} s" if len(outages) > 1 else ""
+    if lost.left is None:
+        what = "no majority of the members was connected"
+    elif lost.left > size // 2:
+        what = "no follower answered a leader"
+    elif lost.left:
+        what = f"only {lost.left} of {size} members could take part"
+    else:
+        what = f"none of {size} members could take part"
+    return what + when
+
+
+def _describe_health(traffic: Traffic) -> str:
+    leader = traffic.last_leader
+    answered = [each for each in traffic.rhythms if each.replies.during(traffic.ending)]
+    followers = {member for each in answered for member in (each.leader, each.follower) if member != leader}
+    verb = "answers" if len(followers) == 1 else "answer"
+    evidence = f"{_describe_leader(traffic)}, and {_name_members(traffic, followers)} {verb}"
+
+    limits = [_TLS_HIDES] if traffic.is_encrypted else []
+    if traffic.capture_point not in (None, leader):
+        limits.append(f"a capture on {traffic.capture_point} hides how the other followers answer")
+    elif len(traffic.members) % 2 == 0 and not traffic.is_from_monitor and not traffic.named:
+        limits.append(f"only {len(traffic.members)} members are seen: name all with --node")
+    if traffic.gaps:
+        limits.append(f"the capture misses {format_delay(sum(gap.length_s for gap in traffic.gaps))}")
+    caveats = [f"{limit[0].upper()}{limit[1:]}." for limit in limits]
+    if traffic.is_etcd and not traffic.run.is_own_cluster:
+        caveats.append("A member may still serve no client: run `etcdctl endpoint health --cluster`.")
+    return " ".join([f"{NO_PROBLEM} between the members: {evidence}.", *caveats])

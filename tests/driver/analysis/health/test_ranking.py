@@ -1,0 +1,26 @@
+"""The order of findings: a cause comes before its effect, even if the effect lasts longer."""
+
+import pytest
+
+from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.explanation.ranking import rank_troubles
+from raftmon.driver.analysis.health.explanation.trouble import Trouble
+from raftmon.driver.analysis.health.record import Cause
+from raftmon.driver.analysis.health.symptoms.signs import Sign
+from raftmon.driver.analysis.health.symptoms.symptom import Symptom
+
+
+def make_trouble(sign, period, member):
+    return Trouble(causes=sign.causes, members=(member,), period=period, symptom=Symptom(sign, period, member=member))
+
+
+@pytest.mark.parametrize(
+    ("candidate", "start_s", "first"),
+    [("n2", 6.5, Cause.UNREACHABLE), ("n2", 20, Cause.ELECTIONS), ("n3", 6.5, Cause.ELECTIONS)],
+    ids=["during its partition", "long afterwards", "another member"],
+)
+def test_elections_rank_below_the_trouble_during_which_they_began(candidate, start_s, first):
+    partition = make_trouble(Sign.NO_ROUTE, Period(5, 8), "n2")
+    elections = make_trouble(Sign.CAMPAIGNS, Period(start_s, start_s + 6), candidate)
+
+    assert rank_troubles([elections, partition])[0].cause is first
