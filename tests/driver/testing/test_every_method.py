@@ -39,7 +39,8 @@ WITHOUT_HOSTS = {
     "history": "operations assert_stores_equal assert_valid check incidents outages",
     "load": "await_compaction await_recovery check_progress close restore_rules wait",
     "raft": """advance_term allow_all begin broken catch_up close heal_at_end kept list_unread_types need
-        need_all_read need_asked new_key now release remove_rules settle term_before until wait_held within""",
+        need_all_read need_asked new_key now release remove_rules require_awaited settle term_before until wait_held
+        within""",
 }
 HOST_PARAMETERS = {"node", "nodes", "host", "hosts", "leader", "follower", "to", "among", "pin", "line", "rule"}
 
@@ -279,6 +280,13 @@ def await_term_of_winner(f, name):
     f.raft.await_term(name, f.raft.term + 1)  # only the new leader has asked for votes in that term
 
 
+def overtake_as_winner(f, name):
+    """With pre-vote, only the winner of an election reaches a new term."""
+    if name == "leader":
+        await_term_of_winner(f, name)
+    f.raft.overtake(name, f.other, terms=0)
+
+
 def read_without_capability(f, name):
     """etcd has no LocalRead, so this one returns the node that it is asked for."""
     local = SimpleNamespace(read_local=lambda host, *_: host.name)
@@ -324,6 +332,7 @@ RAFT_ROWS = {
     "raft.stand": Row(lambda f, name: f.raft.stand(name), returns(lambda f, asked: asked[0].source == f.follower)),
     "raft.elect": Row(lambda f, name: f.raft.elect(name), returns(lambda f, _: f.cluster.leader() == f.follower)),
     "raft.await_term": Row(await_term_of_winner, lambda *_: None, "leader"),
+    "raft.overtake": Row(overtake_as_winner, lambda f, _: await_serving(f), "leader"),
     "raft.require_progress": Row(
         lambda f, name: f.raft.require_progress(name), returns(lambda f, _: f.follower not in f.cluster.inner.alive())
     ),

@@ -131,7 +131,7 @@ def describe(world):
 def _replace_helpers(monkeypatch):
     helpers = {
         "describe_system": describe,
-        "eventually": lambda ask, what: eventually(ask, what, timeout_s=0),
+        "eventually": lambda ask, what, _s=0: eventually(ask, what, timeout_s=0),
         "find_excuse": lambda world, _ns: "an election" if world.fault == "excused timeout" else "",
         "register_options": lambda _world: {},
         "repeat_if_excused": lambda _world, _failure, request: request(),

@@ -80,11 +80,14 @@ def test_the_declared_timeout_is_doubted_only_if_no_node_starts_an_election():
 
 
 @pytest.mark.parametrize(
-    ("queued", "held", "hint"), [(700, 0, "--jobs"), (700, 690, "check_quorum"), (None, 0, "check_quorum")]
+    ("starved_s", "hint"), [([(91, 99)], "starved of CPU"), ([(10, 80)], "check_quorum"), ([], "check_quorum")]
 )
-def test_a_monitor_that_fell_behind_is_named_in_place_of_a_trait(queued, held, hint):
+def test_a_monitor_that_starved_during_the_wait_is_named_in_place_of_a_trait(starved_s, hint):
+    starved_ns = [(start_s * 10**9, end_s * 10**9) for start_s, end_s in starved_s]
     network = SteeredNetwork.__new__(SteeredNetwork)
-    network.monitor = SimpleNamespace(stats=lambda: {"messages": {}, "queue_length_most": queued, "held_most": held})
+    network.now = lambda: 100 * 10**9
+    network.patience_s = 10
+    network.monitor = SimpleNamespace(stats=lambda: {"messages": {}, "load": {"starved_ns": starved_ns}})
     network.cluster = SimpleNamespace(inner=SimpleNamespace(restarted=dict))
     network.traits = TRAITS
     network.messages = lambda *_, after: [LEADS, STANDS]
