@@ -33,7 +33,7 @@ from raftmon.driver.histories.history import Columns, History
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.histories.synthetic import Deed, register_deeds, simulate
 from raftmon.driver.histories.writers import write_history
-from tests import shared
+from tests.support import shared
 
 SHARED = shared.SHARED / "histories"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import command_line
+from tests.support import command_line
 
 PACKAGE = '''
 from raftmon.adapters.pysyncobj.adapter import PySyncObjAdapter

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.command_line import raftmon
-from tests.go_programs import GO_SETTINGS
+from tests.support.command_line import raftmon
+from tests.support.go_programs import GO_SETTINGS
 
 FOLDER = Path(__file__).parents[2] / "examples" / "lines"
 PROGRAMS = {"js": "node", "java": "javac", "go": "go"}

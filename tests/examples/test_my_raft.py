@@ -9,8 +9,8 @@ import pytest
 
 from raftmon.adapters.described.description import KEYS
 from raftmon.driver.histories.readers.formats import read_history
-from tests.command_line import raftmon
-from tests.open_ended_runs import run_operations
+from tests.support.command_line import raftmon
+from tests.support.open_ended_runs import run_operations
 
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "my-raft"

@@ -17,8 +17,8 @@ from raftmon.adapters.contract import CHECKS, Context, run_contract
 from raftmon.adapters.registry import system, with_server
 from raftmon.monitor.raft.codecs.table import codec_from
 from raftmon.setup.topology import Host, Topology
-from tests.command_line import raftmon
 from tests.monitor.raft.codecs.talks import broken_promises, decoded, looks
+from tests.support.command_line import raftmon
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "examples" / "redis"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.setup.binaries.servers import resolve
-from tests.open_ended_runs import run_operations
+from tests.support.open_ended_runs import run_operations
 
 SYSTEM = Path(__file__).parents[2] / "examples" / "systems" / "speaks_raft.py"
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 CODEC = EXAMPLES / "codecs" / "my_codec.py"

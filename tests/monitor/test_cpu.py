@@ -9,7 +9,7 @@ from raftmon.monitor import cpu
 from raftmon.monitor.cpu import IdleMeter, interrupts, quiet_processor
 from raftmon.monitor.queue.delivery import TaskPool
 from raftmon.monitor.rules.verdict import Task
-from tests.machine import can_raise_priority
+from tests.support.machine import can_raise_priority
 
 TWO = """\
            CPU0       CPU1

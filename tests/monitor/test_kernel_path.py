@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.machine import is_in_user_namespace, measure_socket_bytes, needs_compiler, skip_without_kernel_path
 from tests.monitor.live import Live, echo, exchange, postpone_retransmissions, retransmitted, until
+from tests.support.machine import is_in_user_namespace, measure_socket_bytes, needs_compiler, skip_without_kernel_path
 
 pytestmark = [pytest.mark.net, pytest.mark.programs("tshark")]
 

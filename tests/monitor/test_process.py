@@ -13,8 +13,8 @@ import pytest
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.network.namespaces import in_namespace
-from tests.machine import has_ipv6
 from tests.monitor.live import PORT, Live, echo, exchange, postpone_retransmissions, retransmitted, tshark, until
+from tests.support.machine import has_ipv6
 
 pytestmark = pytest.mark.net
 

@@ -11,7 +11,7 @@ import orjson
 import pytest
 
 from raftmon.setup.process import sandbox
-from tests.machine import skip_without_kernel_path
+from tests.support.machine import skip_without_kernel_path
 
 ROOT = Path(__file__).parents[2]
 NOBODY = 65_534

@@ -9,10 +9,10 @@ import pytest
 from raftmon.driver.testing.scripts.raft.ballots import Rivals
 from raftmon.setup.disks import disk
 from raftmon.testing import TestRaft, pre_votes
-from tests.machine import has_fuse
 from tests.mutants.trials import DIRECTED, Detection, Trial, run_trial
 from tests.mutants.variants import FAULTY, LEGAL, READS_NEED_ALL, ServerVariant, build_variant
-from tests.retries import attempts, record_retries_in
+from tests.support.machine import has_fuse
+from tests.support.retries import attempts, record_retries_in
 
 pytestmark = [pytest.mark.servers, pytest.mark.extended]
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.machine import has_fuse
 from tests.mutants.bugs import BUGS
 from tests.mutants.edits import Edit, apply_edits
 from tests.mutants.toy import build_toy, list_switches
 from tests.mutants.trials import DIRECTED, Detection, run_trial
-from tests.retries import record_retries_in
+from tests.support.machine import has_fuse
+from tests.support.retries import record_retries_in
 
 pytestmark = pytest.mark.servers
 

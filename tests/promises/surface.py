@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import MagicMock
 
-from tests.manual_pages import list_written_pages
+from tests.support.manual_pages import list_written_pages
 
 _PLACES = re.compile(r" at 0x[0-9a-f]+|/(?:home|root|tmp|work)/\S*")
 _PATH = re.compile(r"\b((?:adapters|driver|monitor|setup)(?:/\w+)+)\.py\b")

@@ -18,8 +18,8 @@ import pytest
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.process import sandbox
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import command_line
 from tests.promises.kept import RELEASES, unpacked
+from tests.support.command_line import command_line
 
 OLDEST = Path(__file__).with_name("programs") / "786a936"
 OLDER = OLDEST.with_name("1aaecc3")

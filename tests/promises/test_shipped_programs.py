@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.setup.binaries.servers import resolve
-from tests.retries import attempts
+from tests.support.retries import attempts
 
 PROGRAMS = Path(__file__).with_name("programs")
 RAFTMON = Path(sys.executable).with_name("raftmon")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.machine import has_fuse
+from tests.support.machine import has_fuse
 
 PROGRAMS = Path(__file__).with_name("programs") / "caa1323"
 

@@ -10,7 +10,7 @@ import pytest
 
 from raftmon.driver.run.faults import nodes
 from raftmon.driver.run.faults.nodes import CpuGroup, CpuParent, cpu_parent
-from tests.machine import can_set_cpu_quota
+from tests.support.machine import can_set_cpu_quota
 
 V1 = ("5:memory:/a\n1:cpu,cpuacct:/b/c\n0::/\n", "cgroup /sys/fs/cgroup/cpu cgroup rw,cpuacct,cpu 0 0\n")
 

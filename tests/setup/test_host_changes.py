@@ -11,7 +11,7 @@ from raftmon.setup.host_changes import change_host
 from raftmon.setup.host_packages import FUSE, MissingPackages
 from raftmon.setup.process.refusals import Facts
 from tests.setup.fake_machine import FakeMachine
-from tests.terminal import Terminal
+from tests.support.terminal import Terminal
 
 SETTING = "kernel.apparmor_restrict_unprivileged_userns"
 BARE = MissingPackages(wanted=["gcc", "iptables", FUSE], required=["iptables"])

@@ -9,7 +9,7 @@ import socket
 import pytest
 
 from raftmon.setup.network.nftables import PassingLinks
-from tests.machine import skip_without_kernel_path
+from tests.support.machine import skip_without_kernel_path
 
 pytestmark = pytest.mark.net
 

@@ -10,7 +10,7 @@ import pytest
 from raftmon.setup import install
 from raftmon.setup.errors import NEEDS_LINUX
 from raftmon.setup.host import ROOT, Machine, SetupError
-from tests.machine import has_program
+from tests.support.machine import has_program
 
 AS_MACOS = """
 import ctypes, os, runpy, sys

@@ -1,4 +1,4 @@
-"""Installs the servers that tests use, and records those that this machine cannot get (tests/missing_servers.py)."""
+"""Installs the servers that tests use, and records those that this machine cannot get (missing_servers.py)."""
 
 import json
 import os

@@ -30,7 +30,7 @@ from raftmon.setup.binaries.deb_files import download_packages
 from raftmon.setup.binaries.sources import ARCHITECTURES, PINS
 from raftmon.setup.binaries.unpack import MIRROR_VARIABLE, archive
 from raftmon.setup.install import PROXIES, Machine, SetupError, install_packages
-from tests.manual_pages import split_first_test
+from tests.support.manual_pages import split_first_test
 from tests.tools import virtual_machine
 
 CHECKOUT = Path(__file__).resolve().parents[2]

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 from raftmon.setup.binaries.servers import own_versions
-from tests.machine import has_namespaces
+from tests.support.machine import has_namespaces
 from tests.tools.fetch_servers import get_record_path
 
 

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from raftmon.setup.util.temporary_folder import temporary_folder
-from tests.terminal import Terminal
+from tests.support.terminal import Terminal
 
 ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "README.md", ROOT / "docs" / "tutorial.md")

@@ -10,7 +10,7 @@ from playwright.sync_api import Page, sync_playwright
 
 from raftmon.setup.util.temporary_folder import temporary_folder
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import command_line, raftmon
+from tests.support.command_line import command_line, raftmon
 from tests.tools.browsers import browser as find_chromium
 
 PICTURES = Path(__file__).parents[2] / "docs" / "pictures"

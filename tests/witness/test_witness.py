@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.mutants.etcd_build import build_etcd
-from tests.retries import attempts
+from tests.support.retries import attempts
 from tests.witness.log_checks import check_log
 from tests.witness.messages import REWRITTEN_VALUE, Condition, Header, Links, S
 from tests.witness.mismatches import TIMING_FLAWS, Flaw

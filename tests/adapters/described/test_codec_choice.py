@@ -11,7 +11,7 @@ from raftmon.monitor.raft.codecs.table import all_codecs, codec_of
 from raftmon.setup.util.marked_values import mark_value
 from tests.adapters.described.test_description import LINES
 from tests.monitor.raft.codecs.talks import decoded
-from tests.open_ended_runs import run_operations
+from tests.support.open_ended_runs import run_operations
 
 OWN_CODEC = """\
 from raftmon.codecs import with_entries

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.command_line import raftmon
 from tests.mutants.edits import Edit
 from tests.mutants.variants import ServerVariant, build_variant
+from tests.support.command_line import raftmon
 
 pytestmark = pytest.mark.servers
 

@@ -14,7 +14,7 @@ from raftmon.driver.testing.judging import _violations_span
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.testing import eventually
-from tests.command_line import command_line, raftmon
+from tests.support.command_line import command_line, raftmon
 
 pytestmark = pytest.mark.filterwarnings("ignore:the (restore undid|forced node|alarm NOSPACE)")
 

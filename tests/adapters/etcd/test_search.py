@@ -13,7 +13,7 @@ import pytest
 from raftmon.adapters.etcd.network import EtcdNetwork
 from raftmon.driver.search.messages.executor import RecordedSteps, ScheduleExecutor, ScheduleResult
 from raftmon.driver.search.messages.systems import SEARCHED
-from tests.retries import attempts
+from tests.support.retries import attempts
 
 pytestmark = [pytest.mark.servers, pytest.mark.cluster(server="etcd@3.4.23", **SEARCHED["etcd"].options)]
 

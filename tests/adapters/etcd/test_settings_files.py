@@ -11,7 +11,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.run.replay import code_of
 from raftmon.setup.errors import InputError
-from tests.command_line import command_line
+from tests.support.command_line import command_line
 
 FILES = Path(__file__).with_name("settings")
 EXAMPLE = "../../../../examples/etcd/kubeadm.yaml"

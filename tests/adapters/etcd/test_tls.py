@@ -14,7 +14,7 @@ from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 pytestmark = pytest.mark.servers
 

@@ -7,7 +7,7 @@ import pytest
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.selection import checkers_for, chosen_checkers
 from raftmon.driver.histories.readers.formats import read_history
-from tests import shared
+from tests.support import shared
 
 CASES = shared.CASES / "formats"
 

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from raftmon.driver.cli import main
-from tests.shared import CASES
+from tests.support.shared import CASES
 
 pytestmark = pytest.mark.extended
 

@@ -16,7 +16,7 @@ from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import command_line, raftmon
+from tests.support.command_line import command_line, raftmon
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 

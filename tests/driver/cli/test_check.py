@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
-from tests import shared
+from tests.support import shared
 
 CORPUS = Path(__file__).parents[1] / "histories" / "corpus"
 SHARED = shared.SHARED / "histories"

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from raftmon.driver.cli.completion import write_completion
-from tests.terminal import Terminal
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
-from tests import shared
+from tests.support import shared
 
 HEAD = Path(__file__).parents[2] / "monitor" / "raft" / "data" / "etcd-3.4.23-head.pcap.gz"
 CASES = shared.CASES / "formats" / "captures"

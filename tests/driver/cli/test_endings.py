@@ -9,8 +9,8 @@ import pytest
 
 from raftmon.driver.storage.run_folder import find_run
 from raftmon.testing import eventually
-from tests.command_line import command_line
-from tests.terminal import CTRL_C, Terminal
+from tests.support.command_line import command_line
+from tests.support.terminal import CTRL_C, Terminal
 
 pytestmark = pytest.mark.slow
 RUN = ("run", "--system", "memory", "--fault", "none", "--rate", "200")

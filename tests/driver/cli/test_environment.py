@@ -7,7 +7,7 @@ import time
 import psutil
 import pytest
 
-from tests.command_line import command_line
+from tests.support.command_line import command_line
 
 RUN = f"{sys.executable} -m raftmon.driver.cli run --system memory --duration 1 --store"
 

@@ -10,7 +10,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.plan import make_plan
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.setup.errors import InputError
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ import pytest
 
 from raftmon.driver.cli import main
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import command_line, raftmon
+from tests.support.command_line import command_line, raftmon
 
 pytestmark = pytest.mark.servers
 

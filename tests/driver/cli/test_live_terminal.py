@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.command_line import command_line
-from tests.terminal import CTRL_C, Terminal, on_terminal
+from tests.support.command_line import command_line
+from tests.support.terminal import CTRL_C, Terminal, on_terminal
 
 STEERING = "\x1b]0;stolen\x07\x1b[?1049h"
 SHOWN_STEERING = "\\u001b]0;stolen\\u0007\\u001b[?1049h"

@@ -10,11 +10,11 @@ import pytest
 from raftmon.adapters.etcd.codec.requests import read_entry_data
 from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS
-from tests.command_line import command_line
 from tests.driver.analysis.messages.recordings import record
 from tests.monitor.raft.wire import message, put
 from tests.promises.kept import unpacked
-from tests.terminal import Terminal, on_terminal
+from tests.support.command_line import command_line
+from tests.support.terminal import Terminal, on_terminal
 
 pytestmark = pytest.mark.slow
 

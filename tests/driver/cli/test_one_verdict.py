@@ -10,9 +10,9 @@ import pytest
 
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.setup.util.waiting import until
-from tests.command_line import command_line, raftmon
-from tests.open_ended_runs import run_operations
-from tests.verdicts import VERDICT_BY_STATUS, ask_verdicts, assert_verdict_everywhere
+from tests.support.command_line import command_line, raftmon
+from tests.support.open_ended_runs import run_operations
+from tests.support.verdicts import VERDICT_BY_STATUS, ask_verdicts, assert_verdict_everywhere
 
 IN_MEMORY = ("--system", "memory", "--rate", "60", "--seed", "3")
 LYING = ("--lie", "stale-read,lost-write", "--system-option", "lie_probability=0.5")

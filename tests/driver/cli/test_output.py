@@ -12,7 +12,7 @@ from rich.text import Text
 from raftmon.driver.cli import main
 from raftmon.driver.cli.console import NeutralConsole
 from raftmon.driver.cli.output import NeutralStream, neutral
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 EVIL = "a\x1b[2J\x1b]0;title\x07\x9b31m\x7f\rb\u202ec\ud800"
 

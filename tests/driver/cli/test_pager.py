@@ -7,9 +7,9 @@ import sys
 import psutil
 import pytest
 
-from tests.command_line import command_line, raftmon
 from tests.promises.kept import unpacked
-from tests.terminal import CTRL_C, Terminal, on_terminal
+from tests.support.command_line import command_line, raftmon
+from tests.support.terminal import CTRL_C, Terminal, on_terminal
 
 pytestmark = pytest.mark.slow
 

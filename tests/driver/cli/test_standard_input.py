@@ -12,7 +12,7 @@ import pytest
 
 from raftmon.driver.cli import main, standard_input
 from raftmon.driver.run.progress import progress_line
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 EVENTS = "".join(
     f'{{"process":0,"type":"{kind}","f":"write","key":"k","value":1,"time_ns":{time_ns}}}\n'

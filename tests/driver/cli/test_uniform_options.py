@@ -12,8 +12,8 @@ from raftmon.driver.cli import main
 from raftmon.driver.cli.commands import COMMANDS, command_module
 from raftmon.driver.cli.guesses import SCRIPT_NAMES
 from raftmon.driver.testing.launch import SCRIPTS
-from tests.command_line import raftmon
 from tests.driver.cli.test_bad_input import refused
+from tests.support.command_line import raftmon
 
 pytestmark = pytest.mark.slow  # every command is imported
 

@@ -17,7 +17,7 @@ from raftmon.driver.scenarios.loader import by_any_name
 from raftmon.driver.trials.matrix import Matrix
 from raftmon.driver.trials.single_run import RunRow
 from raftmon.setup.errors import RaftmonError
-from tests.browsing import browser, serious  # noqa: F401
+from tests.support.browsing import browser, serious  # noqa: F401
 
 pytestmark = pytest.mark.extended
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.open_ended_runs import OpenEndedRun, run_operations
+from tests.support.open_ended_runs import OpenEndedRun, run_operations
 
 pytestmark = pytest.mark.servers
 

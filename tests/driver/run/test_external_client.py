@@ -19,8 +19,8 @@ from raftmon.driver.run.replay import options_of
 from raftmon.monitor.recorder.message_sink import MessageSink
 from raftmon.monitor.recorder.pipe import RecordedPacket
 from raftmon.setup.topology import Link
-from tests.command_line import raftmon
 from tests.driver.analysis.results.test_outages import list_outages
+from tests.support.command_line import raftmon
 
 PROGRAM = """
 import os, time

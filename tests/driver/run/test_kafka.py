@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.command_line import raftmon
-from tests.open_ended_runs import run_operations
-from tests.retries import attempts
+from tests.support.command_line import raftmon
+from tests.support.open_ended_runs import run_operations
+from tests.support.retries import attempts
 
 
 @pytest.mark.servers

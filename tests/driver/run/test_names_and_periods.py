@@ -11,9 +11,9 @@ from raftmon.driver.storage.run_folder import RunFolder, list_runs
 from raftmon.monitor.stored_counters import StoredCounters
 from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.events import PacketsFlushed
-from tests.command_line import raftmon
 from tests.driver.analysis.report.test_web import in_node
 from tests.driver.testing.test_plugin import run_pytest
+from tests.support.command_line import raftmon
 
 pytestmark = [pytest.mark.servers, pytest.mark.sandbox, pytest.mark.xdist_group("names_and_periods")]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.retries import attempts
+from tests.support.retries import attempts
 
 pytestmark = pytest.mark.servers
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.storage.run_folder import RunFolder
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
 

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.command_line import command_line
 from tests.driver.cli.test_bad_input import refused
-from tests.manual_pages import list_blocks
+from tests.support.command_line import command_line
+from tests.support.manual_pages import list_blocks
 
 PAGE = Path(__file__).parents[3] / "docs" / "scenarios.md"
 EXAMPLE = list_blocks(PAGE.read_text(), "python")[0]

@@ -29,7 +29,7 @@ from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.recorded_client import RecordedClient
 from raftmon.monitor.rules.language import parse_rule
 from raftmon.setup.errors import InputError
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 EXAMPLES = Path(__file__).parents[3] / "examples" / "systems"
 

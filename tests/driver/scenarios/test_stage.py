@@ -13,7 +13,7 @@ from raftmon.driver.scenarios.loader import AFFECTED, LoadedScenario
 from raftmon.driver.scenarios.scenario import CouldNotSetUp, Scenario
 from raftmon.driver.scenarios.stage import Stage
 from raftmon.setup.binaries.servers import ServerMissing
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 
 def test_the_number_of_clients_reaches_the_clients(monkeypatch: pytest.MonkeyPatch) -> None:

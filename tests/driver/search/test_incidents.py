@@ -23,7 +23,7 @@ from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.violations import Violation, Witness
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import until
-from tests.command_line import command_line
+from tests.support.command_line import command_line
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 CODEC = str(EXAMPLES / "codecs" / "my_codec.py")

@@ -17,8 +17,8 @@ from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult
 from raftmon.driver.search.messages.worker import MessageWorker
 from raftmon.driver.trials.worker import WorkerSite
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import command_line
 from tests.driver.search.messages.test_lanes import ETCD, finding, result, search_locally
+from tests.support.command_line import command_line
 
 
 @pytest.fixture(autouse=True)

@@ -15,8 +15,8 @@ from raftmon.driver.serve.query import ask
 from raftmon.driver.storage.run_folder import CONFIG, RESULTS, RunFolder
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.setup.errors import InputError
-from tests.command_line import command_line
 from tests.monitor.raft.wire import message
+from tests.support.command_line import command_line
 
 TOKEN = "a-token-of-some-length"
 HOSTILE = '<script>document.title="executed"</script>"\'&'

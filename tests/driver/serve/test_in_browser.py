@@ -11,11 +11,11 @@ import uvicorn
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.serve.app import application
 from raftmon.driver.storage.run_folder import RunFolder
-from tests.browsing import browser, serious
 from tests.driver.analysis.report.failover import record_failover
 from tests.driver.analysis.report.test_web import hostile_run
 from tests.driver.serve.test_app import TOKEN, at, made
 from tests.driver.serve.test_campaigns import explored, swept
+from tests.support.browsing import browser, serious
 
 __all__ = ["browser"]
 

@@ -14,8 +14,8 @@ from raftmon.driver.serve.app import newest_live
 from raftmon.driver.serve.live_controls import CONTROLS, control
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.python_child import module_command
-from tests.browsing import browser
 from tests.driver.serve.test_app import HOSTILE, client, made, store
+from tests.support.browsing import browser
 
 __all__ = ["browser", "store"]
 

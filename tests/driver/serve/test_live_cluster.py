@@ -9,8 +9,8 @@ import pytest
 
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder
 from raftmon.setup.util.waiting import eventually
-from tests.browsing import browser, serious
-from tests.command_line import command_line, raftmon
+from tests.support.browsing import browser, serious
+from tests.support.command_line import command_line, raftmon
 
 __all__ = ["browser"]
 

@@ -16,9 +16,9 @@ from raftmon.driver.search.debugger.console import PageConsole
 from raftmon.driver.serve import app
 from raftmon.driver.serve.app import REPORT_HEADERS, application
 from raftmon.driver.storage.run_folder import LIVE, TYPED, RunFolder
-from tests.browsing import browser, serious
 from tests.driver.search.debugger.fake import Stepped
 from tests.driver.serve.test_app import TOKEN, at, client, made
+from tests.support.browsing import browser, serious
 
 __all__ = ["browser"]
 

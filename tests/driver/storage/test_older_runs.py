@@ -13,8 +13,8 @@ from raftmon.driver.checkers.coverage import Extent, with_extent
 from raftmon.driver.storage.older_runs import upgrade_results
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder, list_runs
 from tests.promises.kept import RELEASES, unpacked
-from tests.shared import SHARED
-from tests.verdicts import assert_verdict_everywhere
+from tests.support.shared import SHARED
+from tests.support.verdicts import assert_verdict_everywhere
 
 EXTENT = "16128 operations judged, 3 indefinite, 0 passed over"
 

@@ -9,8 +9,8 @@ import pytest
 
 from raftmon.driver.storage.run_folder import list_runs
 from raftmon.driver.testing.deadlines import script_timeout_s
-from tests.command_line import raftmon
 from tests.driver.testing.projects import run_project
+from tests.support.command_line import raftmon
 
 HANGS = """
 import ctypes, fcntl, os, signal, subprocess, threading

@@ -19,7 +19,7 @@ from raftmon.driver.testing.judging import select_counting
 from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
 from raftmon.driver.testing.sightings import take_sightings
 from raftmon.setup.errors import InputError
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 BUG = KnownBug("https://example.org/1", ["gap"], ["watches"], fixed_in=["3.4.25", "3.5.8", "3.6.0"], since="3.2")
 

@@ -22,8 +22,8 @@ from raftmon.driver.testing.kept_runs import (
     seal,
 )
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import command_line, raftmon
 from tests.driver.testing.projects import run_project
+from tests.support.command_line import command_line, raftmon
 
 ENDED = ".test-0123456789abcdef.lock"
 LOG = b"entries" + bytes(4 << 20)

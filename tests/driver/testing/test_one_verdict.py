@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from raftmon.adapters.registry import with_server
-from tests.command_line import raftmon
-from tests.verdicts import VERDICT_BY_STATUS, assert_verdict_everywhere
+from tests.support.command_line import raftmon
+from tests.support.verdicts import VERDICT_BY_STATUS, assert_verdict_everywhere
 
 pytestmark = [pytest.mark.servers, pytest.mark.extended]
 

@@ -8,7 +8,7 @@ import pytest
 
 from raftmon.adapters.registry import loads_user_code
 from raftmon.setup.process.python_child import module_command
-from tests.machine import has_fuse
+from tests.support.machine import has_fuse
 
 pytestmark = [pytest.mark.servers, pytest.mark.sandbox, pytest.mark.skipif(not has_fuse(), reason="needs FUSE")]
 

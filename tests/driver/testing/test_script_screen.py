@@ -14,8 +14,8 @@ import pytest
 from raftmon.driver.storage.run_folder import list_runs
 from raftmon.driver.testing.kept_runs import remove_replaceable
 from raftmon.testing import eventually
-from tests.command_line import command_line
-from tests.terminal import CTRL_C, Terminal
+from tests.support.command_line import command_line
+from tests.support.terminal import CTRL_C, Terminal
 
 SHOW_ROWS = """
 import sys

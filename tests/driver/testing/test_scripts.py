@@ -13,7 +13,7 @@ import pytest
 from raftmon.adapters.registry import with_server
 from raftmon.driver.cli import main
 from raftmon.driver.storage.run_folder import list_runs
-from tests.command_line import command_line
+from tests.support.command_line import command_line
 
 pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
 

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.command_line import raftmon
-from tests.retries import record_retries_in
+from tests.support.command_line import raftmon
+from tests.support.retries import record_retries_in
 
 pytestmark = [pytest.mark.servers, pytest.mark.sandbox]
 

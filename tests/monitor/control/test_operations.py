@@ -26,7 +26,7 @@ from raftmon.testing import eventually
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import chunk, frame, raftpb
 from tests.monitor.rules.test_engine import PACKET
-from tests.run_logs import MemoryLog
+from tests.support.run_logs import MemoryLog
 
 NAMES = ("n1", "n2")
 LINKS = (Link("n1", "n2"), Link("n2", "n1"))

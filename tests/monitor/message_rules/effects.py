@@ -25,7 +25,7 @@ from raftmon.monitor.control.client import MonitorClient, wait_until_ready
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.setup.topology import Topology
 from raftmon.testing import Definite, Indefinite, eventually
-from tests.command_line import command_line
+from tests.support.command_line import command_line
 
 PATIENCE_S = 60
 WRITE_TIMEOUT_S = 15

@@ -19,9 +19,9 @@ import pytest
 from raftmon.monitor.raft.codecs.table import load_named_codec
 from raftmon.setup.util.waiting import until
 from raftmon.systems import raft_by_names
-from tests.go_programs import GO_SETTINGS
 from tests.monitor.message_rules.relay import Relay
 from tests.monitor.raft.codecs.test_grpc_calls import DESCRIPTOR, Answer, Ask
+from tests.support.go_programs import GO_SETTINGS
 
 pytestmark = pytest.mark.slow
 

@@ -15,7 +15,7 @@ from raftmon.monitor.rules.engine import Engine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.setup.topology import Topology
 from tests.monitor.playbook import Playbook
-from tests.run_logs import MemoryLog
+from tests.support.run_logs import MemoryLog
 
 NAMES = ("n1", "n2", "c1")
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from raftmon.monitor.packets.view import internet_checksum, repaired
 from raftmon.monitor.queue.kernel_path import Copies, CopiesInPython, in_order, in_order_in_python
 from raftmon.monitor.recorder.pipe import FrameDecoder, PipeFrame, encode
-from tests.machine import needs_compiler
+from tests.support.machine import needs_compiler
 
 KINDS = sorted({CopiesInPython, Copies}, key=repr)
 ORDERS = sorted({in_order_in_python, in_order}, key=repr)

@@ -14,8 +14,8 @@ from raftmon.monitor.recorder.pipe import FrameDecoder
 from raftmon.setup.network.firewall import Firewall
 from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.topology import Topology
-from tests.machine import skip_without_kernel_path
 from tests.setup.network.fake_netlink import FakeNetlink, acknowledgement
+from tests.support.machine import skip_without_kernel_path
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.events import NodeDataChanged, NodeStarted
 from tests.monitor.raft.conformance.test_checker import ACK, FORGED, PIPELINE, append
 from tests.monitor.raft.wire import DATA, STREAM_ANSWER, A, B, Wire, chunk, frame, message, raftpb, stream_request
-from tests.run_logs import log_of_restarts
+from tests.support.run_logs import log_of_restarts
 
 ACCUSING = ["vote_own", "vote_log", "term_remembered", "ack_kept", "one_role"]
 """Rules that hold something against a node which it said before."""

@@ -17,9 +17,9 @@ from raftmon.monitor.packets.view import transport_sum_is_valid
 from raftmon.monitor.recorder.pipe import NO_LINK, NOBODY, PipeFrame, RecordPath, RecordPathInPython, encode
 from raftmon.setup.speedups.loader import is_built
 from raftmon.setup.topology import Topology
-from tests.machine import needs_compiler
 from tests.monitor.queue.test_copies import PAIRS
 from tests.monitor.queue.test_copies import packet as unfinished_packet
+from tests.support.machine import needs_compiler
 
 PATHS = sorted({RecordPathInPython, RecordPath}, key=repr)
 TOPOLOGIES = [Topology.star(2), Topology.star(2, transparent=True)]

@@ -20,7 +20,6 @@ from raftmon.monitor.recorder.message_sink import MessageRecord, MessageSink, de
 from raftmon.monitor.recorder.pipe import NOBODY
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
-from tests.machine import needs_compiler
 from tests.monitor.raft.wire import (
     DATA,
     GOLDEN,
@@ -33,6 +32,7 @@ from tests.monitor.raft.wire import (
     raftpb,
     stream_request,
 )
+from tests.support.machine import needs_compiler
 
 HEAD = DATA / "etcd-3.4.23-head.pcap.gz"
 

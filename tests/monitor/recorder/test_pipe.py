@@ -21,7 +21,7 @@ from raftmon.monitor.recorder.pipe import (
     open_pipe,
 )
 from raftmon.setup.speedups.loader import is_built
-from tests.machine import needs_compiler
+from tests.support.machine import needs_compiler
 
 frames = st.builds(
     PipeFrame,

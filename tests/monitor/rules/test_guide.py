@@ -18,7 +18,7 @@ from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS
 from raftmon.monitor.rules.language.cursor import Word
 from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
 from raftmon.monitor.rules.replay import replay
-from tests.manual_pages import DOCS, list_blocks, read_section
+from tests.support.manual_pages import DOCS, list_blocks, read_section
 
 GUIDE = (DOCS / "rules.md").read_text()
 PYTHON_GUIDE = (DOCS / "custom-rules.md").read_text()

@@ -10,8 +10,8 @@ from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.replay import replay
 from raftmon.rules import Link
 from raftmon.setup.errors import InputError
-from tests.manual_pages import list_blocks, read_section
 from tests.monitor.live import Live, postpone_retransmissions
+from tests.support.manual_pages import list_blocks, read_section
 
 HEAD = """
 import time

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.machine import has_libfuse
+from tests.support.machine import has_libfuse
 
 if not has_libfuse():
     pytest.skip("needs libfuse 3", allow_module_level=True)

@@ -13,7 +13,7 @@ from raftmon.setup.network.firewall import Firewall, FirewallRule, plan
 from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.network.nfqueue import NetfilterQueue, bind_queue
 from raftmon.setup.topology import Topology
-from tests.machine import is_in_user_namespace, needs_compiler
+from tests.support.machine import is_in_user_namespace, needs_compiler
 
 PRESENTED = Topology.star(2, client_hosts=1)
 TRANSPARENT = Topology.star(2, client_hosts=1, transparent=True)

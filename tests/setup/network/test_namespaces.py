@@ -15,7 +15,7 @@ from raftmon.setup.network.namespaces import Network, in_namespace, name_own_nam
 from raftmon.setup.process import sandbox
 from raftmon.setup.process.named_namespaces import NETWORK
 from raftmon.setup.topology import MTU, Link, Topology
-from tests.machine import has_ipv6
+from tests.support.machine import has_ipv6
 
 TOPOLOGY = Topology.star(3, client_hosts=1)
 ROUTER = None

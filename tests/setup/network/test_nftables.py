@@ -12,8 +12,8 @@ from raftmon.monitor.packets.view import ACK, FIN, SYN
 from raftmon.monitor.queue.kernel_path import PacketLog
 from raftmon.setup.network import nftables
 from raftmon.setup.network.nftables import HTTP_STARTS, LinkTable, PassingFlows, PassingLinks, TableChain, kernel_can
-from tests.machine import is_in_user_namespace, skip_without_kernel_path
 from tests.setup.network.fake_netlink import FakeNetlink, acknowledgement
+from tests.support.machine import is_in_user_namespace, skip_without_kernel_path
 
 GROUP = 7
 REAL = bytes([127, 77])

@@ -13,8 +13,8 @@ from raftmon.setup.network.firewall import Firewall
 from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.network.nfqueue import PreviewQueue, QueueInPython, bind_queue, find_socket_limit
 from raftmon.setup.topology import Topology
-from tests.machine import measure_socket_bytes
 from tests.monitor.live import until
+from tests.support.machine import measure_socket_bytes
 
 USUAL_RMEM_MAX = 212_992
 HEADER_BYTES = 28

@@ -13,7 +13,7 @@ import pytest
 from raftmon.setup.process import clocks as module
 from raftmon.setup.process.clocks import ClockError, ShiftedClocks
 from raftmon.setup.process.node import stands_still
-from tests.machine import needs_clocks
+from tests.support.machine import needs_clocks
 
 pytestmark = needs_clocks
 

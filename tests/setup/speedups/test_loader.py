@@ -12,7 +12,7 @@ import pytest
 
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.speedups import compiler, loader
-from tests.machine import needs_compiler
+from tests.support.machine import needs_compiler
 
 NAME = "raftmon.monitor.packets._small"
 

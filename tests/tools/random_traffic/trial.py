@@ -12,8 +12,8 @@ from raftmon.driver.analysis.captures.verdict import check_captures
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.monitor.packets.capture_reader import read_capture
-from tests.command_line import raftmon
 from tests.driver.analysis.captures.made_captures import write_capture
+from tests.support.command_line import raftmon
 from tests.tools.random_traffic.client import PLANTS
 
 REQUESTS = {"redis": 600, "etcd": 200, "consul": 150, "zookeeper": 150, "nats": 200, "kafka": 6}

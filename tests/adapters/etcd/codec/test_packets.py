@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.protobuf import write_varint
 from raftmon.monitor.raft.decoder import Decoder
-from tests.machine import needs_compiler
 from tests.monitor.raft.wire import DATA
+from tests.support.machine import needs_compiler
 
 pytestmark = needs_compiler
 

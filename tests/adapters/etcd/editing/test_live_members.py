@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.adapters.etcd.api import EtcdApi, EtcdRefused
 from raftmon.testing import eventually
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 PATIENCE_S = 90
 ENTRIES_KEPT = 5000  # by a leader for slow followers, after it has taken a snapshot

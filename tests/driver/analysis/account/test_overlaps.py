@@ -6,7 +6,7 @@ from raftmon.driver.analysis.account.overlaps import find_leader_overlaps
 from raftmon.driver.analysis.account.reading import read_raft
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from tests.monitor.raft.wire import message
-from tests.run_logs import parse_log
+from tests.support.run_logs import parse_log
 
 MS = 1_000_000
 

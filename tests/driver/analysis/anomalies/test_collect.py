@@ -17,7 +17,7 @@ from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.monitor.raft.database.reading import TABLES
 from raftmon.monitor.raft.inferences import PARTIAL_ACKS
 from raftmon.setup.util.run_log import RunLog
-from tests.run_logs import parse_log
+from tests.support.run_logs import parse_log
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from raftmon.driver.analysis.applications.verdict import check_applications, che
 from raftmon.driver.analysis.messages.milestones import LeaseSpan
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.setup.errors import InputError
-from tests.browsing import browser
+from tests.support.browsing import browser
 
 __all__ = ["browser"]
 

@@ -26,9 +26,9 @@ from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.driver.histories.byte_text import RECORDED_BYTES, recorded_text, text, without_unrecorded
 from raftmon.monitor.raft.database.store import KEPT_VALUE
 from raftmon.setup.errors import InputError
-from tests.command_line import raftmon
 from tests.driver.analysis.captures.made_captures import Http, Talk, packed, write_capture
 from tests.driver.analysis.captures.test_verdicts import checked
+from tests.support.command_line import raftmon
 
 pytestmark = pytest.mark.extended
 

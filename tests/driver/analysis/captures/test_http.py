@@ -13,8 +13,8 @@ import pytest
 from raftmon.driver.analysis.captures.verdict import check_captures
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.runner import check_safely
-from tests.command_line import raftmon
 from tests.driver.analysis.captures.made_captures import Http, entry, packed, write_capture
+from tests.support.command_line import raftmon
 
 CLIENTS = Path(__file__).parent / "clients"
 

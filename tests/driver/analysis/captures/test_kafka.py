@@ -17,8 +17,8 @@ from raftmon.driver.histories.history import Meta
 from raftmon.driver.histories.operation import NamedProcess
 from raftmon.driver.histories.writers import events_of
 from raftmon.setup.binaries.servers import resolve
-from tests.command_line import raftmon
 from tests.driver.analysis.captures.made_captures import Talk, write_capture
+from tests.support.command_line import raftmon
 
 HERE = Path(__file__).parent
 

@@ -12,9 +12,9 @@ from contextlib import ExitStack
 import pytest
 
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import command_line, raftmon
 from tests.driver.analysis.captures.small_redis import SmallRedis, ask, certificate
 from tests.driver.analysis.captures.test_kafka import Kafka, batch
+from tests.support.command_line import command_line, raftmon
 
 
 @pytest.fixture

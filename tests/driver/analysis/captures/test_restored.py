@@ -12,7 +12,7 @@ import pytest
 
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 pytestmark = [pytest.mark.net, pytest.mark.servers]
 

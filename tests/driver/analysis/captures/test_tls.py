@@ -13,8 +13,8 @@ import pytest
 
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import raftmon
 from tests.driver.analysis.captures.small_redis import SmallRedis, ask, certificate
+from tests.support.command_line import raftmon
 
 SUITES = ["ECDHE-RSA-AES128-GCM-SHA256", "ECDHE-RSA-AES256-GCM-SHA384", "ECDHE-RSA-CHACHA20-POLY1305", "TLSv1.3"]
 

@@ -12,8 +12,8 @@ from raftmon.driver.analysis.captures.verdict import check_captures
 from raftmon.driver.checkers.base import combine
 from raftmon.driver.checkers.runner import check_safely
 from raftmon.monitor.packets.capture_reader import read_capture
-from tests.command_line import raftmon
 from tests.driver.analysis.captures.made_captures import DAMAGES, Packet, Talk, damaged, write_capture
+from tests.support.command_line import raftmon
 
 CAPTURES = Path(__file__).with_name("data")
 OK = b"+OK\r\n"

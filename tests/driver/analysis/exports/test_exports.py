@@ -22,8 +22,8 @@ from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.recorder.message_sink import decode_capture
 from raftmon.setup.errors import InputError
-from tests.machine import tshark_command
 from tests.monitor.raft.wire import DATA, message
+from tests.support.machine import tshark_command
 
 SECOND = 1_000_000_000
 

@@ -14,8 +14,8 @@ from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.packets.view import ACK, RST, SYN, ip_packet
 from raftmon.monitor.raft.database.query import Filter, select_messages
-from tests.command_line import command_line
 from tests.driver.analysis.messages.recordings import announce, record
+from tests.support.command_line import command_line
 
 TCP = 6
 HEADER_WORDS = 5

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
-from tests.command_line import command_line
+from tests.support.command_line import command_line
 
 pytestmark = pytest.mark.servers
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli import main
-from tests.browsing import browser, serious
 from tests.driver.analysis.report.failover import record_failover
+from tests.support.browsing import browser, serious
 
 __all__ = ["browser"]
 

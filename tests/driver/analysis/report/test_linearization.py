@@ -12,8 +12,8 @@ from raftmon.driver.analysis.report.templates import drawn_text, embedded_json
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.register import RegisterChecker
 from raftmon.setup.errors import InputError
-from tests.browsing import CHROMIUM
 from tests.driver.checkers.making import INFO, history, op
+from tests.support.browsing import CHROMIUM
 
 CALL, RETURN, TEXT, ORDER, POINT, FLAGS = 2, 3, 5, 6, 7, 8
 

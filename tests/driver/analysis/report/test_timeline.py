@@ -13,7 +13,7 @@ from raftmon.monitor.raft.database.store import MessageStore
 from tests.driver.analysis.report.failover import record_failover, unpack_column
 from tests.driver.analysis.report.test_report import MS, whole_run
 from tests.monitor.raft.wire import message, put
-from tests.run_logs import parse_log
+from tests.support.run_logs import parse_log
 
 LOG_INDEX = 9  # the column of an operation's row
 

@@ -5,7 +5,7 @@ import pytest
 from raftmon.driver.analysis.results.verdict import find_isolations, majority_result
 from raftmon.driver.checkers.base import Valid
 from tests.driver.checkers.making import FAIL, INFO, history, op
-from tests.run_logs import parse_log
+from tests.support.run_logs import parse_log
 
 S = 1_000_000_000
 NODES = ("n1", "n2", "n3")

@@ -13,7 +13,7 @@ from raftmon.driver.histories.synthetic import Deed, simulate
 from raftmon.setup.speedups.loader import twin
 from tests.driver.checkers.linearizability.test_search import CASES, spoil
 from tests.driver.checkers.making import op
-from tests.machine import needs_compiler
+from tests.support.machine import needs_compiler
 
 pytestmark = needs_compiler
 

@@ -11,7 +11,7 @@ from raftmon.driver.histories.readers.formats import FORMATS, detect, read_histo
 from raftmon.driver.histories.synthetic import register_deeds, simulate
 from raftmon.driver.histories.writers import write_history
 from raftmon.setup.errors import InputError
-from tests import shared
+from tests.support import shared
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from raftmon.driver.histories.readers import jepsen, jsonl, scanning
 from raftmon.driver.histories.readers.events import Events
 from raftmon.driver.histories.readers.jsonl import read_jsonl
 from raftmon.driver.histories.readers.scanning import EDN, JSON, Scanner, ScannerInPython
-from tests.machine import needs_compiler
+from tests.support.machine import needs_compiler
 from tests.tools.fuzz_histories import hostile_text
 
 pytestmark = needs_compiler

@@ -13,7 +13,7 @@ from raftmon.setup.process.node import NodeProcess
 from tests.driver.run.cluster.fake_system import SLEEP
 from tests.driver.run.cluster.leaks import LeakWatch
 from tests.driver.run.cluster.simulation import CRASH, read_events
-from tests.run_logs import MemoryLog
+from tests.support.run_logs import MemoryLog
 
 
 def restart_and_exit(simulation, exit_code):

@@ -23,7 +23,7 @@ from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Topology
 from raftmon.setup.util.waiting import until
 from tests.driver.run.cluster.leaks import LeakWatch
-from tests.run_logs import MemoryLog
+from tests.support.run_logs import MemoryLog
 
 S = 1_000_000_000
 

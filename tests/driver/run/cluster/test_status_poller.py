@@ -12,7 +12,7 @@ from raftmon.adapters.capabilities import Leadership
 from raftmon.driver.run.cluster.leadership import log_statuses
 from raftmon.setup.util.eventlog import open_event_log
 from tests.driver.run.cluster.leaks import LeakWatch
-from tests.run_logs import MemoryLog
+from tests.support.run_logs import MemoryLog
 
 LEADS, FOLLOWS = Leadership(True, 2), Leadership(False, 2)
 

@@ -9,7 +9,7 @@ import pytest
 
 from raftmon.driver.run.cluster.health import await_together
 from raftmon.setup.topology import Topology
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 TALK_ON_WRITES = '''
 """Nodes that send their peers a datagram per write, and nothing else. They keep no value."""

@@ -15,7 +15,7 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Host
 from raftmon.setup.util.events import ClockShifted
 from tests.driver.run.faults.fake_target import FakeTarget
-from tests.machine import needs_clocks
+from tests.support.machine import needs_clocks
 
 NODES = ("n1", "n2", "n3")
 

@@ -4,7 +4,7 @@ import pytest
 
 from raftmon.driver.run.faults.registry import make_fault
 from raftmon.setup.errors import InputError
-from tests import command_line
+from tests.support import command_line
 
 FAULT = """
 from raftmon.faults import FaultKind, FaultOption

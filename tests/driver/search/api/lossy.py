@@ -16,7 +16,7 @@ from raftmon.driver.search.api.findings import Failure, FindingKind
 from raftmon.driver.search.api.program import Program
 from raftmon.search import Api, ApiObject, NotDone, RequestKind
 from raftmon.setup.topology import Host, Topology
-from tests.run_logs import MemoryLog
+from tests.support.run_logs import MemoryLog
 
 
 class LossyCluster:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from tests.command_line import raftmon
+from tests.support.command_line import raftmon
 
 
 def session(store: Path, *words: str, typed: Iterable[str]) -> str:

@@ -15,7 +15,7 @@ from raftmon.setup.util.eventlog import open_event_log
 from raftmon.setup.util.events import ClockBegan, MonitorStarted, NodeKilled
 from tests.monitor.raft.conformance.test_checker import TERM_2, acknowledge, announce, append, elect
 from tests.monitor.raft.wire import message
-from tests.run_logs import log_of_restarts
+from tests.support.run_logs import log_of_restarts
 
 MS = 1_000_000
 STANDS = message("MsgVote", "n2", "n1", 6, log_term=2, index=11, at_ms=1)

@@ -21,8 +21,8 @@ from raftmon.monitor.raft.database.store import INSERT_MESSAGE, Connection, Mess
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
 from raftmon.setup.speedups.loader import fastest
-from tests.machine import needs_compiler
 from tests.monitor.raft.wire import DATA
+from tests.support.machine import needs_compiler
 
 pytestmark = needs_compiler
 Compiled = fastest(MessageStore)

@@ -21,7 +21,7 @@ from raftmon.setup.process.freezer.freezer import Freezer
 from raftmon.setup.process.node import stands_still
 from raftmon.setup.util.cache import cache_home
 from raftmon.setup.util.waiting import eventually
-from tests.machine import needs_clocks
+from tests.support.machine import needs_clocks
 
 pytestmark = needs_clocks
 

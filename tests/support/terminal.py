@@ -25,7 +25,7 @@ from typing import Any
 
 import pyte
 
-from tests.command_line import command_line
+from tests.support.command_line import command_line
 
 CTRL_C = "\x03"
 _TIMEOUT_S = 120.0

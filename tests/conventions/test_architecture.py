@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli.commands import COMMANDS, command_module
-from tests.manual_pages import list_written_pages
+from tests.support.manual_pages import list_written_pages
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 ROOMS = ("monitor", "adapters", "driver", "setup", "examples")
 PUBLIC = sorted(file.stem for file in (ROOT / "raftmon").glob("[a-z]*.py"))
 

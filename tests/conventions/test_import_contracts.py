@@ -12,7 +12,7 @@ import pytest
 
 pytest.importorskip("importlinter")
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 
 
 @pytest.fixture(scope="module")

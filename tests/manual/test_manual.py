@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.cli.commands import COMMANDS, command_module
-from tests.manual_pages import FENCED, list_written_pages, split_first_test
+from tests.support.manual_pages import FENCED, list_written_pages, split_first_test
 from tests.tools.pages import MADE
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *list_written_pages()]
 REFERENCE = [page for page in sorted((ROOT / "docs" / "reference").glob("*.md")) if page not in PAGES]
 TOPS = ("adapters", "docs", "driver", "examples", "monitor", "raftmon", "setup", "tests")

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from tests.tiers import NEED_NAMESPACES
+from tests.support.tiers import NEED_NAMESPACES
 
 _MOST_FILES = 8
 

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 PROJECT_FILES = {
     f"{folder}/module.py" for folder in ("adapters", "driver", "examples", "monitor", "raftmon", "setup", "tests")
 }

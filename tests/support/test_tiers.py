@@ -7,7 +7,7 @@ import pytest
 
 from raftmon.setup.binaries import servers
 from raftmon.setup.errors import InputError
-from tests.tiers import ADVICE
+from tests.support.tiers import ADVICE
 
 
 def install_in_child():

@@ -6,13 +6,13 @@ far above the usual durations.
 
 import pytest
 
-from tests.tiers import NOT_FAST
+from tests.support.tiers import NOT_FAST
 
 FAST_S = 120
 OTHER_S = 900
 
 
-@pytest.hookimpl(trylast=True)  # after tests/tiers.py, which derives markers from fixtures
+@pytest.hookimpl(trylast=True)  # after tests/support/tiers.py, which derives markers from fixtures
 def pytest_itemcollected(item):
     if item.get_closest_marker("timeout") is None:
         item.add_marker(pytest.mark.timeout(OTHER_S if any(map(item.get_closest_marker, NOT_FAST)) else FAST_S))

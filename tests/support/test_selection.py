@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.selection import LONG, ON_ETCD, WITHOUT_SERVERS, choose_target, is_all_extended
+from tests.support.selection import LONG, ON_ETCD, WITHOUT_SERVERS, choose_target, is_all_extended
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 
 SAMPLE = """
 import threading
 import pytest
-from tests.retries import attempts
+from tests.support.retries import attempts
 
 def test_passes_at_the_third_attempt():
     assert any(attempt == 2 for attempt in attempts(5, "the race was lost"))
@@ -123,8 +123,9 @@ def test_make_test_imports_no_file_of_which_it_runs_nothing(path, line, is_left_
 
 @pytest.mark.slow
 def test_which_names_the_target_of_a_test_and_the_reason():
-    output = run_pytest("-q", "--which", "tests/test_selection.py::test_the_selections_are_the_whole_collection")
-    assert "tests/test_selection.py\n     1  make test-rest  marked extended\n" in output.stdout
+    test = "tests/support/test_selection.py::test_the_selections_are_the_whole_collection"
+    output = run_pytest("-q", "--which", test)
+    assert "tests/support/test_selection.py\n     1  make test-rest  marked extended\n" in output.stdout
 
 
 def test_every_collected_test_has_a_deadline(request):
@@ -136,7 +137,7 @@ def test_the_repeated_attempt_of_a_cluster_test_is_listed(tmp_path):
     (tmp_path / "test_sample.py").write_text(SECOND_ATTEMPT)
 
     output = run_pytest(
-        "-p", "tests.retries", "--raftmon-store", tmp_path / "store", tmp_path / "test_sample.py"
+        "-p", "tests.support.retries", "--raftmon-store", tmp_path / "store", tmp_path / "test_sample.py"
     ).stdout
 
     assert re.search(r"retries: 1 =+\n\S*test_second_attempt: the moment was missed", output), output
@@ -148,7 +149,16 @@ def test_the_repeated_attempt_of_a_cluster_test_is_listed(tmp_path):
 def test_the_last_lines_name_retries_skips_and_hangs(tmp_path, ci):
     (tmp_path / "test_sample.py").write_text(SAMPLE)
     (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers = sandbox\n")
-    plugins = ["-p", "pytest_timeout", "-p", "tests.deadlines", "-p", "tests.retries", "-p", "tests.skips"]
+    plugins = [
+        "-p",
+        "pytest_timeout",
+        "-p",
+        "tests.support.deadlines",
+        "-p",
+        "tests.support.retries",
+        "-p",
+        "tests.support.skips",
+    ]
 
     output = run_pytest(*plugins, tmp_path, CI=ci, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1").stdout
 

@@ -13,7 +13,7 @@ from _pytest import runner
 
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.util.cache import cache_home
-from tests.machine import can_use_compiled_modules, has_namespaces, has_program, is_host_root
+from tests.support.machine import can_use_compiled_modules, has_namespaces, has_program, is_host_root
 
 NEED_NAMESPACES = ("net", "sandbox", "servers")
 NOT_FAST = (*NEED_NAMESPACES, "browser", "slow")

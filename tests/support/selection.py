@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.tiers import NOT_FAST
+from tests.support.tiers import NOT_FAST
 
 WITHOUT_SERVERS = (
     "tests/monitor/",
@@ -86,7 +86,7 @@ class Target(NamedTuple):
 
 def choose_target(test_id: str, markers: set[str]) -> Target:
     if test_id.startswith(LONG):
-        return Target("test-long", "listed in tests/selection.py")
+        return Target("test-long", "listed in tests/support/selection.py")
     if excluding := markers & {"extended", "browser", "compiled", "programs", "root"}:
         return Target("test-rest", f"marked {min(excluding)}")
     needs = markers.intersection(NOT_FAST)
@@ -95,7 +95,7 @@ def choose_target(test_id: str, markers: set[str]) -> Target:
 
     listed = sum(ON_ETCD.values(), ()) if "servers" in needs else WITHOUT_SERVERS
     if test_id.startswith(listed):
-        return Target("test", "listed in tests/selection.py")
+        return Target("test", "listed in tests/support/selection.py")
     return Target("test-rest", f"marked {' and '.join(sorted(needs))}, and not listed")
 
 
@@ -121,7 +121,7 @@ def pytest_ignore_collect(collection_path, config):
     return True if is_all_extended(path, collection_path.read_text(encoding="utf-8")) else None
 
 
-@pytest.hookimpl(trylast=True)  # after tests/tiers.py, which derives markers from fixtures
+@pytest.hookimpl(trylast=True)  # after tests/support/tiers.py, which derives markers from fixtures
 def pytest_itemcollected(item):
     item.stash[_TARGET] = choose_target(item.nodeid, {marker.name for marker in item.iter_markers()})
     if item.stash[_TARGET].name in ("test-rest", "test-long"):

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from raftmon.driver.storage.run_folder import FINISH
 from raftmon.testing import eventually
-from tests.command_line import command_line
+from tests.support.command_line import command_line
 
 _WAIT_S = 300
 

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 
 from raftmon.testing import Definite, Indefinite, eventually
-from tests.manual_pages import DOCS, list_blocks, list_commands, read_section, split_first_test
-from tests.retries import attempts
+from tests.support.manual_pages import DOCS, list_blocks, list_commands, read_section, split_first_test
+from tests.support.retries import attempts
 from tests.tools.samples import read_saved_files
 
 ROOT = DOCS.parent

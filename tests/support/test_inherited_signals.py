@@ -20,5 +20,5 @@ for name in ("INT", "TERM", "HUP"):
 
 @pytest.mark.slow
 def test_commands_take_ignored_signals_and_pytest_survives_a_hangup():
-    output = subprocess.check_output([sys.executable, "-c", SESSION], cwd=Path(__file__).parents[1])
+    output = subprocess.check_output([sys.executable, "-c", SESSION], cwd=Path(__file__).parents[2])
     assert list(map(int, output.split())) == [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]

@@ -43,8 +43,8 @@ def test_only_the_tests_of_the_missing_server_are_skipped(tmp_path, ci, summary)
     (tmp_path / "servers").touch()  # nothing can be installed
 
     output = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "tests.missing_servers", tmp_path],
-        cwd=Path(__file__).parents[1],
+        [sys.executable, "-m", "pytest", "-p", "tests.support.missing_servers", tmp_path],
+        cwd=Path(__file__).parents[2],
         env=os.environ | {"CI": ci, "RAFTMON_CACHE": str(tmp_path), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"},
         capture_output=True,
         text=True,

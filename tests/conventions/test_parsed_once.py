@@ -11,7 +11,7 @@ import pytest
 
 from raftmon.setup.util.events import list_event_names
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 SENTENCES = {"sentence", "anomaly", "finding", "blame", "remedy"}
 OTHER_VARIABLES = {"finding", "blame"}
 """As local variables, these are records or sets."""

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.terminal import CTRL_C, Terminal
+from tests.support.terminal import CTRL_C, Terminal
 
 
 def shell(script, **options):

@@ -25,13 +25,13 @@ from raftmon.driver.cli.run_options import config_of
 from raftmon.driver.run.plan import make_plan
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.util.waiting import eventually
-from tests.command_line import command_line
-from tests.machine import tshark_command
-from tests.manual_pages import FENCED, list_blocks, list_commands, list_written_pages
+from tests.support.command_line import command_line
+from tests.support.machine import tshark_command
+from tests.support.manual_pages import FENCED, list_blocks, list_commands, list_written_pages
 from tests.tools.samples import read_saved_files
 
 pytestmark = pytest.mark.servers
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *list_written_pages()]
 
 NOT_RUN = {

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from raftmon.setup.plugins.names import by_name
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 
 
 def test_what_a_row_names_is_there() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 pytestmark = pytest.mark.extended
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 PARSER = ROOT / "monitor" / "raft" / "treatment.py"
 WRITER = ROOT / "monitor" / "packets" / "pcapng_writer.py"  # it stores a user's comment apart from the monitor's line
 
