@@ -5,8 +5,6 @@
 Those of ``LONG`` also get the marker ``long``. ``make which TESTS=PATH`` shows the result.
 """
 
-import os
-import re
 from collections import Counter, defaultdict
 from typing import NamedTuple
 
@@ -69,11 +67,16 @@ LONG = (
 )
 """Prefixes of the tests of ``make test-long``, for which CI has no time."""
 
-_LISTED = (*WITHOUT_SERVERS, *sum(ON_ETCD.values(), ()))
-_LONG_STRING = re.compile(r"(\"{3}|'{3}).*?\1", re.DOTALL)
-_MARKS_OF_FILE = re.compile(r"^pytestmark = .*", re.MULTILINE)
-_WITHOUT_EXTENDED = re.compile(r"not extended( and not \w+)*|not \((\w+ or )*extended\)")
-"""The Makefile's expressions of markers that select no extended test."""
+REPEATED = (
+    "tests/monitor/",
+    "tests/setup/network/",
+    "tests/adapters/etcd/codec/",
+    "tests/adapters/etcd/editing/",
+    "tests/driver/histories/readers/",
+    "tests/driver/checkers/linearizability/",
+)
+"""Folders whose code takes other paths when compiled, or as root. ``make test-rest`` repeats their serverless tests."""
+
 _TARGET = pytest.StashKey["Target"]()
 
 
@@ -103,29 +106,13 @@ def pytest_addoption(parser):
     parser.addoption("--which", action="store_true", help="run nothing, and say which target of make runs the tests")
 
 
-def is_all_extended(path: str, source: str) -> bool:
-    """Whether the markers of a whole file keep each of its tests out of ``make test``."""
-    code = _LONG_STRING.sub("", source)  # a test may have the text of another test file
-    markers = set(re.findall(r"pytest\.mark\.(\w+)", "".join(_MARKS_OF_FILE.findall(code))))
-    if "extended" in markers:
-        return True
-    is_listed = any(path.startswith(prefix) or prefix.startswith(path) for prefix in _LISTED)
-    return not is_listed and choose_target(path, markers).name != "check"
-
-
-def pytest_ignore_collect(collection_path, config):
-    """Spare each worker of ``make test`` and ``make check`` the import of the files that it does not run."""
-    if not _WITHOUT_EXTENDED.fullmatch(config.option.markexpr) or not collection_path.match("test_*.py"):
-        return None
-    path = os.path.relpath(collection_path, config.rootpath)
-    return True if is_all_extended(path, collection_path.read_text(encoding="utf-8")) else None
-
-
 @pytest.hookimpl(trylast=True)  # after tests/support/tiers.py, which derives markers from fixtures
 def pytest_itemcollected(item):
     item.stash[_TARGET] = choose_target(item.nodeid, {marker.name for marker in item.iter_markers()})
     if item.stash[_TARGET].name in ("test-rest", "test-long"):
         item.add_marker("extended")
+    elif item.nodeid.startswith(REPEATED) and not item.get_closest_marker("servers"):
+        item.add_marker("repeated")
     if item.stash[_TARGET].name == "test-long":
         item.add_marker("long")
 

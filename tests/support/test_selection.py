@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.selection import LONG, ON_ETCD, WITHOUT_SERVERS, choose_target, is_all_extended
+from tests.support.selection import LONG, ON_ETCD, REPEATED, WITHOUT_SERVERS, choose_target
 
 ROOT = Path(__file__).parents[2]
 
@@ -78,10 +78,12 @@ def read_selection(target):
 @pytest.mark.slow
 def test_the_selections_are_the_whole_collection():
     basic, _ = collect("-m", read_selection("test"))
-    rest, total = collect("-m", read_selection("test-rest"))  # this selection ignores no file
+    rest, total = collect("-m", read_selection("test-rest"))
     long, _ = collect("-m", read_selection("test-long"), *{prefix.partition("::")[0] for prefix in LONG})
 
-    assert len(basic) + len(rest) + len(long) == len({*basic, *rest, *long}) == total
+    repeated = set(basic) & set(rest)
+    assert len(basic) + len(rest) + len(long) - len(repeated) == len({*basic, *rest, *long}) == total
+    assert {next(filter(test.startswith, REPEATED), test) for test in repeated} == set(REPEATED)
     assert [prefix for prefix in LONG if not any(test.startswith(prefix) for test in long)] == []
     listed = [*WITHOUT_SERVERS, *(prefix for prefixes in ON_ETCD.values() for prefix in prefixes)]
     assert [prefix for prefix in listed if not any(test.startswith(prefix) for test in basic)] == []
@@ -103,22 +105,6 @@ def test_the_selections_are_the_whole_collection():
 )
 def test_make_test_has_the_fast_and_the_listed_tests(test_id, markers, belongs):
     assert (choose_target(test_id, markers).name != "test-rest") == belongs
-
-
-@pytest.mark.parametrize(
-    ("path", "line", "is_left_out"),
-    [
-        ("tests/driver/search/test_x.py", "pytestmark = [pytest.mark.net, pytest.mark.servers]", True),
-        ("tests/driver/search/test_x.py", 'pytestmark = pytest.mark.filterwarnings("error")', False),
-        ("tests/driver/search/test_x.py", "@pytest.mark.slow", False),
-        ("tests/driver/search/test_x.py", 'SAMPLE = """\npytestmark = pytest.mark.slow\n"""', False),
-        ("tests/monitor/test_x.py", "pytestmark = pytest.mark.slow", False),
-        ("tests/monitor/test_x.py", "pytestmark = pytest.mark.extended", True),
-        ("tests/driver/run/test_real.py", "pytestmark = pytest.mark.servers", False),  # single tests are listed
-    ],
-)
-def test_make_test_imports_no_file_of_which_it_runs_nothing(path, line, is_left_out):
-    assert is_all_extended(path, f"import pytest\n\n{line}\n") == is_left_out
 
 
 @pytest.mark.slow
