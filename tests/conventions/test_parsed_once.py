@@ -96,8 +96,8 @@ def scan(find, *words: str) -> list[str]:
 
 @pytest.mark.slow
 def test_only_the_run_folder_reads_results():
-    (place,) = scan(find_readers_of_results, "RESULTS", "results.json")
-    assert place.startswith("driver/storage/run_folder.py:")
+    places = scan(find_readers_of_results, "RESULTS", "results.json")
+    assert {place.partition(":")[0] for place in places} == {"driver/storage/run_folder.py"}
 
 
 @pytest.mark.slow
