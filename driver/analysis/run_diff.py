@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import sqlite3
 from collections import Counter
@@ -13,7 +12,7 @@ from raftmon.driver.analysis.account.reading import read_raft_of_run
 from raftmon.driver.analysis.account.record import RaftAccount
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import RaftmonError
 
@@ -68,8 +67,8 @@ def _compare_messages(before: RunFolder, after: RunFolder) -> Iterator[str]:
     """Yield how the leaders and the rare messages differ, after matching the nodes of the runs by their roles."""
     try:
         with (
-            contextlib.closing(open_store(before.path / "messages.sqlite")) as old,
-            contextlib.closing(open_store(after.path / "messages.sqlite")) as new,
+            open_messages(before.path) as old,
+            open_messages(after.path) as new,
         ):
             was = rare_messages(old)
             now = rare_messages(new)

@@ -26,6 +26,8 @@ from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.packets.headers import address_pair, locate_transport
 from raftmon.monitor.packets.link_layer import CaptureNotes
 from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.monitor.raft.database.contents import list_connected_nodes, select_values
+from raftmon.monitor.raft.database.location import MESSAGES_FILE, locate_messages
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.monitor.raft.directory import is_loopback
@@ -34,7 +36,6 @@ from raftmon.setup.errors import InputError
 from raftmon.setup.util.numeric_order import sort_numerically
 from raftmon.setup.util.shell_commands import format_command
 
-_RECORD = "messages.sqlite"
 _PACKETS = "packets.pcapng"
 _SQLITE_MAGIC = b"SQLite format 3\0"
 
@@ -175,8 +176,8 @@ def add_message_source(parser: CommandParser, selects: str = "") -> None:
 
 def list_nodes(source: MessageSource) -> list[str]:
     """Return the names of a source's nodes, and of a run's client hosts."""
-    query = "SELECT source FROM channels UNION SELECT target FROM channels UNION SELECT node FROM states"
-    names = {name for (name,) in source.connection.execute(query) if name} | set(source.names.values())
+    sampled = select_values(source.connection, "SELECT DISTINCT node FROM states")
+    names = {*list_connected_nodes(source.connection), *sampled, *source.names.values()} - {""}
     if source.folder is not None:
         names.update(RunFolder(source.folder).read(CONFIG).get("nodes") or ())
     return sort_numerically(names)
@@ -226,7 +227,7 @@ def message_source(arguments: argparse.Namespace, *, needs_messages: bool = True
         else:
             run = find_run(given, arguments.store).path
             capture = run / _PACKETS
-            record = run / _RECORD
+            record = locate_messages(run)
         codecs = codecs_of_run(capture.parent, arguments.codec)  # says what is wrong with --codec in any case
         if names and (run is not None or not is_capture(record)):
             raise InputError(f"--node names the nodes of a capture, and {run or path} is not one: give a pcap file")
@@ -248,17 +249,19 @@ def message_source(arguments: argparse.Namespace, *, needs_messages: bool = True
             yield MessageSource(open_store(record), run, capture if capture.exists() else None)
         elif capture.exists():
             # Decode the packets into a temporary database.
-            target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / _RECORD
+            target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / MESSAGES_FILE
             names = names if run is None else names_of_run(run)
             _decode(capture, target, names, ports, codecs)
             warn_of_absent_nodes(capture, arguments.node)
             yield MessageSource(open_store(target), run, capture, names)
         elif not needs_messages and ports is None:
-            target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / _RECORD
+            target = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / MESSAGES_FILE
             MessageStore(target, live=False).finish((), {}, ())
             yield MessageSource(open_store(target), run)
         elif run is not None and not record.exists() and RunFolder(run).is_held:
             raise InputError(f"{run} has recorded nothing yet: try again when its nodes run, unless it has --no-record")
         else:
-            what = f"no {_PACKETS}, which --port needs" if record.exists() else f"neither {_RECORD} nor {_PACKETS}"
+            what = (
+                f"no {_PACKETS}, which --port needs" if record.exists() else f"neither {MESSAGES_FILE} nor {_PACKETS}"
+            )
             raise InputError(f"{run} has {what}: it was run without recording")

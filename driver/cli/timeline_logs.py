@@ -13,7 +13,7 @@ from raftmon.driver.cli.timeline_rows import TimelineRow, TimelineView
 from raftmon.driver.quantities import counted, enumerate_nodes, format_duration
 from raftmon.driver.storage.node_logs import LogEntry, NodeLogs
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.run_log import RunLog
 
@@ -52,7 +52,7 @@ def list_log_rows(source: MessageSource, view: TimelineView, note: Callable[[str
     if not all(entry.moment.is_exact for entry in entries):
         note("~ marks a log line whose time is not exact (docs/reference/timeline.md)")
 
-    names = read_meta(source.connection).get("names", {})
+    names = read_member_names(source.connection)
     rows = []
     for series in ([entry] for entry in entries) if view.verbose else _find_series(entries, folder.read_log()):
         first = series[0]

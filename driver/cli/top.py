@@ -199,7 +199,7 @@ def _render_frames(
             except RaftmonError:
                 return  # the run is over
 
-            path = folder.path / "messages.sqlite"
+            path = folder.messages
             if record is None and path.exists():
                 with contextlib.suppress(RaftmonError):  # the database is still being created
                     record = open_store(path)

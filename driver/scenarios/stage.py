@@ -29,7 +29,7 @@ from raftmon.driver.testing.monitor_fixture import TestMonitor
 from raftmon.driver.testing.recorded_client import RecordedClient
 from raftmon.driver.workloads.registry import workload as make_workload
 from raftmon.monitor.raft.database.query import find_highest_term
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.binaries.servers import ServerMissing
 from raftmon.setup.errors import InputError, RaftmonError
@@ -117,7 +117,7 @@ class Stage:
     def ask_wire(self, query: str, *values: object) -> Any:
         """Return the first value of an SQL query on the messages (docs/reference/formats.md), or None."""
         caught_up(self.inner.folder.path)  # waits for the recorder, which stores messages with a delay
-        with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as database:
+        with open_messages(self.inner.folder.path) as database:
             row = database.execute(query, values).fetchone()
         return row[0] if row is not None else None
 
@@ -132,7 +132,7 @@ class Stage:
     def term(self) -> int:
         """Return the newest term of the recorded messages, or 0."""
         caught_up(self.inner.folder.path)
-        with contextlib.closing(open_store(self.inner.folder.path / "messages.sqlite")) as database:
+        with open_messages(self.inner.folder.path) as database:
             return find_highest_term(database)
 
     def outage_ms(self, from_ns: int, to_ns: int) -> float:

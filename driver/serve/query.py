@@ -154,7 +154,7 @@ def main() -> None:
 
 def _execute(rows: RunRows, sql: str, most_s: float) -> QueryResult:
     """Load the run's operations into a temporary table, and run the user's query with limited time and memory."""
-    record = rows.folder.path / "messages.sqlite"
+    record = rows.folder.messages
     with contextlib.closing(open_store(record) if record.exists() else sqlite3.connect(":memory:")) as connection:
         connection.row_factory = None
         connection.execute("PRAGMA temp_store = MEMORY")

@@ -19,12 +19,13 @@ from typing import Any
 import orjson
 
 from raftmon.driver.storage.run_folder import json_object
+from raftmon.monitor.raft.database.location import SHARED_MEMORY_FILE
 from raftmon.setup import IMPORTED_NS
 
 DERIVED = "derived.json"
 _FORMAT = 1
 _SOURCE_FOLDERS = [Path(__file__).resolve().parents[2] / name for name in ("adapters", "driver", "monitor", "setup")]
-_IGNORED = frozenset({DERIVED, "report.html", "messages.sqlite-shm", "__pycache__"})
+_IGNORED = frozenset({DERIVED, "report.html", SHARED_MEMORY_FILE, "__pycache__"})
 _SOURCE_SUFFIXES = (".py", ".pyx", ".pxd", ".toml")
 
 

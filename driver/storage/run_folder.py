@@ -26,6 +26,7 @@ import psutil
 
 from raftmon.driver.storage.older_runs import upgrade_event, upgrade_results
 from raftmon.driver.storage.stored_results import StoredResults, TestRow
+from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.stored_counters import COUNTERS_FILE, StoredCounters
 from raftmon.setup.errors import NO_ROOM, InputError, is_full
 from raftmon.setup.process.sandbox import enter, inside, is_private, own_to_caller
@@ -233,6 +234,11 @@ class RunFolder:
     def packets(self) -> Path:
         """Every packet between peers."""
         return self.path / "packets.pcapng"
+
+    @property
+    def messages(self) -> Path:
+        """The database of the decoded messages."""
+        return locate_messages(self.path)
 
     @property
     def control_socket(self) -> Path:

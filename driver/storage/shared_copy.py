@@ -25,11 +25,10 @@ from raftmon.driver.storage.private_data import (
 )
 from raftmon.driver.storage.run_folder import CONFIG, MARK, RESULTS, STORES, RunFolder, json_lines
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.secret_variables import PASSWORD_VARIABLE
 
-_MESSAGES = "messages.sqlite"
 _CLIENTS_CAPTURE = "clients.pcapng"
 _PLAIN_FILES = (MARK, CONFIG, "plan.json", "events.jsonl", "monitor.json", "monitor-config.json", RESULTS)
 _FILES_WITH_OPERATIONS = ("history.jsonl", "applications.jsonl", STORES)
@@ -159,13 +158,13 @@ def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str]
             return own_keys is None and operation == "txn"
         return own_keys is None or key in own_keys or key.startswith(_MEMBER_KEYS)
 
-    path = folder.path / _MESSAGES
+    path = folder.messages
     if not path.is_file() or path.is_symlink():
         return
     # A damaged database is left out. The file is written last and from scratch, so that no free page has an old row.
     with (
         contextlib.suppress(sqlite3.DatabaseError, InputError),
-        contextlib.closing(open_store(path)) as source,
+        open_messages(path) as source,
         contextlib.closing(sqlite3.connect("", isolation_level=None)) as scratch,
     ):
         source.backup(scratch)
@@ -175,4 +174,4 @@ def _copy_messages(folder: RunFolder, copy: RunFolder, own_keys: Collection[str]
             "WHERE NOT is_harmless(operation, key)",
             (_LEFT_OUT,),
         )
-        scratch.execute("VACUUM INTO ?", (str(copy.path / _MESSAGES),))
+        scratch.execute("VACUUM INTO ?", (str(copy.messages),))

@@ -13,7 +13,8 @@ from raftmon.driver.analysis.anomalies.requests import HAS_COMPACTION
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.outcomes import HasKnownBug, RuleBroken
 from raftmon.driver.testing.sightings import Sighting, record_sighting
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.location import locate_messages
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 
 
@@ -129,9 +130,9 @@ class AnomalyJudge:
     def _was_sent(self, condition: str) -> bool:
         """Whether a message of this test meets an SQL condition."""
         folder = self._cluster.inner.folder.path
-        if not (folder / "messages.sqlite").exists():
+        if not locate_messages(folder).exists():
             return False
         caught_up(folder)
         query = f"SELECT 1 FROM messages WHERE {condition} AND time_ns > ? LIMIT 1"
-        with contextlib.closing(open_store(folder / "messages.sqlite")) as recording:
+        with open_messages(folder) as recording:
             return recording.execute(query, (self._began_ns,)).fetchone() is not None

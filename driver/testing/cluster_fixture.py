@@ -61,7 +61,7 @@ from raftmon.driver.testing.plain_writes import watch_writes
 from raftmon.driver.testing.recorded_client import FIRST_PROCESS, RecordedClient
 from raftmon.driver.testing.recorded_messages import Message, select_by_filter
 from raftmon.driver.testing.run_warnings import Notice, RunWarnings
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.plugins.user_code import compatible_call
@@ -307,7 +307,7 @@ class TestCluster:
         """Return the rows of a query on the messages so far (docs/reference/formats.md). ``values`` fill ``?``."""
         folder = self.inner.folder.path
         caught_up(folder)
-        with contextlib.closing(open_store(folder / "messages.sqlite")) as recording:
+        with open_messages(folder) as recording:
             try:
                 return recording.execute(sql, values).fetchall()
             except sqlite3.Error as error:

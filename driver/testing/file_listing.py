@@ -12,8 +12,9 @@ from raftmon.adapters.capabilities import OneNode
 from raftmon.adapters.file_check import KEY_PREFIX, FileReport, format_rows
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.run.cluster.cluster import Cluster
+from raftmon.monitor.raft.database.contents import list_systems
 from raftmon.monitor.raft.database.query import read_meta
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.inferences import MessageType, list_corrections, list_message_types
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host
@@ -106,10 +107,9 @@ class Listing:
 
 def read_listing(cluster: Cluster) -> Listing:
     """Return the listing of a cluster that has stopped."""
-    with contextlib.closing(open_store(cluster.folder.path / "messages.sqlite")) as record:
+    with open_messages(cluster.folder.path) as record:
         kinds = [kind for (kind,) in record.execute("SELECT DISTINCT kind FROM messages ORDER BY kind")]
-        codecs = [name for (name,) in record.execute("SELECT DISTINCT system FROM channels")]
-        return Listing(cluster.file_watch.report, read_meta(record), kinds, codecs)
+        return Listing(cluster.file_watch.report, read_meta(record), kinds, list_systems(record))
 
 
 def describe_types(meta: Mapping[str, Any]) -> Iterator[str]:

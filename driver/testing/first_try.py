@@ -17,7 +17,7 @@ from raftmon.driver.run.cluster.health import has_lasting_rules
 from raftmon.driver.testing.cluster_fixture import TestCluster
 from raftmon.driver.testing.outcomes import RuleBroken, mark_failed_request
 from raftmon.driver.testing.starvation import was_starved
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError
 
@@ -90,10 +90,10 @@ def find_excuse(cluster: TestCluster, sent_ns: int, nodes: Collection[str] | Non
     if _was_halted(cluster, nodes, sent_ns - _RECONNECT_NS):
         return "a node was down"
 
-    path = inner.folder.path / "messages.sqlite"
+    path = inner.folder.messages
     if not path.exists() or not caught_up(path.parent, _RECORDING_S):
         return "the recording is incomplete"
-    with contextlib.closing(open_store(path)) as recording:
+    with open_messages(path) as recording:
         election_ns = int(traits.election_timeout_s[0] * 1e9)
         return find_disturbance(recording, nodes, sent_ns, failed_ns, election_ns)
 

@@ -28,6 +28,7 @@ from raftmon.driver.storage.run_folder import (
     json_object,
     list_runs,
 )
+from raftmon.monitor.raft.database.location import MESSAGES_FILE, SHARED_MEMORY_FILE, WAL_FILE
 from raftmon.setup.errors import InputError, is_full
 from raftmon.setup.process.sandbox import own_to_caller
 from raftmon.setup.util.waiting import until
@@ -35,7 +36,7 @@ from raftmon.setup.util.waiting import until
 _FORMAT = 1
 _NOTE = "the next raftmon test removes this run, unless you delete this file, add one, or move the run"
 _LOCK = re.compile(r"\.test-[0-9a-f]{16}\.lock")
-_REWRITTEN = (REPLACEABLE, "report.html", "messages.sqlite", "messages.sqlite-wal", "messages.sqlite-shm")
+_REWRITTEN = (REPLACEABLE, "report.html", MESSAGES_FILE, WAL_FILE, SHARED_MEMORY_FILE)
 """Files that change when a command only reads the run."""
 _FOLDERS = ("tls", "nodes", "clients")
 _LAST_WRITES_NS = 1_000_000_000

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import sqlite3
 import time
 from collections.abc import Sequence
@@ -19,7 +18,7 @@ from raftmon.monitor.raft.database.query import (
     select_forged,
     select_messages,
 )
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import MessageHead, kinds_asked
 from raftmon.monitor.recorder.leader_board import caught_up
@@ -91,7 +90,7 @@ def select_by_filter(folder: Path, where: str | None, kinds: Sequence[str]) -> l
     """Return what ``raftmon messages --where --kind`` lists of a running cluster. Raises InputError and NotSetUp."""
     if not await_recorder(folder):
         raise NotSetUp("the recorder is too far behind")
-    with contextlib.closing(open_store(folder / "messages.sqlite")) as database:
+    with open_messages(folder) as database:
         if not first_time(database):
             raise NotSetUp("no message was decoded: the nodes use TLS, or need a codec")
         source = MessageSource(database, folder)

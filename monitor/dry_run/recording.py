@@ -7,7 +7,7 @@ import sqlite3
 import tempfile
 from collections import Counter, OrderedDict
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import orjson
@@ -19,8 +19,10 @@ from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.queue.whole_segments import cut_segment
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.database.contents import list_message_nodes, read_wall_offset_ns
+from raftmon.monitor.raft.database.location import MESSAGES_FILE, locate_messages
 from raftmon.monitor.raft.database.query import Filter, first_time, read_meta, select_messages
-from raftmon.monitor.raft.database.reading import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.filters.fields import CONTEXT_BYTES
@@ -50,8 +52,7 @@ class RecordedTraffic:
         self._decoded: OrderedDict[int, list[tuple[Entry, ...]]] = OrderedDict()  # by the messages' last packet
         self.gaps: Counter[str] = Counter()
 
-        ends = database.execute("SELECT source FROM messages UNION SELECT target FROM messages")
-        self.names = sort_numerically(name for (name,) in ends if name is not None)
+        self.names = sort_numerically(list_message_nodes(database))
         self.links = [Link(source, target) for source, target in itertools.permutations(self.names, 2)]
         self._hosts = self._map_addresses()
         self._monitors_mtu = _read_mtu(capture)
@@ -64,7 +65,7 @@ class RecordedTraffic:
         self.codec = next((codec for codec in codecs if busiest and codec.name == busiest["system"]), None)
 
         # A capture has wall-clock times, and a run's database monotonic ones.
-        self._wall_offset_ns = self._meta.get("wall_offset_ns", 0) if self._meta.get("clock") == "monotonic" else 0
+        self._wall_offset_ns = read_wall_offset_ns(database)
         self.start_ns = first_time(database)
         if capture is not None and (first_packet := next(iter(read_capture(capture)), None)):
             self.start_ns = min(self.start_ns, first_packet.time_ns - self._wall_offset_ns)
@@ -220,10 +221,10 @@ def open_recording(path: Path) -> Iterator[RecordedTraffic]:
         database = path
         capture = None
         if path.is_dir():
-            database = path / "messages.sqlite"
+            database = locate_messages(path)
             capture = next(path.glob("packets.pcapng"), None)
         elif is_capture(path):
-            database = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / "messages.sqlite"
+            database = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="raftmon-"))) / MESSAGES_FILE
             capture = path
             decode_capture(capture, database)
-        yield RecordedTraffic(stack.enter_context(closing(open_store(database))), capture)
+        yield RecordedTraffic(stack.enter_context(open_messages(database)), capture)

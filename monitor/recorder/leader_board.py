@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 import orjson
 
 from raftmon.monitor.raft.database.query import cluster_now, leader_heard
-from raftmon.monitor.raft.database.reading import WANTED, open_store, want
+from raftmon.monitor.raft.database.reading import WANTED, open_messages, want
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
 
@@ -225,7 +225,7 @@ class LeaderView:
         nodes: set[str] = set()
         leader = None
         is_active = False
-        with contextlib.suppress(InputError, sqlite3.Error), contextlib.closing(open_store(self._record)) as database:
+        with contextlib.suppress(InputError, sqlite3.Error), open_messages(self._record) as database:
             groups = cluster_now(database)
             for group, state in groups.items():
                 nodes = set(state["nodes"])

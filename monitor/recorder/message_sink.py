@@ -5,7 +5,6 @@ The run's driver logs which nodes start with other data, before it starts them.
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import gc
 import os
@@ -15,8 +14,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-import orjson
-
 from raftmon.monitor.fidelity import Histogram, codec_failures
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CaptureNotes
@@ -25,7 +22,9 @@ from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN, variants_of
 from raftmon.monitor.raft.conformance.rules import SENT_ALL
 from raftmon.monitor.raft.conformance.tampering import Intervention
-from raftmon.monitor.raft.database.store import MessageStore, open_store
+from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.database.unsent import continuous, unsent
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, RaftMessage
@@ -52,9 +51,8 @@ def refuse_foreign(target: Path, capture: Path) -> None:
         if target.samefile(capture):
             raise InputError(f"{target} is the capture itself: name another file with -o")
         try:
-            with contextlib.closing(open_store(target)) as connection:
-                row = connection.execute("SELECT value FROM meta WHERE key = 'capture'").fetchone()
-            source = orjson.loads(row[0]) if row is not None else None
+            with open_messages(target) as connection:
+                source = read_meta(connection).get("capture")
             if source is not None and Path(source).resolve() == capture.resolve():
                 return
             description = f"the record of {source}" if source else "a run's own record"

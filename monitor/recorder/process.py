@@ -14,6 +14,7 @@ import orjson
 
 from raftmon.monitor import cpu
 from raftmon.monitor.fidelity import RECORDER, Heartbeats
+from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.recorder.pipe import GO, Backlog, open_pipe
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.forking import start_program
@@ -30,7 +31,7 @@ _STALL_NS = 10_000_000_000
 def finish_bound_s(folder: Path) -> float:
     """Return how long the recorder may take to complete the files in ``folder``, in seconds."""
     written = 0
-    for name in ("packets.pcapng", "messages.sqlite"):
+    for name in ("packets.pcapng", MESSAGES_FILE):
         with contextlib.suppress(OSError):
             written += (folder / name).stat().st_size
     return _DRAIN_S + _FINISH_S + written / _SLOWEST_BYTES_S

@@ -19,6 +19,7 @@ from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.raft.codecs.base import asked_first
 from raftmon.monitor.raft.codecs.table import all_codecs
+from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.recorder.leader_board import BoardWriter, HeadScan
 from raftmon.monitor.recorder.message_sink import MessageSink
 from raftmon.monitor.recorder.pipe import BATCH_NS, NOBODY, RecordPath
@@ -80,7 +81,7 @@ def default_sink(config: MonitorConfig) -> MessageSink | None:
     if config.decode is None:
         return None
     return MessageSink(
-        Path(config.folder) / "messages.sqlite",
+        locate_messages(Path(config.folder)),
         names_by_address(config.hosts),
         wall_offset_ns=config.wall_offset_ns,
         # Clients' packets are recorded only while a rule names them. Their gaps would count as gaps between nodes.

@@ -18,7 +18,8 @@ from raftmon.adapters.etcd.editing.agent import Make, PostAgent
 from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor.message_rules.bound_rule import KeptMessage
 from raftmon.monitor.raft.codecs.protobuf import replace_fields
-from raftmon.monitor.raft.database.reading import open_store
+from raftmon.monitor.raft.database.location import MESSAGES_FILE
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.message import LEADER_KINDS, MessageHead
 from raftmon.setup.errors import InputError
 from raftmon.setup.topology import Link
@@ -130,12 +131,12 @@ class Redelivery:
             "time_ns": message.since_ns,
             "since_ns": message.since_ns - _SEARCHED_NS,
         }
-        path = self._agent.capture.with_name("messages.sqlite")
+        path = self._agent.capture.with_name(MESSAGES_FILE)
         # All such appends of a link wait for the same recorder, so they share the deadline.
         now_ns = time.monotonic_ns()
         if message.since_ns > self._deadlines_ns.get(message.link, 0):
             self._deadlines_ns[message.link] = now_ns + _RECORDER_PATIENCE_NS
-        with contextlib.suppress(InputError, sqlite3.Error), contextlib.closing(open_store(path)) as recording:
+        with contextlib.suppress(InputError, sqlite3.Error), open_messages(path) as recording:
             while not recording.execute(_HAS_REACHED, parameters).fetchone():
                 if time.monotonic_ns() > self._deadlines_ns[message.link]:
                     return None

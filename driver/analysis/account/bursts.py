@@ -15,6 +15,7 @@ import orjson
 from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.voters import Voters
 from raftmon.driver.histories.operation import NEVER
+from raftmon.monitor.raft.database.reading import read_message
 from raftmon.monitor.raft.message import LEADER_KINDS
 from raftmon.setup.util.events import Status
 from raftmon.setup.util.run_log import RunLog
@@ -105,7 +106,7 @@ class GroupTraffic:
         return self._received_ns[message_id]
 
     def _look_up_received_ns(self, message_id: int) -> int | None:
-        message = self.connection.execute("SELECT * FROM messages WHERE id = ?", (message_id,)).fetchone()
+        message = read_message(self.connection, message_id)
         arrived_ns = self._arrivals.find_time_ns(message)
         if arrived_ns is None:
             return None

@@ -10,11 +10,12 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from raftmon.driver.analysis.account.reading import open_messages, read_raft
+from raftmon.driver.analysis.account.reading import read_raft
 from raftmon.driver.analysis.account.record import Role, RoleChange
 from raftmon.driver.analysis.faults import Cut
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.query import cluster_now
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _MESSAGES_PER_NODE = 1000
@@ -44,7 +45,7 @@ class PresentNode(NamedTuple):
 
 def read_present(folder: RunFolder) -> list[PresentNode]:
     """Return the nodes of each group, in the order of their names. Raises InputError without a message database."""
-    with open_messages(folder.path / "messages.sqlite") as wire:
+    with open_messages(folder.path) as wire:
         groups = cluster_now(wire)
         samples = {(group, name): sample for group in groups for name, sample in groups[group]["nodes"].items()}
         _hide_older_messages(wire, samples)
@@ -75,7 +76,7 @@ def read_present(folder: RunFolder) -> list[PresentNode]:
 
 def describe_absence(folder: RunFolder, node: str, leader: str, cut: Cut) -> str:
     """Return that a node has answered no leader since a cut or a halt ended, and why. Empty if it has answered."""
-    with open_messages(folder.path / "messages.sqlite") as wire:
+    with open_messages(folder.path) as wire:
         if wire.execute(_ANSWER, (cut.stop_ns, node)).fetchone():
             return ""
         if cut.ends == {node}:

@@ -42,7 +42,8 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import LAST_READS, Operation
 from raftmon.driver.storage.older_runs import read_sender_and_term
 from raftmon.monitor.raft.conformance.rules import RULES, SENT_ALL
-from raftmon.monitor.raft.database.query import list_violations_by_time, read_meta
+from raftmon.monitor.raft.database.contents import count_messages, count_senders, list_leaders
+from raftmon.monitor.raft.database.query import list_busiest_groups, list_violations_by_time, read_meta
 from raftmon.monitor.raft.inferences import PARTIAL_ACKS, list_doubted
 from raftmon.monitor.raft.message import spell_as_recorded
 from raftmon.monitor.raft.violations import INVARIANTS
@@ -54,7 +55,6 @@ _MOST_ENTRIES = 50
 _MOST_READ = 2000
 _APPLY_NS = 50_000_000  # a node may answer its client this long before it answers the append
 _STORES_DIFFER = ("hash-differs", "revision-differs")  # the other anomalies of stores concern a single node
-_SENT_BY_LEADER = "kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap')"
 _MAY_ANSWER_APPEND = """EXISTS (
     SELECT 1 FROM messages sent WHERE sent.grp = ?1 AND sent.kind = 'MsgApp' AND sent.source = ?2
         AND sent.target = ack.source AND sent.last_index >= ?3 AND sent.time_ns BETWEEN ?4 AND ack.time_ns
@@ -124,7 +124,7 @@ def collect(
         copies=tuple(copies(wire, log)),
         wire=group is not None,
         zero_ns=zero_ns,
-        read=0 if wire is None else int(wire.execute("SELECT count(*) FROM messages").fetchone()[0]),
+        read=0 if wire is None else count_messages(wire),
         together=tuple(together),
         ruled=tuple(ruled),
         successions=tuple(successions(log)),
@@ -150,8 +150,7 @@ def _find_group(
 
     Of equal groups, the one with the most appends wins. The group is None if no append was recorded.
     """
-    query = "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT 8"
-    groups = [] if wire is None else [RecordedGroup(wire, str(name)) for (name,) in wire.execute(query)]
+    groups = [] if wire is None else [RecordedGroup(wire, name) for name in list_busiest_groups(wire, limit=8)]
     if not groups:
         return None, tuple(map(OperationEvidence, operations))
 
@@ -262,8 +261,7 @@ class RecordedGroup(NamedTuple):
 
     def quorum_ns(self, times: Iterable[int]) -> int | None:
         """Return the time of the response that completes a quorum with the leader. ``times``: one per other node."""
-        node_count = int(self.value("SELECT count(DISTINCT source) FROM messages WHERE grp = ?1"))
-        needed_followers = max(node_count // 2, 1)
+        needed_followers = max(count_senders(self.wire, self.name) // 2, 1)
         responses_ns = list(times)
         return responses_ns[needed_followers - 1] if len(responses_ns) >= needed_followers else None
 
@@ -325,6 +323,10 @@ class RecordedGroup(NamedTuple):
         )
         return frozenset(_value_bytes(row).strip(b'"') for row in rows)
 
+    def _find_led_terms(self, until_ns: int) -> dict[str, int]:
+        """Return the newest term that each node had led by a time."""
+        return dict(list_leaders(self.wire, self.name, until_ns=until_ns))
+
     def _find_deposal(self, operation: Operation) -> Succession | None:
         """Return the change of leader if the operation's node lost its leadership while the client waited, or None."""
         node = operation.node
@@ -333,7 +335,7 @@ class RecordedGroup(NamedTuple):
 
         # At the call, the node must have been the leader of its newest term.
         newest = "SELECT max(term) FROM messages WHERE grp = ?1 AND source = ?2 AND time_ns <= ?3"
-        term = self.value(f"{newest} AND {_SENT_BY_LEADER}", node, operation.call_ns)
+        term = self._find_led_terms(operation.call_ns).get(node)
         if term is None or self.value(newest, node, operation.call_ns) > term:
             return None
 
@@ -396,10 +398,9 @@ class RecordedGroup(NamedTuple):
         """Return which node led when it served a read, and when it last heard from a quorum of its term."""
         at_ns = operation.last_ns
         node = operation.node
-        led = f"SELECT max(term) FROM messages WHERE grp = ?1 AND time_ns <= ?2 AND {_SENT_BY_LEADER}"
-        own_term = self.value(f"{led} AND source = ?3", at_ns, node)
-        newest_term = self.value(led, at_ns)
-        if own_term is None or own_term == newest_term:
+        led_terms = self._find_led_terms(at_ns)
+        own_term = None if node is None else led_terms.get(node)
+        if own_term is None or own_term == max(led_terms.values()):
             return OperationEvidence(operation, leader=None if own_term is None else node)
 
         # The node led an older term. Check whether it had learned of a newer one.

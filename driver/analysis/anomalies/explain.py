@@ -39,8 +39,7 @@ from raftmon.driver.quantities import enumerate_nodes
 from raftmon.driver.storage.rule_owners import is_fault_rule
 from raftmon.driver.storage.run_folder import RunFolder, json_object
 from raftmon.driver.storage.stored_results import ExplanationRow, KnownBugRow
-from raftmon.monitor.raft.database.store import open_store
-from raftmon.setup.errors import InputError
+from raftmon.monitor.raft.database.reading import open_if_readable
 from raftmon.setup.util.file_names import has_suffix
 from raftmon.setup.util.run_log import RunLog
 
@@ -690,7 +689,7 @@ def explain_results(
     log = RunFolder(folder).read_log()
     config = json_object(folder / "config.json").get("config")
     explanations = []
-    with _open_messages(folder) as wire:
+    with open_if_readable(folder) as wire:
         for result in invalid:
             try:
                 ruled = _describe_rule_hits(RunFolder(folder).counters())
@@ -727,7 +726,7 @@ def share_causes(explanations: Sequence[Explanation], repeats: Mapping[str, str]
 
 def tampered(folder: Path) -> list[str]:
     """Return descriptions of the messages that rules copied or forged in this run."""
-    with contextlib.suppress(sqlite3.Error), _open_messages(folder) as wire:
+    with contextlib.suppress(sqlite3.Error), open_if_readable(folder) as wire:
         return list(copies(wire, RunLog()))
     return []
 
@@ -736,14 +735,3 @@ def _describe_rule_hits(counters: Mapping[str, Any]) -> Iterator[str]:
     for name, counts in (counters.get("rules") or {}).items():
         if counts.get("hits") and not is_fault_rule(counters, name):
             yield f"rule {name} acted on {format_rule_count(counters, name, counts['hits'])}"
-
-
-@contextlib.contextmanager
-def _open_messages(folder: Path) -> Iterator[sqlite3.Connection | None]:
-    """Open the run's messages. An unreadable database is no evidence; the checkers report it."""
-    with contextlib.ExitStack() as stack:
-        wire = None
-        if (folder / "messages.sqlite").exists():
-            with contextlib.suppress(InputError, sqlite3.Error):
-                wire = stack.enter_context(contextlib.closing(open_store(folder / "messages.sqlite")))
-        yield wire

@@ -11,6 +11,7 @@ from raftmon.driver.checkers.conditional_txn import all_steps
 from raftmon.driver.checkers.lease import Lease
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
+from raftmon.monitor.raft.database.contents import list_leaders
 from raftmon.setup.util.run_log import RunLog
 
 HAS_COMPACTION = "id IN (SELECT message FROM entries WHERE operation = 'compaction')"
@@ -23,9 +24,6 @@ _REVOCATIONS = """
     SELECT m.source, m.time_ns, e.log_index, e.request_id FROM entries e JOIN messages m ON m.id = e.message
     WHERE e.operation = 'lease_revoke' AND e.detail = ? AND m.kind = ? AND m.time_ns <= ?
     ORDER BY m.term DESC, m.id
-"""
-_LEADER = """
-    SELECT source FROM messages WHERE kind IN ('MsgApp', 'MsgHeartbeat') AND time_ns <= ? ORDER BY term DESC LIMIT 1
 """
 
 
@@ -50,7 +48,8 @@ def find_revocation(result: Result, wire: sqlite3.Connection | None, log: RunLog
     resumed_ns = None
     for pause in log.pauses:
         is_earlier = pause.node == proposer != leader and (pause.stop_ns or NEVER) <= appended_ns
-        if is_earlier and any(row[0] == proposer for row in wire.execute(_LEADER, (pause.start_ns,))):
+        leaders = list_leaders(wire, until_ns=pause.start_ns) if is_earlier else []
+        if leaders and leaders[-1].node == proposer:
             resumed_ns = pause.stop_ns
     return Revocation(lease, index, proposer, proposed_ns, leader, resumed_ns)
 

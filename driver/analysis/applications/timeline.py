@@ -13,7 +13,7 @@ from raftmon.driver.analysis.applications.holders import Tenure, collect_tenures
 from raftmon.driver.analysis.messages.milestones import LeaseSpan, find_leases
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import RaftmonError
 
 _LISTED_TENURES = 20
@@ -23,8 +23,7 @@ _DRAWN_ACTIONS = 10_000
 
 def read_leases(folder: Path) -> list[LeaseSpan]:
     """Return the leases of a run that had keys, or none if its messages cannot be read."""
-    path = folder / "messages.sqlite"
-    with contextlib.suppress(RaftmonError, sqlite3.Error), contextlib.closing(open_store(path)) as connection:
+    with contextlib.suppress(RaftmonError, sqlite3.Error), open_messages(folder) as connection:
         return find_leases(connection)
     return []
 

@@ -5,7 +5,6 @@ The rows are plain values, CSV or Parquet files, or pandas data frames for noteb
 
 from __future__ import annotations
 
-import contextlib
 import csv
 import itertools
 import sqlite3
@@ -26,7 +25,7 @@ from raftmon.driver.histories.history import NEVER, OUTCOMES
 from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run, json_objects
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError, RaftmonError
 
 OPERATION_COLUMNS = ("at_s", "latency_ms", "process", "node", "host", "f", "key", "value", "outcome", "error")
@@ -89,11 +88,11 @@ class RunRows:
 
     def messages(self) -> Iterator[tuple[Any, ...]]:
         """Yield rows of ``MESSAGE_COLUMNS`` in recorded order. Raises RaftmonError if the database cannot be read."""
-        path = self.folder.path / "messages.sqlite"
+        path = self.folder.messages
         if not path.exists():
             return
         try:
-            with contextlib.closing(open_store(path)) as record:
+            with open_messages(path) as record:
                 began_ns = self.folder.zero_ns()
                 query = f"SELECT time_ns, {', '.join(MESSAGE_COLUMNS[1:])} FROM messages ORDER BY id"
                 for time_ns, *rest in record.execute(query):
@@ -279,7 +278,7 @@ class LoadedRun:
 
 def _list_as_csv(folder: RunFolder, count: int) -> list[list[Any]]:
     """Return the row of ``raftmon messages --format csv`` for each of the first recorded messages."""
-    with contextlib.closing(open_store(folder.path / "messages.sqlite")) as record:
+    with open_messages(folder.path) as record:
         source = MessageSource(record, folder.path, folder.packets if folder.packets.exists() else None)
         listing = list_messages(source, MessageQuery(), note=lambda _text: None)
         rows = {message["id"]: format_row(message) for message in listing.messages}

@@ -16,7 +16,8 @@ from raftmon.driver.analysis.health.words.diagnosis import write_diagnosis
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import is_capture
-from raftmon.monitor.raft.database.reading import TABLES, open_store
+from raftmon.monitor.raft.database.location import locate_messages
+from raftmon.monitor.raft.database.reading import open_empty, open_store
 from raftmon.setup.errors import InputError
 
 LARGE_CAPTURE_BYTES = 64 << 20
@@ -58,19 +59,10 @@ def diagnose_folder(folder: Path, *, any_size: bool = False) -> Diagnosis:
     """Return the findings of a run or of an attached monitor. A missing or damaged recording has none."""
     capture = folder / "packets.pcapng"
     try:
-        with contextlib.closing(_open_messages(folder)) as database:
+        path = locate_messages(folder)  # a system without a codec has none
+        with contextlib.closing(open_store(path) if path.exists() else open_empty()) as database:
             return diagnose(
                 MessageSource(database, folder, capture if is_capture(capture) else None), any_size=any_size
             )
     except (InputError, sqlite3.DatabaseError) as error:
         return Diagnosis(unseen=[f"the members' health, because the recording cannot be read: {error}"])
-
-
-def _open_messages(folder: Path) -> sqlite3.Connection:
-    """Open the folder's messages. A system without a codec gets an empty database on the capture's clock."""
-    if (folder / "messages.sqlite").exists():
-        return open_store(folder / "messages.sqlite")
-    database = sqlite3.connect(":memory:")
-    database.row_factory = sqlite3.Row
-    database.executescript(f"""{TABLES} INSERT INTO meta VALUES ('clock', '"utc"')""")
-    return database

@@ -23,6 +23,7 @@ from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.database.contents import is_finished
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Effect, Fate, parse_treatment
 from raftmon.setup.util.events import PacketsFlushed, UserRulesLifted
@@ -190,9 +191,21 @@ class Arrivals:
             return {}
 
         last_packet = None
-        if read_meta(self._connection).get("finished"):
+        if is_finished(self._connection):
             last_packet = self._connection.execute("SELECT MAX(last_packet) FROM messages").fetchone()[0]
         return follow_dropped(read_capture(self._capture), self._dropped, last_packet)
+
+
+def find_first_crossing_ns(
+    wire: sqlite3.Connection, links: Iterable[tuple[str, str]], since_ns: int, until_ns: int
+) -> int | None:
+    """Return when a message first got through on one of the links, between two times. A link's delay is not added."""
+    query = """
+        SELECT MIN(time_ns + COALESCE(late_ns, 0)) FROM messages WHERE source = ? AND target = ?
+            AND (late_ns OR (arrival IS NULL AND delivered IS NOT 0)) AND time_ns + COALESCE(late_ns, 0) BETWEEN ? AND ?
+    """
+    rows = (wire.execute(query, (*link, since_ns, until_ns)).fetchone() for link in links)
+    return min((time_ns for (time_ns,) in rows if time_ns), default=None)
 
 
 def list_copies_ms(message: sqlite3.Row) -> list[float]:

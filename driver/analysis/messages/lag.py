@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from raftmon.driver.analysis.messages.milestones import select_new_entries
-from raftmon.monitor.raft.database.query import read_meta, summary_of
+from raftmon.monitor.raft.database.contents import is_from_capture, read_member_names
+from raftmon.monitor.raft.database.query import summary_of
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _EPOCH_JUMP = 1 << 31
@@ -99,7 +100,7 @@ class _GroupLag:
 
 def _list_captured_links(connection: sqlite3.Connection) -> set[frozenset[str]] | None:
     """Return the connected pairs of nodes in a capture, which lacks links if it is from one host. None for a run."""
-    if not read_meta(connection).get("capture"):
+    if not is_from_capture(connection):
         return None
     pairs = connection.execute("SELECT source, target FROM channels UNION SELECT source, target FROM messages")
     return set(map(frozenset, pairs))
@@ -112,7 +113,7 @@ def measure_lag(connection: sqlite3.Connection, zero_ns: int) -> list[dict[str, 
     """
     links = _list_captured_links(connection)
     groups: dict[str, _GroupLag] = defaultdict(lambda: _GroupLag(links))
-    names = read_meta(connection).get("names", {})
+    names = read_member_names(connection)
     for entry in select_new_entries(connection, "conf_change"):
         node = names.get(entry["key"], entry["key"])
         groups[entry["grp"]].member_changes.append((entry["log_index"], node, entry["detail"]))

@@ -10,7 +10,7 @@ from functools import cache
 from typing import NamedTuple
 
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.monitor.raft.entry_detail import parse_detail
 from raftmon.monitor.raft.treatment import Effect
 
@@ -107,7 +107,7 @@ def find_milestones(connection: sqlite3.Connection) -> Iterator[Milestone]:
 
 def _find_member_changes(connection: sqlite3.Connection) -> Iterator[Milestone]:
     """Yield the changes of members. A sole member's first addition shows only when the new member catches up."""
-    names = read_meta(connection).get("names", {})
+    names = read_member_names(connection)
 
     def describe(entry: sqlite3.Row) -> str:
         return _MEMBER_CHANGES.get(entry["detail"], "change the members").format(names.get(entry["key"], entry["key"]))

@@ -2,21 +2,30 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Callable
 from functools import cached_property
 
 from raftmon.driver.analysis.messages.source import MessageSource, names_of_run
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.contents import (
+    is_finished,
+    list_connected_nodes,
+    list_entry_operations,
+    list_message_nodes,
+    list_systems,
+    read_member_names,
+    select_values,
+)
 from raftmon.monitor.raft.directory import MEMBER_ID
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.numeric_order import sort_numerically
 
-_QUERIES = {
-    "op": "SELECT DISTINCT operation FROM entries",
-    "channel": "SELECT DISTINCT name FROM channels",
-    "system": "SELECT DISTINCT system FROM channels",
-    "group": "SELECT DISTINCT grp FROM messages",
-    "verdict": "SELECT DISTINCT verdict FROM messages",
+_READERS: dict[str, Callable[[sqlite3.Connection], list[str]]] = {
+    "op": list_entry_operations,
+    "channel": lambda wire: select_values(wire, "SELECT DISTINCT name FROM channels"),
+    "system": list_systems,
+    "group": lambda wire: select_values(wire, "SELECT DISTINCT grp FROM messages"),
+    "verdict": lambda wire: select_values(wire, "SELECT DISTINCT verdict FROM messages"),
 }
 _LISTED_VALUES = 20
 
@@ -35,7 +44,7 @@ class RecordedNames:
     def __init__(self, source: MessageSource, note: Callable[[str], None]) -> None:
         self._source = source
         self._note = note
-        self._is_finished = bool(read_meta(source.connection).get("finished"))
+        self._is_finished = is_finished(source.connection)
         self._values: dict[str, list[str]] = {}
         self._noted_fields: set[str] = set()
 
@@ -46,9 +55,9 @@ class RecordedNames:
         """
         if field in ("from", "to"):
             self._check_node(value)
-        elif field in _QUERIES and self._is_finished and field not in self._noted_fields:
+        elif field in _READERS and self._is_finished and field not in self._noted_fields:
             if field not in self._values:
-                self._values[field] = self._select(_QUERIES[field])
+                self._values[field] = self._select(_READERS[field])
             if sentence := describe_absent_value(field, value, self._values[field], "message"):
                 self._noted_fields.add(field)
                 self._note(sentence)
@@ -56,10 +65,10 @@ class RecordedNames:
     def _check_node(self, name: str) -> None:
         if name in self._connected_nodes or name in self._configured_hosts:
             return
-        if MEMBER_ID.fullmatch(name) and name in read_meta(self._source.connection).get("names", {}):
+        if MEMBER_ID.fullmatch(name) and name in read_member_names(self._source.connection):
             return
         # Messages can name nodes that their connections do not identify.
-        nodes = self._select("SELECT source FROM messages UNION SELECT target FROM messages")
+        nodes = self._select(list_message_nodes)
         if name in nodes or not (self._is_finished or self._configured_hosts):  # more nodes may appear
             return
         known = sort_numerically({*nodes, *self._connected_nodes}) or self._configured_hosts
@@ -68,12 +77,12 @@ class RecordedNames:
 
     @cached_property
     def _connected_nodes(self) -> list[str]:
-        return self._select("SELECT source FROM channels UNION SELECT target FROM channels")
+        return self._select(list_connected_nodes)
 
     @cached_property
     def _configured_hosts(self) -> list[str]:
         folder = self._source.folder
         return [] if folder is None else sort_numerically(set(names_of_run(folder).values()))
 
-    def _select(self, query: str) -> list[str]:
-        return sorted(str(value) for (value,) in self._source.connection.execute(query) if value)
+    def _select(self, read: Callable[[sqlite3.Connection], list[str]]) -> list[str]:
+        return sorted(str(value) for value in read(self._source.connection) if value)

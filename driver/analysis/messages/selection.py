@@ -19,6 +19,7 @@ from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import WriteTrace
 from raftmon.driver.analysis.messages.unanswered import find_unanswered
+from raftmon.monitor.raft.database.contents import is_finished, is_from_capture, list_systems, read_member_names
 from raftmon.monitor.raft.database.query import (
     Filter,
     merge_by_time,
@@ -128,7 +129,7 @@ def compute_statistics(source: MessageSource) -> dict[str, Any]:
         "unanswered": find_unanswered(source.connection, source.zero_ns),
         "losses": _count_losses(source),
         "doubts": read_meta(source.connection).get("doubts", []),
-        "systems": [name for (name,) in source.connection.execute("SELECT DISTINCT system FROM channels ORDER BY 1")],
+        "systems": sorted(list_systems(source.connection)),
         "zero_ns": source.zero_ns,
         "zero": source.zero,
         "member_ids": read_member_ids(source.connection),
@@ -137,7 +138,7 @@ def compute_statistics(source: MessageSource) -> dict[str, Any]:
 
 def _count_losses(source: MessageSource) -> dict[str, Any] | None:
     """Return how many messages were lost or late. None for a capture, which does not show what was dropped."""
-    if read_meta(source.connection).get("capture"):
+    if is_from_capture(source.connection):
         return None
     rows = select_messages(source.connection, Filter())
     stopped = list(filter(None, map(Arrivals(source.connection, source.capture).find, rows)))
@@ -162,7 +163,7 @@ def _validate_query(query: MessageQuery, source: MessageSource, note: Callable[[
             names.check(field, node)
     if query.where is not None:
         parse_where(query.where, check_name=names.check)
-    if query.lost and read_meta(source.connection).get("capture"):
+    if query.lost and is_from_capture(source.connection):
         raise InputError("--lost needs the monitor's own recording: name a run's folder, without --port")
     return _make_filter(query, source)
 
@@ -177,8 +178,8 @@ def _make_filter(query: MessageQuery, source: MessageSource) -> Filter:
         since_ns = max(call.call_ns - _AROUND_NS, since_ns or 0)
         until_ns = min(call.end_ns + _AROUND_NS, until_ns if until_ns is not None else call.end_ns + _AROUND_NS)
     kinds = kinds_asked(query.kinds)
-    names_by_id = read_meta(source.connection).get("names", {})
-    sender, receiver = (names_by_id.get(node, node) for node in (query.sender, query.receiver))
+    names_by_id = read_member_names(source.connection)
+    sender, receiver = (node and names_by_id.get(node, node) for node in (query.sender, query.receiver))
     return Filter(query.where, kinds, sender, receiver, query.term, since_ns, until_ns)
 
 
@@ -208,7 +209,7 @@ def _select_rows(
     """Yield the rows that match. With ``follow``, wait for new ones until the recording is finished."""
     forged_shown = 0
     while True:
-        finished = bool(read_meta(source.connection).get("finished"))
+        finished = is_finished(source.connection)
         last_id = wanted.after_id
         forged = select_forged(source.connection, wanted, source.zero_ns or None)[forged_shown:]
         forged_shown += len(forged)

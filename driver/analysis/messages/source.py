@@ -12,6 +12,8 @@ from raftmon.monitor.config import MonitoredHost, names_by_address
 from raftmon.monitor.packets.capture_reader import is_capture, read_capture
 from raftmon.monitor.raft.codecs.base import Codec, asked_first
 from raftmon.monitor.raft.codecs.table import all_codecs
+from raftmon.monitor.raft.database.contents import read_wall_offset_ns
+from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.database.query import first_time, read_meta
 from raftmon.setup.plugins.raft_wire import names_raft_codec
 
@@ -59,7 +61,7 @@ class MessageSource:
         elif folder is not None and began_ns is not None and _is_test_without_operations(RunFolder(folder)):
             self.zero = "the test's start"
         elif not self.zero_ns and capture is not None and is_capture(capture):  # no message was decoded, as with TLS
-            wall_offset_ns = read_meta(connection).get("wall_offset_ns", 0)
+            wall_offset_ns = read_wall_offset_ns(connection)
             self.zero_ns = next((packet.time_ns - wall_offset_ns for packet in read_capture(capture)), 0)
             self.zero = "the first packet"
 
@@ -71,7 +73,7 @@ class MessageSource:
 
 def is_whole_run(source: MessageSource) -> bool:
     """Whether a source has a run's own database and packets. The user may have named the database alone."""
-    if source.folder is None or source.database.resolve() != (source.folder / "messages.sqlite").resolve():
+    if source.folder is None or source.database.resolve() != locate_messages(source.folder).resolve():
         return False
     return source.capture is not None or not RunFolder(source.folder).packets.exists()
 

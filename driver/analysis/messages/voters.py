@@ -6,14 +6,14 @@ import sqlite3
 from collections.abc import Iterable
 
 from raftmon.driver.analysis.messages.milestones import select_new_entries
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.contents import read_member_names
 
 
 class Voters:
     """The voters of a recording's groups. A learner has no vote, nor has a node before it joins or after it leaves."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:
-        names = read_meta(connection).get("names", {})
+        names = read_member_names(connection)
         self._changes = [
             (names.get(entry["key"], entry["key"]), entry)
             for entry in select_new_entries(connection, "conf_change")

@@ -6,6 +6,7 @@ import sqlite3
 from dataclasses import dataclass
 
 from raftmon.driver.analysis.anomalies.collect import RecordedGroup
+from raftmon.monitor.raft.database.contents import list_replicating_groups
 from raftmon.monitor.raft.database.store import KEPT_VALUE, text_of
 
 _READS = ("range", "txn_range", "read", "get")
@@ -64,8 +65,7 @@ def find_proposals(connection: sqlite3.Connection, key: str, value: str | None) 
 
 
 def _list_groups(connection: sqlite3.Connection) -> list[RecordedGroup]:
-    rows = connection.execute("SELECT DISTINCT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0")
-    return [RecordedGroup(connection, name) for (name,) in rows]
+    return [RecordedGroup(connection, name) for name in list_replicating_groups(connection)]
 
 
 def _has_value(row: sqlite3.Row, value: str | None) -> bool:

@@ -11,11 +11,12 @@ from raftmon.driver.analysis.messages.source import MONITOR_CONFIG
 from raftmon.driver.analysis.report.report import write_report
 from raftmon.driver.analysis.results.results import Results
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.stored_counters import COUNTERS_FILE
 from raftmon.setup.util.format_versions import RUN_FORMAT
 
 _CAPTURE = "packets.pcapng"
-_FILES = (MONITOR_CONFIG, COUNTERS_FILE, "events.jsonl", "messages.sqlite", _CAPTURE)
+_FILES = (MONITOR_CONFIG, COUNTERS_FILE, "events.jsonl", MESSAGES_FILE, _CAPTURE)
 
 
 def store_recording(recording: RunFolder, results: Results, store: Path) -> RunFolder:

@@ -11,7 +11,6 @@ import math
 import sqlite3
 import zlib
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing
 from functools import lru_cache
 from itertools import islice
 from pathlib import Path
@@ -26,8 +25,11 @@ from raftmon.driver.analysis.messages.recorded_names import RecordedNames
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.monitor.packets.capture_reader import is_capture
-from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS, Filter, merge_by_time, read_meta, select_forged
-from raftmon.monitor.raft.database.store import open_store, text_of
+from raftmon.monitor.raft.database.contents import count_messages, read_member_names
+from raftmon.monitor.raft.database.location import locate_messages
+from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS, Filter, merge_by_time, select_forged
+from raftmon.monitor.raft.database.reading import open_messages
+from raftmon.monitor.raft.database.store import text_of
 from raftmon.monitor.raft.database.where import parse_where
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import InputError
@@ -53,14 +55,14 @@ class MessageList(TypedDict):
 
 def pack_messages(folder: Path, zero_ns: int, *, where: str = "", live: bool = False) -> MessageList:
     """Return ``pack_database`` for the files of a run."""
-    return pack_database(folder / "messages.sqlite", folder / "packets.pcapng", zero_ns, where=where, live=live)
+    return pack_database(locate_messages(folder), folder / "packets.pcapng", zero_ns, where=where, live=live)
 
 
 def pack_all_messages(folder: Path, zero_ns: int) -> MessageList | None:
     """Return ``pack_messages``, or None if the messages cannot be read, or are so many that excerpts must be chosen."""
     try:
-        with closing(open_store(folder / "messages.sqlite")) as record:
-            (count,) = record.execute("SELECT COUNT(*) FROM messages").fetchone()
+        with open_messages(folder) as record:
+            count = count_messages(record)
         return pack_messages(folder, zero_ns) if count <= MAX_MESSAGES else None
     except (InputError, sqlite3.Error):
         return None
@@ -86,7 +88,7 @@ def pack_database(
     if live or not (capture and is_capture(capture) and capture.stat().st_size <= _MAX_CAPTURE_BYTES):
         capture = None
     try:
-        with closing(open_store(path)) as record, uncollected():
+        with open_messages(path) as record, uncollected():
             if where:
                 names = RecordedNames(MessageSource(record, path.parent), lambda _note: None)
                 parse_where(where, check_name=names.check)
@@ -173,12 +175,12 @@ def _pack_message_blocks(
 
 def _pack_entry_blocks(record: sqlite3.Connection) -> Iterator[str]:
     """Yield a row for each operation in the entries of the listed messages."""
-    members = read_meta(record).get("names", {})
+    members = read_member_names(record)
 
     @lru_cache(maxsize=_BLOCK_ROWS)  # every follower gets the same entries
     def describe(operation: str, key: str | None, value: bytes | None, detail: str | None) -> str:
         text = text_of(value) if key is not None and value else None
-        member = members.get(key, key)
+        member = key and members.get(key, key)
         return format_operation({"op": operation, "key": key, "value": text, "detail": detail, "member": member})
 
     cursor = record.execute(

@@ -10,7 +10,6 @@ import math
 import sqlite3
 import time
 from collections.abc import Mapping, Sequence
-from contextlib import closing
 from pathlib import Path
 from typing import Any, TypedDict
 
@@ -20,7 +19,8 @@ from raftmon.driver.analysis.messages.operations.record import OperationTrace, P
 from raftmon.driver.analysis.messages.operations.tracer import OperationTracer
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.monitor.packets.capture_reader import is_capture
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.location import locate_messages
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError
 
 MAX_TRACES = 600
@@ -71,11 +71,10 @@ def choose_operations(operations: Mapping[str, Any]) -> list[int]:
 
 def trace_operations(folder: Path, indexes: Sequence[int], zero_ns: int) -> dict[int, PageTrace]:
     """Return the traces of a run's operations by index. Raises InputError if its messages cannot be read."""
-    database = folder / "messages.sqlite"
     capture = folder / "packets.pcapng"
     traces = {}
     try:
-        with closing(open_store(database)) as record:
+        with open_messages(folder) as record:
             source = MessageSource(record, folder)
             tracer = OperationTracer(source, Arrivals(record, capture if is_capture(capture) else None))
             calls = {call.index: call for call in read_calls(source, set(indexes))}
@@ -84,7 +83,7 @@ def trace_operations(folder: Path, indexes: Sequence[int], zero_ns: int) -> dict
                 if index in calls and time.thread_time() < deadline_s:
                     traces[index] = _place_trace(tracer.trace(calls[index]), zero_ns)
     except (sqlite3.Error, TypeError, ValueError) as error:
-        raise InputError(f"{database} cannot be read ({error}); decode its capture again") from error
+        raise InputError(f"{locate_messages(folder)} cannot be read ({error}); decode its capture again") from error
     return traces
 
 

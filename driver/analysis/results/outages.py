@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import sqlite3
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from raftmon.driver.analysis.account.reading import open_messages, read_account, read_packets
+from raftmon.driver.analysis.account.reading import read_account, read_packets
 from raftmon.driver.analysis.account.record import MOMENT_NS, Account, RaftAccount, Stall
 from raftmon.driver.analysis.account.tenures import list_reported_tenures
 from raftmon.driver.analysis.incidents.clients import find_refused_writes, read_waiting
@@ -22,9 +21,10 @@ from raftmon.driver.histories.readers.formats import read_history
 from raftmon.driver.storage.derived import DerivedResults
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import OutageRow, StoredResults
+from raftmon.monitor.raft.database.reading import open_if_readable
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.monitor.stored_counters import StoredCounters
-from raftmon.setup.errors import InputError, RaftmonError
+from raftmon.setup.errors import InputError
 
 _OF_CLIENTS = (PhaseKind.CLIENT_TIMEOUT, PhaseKind.CLIENTS_IDLE, PhaseKind.CLIENTS_STALLED)
 
@@ -99,10 +99,7 @@ def add_outages(
 
     incidents: list[Incident] = []
     rows = []
-    with contextlib.ExitStack() as stack:
-        wire = None
-        with contextlib.suppress(RaftmonError, sqlite3.Error):
-            wire = stack.enter_context(open_messages(folder.path / "messages.sqlite"))
+    with open_if_readable(folder.path) as wire:
         packets = read_packets(account, wire)
         investigation = Investigation(account, packets, wire)
         of_writes = [investigation.explain_refusals(*each) for each in refusals]

@@ -36,7 +36,15 @@ from raftmon.monitor.fidelity import has_gaps
 from raftmon.monitor.raft.checks import count_occasions, describe_coverage, list_never_at_stake, said_of_rules_not_asked
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.conformance.rules import RULES, WHOLE_RECORD
-from raftmon.monitor.raft.database.query import list_violations_by_time, read_meta
+from raftmon.monitor.raft.database.contents import (
+    count_messages,
+    count_senders,
+    list_entry_operations,
+    list_replicating_groups,
+    list_systems,
+)
+from raftmon.monitor.raft.database.query import first_time, list_violations_by_time, read_meta
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.inferences import describe_doubts, describe_inferred, list_doubted
 from raftmon.monitor.raft.message import CONDITIONAL, WRITE, effect_of
@@ -53,7 +61,7 @@ CLIENTS_CAPTURE = "clients.pcapng"
 def operation_effects(connection: sqlite3.Connection) -> Mapping[str, str]:
     """Return the effect of each operation in the recorded entries, by name. "" if the codec does not define it."""
     effects = read_meta(connection).get("effects") or {}
-    return {name: effect_of(name, effects) for (name,) in connection.execute("SELECT DISTINCT operation FROM entries")}
+    return {name: effect_of(name, effects) for name in list_entry_operations(connection)}
 
 
 def unsaid_operations(connection: sqlite3.Connection, *, any_client: bool = False) -> list[str]:
@@ -62,8 +70,7 @@ def unsaid_operations(connection: sqlite3.Connection, *, any_client: bool = Fals
     Built-in codecs define those of raftmon's own clients. With ``any_client``, others may have used more.
     """
     known = {codec.name for codec in BUILT_IN}
-    systems = connection.execute("SELECT DISTINCT system FROM channels")
-    if not any_client and all(system in known for (system,) in systems):
+    if not any_client and known.issuperset(list_systems(connection)):
         return []
     return [name for name, effect in operation_effects(connection).items() if not effect]
 
@@ -97,8 +104,7 @@ def _commit_times(
 
 def _list_majority_acks(connection: sqlite3.Connection, group: str) -> Iterator[tuple[int, int, int]]:
     """For each term in turn, yield the highest index that a majority acknowledged, the term, and the time."""
-    (nodes,) = connection.execute("SELECT count(DISTINCT source) FROM messages WHERE grp = ?", (group,)).fetchone()
-    followers_needed = nodes // 2
+    followers_needed = count_senders(connection, group) // 2
 
     query = """
         SELECT max(log_index), term, max(time_ns) FROM messages WHERE kind = 'MsgAppResp' AND NOT reject AND grp = ?
@@ -136,8 +142,7 @@ def committed_puts(
     keys = RespelledKeys(history)
     (auth_index,) = connection.execute("SELECT min(log_index) FROM entries WHERE operation = 'auth_enable'").fetchone()
 
-    with_entries = "SELECT DISTINCT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0"
-    groups = [group for (group,) in connection.execute(with_entries)]
+    groups = list_replicating_groups(connection)
     first_sent = """
         SELECT entries.log_index, entries.term, min(time_ns) FROM entries JOIN messages ON messages.id = message
         WHERE grp = ? GROUP BY entries.log_index, entries.term
@@ -276,7 +281,7 @@ def new_violations(folder: Path) -> Callable[[], list[RuleViolation]]:
         query = "SELECT id, time_ns, invariant, sentence FROM violations WHERE id > ? ORDER BY id"
         with (
             contextlib.suppress(sqlite3.OperationalError),  # nothing was recorded yet
-            contextlib.closing(open_store(folder / "messages.sqlite")) as record,
+            open_messages(folder) as record,
         ):
             rows = record.execute(query, (last_id,)).fetchall()
             last_id = rows[-1][0] if rows else last_id
@@ -319,7 +324,7 @@ class Invariants:
         """
         violations = list_violations_by_time(self._connection)
         rows = [row for row in violations if not (self._lossy and row["invariant"] in WHOLE_RECORD)]
-        (messages,) = self._connection.execute("SELECT count(*) FROM messages").fetchone()
+        messages = count_messages(self._connection)
         not_asked = rules_not_asked(self._connection)
         meta = read_meta(self._connection)
         examples = [
@@ -381,13 +386,12 @@ def rules_not_asked(connection: sqlite3.Connection) -> str:
     not_asked = (meta.get("conformance") or {}).get("not_asked")
     if not not_asked:
         return ""
-    (first_ns,) = connection.execute("SELECT min(time_ns) FROM messages").fetchone()
-    return said_of_rules_not_asked(not_asked, first_ns or 0)
+    return said_of_rules_not_asked(not_asked, first_time(connection))
 
 
 def _deviations(connection: sqlite3.Connection) -> list[str]:
     """Return what the recorded protocols may do although Raft as published does not. This is not a violation."""
-    spoken = {row[0] for row in connection.execute("SELECT DISTINCT system FROM channels")}
+    spoken = list_systems(connection)
     any_pre_vote = "SELECT 1 FROM messages WHERE kind = 'MsgPreVote' LIMIT 1"
 
     deviations = []
@@ -446,7 +450,7 @@ def wire_results(folder: RunFolder, history: History, workload: str, *, live: bo
     They are compared with the clients' operations for registers, reads and reckon's uniform workload, if the codec
     defines which entries write a key. During a ``live`` run, the monitor has not reported yet what it could not decode.
     """
-    path = folder.path / "messages.sqlite"
+    path = folder.messages
     counters = folder.counters()
     decoder_counts = ((counters.get("recorder") or {}).get("sinks") or {}).get("messages") or {}
     if not path.exists() or not (live or decoder_counts.get("messages")):
@@ -531,7 +535,7 @@ def _is_described(system: str) -> bool:
 def _has_own_codec(connection: sqlite3.Connection) -> bool:
     """Whether a user's codec has read a connection."""
     known = {NAME, *(codec.name for codec in BUILT_IN)}
-    return any(system not in known for (system,) in connection.execute("SELECT DISTINCT system FROM channels"))
+    return not known.issuperset(list_systems(connection))
 
 
 def _find_packing(workload: str, config: Mapping[str, Any]) -> Callable[[Any], Any]:

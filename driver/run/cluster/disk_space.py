@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from rich.filesize import decimal
 
 from raftmon.driver.storage.run_folder import RunFolder
+from raftmon.monitor.raft.database.location import MESSAGES_FILE
 from raftmon.monitor.raft.database.reading import want
 from raftmon.setup.process.limits import free_memory
 
@@ -16,7 +17,6 @@ _LOW_DISK_MB = 256.0
 _LEAST_FREE_BYTES = 8_000_000  # for the results and the report
 _LAST_WRITES_S = 2.0  # for which the files may still grow when the work ends
 _MEASURING_S = 15.0  # before the first estimate
-_DATABASE = "messages.sqlite"
 _GROWING_FILES = ("*.jsonl", "*.pcapng", "nodes/*/*.log")
 _MEMORY_PER_HISTORY_BYTE = 5
 _MEMORY_PER_RECORDED_S = 60_000  # messages are judged in bursts, so their number hardly counts
@@ -50,7 +50,7 @@ class RunGrowth:
         spare_bytes = self._folder.free_bytes - _LEAST_FREE_BYTES - grown_bytes * _LAST_WRITES_S / elapsed_s
         if spare_bytes < 2 * grown_bytes:
             want(self._folder.path)  # postponed messages must take their room while there is some
-        return spare_bytes < self._measure_bytes(_DATABASE)
+        return spare_bytes < self._measure_bytes(MESSAGES_FILE)
 
     def forecast(self) -> Iterator[str]:
         """Yield a warning for the disk and for the memory, once each, if the growth so far would exceed them."""
@@ -60,7 +60,7 @@ class RunGrowth:
 
         # The recorder may have postponed the decoding. The database then ends with half the size of the capture.
         capture_bytes = self._measure_bytes("packets.pcapng")
-        database_bytes = max(2 * self._measure_bytes(_DATABASE), capture_bytes / 2)
+        database_bytes = max(2 * self._measure_bytes(MESSAGES_FILE), capture_bytes / 2)
         disk_bytes = self._measure_bytes(*_GROWING_FILES) - self._first_bytes + database_bytes
         memory_bytes = min(_MEMORY_PER_RECORDED_S * elapsed_s, capture_bytes)
         memory_bytes += _MEMORY_PER_HISTORY_BYTE * self._measure_bytes("history.jsonl")

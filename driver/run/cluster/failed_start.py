@@ -8,15 +8,15 @@ from pathlib import Path
 
 from raftmon.adapters.readiness import WAIT_LONGER
 from raftmon.driver.quantities import counted
+from raftmon.monitor.raft.database.contents import list_leaders
 from raftmon.monitor.raft.database.query import busiest_group
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import InputError
 
 _HOPELESS_ROUNDS = 5
 """After so many rounds of one candidate, or so many leaders, a longer wait is no remedy."""
 _RECENT = "FROM messages WHERE grp = :group AND time_ns >= :since_ns"
-_LEADERS = f"SELECT source, term {_RECENT} AND kind IN ('MsgApp', 'MsgHeartbeat') GROUP BY term, source ORDER BY term"
 _REQUESTS = f"""SELECT source, kind, count(*) AS rounds, min(term) AS first_term, max(term) AS last_term {_RECENT}
     AND kind IN ('MsgVote', 'MsgPreVote') GROUP BY source, target, kind ORDER BY rounds DESC LIMIT 1"""
 _RESPONSES = f"SELECT count(*), coalesce(sum(reject), 0) {_RECENT} AND kind = :kind || 'Resp' AND target = :source"
@@ -25,10 +25,10 @@ _RESPONSES = f"SELECT count(*), coalesce(sum(reject), 0) {_RECENT} AND kind = :k
 def describe_elections(folder: Path, since_ns: int) -> str:
     """Describe the elections of a live run since a time. Empty if no message of a candidate or leader was decoded."""
     caught_up(folder)
-    record = folder / "messages.sqlite"
-    with contextlib.suppress(InputError, sqlite3.Error), contextlib.closing(open_store(record)) as wire:
-        scope = {"group": busiest_group(wire), "since_ns": since_ns}
-        if leaders := wire.execute(_LEADERS, scope).fetchall():
+    with contextlib.suppress(InputError, sqlite3.Error), open_messages(folder) as wire:
+        group = busiest_group(wire)
+        scope = {"group": group, "since_ns": since_ns}
+        if leaders := list_leaders(wire, group, since_ns=since_ns):
             leader, term = leaders[-1]
             if len(leaders) >= _HOPELESS_ROUNDS:
                 return f"{len(leaders)} terms had a leader, and none lasted; the last was {leader} in term {term}"

@@ -17,7 +17,7 @@ from raftmon.adapters.file_check import (
     LogView,
 )
 from raftmon.adapters.hooks import hooks
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError, NotFormed
 from raftmon.setup.topology import Host, Topology
 
@@ -77,7 +77,7 @@ class FileWatch:
                 raise FileMistake(self.report.mistake)
 
     def _read_log(self) -> LogView:
-        with contextlib.suppress(InputError, sqlite3.Error), contextlib.closing(open_store(self._record)) as database:
+        with contextlib.suppress(InputError, sqlite3.Error), open_messages(self._record) as database:
             keys = {key for (key,) in database.execute(_WRITTEN_KEYS, (f"{KEY_PREFIX}%",))}
             members = {node for (node,) in database.execute(_MEMBERS)}
             has_messages = database.execute("SELECT 1 FROM messages LIMIT 1").fetchone() is not None

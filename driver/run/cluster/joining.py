@@ -17,7 +17,8 @@ from raftmon.adapters.capabilities import LocalRead, OneNode
 from raftmon.adapters.raft_traits import traits_of
 from raftmon.driver.checkers.peers import connected_groups
 from raftmon.monitor.control.client import MonitorClient
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.contents import SENT_BY_LEADER
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.user_code import compatible_call
 from raftmon.setup.topology import Host, Topology
@@ -28,9 +29,9 @@ _OPERATION_S = 2.0
 _RECORDING_S = 0.5
 """How long a message may take to be recorded, or a write to be applied."""
 _TRAFFIC_ROUNDS = 3
-_LEADER_LINKS = """
+_LEADER_LINKS = f"""
     SELECT DISTINCT source || '->' || target FROM messages
-    WHERE kind IN ('MsgApp', 'MsgHeartbeat', 'MsgSnap') AND source IS NOT NULL AND target IS NOT NULL
+    WHERE {SENT_BY_LEADER} AND source IS NOT NULL AND target IS NOT NULL
 """
 
 
@@ -63,7 +64,7 @@ class JoinWatch:
         return [node for node in outsiders if has_marker[node] is False or node in silent]
 
     def _list_leader_links(self) -> list[str]:
-        with contextlib.suppress(InputError, sqlite3.Error), contextlib.closing(open_store(self._record)) as database:
+        with contextlib.suppress(InputError, sqlite3.Error), open_messages(self._record) as database:
             return [link for (link,) in database.execute(_LEADER_LINKS)]
         return []  # nothing is recorded yet
 

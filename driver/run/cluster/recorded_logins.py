@@ -7,7 +7,9 @@ import mmap
 from collections.abc import Mapping
 from pathlib import Path
 
-_RECORDINGS = ("packets.pcapng", "clients.pcapng", "messages.sqlite")
+from raftmon.monitor.raft.database.location import MESSAGES_FILE
+
+_RECORDINGS = ("packets.pcapng", "clients.pcapng", MESSAGES_FILE)
 
 
 def mask_logins(folder: Path, masks: Mapping[bytes, bytes]) -> None:

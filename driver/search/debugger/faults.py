@@ -32,7 +32,8 @@ from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
 from raftmon.driver.storage.atomic_write import written_whole
 from raftmon.driver.storage.run_folder import RunFolder
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.contents import read_wall_offset_ns
+from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.stored_counters import COUNTERS_FILE
 from raftmon.setup.errors import InputError
 
@@ -183,8 +184,8 @@ def remove_pauses(folder: Path, pauses: Sequence[tuple[int, int]]) -> None:
         with written_whole(folder / COUNTERS_FILE) as partial:
             partial.write_bytes(orjson.dumps(counters, option=orjson.OPT_INDENT_2))
 
-    if (folder / "messages.sqlite").exists():
-        offset_ns = _move_messages(folder / "messages.sqlite", convert)
+    if locate_messages(folder).exists():
+        offset_ns = _move_messages(locate_messages(folder), convert)
         _move_packets(folder / "packets.pcapng", convert, offset_ns)
 
 
@@ -209,7 +210,7 @@ def _move_messages(path: Path, convert: Callable[[int], int]) -> int:
             times = [name for name in columns if name.endswith(_TIMES)]
             if times:
                 record.execute(f"UPDATE {table} SET " + ", ".join(f"{time} = own_time({time})" for time in times))
-        return int(read_meta(record)["wall_offset_ns"])
+        return read_wall_offset_ns(record)
 
 
 def _move_packets(path: Path, convert: Callable[[int], int], offset_ns: int) -> None:

@@ -18,7 +18,7 @@ from raftmon.driver.analysis.account.present import read_present
 from raftmon.driver.search.messages.steps import AGAIN, DO, GIVE, LOSE
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.control.client import TakenMessage
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 
 _TERM = re.compile(r"(?<= t)[1-9]\d*(?= |$)")
@@ -194,7 +194,7 @@ def nodes_now(folder: Path, alive: Collection[str], groups: str = "") -> list[No
     views = []
     with (
         contextlib.suppress(sqlite3.OperationalError),  # nothing was recorded yet
-        contextlib.closing(open_store(folder / "messages.sqlite")) as record,
+        open_messages(folder) as record,
     ):
         present = read_present(RunFolder(folder))
         # ZooKeeper's elections appear as a second group. Show each of its nodes once, by the newest message.

@@ -6,7 +6,6 @@ The cluster keeps running. After each trial all faults are healed. Each trial ha
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
@@ -33,7 +32,7 @@ from raftmon.driver.search.faults.generator import Schedule, keeps_warm
 from raftmon.driver.search.messages.in_flight import ActiveFault, mark, states_since
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.registry import workload
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.waiting import until
@@ -125,7 +124,7 @@ class FaultExecutor:
         folder.path.mkdir(parents=True)
         clear_workload_keys(cluster, config.workload, config.workload_parameters())
 
-        with contextlib.closing(open_store(cluster.folder.path / "messages.sqlite")) as database:
+        with open_messages(cluster.folder.path) as database:
             start_mark = mark(database)
             began_ns, records = self._run_clients(folder, config, list(case.schedule.faults), case.number)
             fault_rows = [record.to_row() for record in records]

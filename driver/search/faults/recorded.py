@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import sqlite3
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -12,7 +11,7 @@ from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.raft.message import STEADY_KINDS
 from raftmon.setup.errors import RaftmonError
 
@@ -111,7 +110,7 @@ def _find_preceding_messages(folder: RunFolder, row: Mapping[str, Any], began_ns
 
     messages = []
     try:
-        with contextlib.closing(open_store(folder.path / "messages.sqlite")) as database:
+        with open_messages(folder.path) as database:
             newest = database.execute(rare_query, (*window, _MAX_RARE_MESSAGES)).fetchall()
             newest += database.execute(any_query, (*window, 1)).fetchall()
             for kind, source, target in newest:

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from raftmon.driver.testing.recorded_messages import Message, await_recorder, parse_row
 from raftmon.monitor.raft.codecs.by_names.transports import GRPC, NET_RPC
+from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.database.query import read_meta
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.inferences import RANKED_TERMS, MessageType, list_corrections, list_message_types
@@ -45,7 +46,7 @@ class MessageLog:
     def __init__(self, folder: Path, hosts: Sequence[str]) -> None:
         self._folder = folder
         self._hosts = hosts
-        self._database = open_store(folder / "messages.sqlite")
+        self._database = open_store(locate_messages(folder))
         self._messages: list[Message] = []
         self._last_id = 0
         self._rules: dict[str, Rule] = {}

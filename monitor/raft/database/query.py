@@ -101,11 +101,15 @@ def first_time(connection: sqlite3.Connection) -> int:
     return first or 0
 
 
+def list_busiest_groups(wire: sqlite3.Connection, limit: int) -> list[str]:
+    """Return the Raft groups with the most appends of entries, the busiest first."""
+    query = "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT ?"
+    return [str(group) for (group,) in wire.execute(query, (limit,))]
+
+
 def busiest_group(wire: sqlite3.Connection) -> str:
     """Return the Raft group that the clients' writes go through: the one with the most appends."""
-    query = "SELECT grp FROM messages WHERE kind = 'MsgApp' AND entries > 0 GROUP BY grp ORDER BY count(*) DESC LIMIT 1"
-    row = wire.execute(query).fetchone()
-    return str(row[0]) if row else ""
+    return next(iter(list_busiest_groups(wire, limit=1)), "")
 
 
 def find_highest_term(wire: sqlite3.Connection) -> int:

@@ -21,6 +21,7 @@ from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.headers import IPV4_HEADER_BYTES, address_pair, locate_transport
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.table import BUILT_IN
+from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.raft.treatment import parse_treatment
@@ -114,6 +115,29 @@ CREATE INDEX entries_key ON entries(key);
 _COMPUTED_ACTION = "CASE WHEN verdict IS NOT NULL THEN action_of(verdict) END"  # for schema 1
 
 
+def open_messages(path: Path) -> contextlib.closing[sqlite3.Connection]:
+    """Open a message database, or that of a recording's folder, for a ``with`` block. Raises as ``open_store`` does."""
+    return contextlib.closing(open_store(locate_messages(path) if path.is_dir() else path))
+
+
+@contextlib.contextmanager
+def open_if_readable(path: Path) -> Iterator[sqlite3.Connection | None]:
+    """Like ``open_messages``, but the block gets None if the database is missing or cannot be opened."""
+    with contextlib.ExitStack() as stack:
+        connection = None
+        with contextlib.suppress(InputError, sqlite3.Error):
+            connection = stack.enter_context(open_messages(path))
+        yield connection
+
+
+def open_empty() -> sqlite3.Connection:
+    """Return a database without messages, in memory and on a capture's clock."""
+    connection = sqlite3.connect(":memory:")
+    connection.row_factory = sqlite3.Row
+    connection.executescript(f"""{TABLES} INSERT INTO meta VALUES ('clock', '"utc"')""")
+    return connection
+
+
 def open_store(path: Path) -> sqlite3.Connection:
     """Return a read-only connection to a ``messages.sqlite``, with access to columns by name.
 
@@ -146,8 +170,7 @@ def open_store(path: Path) -> sqlite3.Connection:
 @functools.cache
 def _columns() -> dict[str, tuple[str, ...]]:
     """Return the columns of each table in the current schema."""
-    with contextlib.closing(sqlite3.connect(":memory:")) as empty:
-        empty.executescript(TABLES)
+    with contextlib.closing(open_empty()) as empty:
         names = [name for (name,) in empty.execute("SELECT name FROM sqlite_master WHERE type = 'table'")]
         return {table: _columns_of(empty, table) for table in names}
 
@@ -190,20 +213,31 @@ def _compute_action(verdict: object) -> str | None:
     return None if action is None else action.value
 
 
+def find_last_id(connection: sqlite3.Connection) -> int:
+    """Return the id of the newest message, or 0."""
+    return int(connection.execute("SELECT MAX(id) FROM messages").fetchone()[0] or 0)
+
+
+def read_message(connection: sqlite3.Connection, number: int) -> sqlite3.Row:
+    """Return the row of ``messages`` with this id, which must exist."""
+    row: sqlite3.Row = connection.execute("SELECT * FROM messages WHERE id = ?", (number,)).fetchone()
+    return row
+
+
 def find_recorded(record: Path, capture: Path, number: int, codecs: Sequence[Codec] = BUILT_IN) -> RaftMessage:
     """Return message ``number`` (``id`` in ``messages.sqlite``) with its entries and bytes.
 
     The names of its nodes are those of the database. Only the message's connection is decoded, up to its last packet.
     Raises InputError if there is no such message, or if its packets are not in the capture.
     """
-    with contextlib.closing(open_store(record)) as connection:
+    with open_messages(record) as connection:
         row = connection.execute(
             "SELECT m.*, c.source_address, c.target_address FROM messages m JOIN channels c ON c.id = m.channel "
             "WHERE m.id = ?",
             (number,),
         ).fetchone()
         if row is None:
-            last = connection.execute("SELECT MAX(id) FROM messages").fetchone()[0] or 0
+            last = find_last_id(connection)
             raise InputError(f"there is no message {number}; the record has 1 to {last} (raftmon messages lists them)")
 
         # Several messages may share their packets. They are decoded in the order of their ids.

@@ -11,7 +11,6 @@ Pure: ``Coverage`` gets the appends, snapshots and acknowledgements of one recor
 from __future__ import annotations
 
 import bisect
-import contextlib
 import sqlite3
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -20,7 +19,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftmon.monitor.raft.conformance.rules import SENT_ALL
-from raftmon.monitor.raft.database.reading import open_store
+from raftmon.monitor.raft.database.reading import open_messages, read_message
 from raftmon.monitor.raft.directory import Incarnations
 from raftmon.monitor.raft.violations import Violation, Witness
 
@@ -213,7 +212,7 @@ def unsent(path: Path, renamed: Mapping[str, str], incarnations: Incarnations) -
     Returns the violations and the number of checks. ``renamed`` maps ids to the names that nodes got later.
     """
     groups: defaultdict[str, Coverage] = defaultdict(Coverage)
-    with contextlib.closing(open_store(path)) as connection:
+    with open_messages(path) as connection:
         gaps = list(_feed(connection, groups, renamed, incarnations))  # those found at snapshots
         gaps += [(name, missed) for name, group in groups.items() for missed in group.missed()]
         violations = [_violation(connection, group, missed) for group, missed in gaps]
@@ -275,7 +274,7 @@ def _violation(connection: sqlite3.Connection, group: str, missed: MissedEntries
         "SELECT * FROM messages WHERE kind = 'MsgApp' AND grp = ? AND first_index <= ? AND last_index >= ? LIMIT 1",
         (group, missed.first, missed.first),
     ).fetchone()
-    ack = connection.execute("SELECT * FROM messages WHERE id = ?", (missed.message,)).fetchone()
+    ack = read_message(connection, missed.message)
 
     span = (
         _format_index(missed.first)

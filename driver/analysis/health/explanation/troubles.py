@@ -27,13 +27,9 @@ from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.symptoms.waits import Holdup, Waits
 from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, RETRY_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.messages.arrivals import find_first_crossing_ns
 from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.numeric_order import sort_numerically
-
-_FIRST_ARRIVAL = """
-    SELECT MIN(time_ns + COALESCE(late_ns, 0)) FROM messages WHERE source = ? AND target = ?
-        AND (late_ns OR (arrival IS NULL AND delivered IS NOT 0)) AND time_ns + COALESCE(late_ns, 0) BETWEEN ? AND ?
-"""
 
 
 def explain_symptoms(traffic: Traffic, symptoms: list[Symptom]) -> list[Trouble]:
@@ -83,8 +79,7 @@ def _end_with_contact(traffic: Traffic, trouble: Trouble) -> Trouble:
         return trouble
     longest_backoff_s = max(trouble.period.length_s, RETRY_S)
     since_ns, until_ns = traffic.to_ns(Period(drops.period.end_s, trouble.period.end_s + longest_backoff_s))
-    rows = (traffic.database.execute(_FIRST_ARRIVAL, (*link, since_ns, until_ns)).fetchone() for link in links)
-    arrived_ns = min((time_ns for (time_ns,) in rows if time_ns), default=None)
+    arrived_ns = find_first_crossing_ns(traffic.database, links, since_ns, until_ns)
     if arrived_ns is None:
         return trouble
     return replace(trouble, period=Period(trouble.period.start_s, traffic.to_seconds(arrived_ns)))

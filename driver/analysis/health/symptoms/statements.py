@@ -17,7 +17,7 @@ from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, RETRY_S, 
 from raftmon.driver.analysis.health.visibility.traffic import Traffic
 from raftmon.driver.quantities import enumerated
 from raftmon.monitor.raft.codecs.protobuf import Malformed, fields
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.contents import read_member_names
 
 _ALARMS = """
     SELECT MIN(m.time_ns) AS time_ns, m.last_packet, m.source, e.value FROM entries e CROSS JOIN messages m
@@ -37,7 +37,7 @@ _CLOCK_LIMIT_S = 1.0  # etcd warns from here on
 
 def find_alarms(traffic: Traffic) -> Iterator[Symptom]:
     """Yield the periods from an alarm's entry to the entry that disarms it."""
-    names = read_meta(traffic.database).get("names", {})
+    names = read_member_names(traffic.database)
     raised: dict[tuple[int, int], list[sqlite3.Row]] = defaultdict(list)
     periods = []
     for row in traffic.database.execute(_ALARMS):

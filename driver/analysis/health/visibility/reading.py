@@ -17,9 +17,9 @@ from raftmon.driver.analysis.health.visibility.traffic import Traffic
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
+from raftmon.monitor.raft.database.contents import find_time_span_ns, list_systems, read_wall_offset_ns
 from raftmon.monitor.raft.database.query import read_meta
 
-_TIMES = "SELECT (SELECT MIN(time_ns) FROM messages), (SELECT MAX(time_ns) FROM messages)"
 _GROUPS = f"SELECT grp FROM states WHERE {IS_RAFT_GROUP} GROUP BY grp ORDER BY MAX(commit_index) DESC"
 _LEAD_IN_S = 0.2  # before a run's first operation or fault; it has the last heartbeats of the healthy cluster
 
@@ -27,14 +27,13 @@ _LEAD_IN_S = 0.2  # before a run's first operation or fault; it has the last hea
 def read_clusters(source: MessageSource) -> list[Traffic]:
     """Return the traffic of each cluster. The list is empty if the recording has none between members."""
     database = source.connection
-    meta = read_meta(database)
-    zero_utc_ns = source.zero_ns + meta.get("wall_offset_ns", 0)
+    zero_utc_ns = source.zero_ns + read_wall_offset_ns(database)
 
     packets = iter(()) if source.capture is None else read_capture(source.capture)
     first = list(itertools.islice(packets, 1))
     reader = HeaderReader(zero_utc_ns)
     names = KnownNames(database, source.names)
-    network = read_network(itertools.chain(first, packets), reader, names, meta.get("ports", ()))
+    network = read_network(itertools.chain(first, packets), reader, names, read_meta(database).get("ports", ()))
     period = _find_period(source, network)
     if period is None:
         return []
@@ -51,7 +50,6 @@ def read_clusters(source: MessageSource) -> list[Traffic]:
         seen = set(map(names.shorten, everyone))
         absent = {name: address for address, name in source.names.items() if name not in seen}
 
-    systems = {system for (system,) in database.execute("SELECT DISTINCT system FROM channels")}
     return [
         Traffic(
             database=database,
@@ -67,7 +65,7 @@ def read_clusters(source: MessageSource) -> list[Traffic]:
             named=set(source.names.values()),
             absent=absent if members is clusters[0] else {},
             run=read_run(source),
-            is_etcd="etcd" in systems or ETCD_PEER_PORT in network.ports,
+            is_etcd="etcd" in list_systems(database) or ETCD_PEER_PORT in network.ports,
             is_from_monitor=any("->" in packet.interface for packet in first),
             capture=source.capture,
         )
@@ -79,8 +77,7 @@ def _find_period(source: MessageSource, network: Network) -> Period | None:
     """Return the time of the recording, without that in which the cluster was starting."""
     tables = (*network.links.values(), *network.undelivered.values())
     times_s = [time_s for rows in tables if rows for time_s in rows.period]
-    times_ns = source.connection.execute(_TIMES).fetchone()
-    times_s += [(time_ns - source.zero_ns) / 1e9 for time_ns in times_ns if time_ns is not None]
+    times_s += [(time_ns - source.zero_ns) / 1e9 for time_ns in find_time_span_ns(source.connection) or ()]
     if not times_s:
         return None
     period = Period(min(times_s), max(times_s))

@@ -38,7 +38,7 @@ from raftmon.driver.analysis.health.visibility.timing import (
     STALL_S,
 )
 from raftmon.monitor.packets.view import ACK, FIN
-from raftmon.monitor.raft.database.query import read_meta
+from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.setup.util.events import RunStarted
 
 STREAMS = 4
@@ -260,7 +260,7 @@ class Traffic:
     @cached_property
     def member_changes(self) -> dict[tuple[str, str], float]:
         """When each (change, member) was first sent. The changes are ``add_node``, ``add_learner``, ``remove_node``."""
-        names = read_meta(self.database).get("names", {})
+        names = read_member_names(self.database)
         query = """
             SELECT e.detail, e.key, MIN(m.time_ns) FROM entries e CROSS JOIN messages m ON m.id = e.message
             WHERE e.operation = 'conf_change' AND m.kind = 'MsgApp' GROUP BY 1, 2 ORDER BY 3

@@ -1,12 +1,10 @@
 """A follower replaces its state by a snapshot while it runs, and later starts from that state."""
 
-import contextlib
-
 from raftmon.adapters.hooks import CRASH
 from raftmon.adapters.raft_traits import lacks_snapshots, traits_of
 from raftmon.driver.testing.features import Occurrence, await_result, pad_past_kept_entries
 from raftmon.driver.testing.scripts.features.crossing import cross, lacks_message_rules, mark_event
-from raftmon.monitor.raft.database.store import open_store
+from raftmon.monitor.raft.database.reading import open_messages
 from raftmon.monitor.recorder.leader_board import caught_up
 from raftmon.setup.util.waiting import until
 
@@ -25,7 +23,7 @@ pytestmark = mark_event("snapshot", find_obstacle, survives=[CRASH], early_snaps
 def find_snapshot(cluster, node, index):
     folder = cluster.inner.folder.path
     caught_up(folder)
-    with contextlib.closing(open_store(folder / "messages.sqlite")) as recording:
+    with open_messages(folder) as recording:
         return recording.execute(SNAPSHOT, (node, index)).fetchone()
 
 
