@@ -4,6 +4,9 @@ Node ``i`` (from 1) has the real address ``10.77.i.2``, and its veth ends in the
 it as ``10.78.i.2``, its *presented* address, which belongs to the monitor. A client host ``j`` is ``10.79.j.2``. If the
 kernel supports IPv6, the same hosts are ``fd77:0:0:i::2``, ``fd78:0:0:i::2`` and ``fd79:0:0:j::2`` (with a hexadecimal
 index; unique local addresses, RFC 4193).
+
+No host has a presented address, so nodes cannot talk past the monitor. It turns a packet ``10.77.1.2 -> 10.78.2.2``
+into ``10.78.1.2 -> 10.77.2.2``. One address grows as much as the other shrinks, so all checksums stay valid.
 """
 
 from __future__ import annotations

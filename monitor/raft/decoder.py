@@ -1,4 +1,8 @@
-"""Decodes Raft messages from captured packets: reassembles TCP streams, and recognizes the protocol of each."""
+"""Decodes Raft messages from captured packets: reassembles TCP streams, and recognizes the protocol of each.
+
+A codec supplies a *tap* for each direction of a connection: a parser that gets the stream's bytes in order, and calls
+``Decoder.message``. Bytes that no tap reads are counted, because some checks hold only for a complete recording.
+"""
 
 from __future__ import annotations
 
@@ -157,7 +161,7 @@ class Decoder:
         return self.packet(packet.number, packet.time_ns, packet.data)
 
     def locate_messages(self, number: int, time_ns: int, data: bytes) -> list[tuple[RaftMessage, int]]:
-        """Like ``packet``, but return each message with the number of bytes behind its frame in its last packet."""
+        """Like ``packet``, but return each message with the number of bytes that follow it in its last packet."""
         located: list[tuple[RaftMessage, int]] = []
         lost_at_join = self.lost_at_join
         self.bytes_after_lost = None
@@ -282,8 +286,8 @@ class Decoder:
             if self._ports.isdisjoint(ends):
                 return _ByteCounter(self.left_out, "foreign"), _ByteCounter(self.left_out, "foreign")
 
-        client_tap = _Unsure(self, client)
-        server_tap = _Unsure(self, server)
+        client_tap = _ProtocolSniffer(self, client)
+        server_tap = _ProtocolSniffer(self, server)
         client_tap.peer = server_tap
         server_tap.peer = client_tap
         return client_tap, server_tap
@@ -311,7 +315,7 @@ class Decoder:
         return _ByteCounter(self.taps, "unparsed")
 
 
-class _Unsure:
+class _ProtocolSniffer:
     """One direction of a connection, which goes to the ``tap`` of its protocol once that is recognised."""
 
     __slots__ = ("_decoder", "_flow", "_from_start", "_held", "data", "end", "hole", "peer", "tap")

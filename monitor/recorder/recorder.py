@@ -1,6 +1,7 @@
-"""The recorder: takes frames from the queue loop, writes them to ``packets.pcapng``, and gives them to its sinks.
+"""The recorder: takes frames from the queue loop, writes them to ``packets.pcapng``, and gives them to its sink.
 
-``__main__`` runs it as a process. What it wrote is on disk in whole blocks at least every 100 ms.
+It is a process of its own, so that no packet waits for the disk or for decoding. ``feed`` only writes, in whole blocks
+and at least every 100 ms. ``work`` reads the packets back and decodes them, which can wait while the CPUs are busy.
 """
 
 from __future__ import annotations

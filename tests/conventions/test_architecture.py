@@ -52,6 +52,22 @@ def test_the_files_that_the_docs_lead_through_are_there():
     assert [name for name in named if not (ROOT / name).is_file()] == []
 
 
+def test_the_tour_has_the_sizes_and_the_starting_points_of_its_files():
+    text = (ROOT / "docs" / "architecture.md").read_text()
+    rows = re.findall(r"^\| `(\S+\.py)` \| (\d+) \| `(\w+)` \|", text, re.MULTILINE)
+    for name, lines, start in rows:
+        source = (ROOT / name).read_text()
+        assert int(lines) == pytest.approx(source.count("\n"), rel=0.2), name
+        assert re.search(rf"(def|class) {start}\b", source), f"{name} has no {start}"
+
+    (totals,) = re.findall(r"These (\d+) files have about (\d+) of the (\d+) lines", text.replace(",", ""))
+    files, tour_lines, all_lines = map(int, totals)
+    sources = [file for room in ROOMS if room != "examples" for file in (ROOT / room).rglob("*.py")]
+    assert files == len(rows)
+    assert tour_lines == pytest.approx(sum(int(lines) for _, lines, _ in rows), rel=0.1)
+    assert all_lines == pytest.approx(sum(file.read_bytes().count(b"\n") for file in sources), rel=0.1)
+
+
 def test_the_package_holds_a_link_to_each_room_and_its_public_modules_alone():
     entries = {entry.name: entry for entry in (ROOT / "raftmon").iterdir() if entry.name != "__pycache__"}
     assert set(entries) == {*ROOMS, "__init__.py", "__main__.py", "py.typed", *(f"{name}.py" for name in PUBLIC)}

@@ -20,7 +20,7 @@ from libc.string cimport memcmp
 from raftmon.adapters.etcd.codec.bodies cimport MessageStream, MsgAppStream
 from raftmon.monitor.packets.tcp_table cimport StreamTable, _Half
 from raftmon.monitor.raft.codecs.http cimport HttpTap
-from raftmon.monitor.raft.decoder cimport _Unsure
+from raftmon.monitor.raft.decoder cimport _ProtocolSniffer
 from raftmon.monitor.raft.message cimport Channel, Entry, LoggedOperation, RaftMessage, new_Entry, new_LoggedOperation, new_RaftMessage
 
 cdef enum:
@@ -162,12 +162,12 @@ cdef class Packets:
             self._streams.segments += 1
             return ()
         # The segment must be the next one of an HTTP body, and begin with a chunk.
-        if half.next_seq is None or half.pending or type(half.consumer) is not _Unsure:
+        if half.next_seq is None or half.pending or type(half.consumer) is not _ProtocolSniffer:
             return None
         seq, expected = _u32(raw + 24), half.next_seq
-        if seq != expected or type((<_Unsure> half.consumer).tap) is not HttpTap:
+        if seq != expected or type((<_ProtocolSniffer> half.consumer).tap) is not HttpTap:
             return None
-        tap = (<_Unsure> half.consumer).tap
+        tap = (<_ProtocolSniffer> half.consumer).tap
         if tap._state != SIZE_STATE or tap._held:
             return None
         messages = []

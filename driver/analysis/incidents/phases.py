@@ -1,4 +1,8 @@
-"""Gives each moment of an outage to the most basic thing that was awaited then, so that the phases add up."""
+"""Gives each moment of an outage to the most basic thing that was awaited then, so that the phases add up.
+
+``_divide`` cuts the outage wherever an obstacle begins or ends. ``_explain_moment`` names each part: *no quorum* if
+faults leave no majority, else the first kind in ``_ORDER`` that stops the service. Equal neighbours become one phase.
+"""
 
 from __future__ import annotations
 
@@ -78,8 +82,8 @@ class Investigation:
         parts = self._divide(outage, waiting, near)
         first_causes = parts[0].causes or self._find_first_causes(waiting, parts)
 
-        # A fault that left no measure of its effect counts only if the wait began under it, or went on for long under
-        # it when its other reasons had ended.
+        # An UNMEASURED fault may have been harmless. It is blamed only if the outage began during it, or if the outage
+        # went on for long after the stronger obstacles had ended.
         blamed = set(first_causes)
         for before, part in itertools.pairwise(parts):
             is_next = before.kind is not PhaseKind.UNEXPLAINED and before.strength < part.strength
@@ -112,7 +116,7 @@ class Investigation:
     def _explain_moment(
         self, outage: Outage, node: str | None, near: PeriodIndex[Obstacle], begin: Fact, end: Fact
     ) -> Obstacle:
-        """Return the first kind of obstacle that suffices, together with the kinds before it, to stop the service."""
+        """Add up the active obstacles in ``_ORDER`` until they stop the service. The last kind names the part."""
         leader = self._account.raft.find_leader(begin.time_ns)
         voters = self._account.list_voters(begin.time_ns)
         active = near.select(begin.time_ns + 1, begin.time_ns)
@@ -228,7 +232,7 @@ def _join(parts: Iterable[Obstacle]) -> list[Obstacle]:
 
 
 def _absorb_slivers(parts: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Add a part below a moment, such as the way of the answer, to the one before it. An election always stays."""
+    """Merge each part shorter than MOMENT_NS, such as a response's transit, into the previous one. Elections stay."""
     kept = [each for each in parts if _measure_ns(each) >= MOMENT_NS or each.kind is PhaseKind.ELECTION]
     kept = kept or [max(parts, key=_measure_ns)]
     edges = [parts[0].begin, *(each.begin for each in kept[1:]), parts[-1].end]

@@ -1,4 +1,10 @@
-"""A client thread: takes calls from its plan, executes each once, and records the outcome."""
+"""A client thread: takes calls from its plan, executes each once, and records the outcome.
+
+The checkers assume that a call takes effect at most once, and a successful one between its two recorded times. So no
+call is retried, and an error counts as *fail* only if the adapter is certain.
+
+A *slot* is one of the run's ``--clients``. A *process* is its id in the history, until an outcome is unknown.
+"""
 
 from __future__ import annotations
 
@@ -99,7 +105,7 @@ class Session:
     """Executes calls on one node, each once, and records them under the process id ``process``.
 
     After an unknown outcome, the process id grows by ``step``, and the connection is closed. ``where`` has further
-    fields of the beginning of each call. ``raised`` is the first exception that the adapter should have handled, with
+    fields for each ``invoke`` event. ``raised`` is the first exception that the adapter should have handled, with
     its source location.
     """
 
