@@ -41,7 +41,7 @@ def _create_socket(address: Address) -> socket.socket:
     return stream
 
 
-class Relay:
+class TcpRelay:
     """Context manager that listens at ``address``, and forwards everything to ``target`` and back.
 
     After ``mute``, the client's bytes still reach the node, but its responses on the current connections are dropped.
@@ -61,7 +61,7 @@ class Relay:
         self._muted: dict[socket.socket, int] = {}  # how many responses are still forwarded
         self._thread = threading.Thread(target=self._accept, name="relay", daemon=True)
 
-    def __enter__(self) -> Relay:
+    def __enter__(self) -> TcpRelay:
         self._thread.start()
         return self
 
@@ -307,7 +307,7 @@ def _lose_an_answer(context: Context, port: int, forwarded_responses: int) -> tu
     node = context.serving()[0]
     relayed = Host(node.name, RELAY.index, RELAY.net)
     patient = replace(context, timeout_s=_COUNTING_S)  # only the client behind the relay is tested
-    with patient.client(node) as witness, Relay((RELAY.address, port), (node.address, port)) as relay:
+    with patient.client(node) as witness, TcpRelay((RELAY.address, port), (node.address, port)) as relay:
         witness.write(_LOST_KEY, 1)
         with contextlib.closing(context.connected(relayed, Topology((relayed,)))) as client:
             try:

@@ -27,7 +27,7 @@ from raftmon.adapters.described.templates import (
     find_own_ports,
     parse_command,
 )
-from raftmon.adapters.described.transports import CommandRequest, HttpRequest, LineRequest, Request
+from raftmon.adapters.described.transports import CommandRequest, HttpRequest, LineRequest, RequestTemplate
 from raftmon.adapters.file_check import OTHER_STATUS_FILE, OUTRANKED_FILE, LogView
 from raftmon.adapters.hooks import SURVIVES
 from raftmon.adapters.options import Options
@@ -82,7 +82,7 @@ class DescribedAdapter:
             if [word for word in self._argv if "{flags}" in word] not in ([], ["{flags}"]):
                 raise InputError("{flags} stands for whole arguments: write it once, with spaces around it")
 
-        requests: dict[str, Request] = {}
+        requests: dict[str, RequestTemplate] = {}
         for operation in REQUESTS:
             if operation in self._values:
                 with self.description.locating(operation):
@@ -95,7 +95,7 @@ class DescribedAdapter:
             answers_before_commit=self._values.get("answers_before_commit", False),
         )
 
-    def _parse_request(self, template: str, lists: Words) -> Request:
+    def _parse_request(self, template: str, lists: Words) -> RequestTemplate:
         """Return the request of a template: ``METHOD http://…``, ``tcp://…``, ``grpc://…``, or else a command line.
 
         ``lists`` are placeholders that are inserted as they are, because they may be parts of the JSON.
@@ -242,7 +242,7 @@ class FormingAdapter(DescribedAdapter):
     def join_cluster(self, node: Host, topology: Topology, timeout_s: float) -> None:
         self._send_requests("join", node, topology, timeout_s)
 
-    def _parse_requests(self, key: str, node: Host, topology: Topology) -> list[Request]:
+    def _parse_requests(self, key: str, node: Host, topology: Topology) -> list[RequestTemplate]:
         words = self._describe_members(topology)[node]
         lists = {name: words[name] for name in LIST_WORDS}
         return [self._parse_request(template, lists) for template in self._steps[key].requests]

@@ -16,7 +16,7 @@ from raftmon.adapters.base import Definite, Indefinite, NoConnection
 from raftmon.adapters.clients.leader_search import PROBE_KEY, PROBE_VALUE, find_writable_node
 from raftmon.adapters.described.patterns import VAGUE_FAILURE
 from raftmon.adapters.described.templates import Words, fill
-from raftmon.adapters.described.transports import Request, Response
+from raftmon.adapters.described.transports import RequestTemplate, ServerResponse
 from raftmon.setup.topology import Host
 from raftmon.setup.util.marked_values import find_marked, mark_value
 from raftmon.setup.util.waiting import attempt
@@ -35,7 +35,7 @@ class ClientProtocol:
     ``other_status`` and ``outranked`` are those of ``FileReport``.
     """
 
-    requests: Mapping[str, Request]
+    requests: Mapping[str, RequestTemplate]
     patterns: Mapping[str, re.Pattern[str]]
     only_leader_answers: bool = False
     has_local_reads: bool = False
@@ -43,19 +43,19 @@ class ClientProtocol:
     other_status: str = ""
     outranked: tuple[str, ...] = ()
 
-    def matches(self, pattern: str, response: Response) -> bool:
+    def matches(self, pattern: str, response: ServerResponse) -> bool:
         """Whether the pattern of this name is found in a response."""
         return self.patterns[pattern].search(response.text) is not None
 
-    def is_success(self, response: Response) -> bool:
+    def is_success(self, response: ServerResponse) -> bool:
         """Whether the status is good, and the text reports no error."""
         return response.succeeded and not self.matches("failed", response)
 
-    def is_acknowledgement(self, response: Response) -> bool:
+    def is_acknowledgement(self, response: ServerResponse) -> bool:
         """Whether the response to a write is a success, and has the status that stored writes had."""
         return self.is_success(response) and not (self.other_status and re.search(self.other_status, response.text))
 
-    def is_mismatch(self, response: Response, words: Words) -> bool:
+    def is_mismatch(self, response: ServerResponse, words: Words) -> bool:
         """Whether a cas found another value. ``words`` fill ``{expected}``, for a cas that returns what it found."""
         template = self.patterns["mismatch"]
         pattern = fill(template.pattern, words, re.escape)
@@ -63,26 +63,26 @@ class ClientProtocol:
             return False  # a failure returns no value either, and the cas may have happened
         return bool(re.search(pattern, response.text, template.flags)) and not self._is_outranked("mismatch", response)
 
-    def is_missing(self, response: Response) -> bool:
+    def is_missing(self, response: ServerResponse) -> bool:
         """Whether the key has no value."""
         return self.matches("missing", response) and not self._is_outranked("missing", response)
 
-    def refuses_cas(self, response: Response, expected: str) -> bool:
+    def refuses_cas(self, response: ServerResponse, expected: str) -> bool:
         """Whether a cas found another value than the ``expected`` one, or none."""
         if self.is_mismatch(response, _add_base64(expected=expected)):
             return True
         missing = self.patterns["missing"].search(response.text)
         return missing is not None and self.is_missing(response) and not VAGUE_FAILURE.search(missing[0])
 
-    def _is_outranked(self, pattern: str, response: Response) -> bool:
+    def _is_outranked(self, pattern: str, response: ServerResponse) -> bool:
         return pattern in self.outranked and response.succeeded and self.matches("failed", response)
 
-    def is_refusal(self, response: Response) -> bool:
+    def is_refusal(self, response: ServerResponse) -> bool:
         """Whether the node did nothing, because it is not the leader."""
         return response.redirect is not None or self.matches("not_leader", response)
 
 
-def quote_response(response: Response) -> str:
+def quote_response(response: ServerResponse) -> str:
     """Return the beginning of a response, in quotes."""
     return repr(response.text[:_SHOWN_CHARACTERS])
 
@@ -170,7 +170,7 @@ class DescribedClient:
                 raise Indefinite(f"{self.served_by} accepted the write, but did not apply it in {self._timeout_s:g} s")
             time.sleep(min(waited_s, _LONGEST_POLL_S))  # the pauses double, because a test may block many writes
 
-    def send_directly(self, operation: str, key: str, number: int = PROBE_VALUE) -> Response:
+    def send_directly(self, operation: str, key: str, number: int = PROBE_VALUE) -> ServerResponse:
         """Send a request to the client's own node, and return the response without judging it."""
         value = mark_value(key, number)
         words = self._make_words(key=key, value=value, expected=value)
@@ -186,14 +186,14 @@ class DescribedClient:
         while self._channels:
             self._channels.popitem()[1].close()
 
-    def _quote(self, operation: str, response: Response) -> str:
+    def _quote(self, operation: str, response: ServerResponse) -> str:
         return f"{self.served_by} answered {operation} with {quote_response(response)}"
 
-    def _note_doubt(self, operation: str, response: Response, duty: str) -> None:
+    def _note_doubt(self, operation: str, response: ServerResponse, duty: str) -> None:
         quoted = self._quote(operation, response)
         self.file_doubt = f"{quoted}: either the server is wrong, or the file's pattern {duty} match this"
 
-    def _require_success(self, operation: str, response: Response) -> None:
+    def _require_success(self, operation: str, response: ServerResponse) -> None:
         if self._protocol.is_acknowledgement(response):
             self._note_doubt(operation, response, "mismatch must" if operation == "cas" else "failed must")
             return
@@ -209,19 +209,19 @@ class DescribedClient:
         """Return the placeholders of the next operation: ``key`` gives ``{key}`` and ``{key_base64}``."""
         return {**_add_base64(**data), "client": self._id, "seq": next(self._sequence)}
 
-    def _request(self, operation: str, **data: str) -> Response:
+    def _request(self, operation: str, **data: str) -> ServerResponse:
         """Send an operation. ``data`` fills its placeholders."""
         words = self._make_words(**data)
         if self._protocol.only_leader_answers:
             return self._ask_leader(operation, words)
         return self._ask_in_turn(operation, words)
 
-    def _send(self, operation: str, node: Host, words: Words, timeout_s: float) -> Response:
+    def _send(self, operation: str, node: Host, words: Words, timeout_s: float) -> ServerResponse:
         self.served_by = node.name
         self.file_doubt = ""
         return self._protocol.requests[operation].send({**self._members[node], **words}, timeout_s, self._channels)
 
-    def _ask_in_turn(self, operation: str, words: Words) -> Response:
+    def _ask_in_turn(self, operation: str, words: Words) -> ServerResponse:
         """Return the first response that is not a refusal. The client's own node is always asked first."""
         deadline_s = time.monotonic() + self._timeout_s
         # Own node, last leader, then the others. Their random order keeps a paused node from blocking every client.
@@ -254,7 +254,7 @@ class DescribedClient:
         self.served_by = self._node.name
         raise Definite(f"no leader: {'; '.join(refusals.values()) or 'the time was up'}")
 
-    def _ask_leader(self, operation: str, words: Words) -> Response:
+    def _ask_leader(self, operation: str, words: Words) -> ServerResponse:
         """Ask only a node that has acknowledged a write, or the own one. Its refusal leaves the outcome unknown."""
         direct = replace(self._protocol, only_leader_answers=False)
 

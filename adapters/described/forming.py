@@ -12,7 +12,7 @@ from typing import Any
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.described.client import ClientProtocol, quote_response
 from raftmon.adapters.described.templates import Words, expand_variables, parse_command
-from raftmon.adapters.described.transports import Request
+from raftmon.adapters.described.transports import RequestTemplate
 from raftmon.adapters.user_programs import SCRIPT_SUFFIXES, check_no_comment, split_words
 from raftmon.setup.errors import InputError
 
@@ -69,7 +69,7 @@ def _check_step(step: str, previous: str) -> None:
 
 
 def send_until_accepted(
-    request: Request, find_words: Callable[[], Words], protocol: ClientProtocol, deadline_s: float
+    request: RequestTemplate, find_words: Callable[[], Words], protocol: ClientProtocol, deadline_s: float
 ) -> str | None:
     """Repeat a request until it succeeds. Return why it did not by the deadline, or None.
 

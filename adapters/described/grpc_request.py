@@ -13,7 +13,7 @@ from google.protobuf.message import DecodeError
 
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.described.templates import Words, fill_text, fill_url
-from raftmon.adapters.described.transports import SAMPLE_WORDS, Response, check_json, check_url
+from raftmon.adapters.described.transports import SAMPLE_WORDS, ServerResponse, check_json, check_url
 from raftmon.setup.errors import InputError
 
 _CHANNEL_OPTIONS = (("grpc.enable_retries", 0), ("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
@@ -79,7 +79,7 @@ class GrpcRequest:
         content = _encode_fields(json.loads(fill_text(self._body, words)), self._request_class.DESCRIPTOR)
         return json_format.ParseDict(content, self._request_class()).SerializeToString()
 
-    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> Response:
+    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> ServerResponse:
         """Call the method once, with ``words`` for the placeholders. ``channels`` caches connections by address."""
         address = urlsplit(fill_url(self._url, words)).netloc
         if address not in channels:
@@ -96,11 +96,11 @@ class GrpcRequest:
                 raise Definite(f"no connection to {address}, nothing was sent") from error
             if error.code() == grpc.StatusCode.DEADLINE_EXCEEDED:
                 raise Indefinite(text) from error
-            return Response(False, text)
+            return ServerResponse(False, text)
 
         message = self._response_class.FromString(reply)
         content = json_format.MessageToDict(
             message, always_print_fields_with_no_presence=True, preserving_proto_field_name=True
         )
         ordered = {field.name: content[field.name] for field in message.DESCRIPTOR.fields if field.name in content}
-        return Response(True, f"OK {json.dumps(ordered)}")
+        return ServerResponse(True, f"OK {json.dumps(ordered)}")

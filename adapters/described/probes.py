@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from raftmon.adapters.clients.leader_search import PROBE_VALUE
 from raftmon.adapters.described import patterns
 from raftmon.adapters.described.client import ClientProtocol
-from raftmon.adapters.described.transports import Response
+from raftmon.adapters.described.transports import ServerResponse
 from raftmon.adapters.file_check import ResponseRow
 from raftmon.setup.util.marked_values import find_marked, mark_value
 
@@ -63,7 +63,7 @@ class Probe:
     request: Question
     key: str
     meaning: Meaning
-    response: Response
+    response: ServerResponse
     time_s: float
     has_value: bool = False
 

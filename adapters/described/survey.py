@@ -19,7 +19,7 @@ from raftmon.adapters.clients.leader_search import PROBE_KEY
 from raftmon.adapters.described.advice import Draft
 from raftmon.adapters.described.client import ClientProtocol, DescribedClient
 from raftmon.adapters.described.probes import Meaning, Probe, ProbeLog, Question
-from raftmon.adapters.described.transports import Response
+from raftmon.adapters.described.transports import ServerResponse
 from raftmon.adapters.file_check import KEY_PREFIX, FileReport, LogView, ResponseRow, format_rows
 from raftmon.setup.topology import Host
 from raftmon.setup.util.marked_values import find_marked
@@ -112,7 +112,7 @@ class Survey:
             try:
                 response = client.send_directly(request.operation, key, request.number)
             except (Definite, Indefinite) as error:
-                probes.append(Probe(node.name, request, key, Meaning.SILENT, Response(False, str(error)), 0.0))
+                probes.append(Probe(node.name, request, key, Meaning.SILENT, ServerResponse(False, str(error)), 0.0))
                 raise
             probe = Probe(node.name, request, key, Meaning.UNMATCHED, response, self._clock_s(), has_value)
             probe.meaning = probe.classify(self._protocol)

@@ -41,7 +41,7 @@ _MAX_REDIRECTS = 4
 _SHELLS = ("sh", "bash", "dash", "zsh")
 
 
-class Response(NamedTuple):
+class ServerResponse(NamedTuple):
     """``succeeded`` is what the status says, and ``text`` is matched by patterns. ``redirect`` is a host, or empty."""
 
     succeeded: bool
@@ -49,10 +49,10 @@ class Response(NamedTuple):
     redirect: str | None = None
 
 
-class Request(Protocol):
+class RequestTemplate(Protocol):
     """A parsed template."""
 
-    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> Response:
+    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> ServerResponse:
         """Return the response. Raises Definite if nothing was sent, and Indefinite if no response came.
 
         ``channels`` has the client's open connections by address.
@@ -108,20 +108,20 @@ class HttpRequest:
             self._headers["Content-Type"] = "text/plain"
         self._headers.update({name.title(): value for name, value in headers.items()})
 
-    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> Response:
+    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> ServerResponse:
         """Follow redirects within the server. One to another address is left to the caller."""
         url = urlsplit(fill_url(self._url, words))
         for _ in range(_MAX_REDIRECTS):
             status, body, location = self._exchange(url, words, timeout_s)
             text = f"{status} {body}".strip()
             if status not in _REDIRECTS:
-                return Response(status < http.HTTPStatus.MULTIPLE_CHOICES, text)
+                return ServerResponse(status < http.HTTPStatus.MULTIPLE_CHOICES, text)
 
             target = urlsplit(urljoin(url.geturl(), location))
             if target.netloc != url.netloc or target == url or not location.startswith(("/", "http://")):
                 break
             url = target
-        return Response(False, text, redirect=target.hostname or "")
+        return ServerResponse(False, text, redirect=target.hostname or "")
 
     def _exchange(self, url: SplitResult, words: Words, timeout_s: float) -> tuple[int, str, str]:
         """Send the request once, with ``words`` for its placeholders. Return (status, body, Location header)."""
@@ -150,7 +150,7 @@ class LineRequest:
         self._url = url
         self._line = line
 
-    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> Response:
+    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> ServerResponse:
         url = urlsplit(fill_url(self._url, words))
         line = fill_text(self._line, words) if is_json(self._line) else fill_line(self._line, words)
 
@@ -163,7 +163,7 @@ class LineRequest:
 
         if not response:
             raise Indefinite(f"{url.netloc} closed the connection without a response")
-        return Response(True, f"OK {response.decode(errors='replace')}".strip())
+        return ServerResponse(True, f"OK {response.decode(errors='replace')}".strip())
 
 
 class CommandRequest:
@@ -175,7 +175,7 @@ class CommandRequest:
                 raise InputError("""a shell would execute {key}: pass it as in sh -c 'client "$1"' sh {key}""")
         self._argv = argv
 
-    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> Response:
+    def send(self, words: Words, timeout_s: float, channels: dict[str, Any]) -> ServerResponse:
         """Run the command with ``words`` for its placeholders. After the timeout, kill it with all its children."""
         argv = ["env", *(fill_text(word, words) for word in self._argv)]
         with subprocess.Popen(
@@ -196,4 +196,4 @@ class CommandRequest:
                 raise Indefinite(f"the client's command did not end within {timeout_s:.1f} s") from error
 
         status = "OK" if process.returncode == 0 else f"EXIT {process.returncode}"
-        return Response(process.returncode == 0, f"{status} {output.decode(errors='replace')}".strip())
+        return ServerResponse(process.returncode == 0, f"{status} {output.decode(errors='replace')}".strip())

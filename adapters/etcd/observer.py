@@ -33,7 +33,7 @@ def member_api(member: Endpoint, timeout_s: float = ASK_S) -> contextlib.closing
     return contextlib.closing(EtcdApi(member, timeout_s, partial(PlainChannel, tls=member.tls)))
 
 
-class Change(NamedTuple):
+class ObservedEvent(NamedTuple):
     """An event of a watch."""
 
     revision: int
@@ -66,8 +66,8 @@ class MemberWatch:
     ) -> None:
         self.first = first
         self.with_previous = with_previous
-        self.changes: list[Change] = []
-        self.previous: dict[Change, int] = {}
+        self.changes: list[ObservedEvent] = []
+        self.previous: dict[ObservedEvent, int] = {}
         self.connections = 0
         self._key = prefix + key if key else ""
         self._only_deletes = only_deletes
@@ -90,7 +90,7 @@ class MemberWatch:
         self._closed.set()
         self._channel.close()
 
-    def selects(self, change: Change) -> bool:
+    def selects(self, change: ObservedEvent) -> bool:
         """Whether the watch should get this event of a key with its prefix."""
         is_filtered = self._only_deletes and not change.is_delete
         return change.revision >= self.first and self._key in ("", change.key) and not is_filtered
@@ -139,7 +139,9 @@ class MemberWatch:
             pair = event.kv
             key, value = pair.key.decode(errors="replace"), pair.value.decode(errors="replace")
             self.events[revision].append(f"{'delete' if event.type else 'put'} {key}")
-            change = Change(revision, bool(event.type), key, value, pair.create_revision, pair.version, pair.lease)
+            change = ObservedEvent(
+                revision, bool(event.type), key, value, pair.create_revision, pair.version, pair.lease
+            )
             self.previous[change] = event.prev_kv.mod_revision
             self.changes.append(change)
             following = max(following, revision + 1)

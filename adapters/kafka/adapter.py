@@ -17,7 +17,7 @@ from raftmon.adapters.base import Client, NodeCommand, clients_are
 from raftmon.adapters.capabilities import Leadership
 from raftmon.adapters.hooks import CRASH, CRASH_OF_MOST
 from raftmon.adapters.kafka.client import REGISTERS, KafkaClient, import_library
-from raftmon.adapters.kafka.codec_layouts import METADATA, Reader
+from raftmon.adapters.kafka.codec_layouts import METADATA, FieldReader
 from raftmon.adapters.kafka.server import CLUSTER, FIRST_METADATA, LIBRARIES
 from raftmon.adapters.options import Options, program
 from raftmon.adapters.polling import ask_until
@@ -60,7 +60,7 @@ def ask_node(
             size = int.from_bytes(file.read(4), "big")
             if not 4 < size < _MAX_RESPONSE_BYTES:
                 raise ValueError("no answer")
-            reader = Reader(file.read(size), 4)  # after the request's number
+            reader = FieldReader(file.read(size), 4)  # after the request's number
 
     try:
         reader.tags()

@@ -36,7 +36,7 @@ from raftmon.adapters.kafka.codec_layouts import (
     FETCH_SNAPSHOT,
     LAYOUTS,
     VOTE,
-    Reader,
+    FieldReader,
     batches,
     begins_request,
     records_in,
@@ -130,7 +130,7 @@ class Metadata:
         if entry.type or not entry.data:
             return None
         try:
-            reader = Reader(entry.data)
+            reader = FieldReader(entry.data)
             record_type = _read_record_type(reader)
             if record_type == _TOPIC:
                 name = reader.take(reader.varint() - 1).decode()  # the size of a compact string is stored plus one
@@ -143,7 +143,7 @@ class Metadata:
         except (IndexError, struct.error, ValueError):
             return None
 
-    def _read_partition(self, reader: Reader, record_type: int, index: int) -> dict[str, Any]:
+    def _read_partition(self, reader: FieldReader, record_type: int, index: int) -> dict[str, Any]:
         """Return leader and replicas from a PartitionRecord or a PartitionChangeRecord. None marks an absent field."""
         partition = reader.number(">i")
         topic = reader.take(16)
@@ -158,8 +158,8 @@ class Metadata:
             tags = {}
         else:  # a change has no epoch; if it names a leader, the next epoch begins
             tags = reader.tags()
-            in_sync = Reader(tags[_IN_SYNC_TAG]).numbers() if _IN_SYNC_TAG in tags else None
-            eligible = Reader(tags[_ELIGIBLE_TAG]).numbers() if _ELIGIBLE_TAG in tags else None
+            in_sync = FieldReader(tags[_IN_SYNC_TAG]).numbers() if _IN_SYNC_TAG in tags else None
+            eligible = FieldReader(tags[_ELIGIBLE_TAG]).numbers() if _ELIGIBLE_TAG in tags else None
             leader = int.from_bytes(tags[_LEADER_TAG], "big", signed=True) if _LEADER_TAG in tags else None
             epoch = None
 
@@ -175,7 +175,7 @@ class Metadata:
         }
 
 
-def _read_record_type(reader: Reader) -> int:
+def _read_record_type(reader: FieldReader) -> int:
     """Return the type of a metadata record."""
     reader.varint()  # the version of its frame
     record_type = reader.varint()
@@ -188,7 +188,7 @@ def _metadata_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     if kind:  # a control record
         return (LoggedOperation("noop" if kind == _NEW_LEADER else "control", value=data),)
     try:
-        reader = Reader(data)
+        reader = FieldReader(data)
         record_type = _read_record_type(reader)
         key = reader.take(reader.varint() - 1) if record_type == _TOPIC else b""
         return (LoggedOperation(_NAMES.get(record_type, f"record {record_type}"), key=key, value=data),)
@@ -210,7 +210,7 @@ def entries_of(data: bytes, *, metadata: bool) -> list[Entry]:
         if batch.attributes & _COMPRESSED:
             entries.append(Entry(term, batch.end, batch.raw))
             continue
-        for offset, key, value in records_in(Reader(batch.raw, BATCH_HEAD), batch):
+        for offset, key, value in records_in(FieldReader(batch.raw, BATCH_HEAD), batch):
             kind = 0
             if batch.attributes & _CONTROL and key is not None and len(key) >= 4:
                 _version, control_type = struct.unpack_from(">hh", key)
@@ -276,9 +276,9 @@ class KafkaTap(LengthPrefixedTap):
         """See ``CodecTap``. Responses to requests that do not replicate anything are skipped."""
         is_response = int.from_bytes(content[:_INT_BYTES], "big") in self.peer.asked  # by its correlation id
         if is_response:
-            self._read_response(Reader(content), raw, first, mark)
+            self._read_response(FieldReader(content), raw, first, mark)
         elif len(raw) >= _REQUEST_HEADER_BYTES and begins_request(raw[:_REQUEST_HEADER_BYTES]):
-            self._read_request(Reader(content), raw, first, mark)
+            self._read_request(FieldReader(content), raw, first, mark)
 
     def _groups(self, body: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield (group, fields) for each partition of a message. The group of the metadata log has an empty name."""
@@ -286,7 +286,7 @@ class KafkaTap(LengthPrefixedTap):
             for part in topic["parts"]:
                 yield "" if topic["topic"] in _LOG else self._metadata.name(topic["topic"], part["part"]), part
 
-    def _read_request(self, reader: Reader, raw: bytes, first: int, mark: int) -> None:
+    def _read_request(self, reader: FieldReader, raw: bytes, first: int, mark: int) -> None:
         """Report a replication request of a node as Raft messages, and remember it for decoding its response."""
         api, version, correlation_id = struct.unpack_from(">hhi", reader.data)
         if api not in LAYOUTS:
@@ -348,7 +348,7 @@ class KafkaTap(LengthPrefixedTap):
         self.session.update(parts)
         return dict(self.session)
 
-    def _read_response(self, reader: Reader, raw: bytes, first: int, mark: int) -> None:
+    def _read_response(self, reader: FieldReader, raw: bytes, first: int, mark: int) -> None:
         """Report each partition's part of a response as a Raft message, completed from the matching request."""
         correlation_id = reader.number(">i")
         api, version, requests = self.peer.asked.pop(correlation_id)

@@ -110,7 +110,7 @@ def _parse_layout(text: str) -> tuple[_Field, ...]:
     return parse_structure()
 
 
-class Reader:
+class FieldReader:
     """Reads a message. Raises ValueError, IndexError or struct.error. Before Kafka 2.4, it was not ``compact``."""
 
     def __init__(self, data: bytes, place: int = 0, *, compact: bool = True) -> None:
@@ -216,12 +216,12 @@ def batches(data: bytes) -> Iterator[Batch]:
         yield Batch(base, base + last_offset_delta + 1, epoch, attributes, record_count, data[start:offset])
 
 
-def _read_nullable_bytes(reader: Reader) -> bytes | None:
+def _read_nullable_bytes(reader: FieldReader) -> bytes | None:
     size = reader.signed()
     return None if size < 0 else reader.take(size)
 
 
-def records_in(reader: Reader, batch: Batch) -> Iterator[tuple[int, bytes | None, bytes | None]]:
+def records_in(reader: FieldReader, batch: Batch) -> Iterator[tuple[int, bytes | None, bytes | None]]:
     """Yield (offset, key, value) of the records of a batch. Raises ValueError."""
     for _ in range(batch.records):
         record_size = reader.signed()

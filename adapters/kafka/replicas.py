@@ -11,7 +11,15 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from raftmon.adapters.kafka.adapter import CLIENT_PORT, ask_node, compact_list, compact_text
-from raftmon.adapters.kafka.codec_layouts import BATCH_HEAD, CONTROL, FETCHED, METADATA, Reader, batches, records_in
+from raftmon.adapters.kafka.codec_layouts import (
+    BATCH_HEAD,
+    CONTROL,
+    FETCHED,
+    METADATA,
+    FieldReader,
+    batches,
+    records_in,
+)
 from raftmon.setup.topology import Host
 
 _FETCH = 1
@@ -202,5 +210,5 @@ def read_committed(data: bytes, aborted: Iterable[Mapping[str, int]]) -> Iterato
         if batch.attributes & CONTROL:
             aborting_producers.discard(producer)
         elif producer not in aborting_producers:
-            for offset, _, value in records_in(Reader(batch.raw[BATCH_HEAD:]), batch):
+            for offset, _, value in records_in(FieldReader(batch.raw[BATCH_HEAD:]), batch):
                 yield offset, (value or b"").decode(errors="replace")

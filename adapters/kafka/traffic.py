@@ -18,7 +18,7 @@ from raftmon.adapters.kafka.codec_layouts import (
     CONTROL,
     FETCHED,
     METADATA,
-    Reader,
+    FieldReader,
     batches,
     begins_request,
     records_in,
@@ -116,7 +116,7 @@ def read_batches(data: bytes) -> _Batches:
             continue
 
         body = batch.raw[BATCH_HEAD:]
-        reader = Reader(_DECOMPRESSORS[compression](body) if compression else body)
+        reader = FieldReader(_DECOMPRESSORS[compression](body) if compression else body)
         records += (Record(offset, text(key), text(value)) for offset, key, value in records_in(reader, batch))
     return _Batches(records, next_offset, unread)
 
@@ -185,7 +185,7 @@ class KafkaConversation(SizedConversation):
         if not _OLDEST.get(api, 0) <= version <= command.newest:
             raise Malformed(f"version {version} of request {api} is not known")
 
-        reader = Reader(data, body_offset, compact=version >= command.compact)
+        reader = FieldReader(data, body_offset, compact=version >= command.compact)
         reader.tags()
         content = reader.read(command.request, version) if command.request else {}
         request = _Request(api, version, content, call_ns, len(data))
@@ -207,7 +207,7 @@ class KafkaConversation(SizedConversation):
             self._logs.delete("", call_ns)
             return
         try:
-            reader = Reader(data, offset, compact=version >= command.compact)
+            reader = FieldReader(data, offset, compact=version >= command.compact)
             reader.tags()
             content = reader.read(command.request, version)
             for topic in content.get("names") or content["topics"]:
@@ -218,7 +218,7 @@ class KafkaConversation(SizedConversation):
 
     def _read_response(self, request: _Request, data: bytes, end_ns: int) -> None:
         command = COMMANDS[request.api]
-        reader = Reader(data, 4, compact=request.version >= command.compact)  # after the correlation id
+        reader = FieldReader(data, 4, compact=request.version >= command.compact)  # after the correlation id
         reader.tags()
         content = reader.read(command.response, request.version)
         if request.api == _METADATA:

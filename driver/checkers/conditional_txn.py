@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.checkers.revision_log import (
-    Change,
+    KeyChange,
     RevisionLog,
     check_revision_order,
     check_unique_revisions,
@@ -153,7 +153,7 @@ class State:
 
     def _set(self, key: str, item: Any, revision: int) -> None:
         self._items[key] = item
-        self._log.append(Change(revision, key, "put", item, self.operation))
+        self._log.append(KeyChange(revision, key, "put", item, self.operation))
 
     def _keys(self, step: Step) -> list[str]:
         ranges = step[0] in ("range", "delete-range")
@@ -213,7 +213,7 @@ def _order_transactions(history: History) -> list[_Transaction]:
     )
 
 
-class Branches:
+class BranchesChecker:
     """Replays transactions with comparisons. ``details``: also ``transactions``, ``changes``, ``unknown``."""
 
     name = "txn-branches"
@@ -325,5 +325,5 @@ def _check_values_were_written(history: History, rows: list[_Transaction], findi
                 writer = writers.get((item["key"], freeze(item["value"])))
                 if writer is None or writer.failed:
                     report_unwritten(
-                        Change(row.revision, item["key"], "put", item["value"], row.operation), writer, findings
+                        KeyChange(row.revision, item["key"], "put", item["value"], row.operation), writer, findings
                     )

@@ -33,7 +33,7 @@ class Tally(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class CheckerFinding:
     """One anomaly: its name, a complete description, and the operations involved."""
 
     name: str
@@ -56,7 +56,7 @@ class Finding:
 
 
 @dataclass(slots=True)
-class Findings(Tally[Finding]):
+class Findings(Tally[CheckerFinding]):
     """Findings by name. ``renamed`` maps the names that shared code reports to those in this checker's results."""
 
     renamed: Mapping[str, str] = field(default_factory=dict)
@@ -74,12 +74,12 @@ class Findings(Tally[Finding]):
         """Add a finding. By default, ``at_ns`` is when the last of its operations returned."""
         name = self.renamed.get(name, name)
 
-        def build_finding() -> Finding:
+        def build_finding() -> CheckerFinding:
             involved = tuple(sorted(operations, key=lambda operation: operation.call_ns))
             last_ns = max(
                 (operation.return_ns for operation in involved if operation.return_ns is not None), default=None
             )
-            return Finding(name, sentence, involved, key, last_ns if at_ns is None else at_ns, facts)
+            return CheckerFinding(name, sentence, involved, key, last_ns if at_ns is None else at_ns, facts)
 
         # Every finding is counted, but only the first few of each name are built and kept.
         self.count(name, build_finding)

@@ -60,7 +60,7 @@ def revision_of(operation: Operation, name: str = "revision") -> int | None:
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class KeyChange:
     """One key's change at one revision, as reported by ``source``. ``type`` is put or delete."""
 
     revision: int
@@ -84,20 +84,20 @@ class RevisionLog:
     or certainly did not write, a (key, value). The store may have discarded the history up to ``compacted``.
     """
 
-    ordered: list[Change] = field(default_factory=list)
+    ordered: list[KeyChange] = field(default_factory=list)
     writers: dict[tuple[Any, Any], Operation] = field(default_factory=dict)
     refused: dict[tuple[Any, Any], Operation] = field(default_factory=dict)
     compacted: int = 0
-    _of_key: dict[Any, list[Change]] = field(default_factory=dict)
-    _changes: dict[tuple[int, Any], Change] = field(default_factory=dict)
+    _of_key: dict[Any, list[KeyChange]] = field(default_factory=dict)
+    _changes: dict[tuple[int, Any], KeyChange] = field(default_factory=dict)
 
-    def note(self, change: Change, findings: Findings) -> None:
+    def note(self, change: KeyChange, findings: Findings) -> None:
         """Add a report, or compare it with an existing one of the same change (*disagree*)."""
         other = self._changes.setdefault((change.revision, freeze(change.key)), change)
         if (other.type, freeze(other.value)) != (change.type, freeze(change.value)):
             report_broken(findings, "disagree", [other.source, change.source], change.key, one=other, other=change)
 
-    def note_seen(self, change: Change, findings: Findings) -> None:
+    def note_seen(self, change: KeyChange, findings: Findings) -> None:
         """Add a change seen by a watch or list. It must have been written (*phantom*, *failed-took-effect*)."""
         pair = freeze(change.key), freeze(change.value)
         if change.type == "put" and self.writers and pair not in self.writers:
@@ -110,7 +110,7 @@ class RevisionLog:
         for change in self.ordered:
             self.append(change)
 
-    def append(self, change: Change) -> None:
+    def append(self, change: KeyChange) -> None:
         """Add the next change, if revisions are processed in order. It can be queried immediately."""
         self._of_key.setdefault(freeze(change.key), []).append(change)
 
@@ -118,19 +118,19 @@ class RevisionLog:
         """Return every key that was ever changed."""
         return [changes[0].key for changes in self._of_key.values()]
 
-    def between(self, first: int, last: int) -> Iterator[Change]:
+    def between(self, first: int, last: int) -> Iterator[KeyChange]:
         """Yield the changes with first <= revision <= last."""
         begin = bisect.bisect_left(self.ordered, first, key=_revision)
         return iter(self.ordered[begin : bisect.bisect_right(self.ordered, last, key=_revision)])
 
-    def newest(self, key: Any, revision: int) -> Change | None:
+    def newest(self, key: Any, revision: int) -> KeyChange | None:
         """Return the last known change of ``key`` at or below ``revision``, or None."""
         changes = self._of_key.get(freeze(key), [])
         position = bisect.bisect_right(changes, revision, key=_revision)
         return changes[position - 1] if position else None
 
 
-def report_unwritten(change: Change, refused: Operation | None, findings: Findings) -> None:
+def report_unwritten(change: KeyChange, refused: Operation | None, findings: Findings) -> None:
     """Report a value that was never written (*phantom*), or whose write was refused (*failed-took-effect*)."""
     guarantee, involved = ("phantom", []) if refused is None else ("failed-took-effect", [refused])
     report_broken(findings, guarantee, [*involved, change.source], change.key, change=change)

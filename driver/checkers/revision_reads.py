@@ -11,7 +11,7 @@ from typing import Any
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.checkers.revision_log import (
-    Change,
+    KeyChange,
     RevisionLog,
     check_revision_order,
     check_unique_revisions,
@@ -93,7 +93,7 @@ def _build_log(answered: list[Operation], findings: Findings) -> _Log:
     log = _Log()
 
     def note(revision: int, key: Any, value: Any, source: Operation) -> None:
-        log.note(Change(revision, key, "delete" if value is None else "put", value, source), findings)
+        log.note(KeyChange(revision, key, "delete" if value is None else "put", value, source), findings)
 
     changing = []
     for operation in answered:
@@ -291,7 +291,7 @@ class _AcknowledgedLog:
         self._log = RevisionLog()
         self._unknown = defaultdict[Any, set[Any]](set)
         for revision, write in sorted(creators.items()):
-            self._log.append(Change(revision, write.key, "put", write.value, write))
+            self._log.append(KeyChange(revision, write.key, "put", write.value, write))
         for write in writes:
             if not write.failed and creators.get(revision_of(write) or 0) is not write:
                 self._unknown[freeze(write.key)].add(freeze(write.value))
@@ -365,7 +365,7 @@ def _check_read(
     value = freeze(read.value)
     write = writers.get((key, value))
     if value is not None and (write is None or write.failed):
-        report_unwritten(Change(revision, read.key, "put", read.value, read), write, findings)
+        report_unwritten(KeyChange(revision, read.key, "put", read.value, read), write, findings)
         return
 
     description = f"{_READ_NAMES[read.f]} of {read.key} at revision {revision} gave {read.value!r}"

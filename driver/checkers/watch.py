@@ -22,7 +22,7 @@ from typing import Any, Final
 from raftmon.driver.checkers.base import Result
 from raftmon.driver.checkers.findings import Findings
 from raftmon.driver.checkers.revision_log import (
-    Change,
+    KeyChange,
     RevisionLog,
     check_revision_order,
     check_unique_revisions,
@@ -39,7 +39,7 @@ UNTOLD: Final[Any] = object()
 class WatchEvent:
     """A change as reported by a watch: ``previous`` (value, revision or None), and whether it ``creates`` the key."""
 
-    change: Change
+    change: KeyChange
     previous: Any = UNTOLD
     creates: bool | None = None
     contradiction: bool = False
@@ -98,7 +98,7 @@ class WatchSession:
                 self._bookmark = max(self._bookmark, header)
         self._check_completeness()
 
-    def _report(self, guarantee: str, change: Change | None = None, *sources: Operation, **facts: Any) -> None:
+    def _report(self, guarantee: str, change: KeyChange | None = None, *sources: Operation, **facts: Any) -> None:
         key = self.operation.key if change is None else change.key
         report_broken(
             self.findings, guarantee, [self.operation, *sources], key, change=change, start=self.start, **facts
@@ -277,7 +277,7 @@ def _record_changes(operation: Operation, log: RevisionLog, findings: Findings) 
             writers[freeze(key), freeze(value)] = operation
         if operation.ok and revision is not None:
             kind = "delete" if deletes else "put"
-            log.note(Change(revision, key, kind, None if deletes else value, operation), findings)
+            log.note(KeyChange(revision, key, kind, None if deletes else value, operation), findings)
 
 
 def _parse_event(event: Mapping[str, Any], watch: Operation) -> WatchEvent:
@@ -290,8 +290,8 @@ def _parse_event(event: Mapping[str, Any], watch: Operation) -> WatchEvent:
         previous = previous.get("value"), previous.get(revision_field)
 
     if event.get("type") == "delete":
-        return WatchEvent(Change(revision, event.get("key"), "delete", None, watch), previous)
-    change = Change(revision, event.get("key"), "put", event.get("value"), watch)
+        return WatchEvent(KeyChange(revision, event.get("key"), "delete", None, watch), previous)
+    change = KeyChange(revision, event.get("key"), "put", event.get("value"), watch)
     if not is_kubernetes:
         return WatchEvent(change, previous)
 
@@ -387,7 +387,7 @@ def _build_log(
     _record_events(responses, log, findings)
     for operation in lists:
         for item in operation.value or ():
-            log.note_seen(Change(item["mod"], item["key"], "put", item["value"], operation), findings)
+            log.note_seen(KeyChange(item["mod"], item["key"], "put", item["value"], operation), findings)
     log.sort()
     return log, may_vanish_ns
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftmon.driver.quantities import counted
-from raftmon.driver.search.incidents import Incident
+from raftmon.driver.search.incidents import SearchIncident
 from raftmon.setup.util.shell_commands import format_command
 
 
@@ -38,7 +38,7 @@ def print_finding(verdict: str, sentence: str, lines: Iterable[tuple[str, str]])
         print(f"  {name:<9} {text}")
 
 
-def print_incidents(incidents: Iterable[Incident]) -> None:
+def print_incidents(incidents: Iterable[SearchIncident]) -> None:
     """Print each incident with its run, and the command that shows more."""
     for incident in incidents:
         run = incident["run"]

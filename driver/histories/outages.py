@@ -73,7 +73,7 @@ def qualify(length: str, *, at_least: bool | None) -> str:
     return f"at least {length}" if at_least else length
 
 
-class Pause(NamedTuple):
+class CallGap(NamedTuple):
     """A time without a call. Until ``idle_ns``, earlier calls were still open."""
 
     start_ns: int
@@ -161,7 +161,7 @@ class Requests(NamedTuple):
         """Whether no request of an outage timed out."""
         return all(self.is_answered[each] or self.find_error(each) for each in self.select_calls(start_ns, stop_ns))
 
-    def find_last_pause(self, start_ns: int, stop_ns: int) -> Pause | None:
+    def find_last_pause(self, start_ns: int, stop_ns: int) -> CallGap | None:
         """Return the time from an outage's last call in vain to the call that ended it, if that was answered soon."""
         rows = self._select(start_ns - _ROUNDING_NS, stop_ns + _ROUNDING_NS)
         ending = rows[self.is_answered[rows] & (np.abs(self.until_ns[rows] - stop_ns) <= _ROUNDING_NS)]
@@ -171,7 +171,7 @@ class Requests(NamedTuple):
         rows = rows[(self.call_ns[rows] < asked_ns) & ~self.is_answered[rows]]
         if not len(rows) or stop_ns - asked_ns >= OUTAGE_MS * 1e6:
             return None
-        return Pause(int(self.call_ns[rows].max()), min(max(map(self.find_end_ns, rows)), asked_ns), asked_ns)
+        return CallGap(int(self.call_ns[rows].max()), min(max(map(self.find_end_ns, rows)), asked_ns), asked_ns)
 
     def _select(self, since_ns: int, until_ns: int) -> Integers:
         first, stop = self.call_ns.searchsorted([since_ns, until_ns])

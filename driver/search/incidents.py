@@ -14,7 +14,7 @@ BROKEN_RULE = "broken rule"
 NOT_RECOVERED = "not recovered"
 
 
-class Incident(TypedDict):
+class SearchIncident(TypedDict):
     """A BROKEN_RULE of Raft, or a cluster that has NOT_RECOVERED from a schedule.
 
     ``rule`` is empty for the latter. ``run`` is the folder with the messages and the nodes' logs, or None if it was on
@@ -27,16 +27,18 @@ class Incident(TypedDict):
     run: str | None
 
 
-def read_broken_rules(folder: Path) -> list[Incident]:
+def read_broken_rules(folder: Path) -> list[SearchIncident]:
     """Return the first violation of each rule of Raft in a run's recording."""
-    incidents: list[Incident] = []
+    incidents: list[SearchIncident] = []
     with contextlib.suppress(InputError):  # the cluster ended before anything was recorded
         for violation in new_violations(folder)():
-            incidents.append(Incident(kind=BROKEN_RULE, rule=violation.rule, sentence=str(violation), run=str(folder)))
+            incidents.append(
+                SearchIncident(kind=BROKEN_RULE, rule=violation.rule, sentence=str(violation), run=str(folder))
+            )
     return drop_repeats(incidents)
 
 
-def drop_repeats(incidents: Iterable[Incident]) -> list[Incident]:
+def drop_repeats(incidents: Iterable[SearchIncident]) -> list[SearchIncident]:
     """Return the incidents without further violations of the same rule. Those that name no rule are all kept."""
     kept = []
     seen_rules: set[str] = set()

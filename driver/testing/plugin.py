@@ -25,7 +25,7 @@ import raftmon.setup.old_names  # noqa: F401 (test files may import by them)
 from raftmon.driver.testing import options
 from raftmon.driver.testing.deadlines import PYTEST_TIMEOUT_S, find_timeout_s
 from raftmon.driver.testing.outcomes import HasKnownBug, NeverEntered, RuleBroken
-from raftmon.driver.testing.relay import RELAY, Kind
+from raftmon.driver.testing.relay import RELAY, RelayKind
 from raftmon.driver.testing.reports import annotate
 from raftmon.driver.testing.sandboxed import NO_SERVER, SandboxRunner, publish, run_here
 from raftmon.driver.testing.selection import NET_MARKER, is_raftmon_test, share_sandbox, shares_cluster
@@ -139,7 +139,7 @@ def _conclude(item: pytest.Item) -> None:
 def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> bool | None:
     """Take over the limit of pytest-timeout for a sandboxed test. Its own timer would only see the waiting parent."""
     if RELAY in item.config.stash:  # with ``func_only``, the timer begins in the fork
-        item.config.stash[RELAY].send(Kind.TIMER, settings.timeout)
+        item.config.stash[RELAY].send(RelayKind.TIMER, settings.timeout)
     elif is_raftmon_test(item) and not sandbox.inside():
         item.stash[PYTEST_TIMEOUT_S] = settings.timeout
     else:
@@ -152,7 +152,7 @@ def pytest_timeout_cancel_timer(item: pytest.Item) -> bool | None:
     """End a limit that began in the fork."""
     if RELAY not in item.config.stash:
         return None
-    item.config.stash[RELAY].send(Kind.TIMER, None)
+    item.config.stash[RELAY].send(RelayKind.TIMER, None)
     return True
 
 

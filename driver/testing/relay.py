@@ -31,7 +31,7 @@ END = b"\n"
 """Ends a sandbox's process. Closing the pipe would not, because processes that were forked later inherit it."""
 
 
-class Kind(enum.StrEnum):
+class RelayKind(enum.StrEnum):
     """The kinds of messages, and their values."""
 
     REPORT = "report"  # a serialized report of a phase or a subtest
@@ -52,7 +52,7 @@ class Relay:
         self._pipe = pipe
         self._lock = threading.Lock()  # subtests may run in threads
 
-    def send(self, kind: Kind, value: object) -> None:
+    def send(self, kind: RelayKind, value: object) -> None:
         """Send one message."""
         line = json.dumps([kind, value], default=str, skipkeys=True)  # orjson refuses lone surrogates and big numbers
         with self._lock:
@@ -66,14 +66,14 @@ RELAY = pytest.StashKey[Relay]()
 def announce_run(config: pytest.Config, run: Path) -> None:
     """Tell the parent, if there is one, where the run of the current test is."""
     if RELAY in config.stash:
-        config.stash[RELAY].send(Kind.RUN, str(run))
+        config.stash[RELAY].send(RelayKind.RUN, str(run))
 
 
 def announce_wait(config: pytest.Config, reason: str) -> None:
     """Tell the user why the current test is waiting: in its output, and through the parent if there is one."""
     announce(reason)
     if RELAY in config.stash:
-        config.stash[RELAY].send(Kind.NOTICE, reason)
+        config.stash[RELAY].send(RelayKind.NOTICE, reason)
 
 
 @contextlib.contextmanager
@@ -124,10 +124,10 @@ def _relaying_junit(item: pytest.Item, relay: Relay) -> Iterator[None]:
     xml.node_reporters.clear()
     yield
     for name_and_value in xml.global_properties:
-        relay.send(Kind.SUITE_PROPERTY, name_and_value)
+        relay.send(RelayKind.SUITE_PROPERTY, name_and_value)
     for reporter in xml.node_reporters.values():
         for name_and_value in reporter.attrs.items():
-            relay.send(Kind.XML_ATTRIBUTE, name_and_value)
+            relay.send(RelayKind.XML_ATTRIBUTE, name_and_value)
 
 
 def _run_and_relay(item: pytest.Item, next_item: pytest.Item | None, relay: Relay) -> None:
@@ -136,12 +136,12 @@ def _run_and_relay(item: pytest.Item, next_item: pytest.Item | None, relay: Rela
     config = item.config
 
     def relay_report(report: Any) -> None:
-        relay.send(Kind.REPORT, config.hook.pytest_report_to_serializable(config=config, report=report))
+        relay.send(RelayKind.REPORT, config.hook.pytest_report_to_serializable(config=config, report=report))
 
     def relay_warning(warning_message: warnings.WarningMessage) -> None:
         category = warning_message.category
         place = (warning_message.filename, warning_message.lineno)
-        relay.send(Kind.WARNING, (category.__module__, category.__name__, str(warning_message.message), *place))
+        relay.send(RelayKind.WARNING, (category.__module__, category.__name__, str(warning_message.message), *place))
 
     try:
         with (
@@ -151,8 +151,8 @@ def _run_and_relay(item: pytest.Item, next_item: pytest.Item | None, relay: Rela
         ):
             run_test(item, next_item, relay_report)
     except pytest.exit.Exception as request:
-        relay.send(Kind.EXIT, (request.msg, request.returncode))
-    relay.send(Kind.DONE, (item.session.shouldstop, item.session.shouldfail))
+        relay.send(RelayKind.EXIT, (request.msg, request.returncode))
+    relay.send(RelayKind.DONE, (item.session.shouldstop, item.session.shouldfail))
 
 
 def _capture_separately(config: pytest.Config) -> None:

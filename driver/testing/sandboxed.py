@@ -25,7 +25,7 @@ import pytest
 from raftmon.driver.testing.deadlines import find_timeout_s
 from raftmon.driver.testing.options import cluster_options
 from raftmon.driver.testing.outcomes import HARMLESS, UNDECIDED
-from raftmon.driver.testing.relay import DUMP_STACKS, END, Kind, find_junit_writer, run_test, serve
+from raftmon.driver.testing.relay import DUMP_STACKS, END, RelayKind, find_junit_writer, run_test, serve
 from raftmon.driver.testing.reports import SEED, complete_reports, fail_by_repetition, fold_reports, summarize
 from raftmon.driver.testing.selection import uses_fixture
 from raftmon.setup.errors import InputError
@@ -228,29 +228,29 @@ class SandboxRunner:
         first, *later = self._failed_requests
         return bool(first) and set(later) == {first}
 
-    def _handle(self, kind: Kind, value: Any) -> None:
+    def _handle(self, kind: RelayKind, value: Any) -> None:
         attempt = self._attempt
         config = self.item.config
         match kind:
-            case Kind.REPORT:
+            case RelayKind.REPORT:
                 attempt.reports.append(_parse_report(config, value))
-            case Kind.RUN:
+            case RelayKind.RUN:
                 attempt.run = Path(value)
-            case Kind.NOTICE:
+            case RelayKind.NOTICE:
                 self.notices.append(value)
-            case Kind.WARNING:
+            case RelayKind.WARNING:
                 _record_warning(self.item, *value)
-            case Kind.TIMER if self._timeout_s is None:
+            case RelayKind.TIMER if self._timeout_s is None:
                 attempt.timeout_s = value
                 attempt.timed_from_s = time.monotonic()
             # Once, though each fork runs the session's fixtures.
-            case Kind.SUITE_PROPERTY if tuple(value) not in find_junit_writer(config).global_properties:
+            case RelayKind.SUITE_PROPERTY if tuple(value) not in find_junit_writer(config).global_properties:
                 find_junit_writer(config).add_global_property(*value)
-            case Kind.XML_ATTRIBUTE:
+            case RelayKind.XML_ATTRIBUTE:
                 find_junit_writer(config).node_reporter(self.item.nodeid).add_attribute(*value)
-            case Kind.EXIT:
+            case RelayKind.EXIT:
                 pytest.exit(*value)
-            case Kind.DONE:
+            case RelayKind.DONE:
                 attempt.is_done = True
                 session = self.item.session
                 session.shouldstop = session.shouldstop or value[0]
@@ -329,13 +329,13 @@ class _SandboxProcess:
         with contextlib.suppress(BrokenPipeError):
             os.write(self._orders, json.dumps([item.nodeid, following and following.nodeid]).encode() + b"\n")
 
-    def receive(self) -> Iterator[tuple[Kind, Any]]:
+    def receive(self) -> Iterator[tuple[RelayKind, Any]]:
         """Yield the messages that have arrived, without waiting."""
         self._read()
         *lines, self._unread = self._unread.split(b"\n")
         for line in lines:
             kind, value = json.loads(line)
-            yield Kind(kind), value
+            yield RelayKind(kind), value
 
     def _read(self) -> None:
         with contextlib.suppress(BlockingIOError):

@@ -16,7 +16,7 @@ from raftmon.driver.quantities import counted, enumerated
 from raftmon.driver.testing.features import features_of
 from raftmon.driver.testing.outcomes import UNDECIDED, Ending
 from raftmon.driver.testing.reports import Summary
-from raftmon.driver.testing.script_output import FEATURES_SCRIPT, EarlierFindings, Row, script_of, title_of
+from raftmon.driver.testing.script_output import FEATURES_SCRIPT, EarlierFindings, OutputLine, script_of, title_of
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.shell_commands import format_command
@@ -52,18 +52,18 @@ def identify_server(name: str, given: str | None, options: Mapping[str, object])
     return TestedServer(name)
 
 
-def format_answer(summaries: Summaries, server: TestedServer) -> Iterator[Row]:
+def format_answer(summaries: Summaries, server: TestedServer) -> Iterator[OutputLine]:
     """Yield the lines above the totals. The most important ones come last, so that they stay on the screen."""
     has_features = any(
         script_of(test) == FEATURES_SCRIPT and summary.ending is not Ending.NOT_APPLICABLE
         for test, summary in summaries.items()
     )
-    yield from map(Row, _format_untested(summaries, server.left_out if has_features else ""))
+    yield from map(OutputLine, _format_untested(summaries, server.left_out if has_features else ""))
     if has_features or server.given:
-        yield from map(Row, _format_open_bugs(server))
+        yield from map(OutputLine, _format_open_bugs(server))
         yield from _format_unshown_bugs(summaries, server)
-    yield from map(Row, _format_known_bugs(summaries, server))
-    yield from map(Row, _format_failures(summaries))
+    yield from map(OutputLine, _format_known_bugs(summaries, server))
+    yield from map(OutputLine, _format_failures(summaries))
 
 
 def _name_tests(tests: Sequence[pytest.Item]) -> str:
@@ -99,20 +99,22 @@ def _format_open_bugs(server: TestedServer) -> Iterator[str]:
         yield f"  {': '.join(filter(None, (bug.name or bug.link, bug.title)))}; last seen in {bug.newest_affected}"
 
 
-def _format_unshown_bugs(summaries: Summaries, server: TestedServer) -> Iterator[Row]:
+def _format_unshown_bugs(summaries: Summaries, server: TestedServer) -> Iterator[OutputLine]:
     shown = {sighting.bug for summary in summaries.values() for sighting in summary.sightings}
     bugs = [bug for bug in server.known_bugs if bug.name and bug.name not in shown]
     bugs = [bug for bug in bugs if bug.affects(server.version) or bug.is_open_in(server.version)]
     if not bugs:
         return
 
-    yield Row(f"these tests did not show {counted(len(bugs), 'known bug')} of version {server.version}; to try them:")
+    yield OutputLine(
+        f"these tests did not show {counted(len(bugs), 'known bug')} of version {server.version}; to try them:"
+    )
     if names := [bug.name for bug in bugs if not bug.test]:
         spec = server.given or f"{server.system.partition('-')[0]}@{server.version}"
-        yield Row("  " + format_command("raftmon", "reproduce", *names, "--affected", spec, "--control", "none"))
+        yield OutputLine("  " + format_command("raftmon", "reproduce", *names, "--affected", spec, "--control", "none"))
     if keywords := dict.fromkeys(bug.test for bug in bugs if bug.test):
         options = ["--server", server.given] if server.given else []
-        yield Row("  " + format_command("raftmon", "test", "all", "-k", " or ".join(keywords), *options))
+        yield OutputLine("  " + format_command("raftmon", "test", "all", "-k", " or ".join(keywords), *options))
 
 
 def _format_known_bugs(summaries: Summaries, server: TestedServer) -> Iterator[str]:

@@ -27,7 +27,7 @@ _INDENT = " " * 6
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class OutputLine:
     """A line of the output. That of a test has its title ``before`` its ``result``, and its observations ``after``."""
 
     GAP: ClassVar[str] = "   "
@@ -152,7 +152,7 @@ class EarlierFindings:
 
 def format_test(
     test: pytest.Item, summary: Summary, title_width: int, *, verbose: bool = False, reference: str = ""
-) -> Iterator[Row]:
+) -> Iterator[OutputLine]:
     """Yield the line of a test, and the indented lines below it.
 
     Unless ``verbose``, a test that passed has only its line, and so has one with a ``reference`` to an earlier test.
@@ -171,7 +171,7 @@ def format_test(
         observations = [messages.pop(0)]
     is_brief = not verbose and (summary.ending is Ending.OK or bool(reference))
     text = reference if is_brief and reference else ", ".join(observations)
-    yield Row(f"  {title_of(test):<{title_width}}{Row.GAP}", word, text, summary.ending)
+    yield OutputLine(f"  {title_of(test):<{title_width}}{OutputLine.GAP}", word, text, summary.ending)
     if is_brief:
         return
 
@@ -186,7 +186,7 @@ def format_test(
         details.append(f"repeat: {summary.command}")
     if summary.run and summary.ending not in HARMLESS:
         details.append(_suggest_command(summary))
-    yield from (Row(_INDENT + line) for line in details)
+    yield from (OutputLine(_INDENT + line) for line in details)
 
 
 def _suggest_command(summary: Summary) -> str:

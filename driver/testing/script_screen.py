@@ -14,7 +14,7 @@ from rich.cells import cell_len, set_cell_size
 from raftmon.driver.escaping import neutral
 from raftmon.driver.run.interruption import redirect_unread, was_interrupted
 from raftmon.driver.testing.outcomes import UNDECIDED, Ending
-from raftmon.driver.testing.script_output import Row
+from raftmon.driver.testing.script_output import OutputLine
 from raftmon.driver.wrapping import terminal_columns, wrap_line
 
 _ERASE_LINE = "\r\x1b[K"
@@ -38,20 +38,20 @@ class ScriptScreen:
 
     def print_line(self, text: str) -> None:
         """Print a line that stays."""
-        self.print_rows([Row(text)])
+        self.print_rows([OutputLine(text)])
 
-    def print_rows(self, rows: Iterable[Row]) -> None:
+    def print_rows(self, rows: Iterable[OutputLine]) -> None:
         """Print rows above the line of progress."""
         lines = [line for row in rows for line in self._format(row)]
         erase = _ERASE_LINE if self._progress else ""
         self._write(erase + "".join(f"{line}\n" for line in lines) + self._progress)
 
-    def _format(self, row: Row) -> list[str]:
+    def _format(self, row: OutputLine) -> list[str]:
         columns = terminal_columns()
         before = _printable(row.before)
         indent = None
         if row.ending is not None and columns is not None:
-            indent = cell_len(before + row.result) + len(Row.GAP)
+            indent = cell_len(before + row.result) + len(OutputLine.GAP)
             if indent > columns // 2:
                 indent = _SHORT_INDENT
 

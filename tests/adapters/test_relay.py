@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from raftmon.adapters.contract.checks import Relay
+from raftmon.adapters.contract.checks import TcpRelay
 
 
 @pytest.fixture
@@ -51,14 +51,14 @@ def connect(path):
 
 
 def test_it_passes_both_ways(echo, tmp_path):
-    with Relay(str(tmp_path / "relay"), echo[0]):
+    with TcpRelay(str(tmp_path / "relay"), echo[0]):
         client = connect(str(tmp_path / "relay"))
         client.sendall(b"one")
         assert client.recv(100) == b"one"
 
 
 def test_muted_the_request_arrives_and_the_answer_does_not(echo, tmp_path):
-    with Relay(str(tmp_path / "relay"), echo[0]) as relay:
+    with TcpRelay(str(tmp_path / "relay"), echo[0]) as relay:
         client = connect(str(tmp_path / "relay"))
         client.sendall(b"one")
         assert client.recv(100) == b"one"
@@ -70,7 +70,7 @@ def test_muted_the_request_arrives_and_the_answer_does_not(echo, tmp_path):
 
 
 def test_a_connection_made_after_mute_is_served(echo, tmp_path):
-    with Relay(str(tmp_path / "relay"), echo[0]) as relay:
+    with TcpRelay(str(tmp_path / "relay"), echo[0]) as relay:
         connect(str(tmp_path / "relay"))
         relay.mute()
         relay.cut()
@@ -81,7 +81,7 @@ def test_a_connection_made_after_mute_is_served(echo, tmp_path):
 
 
 def test_where_the_node_is_down_the_client_is_turned_away(tmp_path):
-    with Relay(str(tmp_path / "relay"), str(tmp_path / "nobody")) as relay:
+    with TcpRelay(str(tmp_path / "relay"), str(tmp_path / "nobody")) as relay:
         assert connect(str(tmp_path / "relay")).recv(100) == b""
         assert relay.connections == 0
 
@@ -109,7 +109,7 @@ class End:
 
 
 def test_an_answer_that_is_in_hand_while_the_relay_is_cut_stays_muted(echo, tmp_path):
-    relay = Relay(str(tmp_path / "relay"), echo[0])
+    relay = TcpRelay(str(tmp_path / "relay"), echo[0])
     near, far = End(), End(on_recv=relay.cut)
     relay._open[near] = far
     relay.mute()

@@ -10,7 +10,7 @@ import struct
 
 import orjson
 
-from raftmon.adapters.etcd.codec.raftpb import Message, read_entry, read_message
+from raftmon.adapters.etcd.codec.raftpb import WireMessage, read_entry, read_message
 from raftmon.adapters.etcd.codec.requests import conf_change_member, may_publish, published_name
 from raftmon.monitor.raft.codecs.base import Output
 from raftmon.monitor.raft.codecs.protobuf import Malformed
@@ -108,7 +108,7 @@ class Frames:
     def abandon(self) -> None:
         self._release()
 
-    def emit(self, message: Message, data: bytes, start: int, stop: int, first: int, mark: int) -> None:
+    def emit(self, message: WireMessage, data: bytes, start: int, stop: int, first: int, mark: int) -> None:
         """Report one complete raftpb message whose frame is ``data[start:stop]``.
 
         ``first`` and ``mark`` are the numbers of the packets with its first and its last byte.
@@ -156,7 +156,7 @@ class Frames:
                 _learn_member_names(out.directory, message.entries)
         out.message(result)
 
-    def _identify_ends(self, message: Message) -> tuple[str | None, str | None]:
+    def _identify_ends(self, message: WireMessage) -> tuple[str | None, str | None]:
         """Update a channel whose ends were unknown, or known under another label, from the ids in a message."""
         out = self.out
         channel = self.channel

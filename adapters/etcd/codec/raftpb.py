@@ -49,7 +49,7 @@ _CONF_STATE_VOTERS = 1
 _LAST_ENTRY_TYPE = 2  # EntryConfChangeV2
 
 
-class Message(NamedTuple):
+class WireMessage(NamedTuple):
     """One raftpb.Message. ``unknown_bytes`` counts the bytes of unknown fields."""
 
     type: int
@@ -97,7 +97,7 @@ def read_entry(data: bytes, place: int, end: int) -> Entry:
     return Entry(entry_term, entry_index, body, entry_type, read_entry_data)
 
 
-def read_message(data: bytes, place: int, end: int) -> Message:
+def read_message(data: bytes, place: int, end: int) -> WireMessage:
     """Decode the raftpb.Message in ``data[place:end]``. Raises Malformed."""
     entries: tuple[Entry, ...] = ()
     # One regular expression decodes the usual layout much faster than a loop over the fields.
@@ -118,7 +118,7 @@ def read_message(data: bytes, place: int, end: int) -> Message:
     context_and_vote = _read_context(data, stop, end, context_size, vote)
     if context_and_vote is None:
         return _read_field_by_field(data, place, end)
-    return Message(
+    return WireMessage(
         kind[0] if kind else 0,
         _varint_values[to],
         _varint_values[sender],
@@ -188,7 +188,7 @@ def _read_entries(data: bytes, start: int, end: int, *, may_repeat: bool) -> tup
 _SCALARS = (_TYPE, _TO, _FROM, _TERM, _LOG_TERM, _INDEX, _COMMIT, _REJECT, _REJECT_HINT, _VOTE_FIELD)
 
 
-def _read_field_by_field(data: bytes, offset: int, end: int) -> Message:
+def _read_field_by_field(data: bytes, offset: int, end: int) -> WireMessage:
     """Decode a raftpb.Message whose fields are in any order. Raises Malformed."""
     scalars = dict.fromkeys(_SCALARS, 0)
     entries: list[Entry] = []
@@ -211,7 +211,7 @@ def _read_field_by_field(data: bytes, offset: int, end: int) -> Message:
             unknown_bytes += len(value) if isinstance(value, bytes) else 1
 
     kind, to, sender, term, log_term, index, commit, reject, hint, vote = scalars.values()
-    return Message(
+    return WireMessage(
         kind,
         to,
         sender,

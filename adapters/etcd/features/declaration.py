@@ -7,7 +7,7 @@ from typing import Any
 from raftmon.adapters.capabilities import Authentication
 from raftmon.adapters.etcd.features.authentication import Permissions
 from raftmon.adapters.etcd.features.background import WatchersAndLeases
-from raftmon.adapters.etcd.features.key_features import Compaction, Transactions, Watches
+from raftmon.adapters.etcd.features.key_features import Compaction, RandomTransactions, Watches
 from raftmon.adapters.etcd.features.leases import Leases
 from raftmon.adapters.etcd.features.wal import LOG_FILES
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
@@ -49,7 +49,7 @@ FEATURES = FeatureSet(
     {
         "watches": Watches,
         "leases": Leases,
-        "transactions": Transactions,
+        "transactions": RandomTransactions,
         "compaction": Compaction,
         "authentication": Permissions,
         "members": MemberFeature,

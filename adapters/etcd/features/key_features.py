@@ -139,7 +139,7 @@ class Watches(KeyFeature):
         )
 
 
-class Transactions(KeyFeature):
+class RandomTransactions(KeyFeature):
     """Random transactions, writes and reads."""
 
     def _write(self, through: Host, count: int) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from raftmon.adapters.etcd.endpoint import find_endpoint
 from raftmon.adapters.etcd.features.wording import compare_properties, name_revisions
-from raftmon.adapters.etcd.observer import Change, MemberWatch
+from raftmon.adapters.etcd.observer import MemberWatch, ObservedEvent
 from raftmon.driver.search.api.findings import short
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.cluster_fixture import TestCluster
@@ -26,7 +26,7 @@ _OVERTAKEN_S = 2.0
 _PROPERTIES = ("value", "create revision", "version", "lease")
 
 
-def _group(changes: Iterable[Change]) -> dict[int, list[Change]]:
+def _group(changes: Iterable[ObservedEvent]) -> dict[int, list[ObservedEvent]]:
     by_revision = defaultdict(list)
     for change in list(changes):
         by_revision[change.revision].append(change)
@@ -37,7 +37,7 @@ def _has_resumed(watch: MemberWatch, connections: int) -> bool:
     return watch.connections > connections
 
 
-def _describe(changes: Iterable[Change]) -> str:
+def _describe(changes: Iterable[ObservedEvent]) -> str:
     return short(", ".join(f"{'delete' if c.is_delete else 'put'} {c.key.rpartition('/')[2]}" for c in changes), 120)
 
 
@@ -58,7 +58,7 @@ def _describe_difference(actual: Sequence[tuple[str, str]], expected: Sequence[t
     return f"got {short(', '.join(name for name, _value in actual), 120)}, repeated or in the wrong order,"
 
 
-def _contrast(changes: Sequence[Change], expected: Sequence[Change]) -> str:
+def _contrast(changes: Sequence[ObservedEvent], expected: Sequence[ObservedEvent]) -> str:
     """Say how two watchers' events of a revision differ."""
     if _describe(changes) == _describe(expected):
         for own, other in zip(changes, expected, strict=False):
@@ -223,9 +223,9 @@ class Watchers:
             raise Anomaly(symptom or "wrong events", f"{watch.name} {_describe_difference(actual, wanted)} {place}")
 
     @staticmethod
-    def _compare(watches: Sequence[MemberWatch], last: int) -> list[Change]:
+    def _compare(watches: Sequence[MemberWatch], last: int) -> list[ObservedEvent]:
         """Require the same events in the same order from all watchers that got a revision. Return the events."""
-        first_seen: dict[int, tuple[str, list[Change]]] = {}
+        first_seen: dict[int, tuple[str, list[ObservedEvent]]] = {}
         for watch in watches:
             for revision, changes in _group(watch.changes).items():
                 other, expected = first_seen.setdefault(revision, (watch.name, changes))
@@ -238,7 +238,7 @@ class Watchers:
                 raise Anomaly("order of events" if has_same_events else "wrong events", text)
         return [change for revision in sorted(first_seen) if revision <= last for change in first_seen[revision][1]]
 
-    def _check_partial(self, watch: MemberWatch, reference: Sequence[Change], last: int) -> None:
+    def _check_partial(self, watch: MemberWatch, reference: Sequence[ObservedEvent], last: int) -> None:
         expected = [change for change in reference if watch.selects(change)]
         if expected:
             self._await_revision(watch, expected[-1].revision)
@@ -263,7 +263,7 @@ def _check_order(watch: MemberWatch) -> None:
         raise Anomaly(symptom, f"{watch.name} went back: {watch.wrong[0]}")
 
 
-def _check_previous(watch: MemberWatch, received: Sequence[Change]) -> None:
+def _check_previous(watch: MemberWatch, received: Sequence[ObservedEvent]) -> None:
     """Check the mod revision of each event's previous pair, if the watcher has requested these."""
     if not watch.with_previous:
         return

@@ -37,7 +37,7 @@ class Behaviour(enum.StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class ApiCall:
     """A protobuf ``request`` for the ``method`` of this name. ``user`` is empty while authentication is disabled."""
 
     method: str

@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from raftmon.adapters.etcd.model.accounts import READ, ROOT, WRITE, Accounts
-from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, Behaviour, Call, Route
+from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, ApiCall, Behaviour, Route
 from raftmon.adapters.etcd.model.membership import CORRUPT, GET, NOSPACE, Membership
 from raftmon.adapters.etcd.model.operations import kind_of, range_of, to_text, walk
-from raftmon.adapters.etcd.model.outcome import Refusal, Standing, allow
+from raftmon.adapters.etcd.model.outcome import ExpectedError, Standing, allow
 from raftmon.adapters.etcd.model.store import Store
 from raftmon.adapters.etcd.semantics import TO_THE_END
 
@@ -45,41 +45,45 @@ class _Need(NamedTuple):
     symptom: str = _PERMITTED
 
 
-def list_cluster_refusals(call: Call, membership: Membership) -> Iterator[Refusal]:
+def list_cluster_refusals(call: ApiCall, membership: Membership) -> Iterator[ExpectedError]:
     """Yield the refusals that follow from the node's role and from the cluster's health."""
     route = call.route
     if call.node not in membership.voters:
         if call.method in ("Snapshot", "RangeStream"):
             yield allow("not supported for learner")
         elif call.method not in ("Status", "Range") or route is not Route.LOCAL:
-            yield Refusal("not supported for learner", "learner serves")
+            yield ExpectedError("not supported for learner", "learner serves")
     elif not membership.leader and call.behaviour is Behaviour.REQUIRES_LEADER:
-        yield Refusal("no leader", "served without a leader")
+        yield ExpectedError("no leader", "served without a leader")
     if not membership.leader and route is not Route.LOCAL and call.behaviour is not Behaviour.REQUIRES_LEADER:
-        yield Refusal(_ANY_ERROR, "served without a leader")
+        yield ExpectedError(_ANY_ERROR, "served without a leader")
     if call.method == "MemberAdd" and (missing := membership.count_missing_voters()):
         keeps_quorum = len(membership.voters) > missing + 1
-        yield Refusal("unhealthy cluster", "addition refused", Standing.WRONG if keeps_quorum else Standing.ALLOWED)
+        yield ExpectedError(
+            "unhealthy cluster", "addition refused", Standing.WRONG if keeps_quorum else Standing.ALLOWED
+        )
 
     if membership.has_alarm(NOSPACE):
         depths = [depth for part, depth in walk(call.request) if kind_of(part) == "put"]
         if depths or call.method in ("LeaseGrant", "Lock", "Campaign", "Proclaim"):
-            yield Refusal(NO_SPACE, "nested put despite alarm" if min(depths, default=0) > 1 else "alarm ignored")
+            yield ExpectedError(NO_SPACE, "nested put despite alarm" if min(depths, default=0) > 1 else "alarm ignored")
         elif call.method == "Txn":
-            yield Refusal(NO_SPACE, "no space without a put", Standing.WRONG)
+            yield ExpectedError(NO_SPACE, "no space without a put", Standing.WRONG)
     uses_store = kind_of(call.request) or call.method in ("Compact", "LeaseGrant", "LeaseRevoke", *_RECIPES)
     if membership.has_alarm(CORRUPT) and uses_store:
-        yield Refusal("corrupt cluster", "alarm ignored") if route is Route.LOG else allow("corrupt cluster")
+        yield ExpectedError("corrupt cluster", "alarm ignored") if route is Route.LOG else allow("corrupt cluster")
 
 
-def list_user_refusals(call: Call, accounts: Accounts, store: Store, membership: Membership) -> Iterator[Refusal]:
+def list_user_refusals(
+    call: ApiCall, accounts: Accounts, store: Store, membership: Membership
+) -> Iterator[ExpectedError]:
     """Yield the refusals that follow from the user's permissions."""
     if call.method == "Authenticate" and call.user == FORGER:
-        yield Refusal("invalid auth token", "login with an invalid token refused", Standing.WRONG)
+        yield ExpectedError("invalid auth token", "login with an invalid token refused", Standing.WRONG)
     if not accounts.is_enabled or call.method == "Authenticate":
         return
     if call.method == "MemberPromote" and call.node != membership.leader:
-        yield Refusal("timed out", "promotion not forwarded", Standing.WRONG)
+        yield ExpectedError("timed out", "promotion not forwarded", Standing.WRONG)
     for refusal in _list_denials(call, accounts, store):
         if call.user == FORGER and call.method in _CHECK_TOKEN:
             yield replace(refusal, symptom=_PERMITTED)
@@ -89,7 +93,7 @@ def list_user_refusals(call: Call, accounts: Accounts, store: Store, membership:
             yield refusal
 
 
-def _list_denials(call: Call, accounts: Accounts, store: Store) -> Iterator[Refusal]:
+def _list_denials(call: ApiCall, accounts: Accounts, store: Store) -> Iterator[ExpectedError]:
     standing = Standing.ALLOWED if call.method in _GUARDED_BY_SOME else Standing.REQUIRED
     symptom = _UNGUARDED if call.method in _GUARDED_LATE else _PERMITTED
     needs = list(_list_needs(call, store))
@@ -100,18 +104,18 @@ def _list_denials(call: Call, accounts: Accounts, store: Store) -> Iterator[Refu
         symptoms = [need.symptom for need in needs]
         if call.method != "Txn":
             symptoms.append(symptom)
-        yield from (Refusal(text, each, standing) for each in dict.fromkeys(symptoms))
+        yield from (ExpectedError(text, each, standing) for each in dict.fromkeys(symptoms))
     elif ROOT not in accounts.users[call.user].roles:
         if call.method == "MemberList" or (call.method == "Alarm" and call.request.action == GET):
             yield allow(DENIED)
         elif _needs_root(call, accounts):
-            yield Refusal(DENIED, symptom, standing)
+            yield ExpectedError(DENIED, symptom, standing)
         for need in needs:
             if not accounts.permits(call.user, need.access, need.key_range):
-                yield Refusal(DENIED, need.symptom)
+                yield ExpectedError(DENIED, need.symptom)
 
 
-def _needs_root(call: Call, accounts: Accounts) -> bool:
+def _needs_root(call: ApiCall, accounts: Accounts) -> bool:
     if call.method == "UserGet":
         return bool(call.request.name != call.user)
     if call.method == "RoleGet":
@@ -119,7 +123,7 @@ def _needs_root(call: Call, accounts: Accounts) -> bool:
     return not kind_of(call.request) and call.method not in ("Watch", *_LEASES, *_RECIPES)
 
 
-def _list_needs(call: Call, store: Store) -> Iterator[_Need]:
+def _list_needs(call: ApiCall, store: Store) -> Iterator[_Need]:
     request = call.request
     if kind_of(request):
         for part, depth in walk(request):

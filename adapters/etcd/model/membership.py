@@ -13,7 +13,7 @@ NOSPACE, CORRUPT = 1, 2
 GET, ACTIVATE, DEACTIVATE = range(3)
 
 
-class Member(NamedTuple):
+class ListedMember(NamedTuple):
     """A member has no ``name`` until it has started."""
 
     name: str
@@ -30,7 +30,7 @@ class Membership:
     """
 
     most_learners: int = 1
-    members: dict[int, Member] = field(default_factory=dict)
+    members: dict[int, ListedMember] = field(default_factory=dict)
     alarms: set[tuple[int, int]] = field(default_factory=set)
     leader: str = ""
     absent: set[str] = field(default_factory=set)
@@ -57,7 +57,7 @@ class Membership:
         """Whether any member has an alarm of this type."""
         return any(alarm == kind for _member, alarm in self.alarms)
 
-    def _find(self, number: int) -> Member:
+    def _find(self, number: int) -> ListedMember:
         if number not in self.members:
             raise Refused("member not found")
         return self.members[number]
@@ -86,7 +86,7 @@ class Membership:
         self._check_urls(request.peerURLs)
         if request.isLearner and sum(member.is_learner for member in self.members.values()) >= self.most_learners:
             raise Refused("too many learner members")
-        self.members[response.member.ID] = Member("", frozenset(request.peerURLs), request.isLearner)
+        self.members[response.member.ID] = ListedMember("", frozenset(request.peerURLs), request.isLearner)
         if len(self.voters) > 1:  # or a single member could never grow
             self._check_quorum()
         return {"member": self._expect_member(response.member.ID), **self.list_members(request)}

@@ -23,7 +23,7 @@ class Standing(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Refusal:
+class ExpectedError:
     """An error whose message contains ``text``. ``symptom`` names the anomaly of a server that gets it wrong.
 
     ``also`` are further symptoms, if several bugs can each cause that anomaly.
@@ -35,9 +35,9 @@ class Refusal:
     also: tuple[str, ...] = ()
 
 
-def allow(text: str) -> Refusal:
+def allow(text: str) -> ExpectedError:
     """Return a refusal that is as right as a response, because releases differ and etcd promises neither."""
-    return Refusal(text, standing=Standing.ALLOWED)
+    return ExpectedError(text, standing=Standing.ALLOWED)
 
 
 class Refused(Exception):
@@ -45,7 +45,7 @@ class Refused(Exception):
 
     def __init__(self, text: str, symptom: str = "refusal missing") -> None:
         super().__init__(text)
-        self.refusal = Refusal(text, symptom)
+        self.refusal = ExpectedError(text, symptom)
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,11 +10,11 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar
 
 from raftmon.adapters.etcd.model.accounts import Accounts
-from raftmon.adapters.etcd.model.call import Call
+from raftmon.adapters.etcd.model.call import ApiCall
 from raftmon.adapters.etcd.model.guards import list_cluster_refusals, list_user_refusals
 from raftmon.adapters.etcd.model.membership import Membership
 from raftmon.adapters.etcd.model.operations import to_bytes
-from raftmon.adapters.etcd.model.outcome import POSITIVE, Condition, Expected, Refusal, Refused, Standing, allow
+from raftmon.adapters.etcd.model.outcome import POSITIVE, Condition, Expected, ExpectedError, Refused, Standing, allow
 from raftmon.adapters.etcd.model.store import Store
 
 Part = TypeVar("Part", Store, Accounts, Membership)
@@ -76,12 +76,12 @@ class Prediction(NamedTuple):
     ``response`` is None if the request is invalid.
     """
 
-    refusals: list[Refusal]
+    refusals: list[ExpectedError]
     response: Expected | None
-    after: Model
+    after: ServerModel
 
     @property
-    def required_refusals(self) -> list[Refusal]:
+    def required_refusals(self) -> list[ExpectedError]:
         """The reasons for which a correct server must not execute the request."""
         return [refusal for refusal in dict.fromkeys(self.refusals) if refusal.standing is Standing.REQUIRED]
 
@@ -92,7 +92,7 @@ def _copy_part(part: Part) -> Part:
 
 
 @dataclass
-class Model:
+class ServerModel:
     """The state that all members have once they have applied the log. ``version`` is that of their binary."""
 
     version: str
@@ -106,7 +106,7 @@ class Model:
         """The 6 of 3.6.18."""
         return int(self.version.split(".")[1])
 
-    def predict(self, call: Call, response: Any) -> Prediction:
+    def predict(self, call: ApiCall, response: Any) -> Prediction:
         """Predict the outcome of a call, and change nothing. ``response`` only supplies what the server may choose."""
         refusals = [
             *list_cluster_refusals(call, self.membership),
@@ -114,7 +114,7 @@ class Model:
         ]
         if call.method == "Observe" and refusals:  # it does not pass on the error of its own read
             refusals.append(allow("ended the stream"))
-        after = Model(
+        after = ServerModel(
             self.version,
             self.cluster_id,
             _copy_part(self.store),
@@ -133,7 +133,7 @@ class Model:
                 expected["header"] |= {"revision": after.store.revision, "raft_term": POSITIVE}
         return Prediction(refusals, expected, after)
 
-    def _execute(self, call: Call, response: Any) -> Expected:
+    def _execute(self, call: ApiCall, response: Any) -> Expected:
         request = call.request
         if call.method in _OF_STORE:
             return _OF_STORE[call.method](self.store, request)

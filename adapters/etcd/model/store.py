@@ -28,7 +28,7 @@ _EXTENSION_S = 60
 _PUT, _DELETE = range(2)  # the types of events, and the filters that remove them
 
 
-class Lease(NamedTuple):
+class GrantedLease(NamedTuple):
     """A lease's granted time, and what it had left when its grant or its last renewal was sent."""
 
     ttl_s: int
@@ -36,7 +36,7 @@ class Lease(NamedTuple):
     renewed_s: float
 
 
-class Revision(NamedTuple):
+class StoreRevision(NamedTuple):
     """All ``keys`` at a revision, and the ``changed`` ones in the order of their events."""
 
     keys: Keys
@@ -54,8 +54,8 @@ class Store:
     most_bytes: float = math.inf
     revision: int = 1
     compacted: int = -1
-    history: dict[int, Revision] = field(default_factory=lambda: {1: Revision({})})
-    leases: dict[int, Lease] = field(default_factory=dict)
+    history: dict[int, StoreRevision] = field(default_factory=lambda: {1: StoreRevision({})})
+    leases: dict[int, GrantedLease] = field(default_factory=dict)
     hashes: dict[int, int] = field(default_factory=dict)
     sent_s: float = 0.0
     received_s: float = 0.0
@@ -98,7 +98,7 @@ class Store:
             raise Refused(result)
         if state["events"]:
             self.revision += 1
-            self.history[self.revision] = Revision(state["keys"], tuple(key for _, _, key, _ in state["events"]))
+            self.history[self.revision] = StoreRevision(state["keys"], tuple(key for _, _, key, _ in state["events"]))
         return result
 
     def _delete(self, *keys: str) -> None:
@@ -142,7 +142,7 @@ class Store:
             raise Refused("lease already exists")
         taken = {0, *self.leases}
         ttl_s = max(request.TTL, min(response.TTL, _EXTENSION_S))  # etcd raises it to 1.5 election timeouts
-        self.leases[request.ID or response.ID] = Lease(ttl_s, ttl_s, self.sent_s)
+        self.leases[request.ID or response.ID] = GrantedLease(ttl_s, ttl_s, self.sent_s)
         return {
             "ID": request.ID or Condition("a new ID", lambda lease: lease not in taken),
             "TTL": ttl_s,
@@ -163,7 +163,7 @@ class Store:
         """LeaseKeepAlive answers with a TTL of 0 if the lease does not exist."""
         if (lease := self.leases.get(request.ID)) is None:
             return {"ID": request.ID, "TTL": 0}
-        self.leases[request.ID] = Lease(lease.ttl_s, lease.ttl_s, self.sent_s)
+        self.leases[request.ID] = GrantedLease(lease.ttl_s, lease.ttl_s, self.sent_s)
         return {"ID": request.ID, "TTL": lease.ttl_s}
 
     def describe_lease(self, request: Any) -> Expected:

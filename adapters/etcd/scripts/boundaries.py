@@ -8,7 +8,7 @@ from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor
 
-from raftmon.adapters.etcd.model.call import Call
+from raftmon.adapters.etcd.model.call import ApiCall
 from raftmon.adapters.etcd.scripts.circumstances import crash
 from raftmon.adapters.etcd.scripts.connection import CallError
 from raftmon.adapters.etcd.scripts.session import Session
@@ -47,7 +47,7 @@ def list_extremes(message: Any, depth: int = _DEPTH) -> Iterator[dict[str, Any]]
             yield _fill(message) | {field.name: [value] if is_list else value}
 
 
-def _send(session: Session, call: Call) -> None:
+def _send(session: Session, call: ApiCall) -> None:
     """Require a response or a refusal, and that a write succeeds afterwards."""
     may_wait = call.method in _WAITING
     connection = session.connect(call.node)

@@ -38,7 +38,7 @@ class Health(enum.StrEnum):
 ALARMS = {Health.NO_SPACE: NOSPACE, Health.CORRUPT: CORRUPT}
 
 
-class Event(enum.StrEnum):
+class Disruption(enum.StrEnum):
     """What happens after the requests."""
 
     LEADER_CHANGE = "a leader change"
@@ -182,16 +182,16 @@ def send_snapshot(session: Session) -> None:
     session.recover()
 
 
-def cause(session: Session, event: Event) -> None:
+def cause(session: Session, event: Disruption) -> None:
     """Cause an event, and wait until the cluster serves again."""
     membership = session.model.membership
     match event:
-        case Event.LEADER_CHANGE:
+        case Disruption.LEADER_CHANGE:
             session.ask("MoveLeader", targetID=membership.find_id(session.followers[0]))
-        case Event.CRASH:
+        case Disruption.CRASH:
             crash(session)
-        case Event.SNAPSHOT:
+        case Disruption.SNAPSHOT:
             send_snapshot(session)
-        case Event.DEFRAGMENTATION:
+        case Disruption.DEFRAGMENTATION:
             for node in membership.voters:
                 session.ask("Defragment", node)

@@ -10,10 +10,10 @@ from typing import Any
 
 from raftmon.adapters.etcd.bugs.etcd_20616 import propose_checkpoint
 from raftmon.adapters.etcd.model.accounts import ROOT
-from raftmon.adapters.etcd.model.call import FORGER, Call
+from raftmon.adapters.etcd.model.call import FORGER, ApiCall
 from raftmon.adapters.etcd.scripts import admin_requests, key_requests
 from raftmon.adapters.etcd.scripts.administration import check_nodes, create_users, set_authentication
-from raftmon.adapters.etcd.scripts.circumstances import Event, cause, crash, restart_with
+from raftmon.adapters.etcd.scripts.circumstances import Disruption, cause, crash, restart_with
 from raftmon.adapters.etcd.scripts.connection import CallError
 from raftmon.adapters.etcd.scripts.sender import LEASE_S, Receiver, Sender
 from raftmon.adapters.etcd.scripts.session import Session
@@ -109,7 +109,7 @@ def use_web_tokens(session: Session) -> str:
     put = session.make_call("Put", {"key": b"r"}, user="owner")
     token = session.get_token(put.user)
 
-    def send_with_old_token(call: Call, _token: str, timeout_s: float) -> Any:
+    def send_with_old_token(call: ApiCall, _token: str, timeout_s: float) -> Any:
         return session.connect(call.node).send(call, token, timeout_s)
 
     session.begin_event("a crash")
@@ -158,13 +158,13 @@ def checkpoint_leases(session: Session) -> str:
     leases = session.model.store.leases
     leases[lease] = leases[lease]._replace(left_s=remaining_s)
 
-    for event in (Event.LEADER_CHANGE, Event.CRASH):
+    for event in (Disruption.LEADER_CHANGE, Disruption.CRASH):
         session.begin_event(event)
         cause(session, event)
         check_nodes(session)
     session.ask("LeaseKeepAlive", session.followers[0], ID=lease)
-    session.begin_event(f"a renewal and {Event.LEADER_CHANGE}")
-    cause(session, Event.LEADER_CHANGE)
+    session.begin_event(f"a renewal and {Disruption.LEADER_CHANGE}")
+    cause(session, Disruption.LEADER_CHANGE)
     check_nodes(session)
     return f"a checkpoint at {remaining_s} of {LEASE_S} s held until the renewal"
 

@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from raftmon.adapters.etcd.model.call import Call
+from raftmon.adapters.etcd.model.call import ApiCall
 from raftmon.adapters.etcd.model.operations import kind_of
 from raftmon.adapters.etcd.model.outcome import compare
 from raftmon.adapters.etcd.scripts import key_requests
@@ -39,7 +39,7 @@ def _write_ballast(session: Session) -> None:
         session.ask("Txn", success=puts[first : first + size])
 
 
-def _repeat(session: Session, calls: Sequence[Call], stopped: threading.Event) -> list[tuple[Call, Any]]:
+def _repeat(session: Session, calls: Sequence[ApiCall], stopped: threading.Event) -> list[tuple[ApiCall, Any]]:
     """Send calls in turn, each at least once. Return the reads with their responses."""
     reads = []
     for number, call in enumerate(itertools.cycle(calls)):

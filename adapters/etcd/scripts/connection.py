@@ -16,7 +16,7 @@ from google.protobuf import json_format
 from raftmon.adapters.base import Definite, Indefinite
 from raftmon.adapters.etcd.api import open_channel
 from raftmon.adapters.etcd.endpoint import Endpoint, make_metadata
-from raftmon.adapters.etcd.model.call import Behaviour, Call
+from raftmon.adapters.etcd.model.call import ApiCall, Behaviour
 from raftmon.adapters.etcd.services import Method
 from raftmon.adapters.tls_identity import open_http
 from raftmon.setup.errors import RaftmonError
@@ -84,7 +84,7 @@ class Stream:
         self._call.cancel()
 
 
-def _list_metadata(call: Call, token: str) -> Sequence[tuple[str, str]]:
+def _list_metadata(call: ApiCall, token: str) -> Sequence[tuple[str, str]]:
     metadata = make_metadata(token)
     return [*metadata, ("hasleader", "true")] if call.behaviour is Behaviour.REQUIRES_LEADER else metadata
 
@@ -101,12 +101,12 @@ class Connection:
         """End the connection and its streams."""
         self._channel.close()
 
-    def _make_stub(self, kind: Callable[..., Any], call: Call) -> Any:
+    def _make_stub(self, kind: Callable[..., Any], call: ApiCall) -> Any:
         method = self._methods[call.method]
         path = f"/{method.service}/{method.name}"
         return kind(path, method.request_class.SerializeToString, method.response_class.FromString)
 
-    def send(self, call: Call, token: str, timeout_s: float) -> Any:
+    def send(self, call: ApiCall, token: str, timeout_s: float) -> Any:
         """Return the response. Of a stream, return the first response, or all parts as one."""
         method = self._methods[call.method]
         with _translate_errors():
@@ -126,7 +126,7 @@ class Connection:
                 getattr(response, field).sort(key=order)
         return response
 
-    def send_and_cancel(self, call: Call, token: str, timeout_s: float, when: Callable[[], object]) -> Any:
+    def send_and_cancel(self, call: ApiCall, token: str, timeout_s: float, when: Callable[[], object]) -> Any:
         """Cancel a call as soon as a condition holds, and return None. Return the response if that comes first."""
         stub = self._make_stub(self._channel.unary_unary, call)
         future = stub.future(call.request, timeout=timeout_s, metadata=_list_metadata(call, token))
@@ -142,7 +142,7 @@ class Connection:
             response = connection.getresponse()
             return response.status, response.read().decode()
 
-    def open_stream(self, call: Call, token: str) -> Stream:
+    def open_stream(self, call: ApiCall, token: str) -> Stream:
         """Return a stream on which nothing has been sent."""
         stub = self._make_stub(self._channel.stream_stream, call)
         return Stream(lambda requests: stub(requests, metadata=_list_metadata(call, token)))

@@ -10,7 +10,7 @@ from random import Random
 from typing import NamedTuple
 
 from raftmon.adapters.etcd.model.accounts import ROOT
-from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, Behaviour, Call, Route
+from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, ApiCall, Behaviour, Route
 from raftmon.adapters.etcd.scripts import admin_requests, boundaries, key_requests
 from raftmon.adapters.etcd.scripts.administration import (
     USERS,
@@ -20,7 +20,7 @@ from raftmon.adapters.etcd.scripts.administration import (
     set_authentication,
     start_member,
 )
-from raftmon.adapters.etcd.scripts.circumstances import ALARMS, SNAPSHOT_COUNT, Event, Health, cause, crash, impair
+from raftmon.adapters.etcd.scripts.circumstances import ALARMS, SNAPSHOT_COUNT, Disruption, Health, cause, crash, impair
 from raftmon.adapters.etcd.scripts.declaring import declare_test
 from raftmon.adapters.etcd.scripts.sender import Receiver, Sender
 from raftmon.adapters.etcd.scripts.session import Session
@@ -40,11 +40,11 @@ GROUPS = (
 """In the order in which they run. Compactions take the history that others read, and members need time to connect."""
 _NO_AUTHENTICATION = ""
 _USERS = (_NO_AUTHENTICATION, ROOT, *USERS, ANONYMOUS, FORGER)
-DIMENSIONS = (GROUPS, tuple(Receiver), _USERS, tuple(Behaviour), tuple(Health), tuple(Event))
+DIMENSIONS = (GROUPS, tuple(Receiver), _USERS, tuple(Behaviour), tuple(Health), tuple(Disruption))
 MASKING = {Receiver.LEARNER, *USERS, ANONYMOUS, FORGER, Behaviour.GIVES_UP, *Health} - {Health.HEALTHY}
 
 
-class Row(NamedTuple):
+class MatrixRow(NamedTuple):
     """A group of requests with one value of each dimension of its context."""
 
     group: Group
@@ -52,7 +52,7 @@ class Row(NamedTuple):
     user: str
     behaviour: Behaviour
     health: Health
-    event: Event
+    event: Disruption
 
     @property
     def is_hopeless(self) -> bool:
@@ -63,7 +63,7 @@ class Row(NamedTuple):
         return lacks_rights or self.receiver is Receiver.LEARNER or self.health is Health.NO_QUORUM
 
 
-def _send_rows(session: Session, senders: dict[Row, Sender], health: Health) -> None:
+def _send_rows(session: Session, senders: dict[MatrixRow, Sender], health: Health) -> None:
     """Send the rows that precede one event."""
     # Authentication cannot be switched without a quorum, so each setting has its own outage.
     is_split = health is Health.NO_QUORUM
@@ -77,7 +77,7 @@ def _send_rows(session: Session, senders: dict[Row, Sender], health: Health) -> 
                 senders[row].conclude()
 
 
-def _run_round(session: Session, senders: dict[Row, Sender], health: Health, event: Event) -> None:
+def _run_round(session: Session, senders: dict[MatrixRow, Sender], health: Health, event: Disruption) -> None:
     """Send rows, and check every node before and after the event. An alarm must outlast the event."""
     for row, sender in senders.items():
         sender.is_brief = row.is_hopeless
@@ -94,13 +94,13 @@ def _run_round(session: Session, senders: dict[Row, Sender], health: Health, eve
     clean_up(session)
 
 
-def run_rows(session: Session, rows: Sequence[Row]) -> str:
+def run_rows(session: Session, rows: Sequence[MatrixRow]) -> str:
     """Run rows of one health on three voters and a learner, which is promoted in the end."""
     learner = session.cluster.inner.topology.spares[0].name
     create_users(session)
     start_member(session, learner, is_learner=True)
     senders = {row: Sender(session, number, row.receiver, row.user, row.behaviour) for number, row in enumerate(rows)}
-    for event in Event:
+    for event in Disruption:
         if of_event := {row: sender for row, sender in senders.items() if row.event is event}:
             _run_round(session, of_event, rows[0].health, event)
 
@@ -118,7 +118,7 @@ def run_rows(session: Session, rows: Sequence[Row]) -> str:
 
 
 def _run_pairs(health: Health, session: Session) -> str:
-    rows = itertools.starmap(Row, cover_pairs(DIMENSIONS, MASKING, Random(session.cluster.inner.options.seed)))
+    rows = itertools.starmap(MatrixRow, cover_pairs(DIMENSIONS, MASKING, Random(session.cluster.inner.options.seed)))
     return run_rows(session, [row for row in rows if row.health is health])
 
 
@@ -126,7 +126,7 @@ def _crash_after_each(session: Session) -> str:
     """Make each kind of entry the last one before a crash, both executed and refused. No other member can repair it."""
     crashed_after: set[tuple[str, bool]] = set()
 
-    def crash_once(call: Call, is_executed: bool) -> None:
+    def crash_once(call: ApiCall, is_executed: bool) -> None:
         if call.route is Route.LOG and (call.method, is_executed) not in crashed_after:
             crashed_after.add((call.method, is_executed))
             session.judge.occasion = f"after a crash that followed {'' if is_executed else 'the refused '}{call}"
@@ -151,9 +151,9 @@ def list_tests(is_exhaustive: bool) -> list[OwnTest]:
     runs: dict[str, Callable[[Session], str]] = {health.value: partial(_run_pairs, health) for health in Health}
     if is_exhaustive:
         runs.clear()
-        for health, event, user in itertools.product(Health, Event, _USERS):
+        for health, event, user in itertools.product(Health, Disruption, _USERS):
             rows = list(
-                itertools.starmap(Row, itertools.product(GROUPS, Receiver, [user], Behaviour, [health], [event]))
+                itertools.starmap(MatrixRow, itertools.product(GROUPS, Receiver, [user], Behaviour, [health], [event]))
             )
             runs[f"{health}, {user or 'no authentication'}, {event}"] = partial(run_rows, rows=rows)
 

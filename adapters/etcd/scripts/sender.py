@@ -9,9 +9,9 @@ from dataclasses import replace
 from typing import Any
 
 from raftmon.adapters.etcd.model.accounts import ROOT
-from raftmon.adapters.etcd.model.call import ANONYMOUS, Behaviour, Call, Route
+from raftmon.adapters.etcd.model.call import ANONYMOUS, ApiCall, Behaviour, Route
 from raftmon.adapters.etcd.model.operations import kind_of, walk
-from raftmon.adapters.etcd.model.outcome import Refusal
+from raftmon.adapters.etcd.model.outcome import ExpectedError
 from raftmon.adapters.etcd.scripts.session import Session
 from raftmon.adapters.etcd.scripts.watching import Watching
 
@@ -32,7 +32,7 @@ class Receiver(enum.StrEnum):
     LEARNER = "the learner"
 
 
-def _may_fail_at_read(call: Call) -> bool:
+def _may_fail_at_read(call: ApiCall) -> bool:
     """Whether a call is a transaction that writes and reads. These must not fail, see ``key_requests.py``."""
     if call.method != "Txn" or call.route is not Route.LOG:
         return False
@@ -58,9 +58,9 @@ class Sender:
         self.number = number
         self.prefix = f"r{number:03}/"
         self.lease = _LEASES_PER_SENDER * (number + 1)
-        self.after_each: Callable[[Call, bool], None] = lambda _call, _is_executed: None
+        self.after_each: Callable[[ApiCall, bool], None] = lambda _call, _is_executed: None
         self.is_brief = False
-        self._refused: set[tuple[str, frozenset[Refusal]]] = set()
+        self._refused: set[tuple[str, frozenset[ExpectedError]]] = set()
         self._receiver = receiver
         self._user = user or ANONYMOUS
         self._behaviour = behaviour
@@ -123,7 +123,7 @@ class Sender:
         elif call.behaviour is Behaviour.REPEATS:
             self.send_as(call.user or self._user, method, **fields)
 
-    def _make_up_for(self, call: Call) -> None:
+    def _make_up_for(self, call: ApiCall) -> None:
         """Let root send a refused change, so that the next requests find the state that they were written for."""
         session = self.session
         if call.route is not Route.LOG:
@@ -138,7 +138,7 @@ class Sender:
         call = self.session.make_call(method, self._add_prefix(fields), self._choose_node(), user, self._behaviour)
         self._send(call)
 
-    def _send(self, call: Call) -> bool:
+    def _send(self, call: ApiCall) -> bool:
         """Send a call, and return whether it was executed."""
         session = self.session
         if call.method == "Watch":
@@ -152,7 +152,7 @@ class Sender:
         self.after_each(call, is_executed)
         return is_executed
 
-    def _can_give_up(self, call: Call) -> bool:
+    def _can_give_up(self, call: ApiCall) -> bool:
         """Whether the client gives up on this call. The model must know its effect without the response."""
         session = self.session
         if call.behaviour is not Behaviour.GIVES_UP or call.route is not Route.LOG or call.method in _NEED_RESPONSE:
@@ -160,7 +160,7 @@ class Sender:
         lacks_id = call.method == "LeaseGrant" and not call.request.ID
         return not (lacks_id or session.adapter.peers_use_tls or session.predict(call).refusals)
 
-    def _give_up(self, call: Call, token: str, timeout_s: float) -> Any:
+    def _give_up(self, call: ApiCall, token: str, timeout_s: float) -> Any:
         """Cancel a call while its entry is only in the leader's log. Then let the entry be committed."""
         session = self.session
         monitor = session.cluster.inner.monitor

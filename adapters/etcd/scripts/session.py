@@ -14,11 +14,11 @@ from typing import Any, NoReturn, TypeVar, cast
 from raftmon.adapters.etcd.adapter import EtcdAdapter
 from raftmon.adapters.etcd.endpoint import Endpoint
 from raftmon.adapters.etcd.model.accounts import ROOT
-from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, Behaviour, Call, Route
-from raftmon.adapters.etcd.model.membership import Member
+from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, ApiCall, Behaviour, Route
+from raftmon.adapters.etcd.model.membership import ListedMember
 from raftmon.adapters.etcd.model.operations import kind_of
 from raftmon.adapters.etcd.model.outcome import Standing, compare
-from raftmon.adapters.etcd.model.server import Model, Prediction
+from raftmon.adapters.etcd.model.server import Prediction, ServerModel
 from raftmon.adapters.etcd.scripts.connection import CallError, Connection
 from raftmon.adapters.etcd.services import Method
 from raftmon.driver.analysis.anomalies.known_bugs import Precondition
@@ -66,7 +66,7 @@ class Session:
         self.adapter = cast("EtcdAdapter", cluster.inner.adapter)
         self.judge = judge
         self.methods = methods
-        self.model = Model("")
+        self.model = ServerModel("")
         self.sent: Counter[str] = Counter()
         self.timeout_s = scale_limit_s(cluster, REQUEST_S)
         self.identity = self.adapter.tls.for_client_port
@@ -80,12 +80,12 @@ class Session:
         self._connected_s = time.monotonic()
         self._leader_known_ns = time.monotonic_ns()
 
-    def begin(self, restored: Model | None = None) -> None:
+    def begin(self, restored: ServerModel | None = None) -> None:
         """Give the model the cluster's members and settings, and the data that it has been ``restored`` to."""
         self._tokens.clear()
         node = self.cluster.nodes[0]
         status = await_result(self.cluster, partial(self.probe, "Status", node), f"{node} did not report its status")
-        self.model = Model(status.version, status.header.cluster_id)
+        self.model = ServerModel(status.version, status.header.cluster_id)
         if restored is not None:
             self.model.store = restored.store
             self.model.accounts = restored.accounts
@@ -93,7 +93,7 @@ class Session:
         membership = self.model.membership
         membership.most_learners = int(self.adapter.flag("max-learners") or membership.most_learners)
         for member in self.probe("MemberList", node).members:
-            membership.members[member.ID] = Member(member.name, frozenset(member.peerURLs))
+            membership.members[member.ID] = ListedMember(member.name, frozenset(member.peerURLs))
         self.recover()
 
     @property
@@ -125,10 +125,10 @@ class Session:
         node: str = "",
         user: str = ROOT,
         behaviour: Behaviour = Behaviour.WAITS,
-    ) -> Call:
+    ) -> ApiCall:
         """Return a call, by default that of root to the leader."""
         request = self.methods[method].request_class(**fields)
-        return Call(method, request, node or self.leader, user if self.model.accounts.is_enabled else "", behaviour)
+        return ApiCall(method, request, node or self.leader, user if self.model.accounts.is_enabled else "", behaviour)
 
     def ask(self, method: str, node: str = "", /, **fields: Any) -> Any:
         """Return ``send`` for a request of root, by default to the leader."""
@@ -161,11 +161,11 @@ class Session:
             self.send(self.make_call("Authenticate", fields, user=""))
         return self._tokens[user][0]
 
-    def predict(self, call: Call) -> Prediction:
+    def predict(self, call: ApiCall) -> Prediction:
         """Return what would happen to a call."""
         return self.model.predict(call, self.methods[call.method].response_class())
 
-    def send(self, call: Call, transmit: Callable[[Call, str, float], Any] | None = None) -> Any:
+    def send(self, call: ApiCall, transmit: Callable[[ApiCall, str, float], Any] | None = None) -> Any:
         """Send a call, check its outcome, and return the response, or None if it was refused.
 
         ``transmit`` replaces ``Connection.send``. It returns None for a call that it has abandoned in the leader's log.
@@ -200,7 +200,7 @@ class Session:
         self._note_entry(call, response)
         return response
 
-    def _check_refusal(self, call: Call, error: Exception, sent_ns: int) -> None:
+    def _check_refusal(self, call: ApiCall, error: Exception, sent_ns: int) -> None:
         prediction = self.predict(call)
         matching = [refusal for refusal in prediction.refusals if refusal.text in str(error)]
         if any(refusal.standing is not Standing.WRONG for refusal in matching):
@@ -224,7 +224,7 @@ class Session:
                 raise NotSetUp(f"{failure}, but {excuse}: {error}") from error
         raise Anomaly(symptom, f"{failure}: {error}")
 
-    def check(self, call: Call, response: Any, subject: str = "") -> None:
+    def check(self, call: ApiCall, response: Any, subject: str = "") -> None:
         """Check a response, and apply its call to the model. ``subject`` replaces the method in a symptom."""
         self.model.store.received_s = time.monotonic()
         subject = subject or ("keys-only read" if getattr(call.request, "keys_only", False) else call.method)
@@ -255,14 +255,14 @@ class Session:
             if attempt(self._find_agreed_leader)[0] != (expected or None):
                 raise NotSetUp(f"{expected or 'no node'} should have been the leader, but {excuse}")
 
-    def _forget_tokens(self, call: Call) -> None:
+    def _forget_tokens(self, call: ApiCall) -> None:
         """Forget the tokens that a change of the accounts has ended. Any change ends all JSON Web Tokens."""
         if not self.model.accounts.is_enabled or self.has_web_tokens:
             self._tokens.clear()
         elif call.method in ("UserDelete", "UserChangePassword"):
             self._tokens.pop(call.request.name, None)
 
-    def _note_entry(self, call: Call, response: Any) -> None:
+    def _note_entry(self, call: ApiCall, response: Any) -> None:
         if call.method == "Authenticate" and response is not None:
             self._tokens[call.request.name] = response.token, time.monotonic()
         if call.method == "MoveLeader" and call.node != self.leader and response is not None:
@@ -271,7 +271,7 @@ class Session:
             self._current = self._current & {call.node} if response is None else {call.node}
             self._lag_only_keys = self._current | (self._lag_only_keys if kind_of(call.request) else set())
 
-    def _list_deciding(self, call: Call) -> set[str]:
+    def _list_deciding(self, call: ApiCall) -> set[str]:
         """Return the nodes that must have applied all entries if a call is to have the model's outcome."""
         if kind_of(call.request) and call.route is not Route.LOCAL and call.node in self._lag_only_keys:
             return set()

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any
 
-from raftmon.adapters.etcd.model.call import Call
+from raftmon.adapters.etcd.model.call import ApiCall
 from raftmon.adapters.etcd.model.outcome import compare
 from raftmon.adapters.etcd.scripts.connection import CallError, Stream
 from raftmon.adapters.etcd.scripts.session import Session
@@ -21,7 +21,7 @@ ALL_WATCHERS = -1
 class Watcher:
     """A watcher from the revision ``first`` on. ``compacted`` is the compaction that must end it, or 0."""
 
-    call: Call
+    call: ApiCall
     first: int
     compacted: int
     responses: list[Any] = field(default_factory=list)
@@ -51,7 +51,7 @@ class Watching:
         self._session = session
         self._stream: Stream | None = None
 
-    def create(self, call: Call) -> Watcher | None:
+    def create(self, call: ApiCall) -> Watcher | None:
         """Send a request for a watcher. The first one decides the stream's node and user. None if it is refused."""
         if (response := self._session.send(call, self._transmit)) is None:
             return None
@@ -72,7 +72,7 @@ class Watching:
         assert watcher is not None
         return watcher
 
-    def _transmit(self, call: Call, token: str, timeout_s: float) -> Any:
+    def _transmit(self, call: ApiCall, token: str, timeout_s: float) -> Any:
         self._stream = self._stream or self._session.connect(call.node).open_stream(call, token)
         self._stream.send(call.request)
         try:

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from raftmon.driver.checkers.advice import Advice
 from raftmon.driver.checkers.base import Counterexample, Result, Valid
 from raftmon.driver.checkers.elle.cycles import Cycle, CycleSearch, find_cycles
-from raftmon.driver.checkers.elle.graph import DependencyGraph, Edges, Kind, Reason, process_edges, realtime_edges
+from raftmon.driver.checkers.elle.graph import DependencyGraph, EdgeKind, Edges, Reason, process_edges, realtime_edges
 from raftmon.driver.checkers.elle.list_append import analyse_list_append
 from raftmon.driver.checkers.elle.rw_register import analyse_rw_register
 from raftmon.driver.checkers.elle.transactions import (
@@ -24,9 +24,9 @@ from raftmon.driver.checkers.elle.transactions import (
     READ,
     WRITE,
     Anomalies,
-    Anomaly,
+    IsolationAnomaly,
     Transaction,
-    Transactions,
+    TransactionIndex,
     parse_transactions,
     show,
 )
@@ -56,11 +56,11 @@ class _Link(NamedTuple):
 
     source: int
     target: int
-    kind: Kind
+    kind: EdgeKind
     edge: int
 
 
-_ORDER_KINDS = (Kind.PROCESS, Kind.REALTIME)
+_ORDER_KINDS = (EdgeKind.PROCESS, EdgeKind.REALTIME)
 _NO_REASON = (None, None, None)
 
 
@@ -69,7 +69,7 @@ def _links_of(cycle: Cycle, graph: DependencyGraph) -> list[_Link]:
     links: list[_Link] = []
     for edge in cycle.edges:
         source = int(graph.source[edge])
-        kind = Kind(int(graph.kind[edge]))
+        kind = EdgeKind(int(graph.kind[edge]))
         if links and kind in _ORDER_KINDS and links[-1].kind == kind:
             source = links.pop().source
         links.append(_Link(source, int(graph.target[edge]), kind, edge))
@@ -106,17 +106,17 @@ def add_cycle(
     )
 
 
-def _describe_step(source: Transaction, target: Transaction, kind: Kind, key: Any, earlier: Any, later: Any) -> str:
+def _describe_step(source: Transaction, target: Transaction, kind: EdgeKind, key: Any, earlier: Any, later: Any) -> str:
     """Explain why ``source`` precedes ``target``. ``earlier`` and ``later`` are the values of ``key`` involved."""
     a = name_transaction(source)
     b = name_transaction(target)
-    if kind is Kind.WW:
+    if kind is EdgeKind.WW:
         return f"{b} wrote {show(later)} to {show(key)} after {a}'s {show(earlier)}"
-    if kind is Kind.WR:
+    if kind is EdgeKind.WR:
         return f"{b} read {show(key)} as {_read_of(target, key)}, with {a}'s {show(earlier)}"
-    if kind is Kind.RW:
+    if kind is EdgeKind.RW:
         return f"{a} read {show(key)} as {_read_of(source, key)}, without {b}'s {show(later)}"
-    if kind is Kind.PROCESS:
+    if kind is EdgeKind.PROCESS:
         return f"process {source.operation.process} ran {a} before {b}"
     gap_ns = target.operation.call_ns - (source.operation.return_ns or source.operation.call_ns)
     return f"{a} had returned {gap_ns / 1e6:.3f} ms before {b} was called"
@@ -239,7 +239,7 @@ class RwRegister:
         """Check every ``txn`` of the history."""
         registers = MultiRegister().starting_at(history.meta.initial)
 
-        def analyse(transactions: Transactions, anomalies: Anomalies) -> Edges:
+        def analyse(transactions: TransactionIndex, anomalies: Anomalies) -> Edges:
             return analyse_rw_register(
                 transactions,
                 anomalies,
@@ -253,7 +253,7 @@ class RwRegister:
 
 
 def _check(
-    name: str, expected: str, history: History, writer: str, analyse: Callable[[Transactions, Anomalies], Edges]
+    name: str, expected: str, history: History, writer: str, analyse: Callable[[TransactionIndex, Anomalies], Edges]
 ) -> Result:
     """Check the isolation level ``expected`` as Elle does: infer dependencies between transactions, and find cycles.
 
@@ -265,7 +265,7 @@ def _check(
     edges = analyse(transactions, anomalies)
 
     operations = [transaction.operation for transaction in transactions.live]
-    ordering = [(*process_edges(operations), Kind.PROCESS), (*realtime_edges(operations), Kind.REALTIME)]
+    ordering = [(*process_edges(operations), EdgeKind.PROCESS), (*realtime_edges(operations), EdgeKind.REALTIME)]
     graph = edges.freeze(len(operations), ordering)
     # If a value was written twice, the dependencies are unreliable, and a cycle would prove nothing.
     search = CycleSearch() if _has_duplicate_writes(anomalies.counts) else find_cycles(graph)
@@ -297,7 +297,7 @@ def _check(
     return Result(valid, name, sentence, details, counterexample, time.perf_counter() - started)
 
 
-def _counterexample_of(anomaly: Anomaly, transactions: Transactions) -> Counterexample:
+def _counterexample_of(anomaly: IsolationAnomaly, transactions: TransactionIndex) -> Counterexample:
     involved = _operations_of(anomaly, transactions)
     last_ns = max((operation.return_ns for operation in involved if operation.return_ns is not None), default=None)
     sentence = _describe_anomaly(anomaly, transactions)
@@ -352,7 +352,7 @@ def _decide_by_search(result: Result, history: History, level: str, search_s: fl
     return result
 
 
-def _anomaly_as_json(anomaly: Anomaly, transactions: Transactions) -> dict[str, Any]:
+def _anomaly_as_json(anomaly: IsolationAnomaly, transactions: TransactionIndex) -> dict[str, Any]:
     """Return an anomaly for results.json. A cycle has its transactions, and edges between their positions."""
     position = {vertex: number for number, vertex in enumerate(dict.fromkeys(anomaly.vertices))}
     involved = [transactions.live[vertex] for vertex in position]
@@ -371,20 +371,20 @@ def _anomaly_as_json(anomaly: Anomaly, transactions: Transactions) -> dict[str, 
     }
 
 
-def _operations_of(anomaly: Anomaly, transactions: Transactions) -> list[Operation]:
+def _operations_of(anomaly: IsolationAnomaly, transactions: TransactionIndex) -> list[Operation]:
     chosen = [transactions.live[number].operation for number in dict.fromkeys(anomaly.vertices) if number >= 0]
     chosen += [transactions.aborted[number].operation for number in dict.fromkeys(anomaly.aborted)]
     return sorted(chosen, key=lambda operation: operation.call_ns)
 
 
-def _describe_anomaly(anomaly: Anomaly, transactions: Transactions) -> str:
+def _describe_anomaly(anomaly: IsolationAnomaly, transactions: TransactionIndex) -> str:
     names = ", ".join(name_transaction(transactions.live[n]) for n in anomaly.vertices if n >= 0)
     return anomaly.sentence if anomaly.steps else f"{anomaly.name}: {names} {anomaly.sentence}"
 
 
 def _verdict(
-    expected: str, examples: Mapping[str, Anomaly], transactions: Transactions, details: Mapping[str, Any]
-) -> tuple[Valid, str, Anomaly | None]:
+    expected: str, examples: Mapping[str, IsolationAnomaly], transactions: TransactionIndex, details: Mapping[str, Any]
+) -> tuple[Valid, str, IsolationAnomaly | None]:
     """Return the verdict on the level ``expected``, its message, and the anomaly to show.
 
     ``examples`` has one anomaly of each name that was found, the worst first.

@@ -18,13 +18,13 @@ from graphlib import TopologicalSorter
 
 import numpy as np
 
-from raftmon.driver.checkers.elle.graph import DependencyGraph, Kind, components, strong_labels
+from raftmon.driver.checkers.elle.graph import DependencyGraph, EdgeKind, components, strong_labels
 from raftmon.driver.histories.history import Integers
 
-_WW = 1 << Kind.WW
-_WR = 1 << Kind.WR
-_RW = 1 << Kind.RW
-_TIER_EDGES = (0, 1 << Kind.PROCESS, 1 << Kind.PROCESS | 1 << Kind.REALTIME)
+_WW = 1 << EdgeKind.WW
+_WR = 1 << EdgeKind.WR
+_RW = 1 << EdgeKind.RW
+_TIER_EDGES = (0, 1 << EdgeKind.PROCESS, 1 << EdgeKind.PROCESS | 1 << EdgeKind.REALTIME)
 TIERS = ("", "-process", "-realtime")
 CLASSES = ("G0", "G1c", "G-single", "G-nonadjacent", "G2-item")
 _G0, _G1C, _G_SINGLE, _G_NONADJACENT, _G2_ITEM = range(len(CLASSES))
@@ -76,7 +76,7 @@ def find_cycles(graph: DependencyGraph) -> CycleSearch:
     search = CycleSearch()
     known: list[tuple[int, int, int]] = []  # (class, tier, one vertex of it)
     for tier, order_edges in enumerate(_TIER_EDGES):
-        if tier and not np.any(graph.kind >= Kind.PROCESS):
+        if tier and not np.any(graph.kind >= EdgeKind.PROCESS):
             break  # further tiers would add no edges
         mask = _WW | _WR | _RW | order_edges
         parts = components(graph, mask)

@@ -71,7 +71,7 @@ def realtime_edges(
 Reason = tuple[Any, Any, Any]
 
 
-class Kind(enum.IntEnum):
+class EdgeKind(enum.IntEnum):
     """The reason why the source comes before the target."""
 
     WW = 0  # the target overwrote what the source wrote
@@ -104,7 +104,7 @@ class Edges:
     kind: list[int] = field(default_factory=list)
     reasons: list[Reason] = field(default_factory=list)
 
-    def add(self, source: int, target: int, kind: Kind, key: Any, earlier: Any, later: Any) -> None:
+    def add(self, source: int, target: int, kind: EdgeKind, key: Any, earlier: Any, later: Any) -> None:
         """Add a dependency. An edge from a transaction to itself proves nothing and is left out."""
         if source != target:
             self.source.append(source)
@@ -112,7 +112,7 @@ class Edges:
             self.kind.append(int(kind))
             self.reasons.append((key, earlier, later))
 
-    def freeze(self, vertices: int, ordering: list[tuple[Integers, Integers, Kind]]) -> DependencyGraph:
+    def freeze(self, vertices: int, ordering: list[tuple[Integers, Integers, EdgeKind]]) -> DependencyGraph:
         """Return the graph of these edges and, after them, those in ``ordering``."""
         dependencies = [np.array(column, dtype=np.int64) for column in (self.source, self.target, self.kind)]
         order_edges = ([source, target, np.full(len(source), int(kind), np.int64)] for source, target, kind in ordering)

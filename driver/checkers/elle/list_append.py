@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from itertools import accumulate, pairwise
 from typing import Any
 
-from raftmon.driver.checkers.elle.graph import Edges, Kind
-from raftmon.driver.checkers.elle.transactions import APPEND, Anomalies, Transaction, Transactions, show
+from raftmon.driver.checkers.elle.graph import EdgeKind, Edges
+from raftmon.driver.checkers.elle.transactions import APPEND, Anomalies, Transaction, TransactionIndex, show
 
 
 @dataclass(slots=True)
@@ -32,7 +32,7 @@ class _KeyHistory:
     version_order: list[Any] = field(default_factory=list)
 
 
-def analyse_list_append(transactions: Transactions, anomalies: Anomalies) -> Edges:
+def analyse_list_append(transactions: TransactionIndex, anomalies: Anomalies) -> Edges:
     """Add the anomalies without a cycle to ``anomalies``, and return the dependencies.
 
     Names: duplicate-appends (a broken assumption, not an anomaly), internal, future-read, duplicate-elements,
@@ -49,7 +49,7 @@ def analyse_list_append(transactions: Transactions, anomalies: Anomalies) -> Edg
     return edges
 
 
-def _collect_keys(transactions: Transactions, anomalies: Anomalies) -> dict[Any, _KeyHistory]:
+def _collect_keys(transactions: TransactionIndex, anomalies: Anomalies) -> dict[Any, _KeyHistory]:
     """Return the appends and reads of each key. Report reads that contradict their own transaction."""
     keys: dict[Any, _KeyHistory] = defaultdict(_KeyHistory)
     for number, aborted in enumerate(transactions.aborted):
@@ -181,7 +181,7 @@ def _report_dirty_updates(name: Any, key: _KeyHistory, anomalies: Anomalies) -> 
             dirty = None
 
 
-def _report_lost_updates(name: Any, key: _KeyHistory, transactions: Transactions, anomalies: Anomalies) -> None:
+def _report_lost_updates(name: Any, key: _KeyHistory, transactions: TransactionIndex, anomalies: Anomalies) -> None:
     """Report committed transactions that read the same list and all appended to it."""
     writers = {number for number in key.writer.values() if transactions.live[number].acknowledged}
     groups: dict[Any, tuple[list[Any], list[int]]] = {}  # each list that was read, with the writers that read it
@@ -198,7 +198,7 @@ def _report_lost_updates(name: Any, key: _KeyHistory, transactions: Transactions
             anomalies.add("lost-update", sentence, tuple(group[:5]), key=name)
 
 
-def _add_dependencies(name: Any, key: _KeyHistory, transactions: Transactions, edges: Edges) -> None:
+def _add_dependencies(name: Any, key: _KeyHistory, transactions: TransactionIndex, edges: Edges) -> None:
     """Add the write-write, write-read and read-write edges that follow from the order of one key's elements."""
     writer = key.writer
     # Elements of aborted or unknown transactions are skipped.
@@ -208,7 +208,7 @@ def _add_dependencies(name: Any, key: _KeyHistory, transactions: Transactions, e
         *accumulate(int(element in writer) for element in key.version_order),
     ]  # by the prefix's length
     for earlier, later in pairwise(elements):
-        edges.add(writer[earlier], writer[later], Kind.WW, name, earlier, later)
+        edges.add(writer[earlier], writer[later], EdgeKind.WW, name, earlier, later)
 
     # A reader follows the writer of the last element that it saw, and precedes that of the first one that it missed.
     readers_of_all: list[int] = []
@@ -216,15 +216,15 @@ def _add_dependencies(name: Any, key: _KeyHistory, transactions: Transactions, e
         seen_count = count_in_prefix[len(value)]
         if seen_count:
             last_seen = elements[seen_count - 1]
-            edges.add(writer[last_seen], number, Kind.WR, name, last_seen, None)
+            edges.add(writer[last_seen], number, EdgeKind.WR, name, last_seen, None)
         if seen_count < len(elements):
             first_missed = elements[seen_count]
-            edges.add(number, writer[first_missed], Kind.RW, name, None, first_missed)
+            edges.add(number, writer[first_missed], EdgeKind.RW, name, None, first_missed)
         else:
             readers_of_all.append(number)
     for number, value in key.incompatible_reads:  # not in the version order, but their last element was still read
         if value and value[-1] in writer:
-            edges.add(writer[value[-1]], number, Kind.WR, name, value[-1], None)
+            edges.add(writer[value[-1]], number, EdgeKind.WR, name, value[-1], None)
 
     # committed appends that no read shows come after every version that was read
     seen = set(elements)
@@ -237,6 +237,6 @@ def _add_dependencies(name: Any, key: _KeyHistory, transactions: Transactions, e
         return
     if elements:
         for number, element in unseen.items():
-            edges.add(writer[elements[-1]], number, Kind.WW, name, elements[-1], element)
+            edges.add(writer[elements[-1]], number, EdgeKind.WW, name, elements[-1], element)
     for reader, number, element in transactions.pairs(readers_of_all, unseen.items()):
-        edges.add(reader, number, Kind.RW, name, None, element)
+        edges.add(reader, number, EdgeKind.RW, name, None, element)

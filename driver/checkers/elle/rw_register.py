@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
-from raftmon.driver.checkers.elle.graph import Edges, Kind, process_edges, realtime_edges
-from raftmon.driver.checkers.elle.transactions import WRITE, Anomalies, Transactions, show
+from raftmon.driver.checkers.elle.graph import EdgeKind, Edges, process_edges, realtime_edges
+from raftmon.driver.checkers.elle.transactions import WRITE, Anomalies, TransactionIndex, show
 
 Order = Mapping[Any, set[Any]]
 
@@ -58,7 +58,7 @@ class _RegisterHistory:
 
 
 def analyse_rw_register(
-    transactions: Transactions,
+    transactions: TransactionIndex,
     anomalies: Anomalies,
     *,
     linearizable_keys: bool = False,
@@ -95,7 +95,7 @@ def analyse_rw_register(
     return edges
 
 
-def _gather_aborted(transactions: Transactions, at_first: Callable[[Any], Any]) -> dict[Any, _RegisterHistory]:
+def _gather_aborted(transactions: TransactionIndex, at_first: Callable[[Any], Any]) -> dict[Any, _RegisterHistory]:
     """Return the keys that aborted transactions tried to write, each with those values and their transactions."""
     keys: dict[Any, _RegisterHistory] = {}
     for number, aborted in enumerate(transactions.aborted):
@@ -106,7 +106,7 @@ def _gather_aborted(transactions: Transactions, at_first: Callable[[Any], Any]) 
 
 
 def _collect_keys(
-    transactions: Transactions, anomalies: Anomalies, at_first: Callable[[Any], Any]
+    transactions: TransactionIndex, anomalies: Anomalies, at_first: Callable[[Any], Any]
 ) -> dict[Any, _RegisterHistory]:
     """Return the writes, reads and inferred version order of each key. Report anomalies within a transaction."""
     keys = _gather_aborted(transactions, at_first)
@@ -156,7 +156,7 @@ def _record_writer(name: Any, key: _RegisterHistory, value: Any, number: int, an
 
 
 def _report_uncommitted_reads(
-    name: Any, key: _RegisterHistory, transactions: Transactions, anomalies: Anomalies
+    name: Any, key: _RegisterHistory, transactions: TransactionIndex, anomalies: Anomalies
 ) -> None:
     """Compare the readers of each value of a key with its writer, and report the anomalies that need no cycle.
 
@@ -201,13 +201,13 @@ def _order_versions_by(key: _RegisterHistory, pairs: Iterable[tuple[int, int]]) 
                 key.order.setdefault(later, set()).add(earlier)
 
 
-def _add_dependencies(name: Any, key: _RegisterHistory, transactions: Transactions, edges: Edges) -> None:
+def _add_dependencies(name: Any, key: _RegisterHistory, transactions: TransactionIndex, edges: Edges) -> None:
     """Add the write-read, write-write and read-write edges that follow from the order of one key's values."""
     # The writer of a value precedes its readers.
     for value, readers in key.readers.items():
         if value in key.writer:
             for number in readers:
-                edges.add(key.writer[value], number, Kind.WR, name, value, None)
+                edges.add(key.writer[value], number, EdgeKind.WR, name, value, None)
 
     # The writer and the readers of a value precede the writer of a later one.
     order = without_implied(key.order, key.initial)
@@ -217,15 +217,15 @@ def _add_dependencies(name: Any, key: _RegisterHistory, transactions: Transactio
             if target is None or earlier == key.initial:
                 continue
             if earlier in key.writer:
-                edges.add(key.writer[earlier], target, Kind.WW, name, earlier, later)
+                edges.add(key.writer[earlier], target, EdgeKind.WW, name, earlier, later)
             for number in key.readers.get(earlier, ()):
-                edges.add(number, target, Kind.RW, name, earlier, later)
+                edges.add(number, target, EdgeKind.RW, name, earlier, later)
 
     _add_initial_dependencies(name, key, order, transactions, edges)
 
 
 def _add_initial_dependencies(
-    name: Any, key: _RegisterHistory, order: Order, transactions: Transactions, edges: Edges
+    name: Any, key: _RegisterHistory, order: Order, transactions: TransactionIndex, edges: Edges
 ) -> None:
     """Put the readers of a key's initial value before the writers of all values that may have been the first."""
     has_predecessor: set[Any] = set().union(*order.values())
@@ -237,4 +237,4 @@ def _add_initial_dependencies(
             first_writes.append((number, value))
 
     for reader, writer, value in transactions.pairs(key.readers.get(key.initial, ()), first_writes):
-        edges.add(reader, writer, Kind.RW, name, key.initial, value)
+        edges.add(reader, writer, EdgeKind.RW, name, key.initial, value)

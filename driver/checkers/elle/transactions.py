@@ -16,7 +16,7 @@ from raftmon.driver.histories.operation import Operation
 
 
 @dataclass(frozen=True, slots=True)
-class Anomaly:
+class IsolationAnomaly:
     """An anomaly: its name, the live (``vertices``) and aborted transactions that it concerns, and a sentence.
 
     A cycle has ``edges``: (source, target, kind), which are two vertices and one of ww, wr, rw, process, realtime.
@@ -31,12 +31,12 @@ class Anomaly:
     edges: tuple[tuple[int, int, str], ...] = ()
 
 
-class Anomalies(Tally[Anomaly]):
+class Anomalies(Tally[IsolationAnomaly]):
     """Anomalies by name."""
 
     def add(self, name: str, sentence: str, vertices: tuple[int, ...], **more: Any) -> None:
-        """Count an anomaly, and keep it if there is room. ``more``: further fields of ``Anomaly``."""
-        self.count(name, lambda: Anomaly(name, sentence, vertices, **more))
+        """Count an anomaly, and keep it if there is room. ``more``: further fields of ``IsolationAnomaly``."""
+        self.count(name, lambda: IsolationAnomaly(name, sentence, vertices, **more))
 
 
 APPEND = "append"
@@ -60,7 +60,7 @@ class Transaction:
 
 
 @dataclass(slots=True)
-class Transactions:
+class TransactionIndex:
     """The transactions that may have committed (``live``, the graph's vertices), and those that certainly did not."""
 
     live: list[Transaction] = field(default_factory=list)
@@ -93,12 +93,12 @@ def show(value: Any) -> str:
     return "nil" if value is None else str(value)
 
 
-def parse_transactions(operations: Iterable[Operation], writer: str) -> Transactions:
+def parse_transactions(operations: Iterable[Operation], writer: str) -> TransactionIndex:
     """Parse the ``txn`` operations, and sort them into aborted ones and those that may have committed (``live``).
 
     ``writer`` is the micro-operation that writes: APPEND or WRITE. Malformed transactions are counted and skipped.
     """
-    transactions = Transactions()
+    transactions = TransactionIndex()
     for operation in operations:
         if operation.f != "txn":
             continue

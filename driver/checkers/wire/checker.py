@@ -202,7 +202,7 @@ def _spans(entries: Mapping[int, Committed], initial: Any) -> dict[tuple[Any, An
 
 
 @dataclass(slots=True)
-class Log:
+class CommittedPuts:
     """The committed puts by ``Committed.place``, and the places of each (key, value) and of each key's changes."""
 
     entries: dict[int, Committed] = field(default_factory=dict)
@@ -290,7 +290,12 @@ class Wire:
         return self._build_result(findings, logs, writes, reads, repeated)
 
     def _build_result(
-        self, findings: Findings, logs: list[Log], writes: list[Operation], reads: list[Operation], repeated: int
+        self,
+        findings: Findings,
+        logs: list[CommittedPuts],
+        writes: list[Operation],
+        reads: list[Operation],
+        repeated: int,
     ) -> Result:
         """Return the verdict. If the recording has gaps, a missing entry makes it only unknown."""
         entries = sum(len(log.entries) for log in logs)
@@ -324,7 +329,13 @@ class Wire:
         return result
 
     def _compare(
-        self, log: Log, writes: list[Operation], reads: list[Operation], findings: Findings, *, local_reads: bool
+        self,
+        log: CommittedPuts,
+        writes: list[Operation],
+        reads: list[Operation],
+        findings: Findings,
+        *,
+        local_reads: bool,
     ) -> int:
         """Check the operations on the keys of one log. Return the number of (key, value) pairs that were left out.
 
@@ -375,11 +386,11 @@ def _describe_agreement(entries: int, writes: list[Operation], reads: int, unsai
     return f"{agrees}, {reads:,} reads"
 
 
-def _build_logs(committed: Iterable[Committed], findings: Findings) -> list[Log]:
+def _build_logs(committed: Iterable[Committed], findings: Findings) -> list[CommittedPuts]:
     """Return one log per Raft group, and at least one. Report different entries that were committed at one index."""
-    logs: dict[str, Log] = {}
+    logs: dict[str, CommittedPuts] = {}
     for given in committed:
-        log = logs.setdefault(given.group, Log())
+        log = logs.setdefault(given.group, CommittedPuts())
         entry = replace(given, key=same_text(given.key), value=same_text(given.value))
         other = log.entries.setdefault(entry.place, entry)
         if (other.term, other.key, other.value) != (entry.term, entry.key, entry.value):
@@ -395,12 +406,12 @@ def _build_logs(committed: Iterable[Committed], findings: Findings) -> list[Log]
         for place, entry in sorted(log.entries.items()):
             log.places.setdefault((entry.key, entry.value), []).append(place)
             log.of_key.setdefault(entry.key, []).append(place)
-    return list(logs.values()) or [Log()]
+    return list(logs.values()) or [CommittedPuts()]
 
 
 def _check_writes(
     writers: dict[tuple[Any, Any], list[Operation]],
-    log: Log,
+    log: CommittedPuts,
     repeated: set[tuple[Any, Any]],
     findings: Findings,
     *,
@@ -434,7 +445,7 @@ def _check_writes(
             _check_cas(write, entry, log, findings)
 
 
-def _check_cas(cas: Operation, entry: Committed, log: Log, findings: Findings) -> None:
+def _check_cas(cas: Operation, entry: Committed, log: CommittedPuts, findings: Findings) -> None:
     """Check that the key's entry before that of an acknowledged cas has the value that the cas expected."""
     places_of_key = log.of_key[entry.key]
     position = places_of_key.index(entry.place)

@@ -37,7 +37,7 @@ _PRIOR_PROGRAMS = 5
 
 
 @dataclass(frozen=True, slots=True)
-class Cause:
+class FailureCause:
     """What a finding needs: requests and operations, settings of objects (``shape``) and of servers, and faults.
 
     The most common request is left out. ``unusual_arguments`` has the arguments whose values are not the simplest ones.
@@ -50,7 +50,7 @@ class Cause:
     unusual_arguments: frozenset[tuple[str, str]] = frozenset()
     settings: frozenset[str] = frozenset()
 
-    def covers(self, other: Cause) -> bool:
+    def covers(self, other: FailureCause) -> bool:
         """Whether this cause may explain another failure, because that failure's program has all that it needs."""
         # A system raises an alarm if it notices that its nodes differ.
         explains_alarm = self.kind is FindingKind.DIFFER and other.kind is FindingKind.ALARM
@@ -68,7 +68,7 @@ class Cause:
         # A cause with only the most common request is identified by that request's arguments.
         return bool(self.requests) or self.unusual_arguments <= other.unusual_arguments
 
-    def identifies(self, other: Cause) -> bool:
+    def identifies(self, other: FailureCause) -> bool:
         """Whether a finding may be named after this cause. Damage to some data does not explain a missing object."""
         return self.covers(other) and (self.kind is other.kind or other.kind is not FindingKind.GONE)
 
@@ -83,11 +83,11 @@ class Cause:
         return bool(self.requests or self.shape)
 
     @property
-    def plain(self) -> Cause:
+    def plain(self) -> FailureCause:
         """Return the cause without arguments and servers' settings, which may not matter, if more can be avoided."""
         return replace(self, unusual_arguments=frozenset(), settings=frozenset()) if self.avoidable else self
 
-    def shows_in(self, other: Cause) -> bool:
+    def shows_in(self, other: FailureCause) -> bool:
         """Whether a program of which ``other`` is the cause has everything that this cause needs."""
         needs_more = self.unusual_arguments - other.unusual_arguments or self.settings - other.settings
         return self.avoidable and self.kind.may_show_as(other.kind) and self.covers(other) and not needs_more
@@ -128,7 +128,7 @@ class Cause:
         return [group for group in (reads, reads, names, names, sorted(self.unusual_arguments)) if group]
 
 
-def avoiding(api: Api, program: Program, causes: Iterable[Cause], random: Random, plain: float) -> Program:
+def avoiding(api: Api, program: Program, causes: Iterable[FailureCause], random: Random, plain: float) -> Program:
     """Return a program without these causes. The share ``plain`` of them is avoided whatever the arguments are."""
     for cause in causes:
         program = (cause.plain if random.random() < plain else cause).avoided(api, program, random)
@@ -140,13 +140,13 @@ class Recurrence:
 
     def __init__(self, api: Api) -> None:
         self._api = api
-        self._recent_programs: deque[tuple[Cause, set[FindingKind]]] = deque(maxlen=_REMEMBERED)
+        self._recent_programs: deque[tuple[FailureCause, set[FindingKind]]] = deque(maxlen=_REMEMBERED)
 
     def add(self, program: Program, kinds: Iterable[FindingKind]) -> None:
         """Record a program, and the kinds of its findings."""
         self._recent_programs.append((cause_of(self._api, program, FindingKind.FAILED), set(kinds)))
 
-    def tolerated(self, cause: Cause) -> float:
+    def tolerated(self, cause: FailureCause) -> float:
         """Return the share of new programs that may keep the ingredients of a cause that was already found.
 
         The more often recent programs with these ingredients caused such damage, the smaller is the share.
@@ -238,7 +238,7 @@ def _request_names(api: Api, parts: Iterable[tuple[str, Any]]) -> set[str]:
     return names
 
 
-def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
+def cause_of(api: Api, program: Program, kind: FindingKind) -> FailureCause:
     """Return everything in a program that may have caused its failure: requests, settings and faults.
 
     The shorter the program is, the fewer of them are irrelevant.
@@ -253,7 +253,7 @@ def cause_of(api: Api, program: Program, kind: FindingKind) -> Cause:
     # Operations, such as a compaction, are fault steps. They count as requests, because programs can avoid them.
     operations = faults & {*api.operations, *_UNUSUAL}
 
-    return Cause(
+    return FailureCause(
         kind,
         requests=frozenset(requests | operations),
         shape=frozenset(set_initially | set_later),
@@ -351,10 +351,10 @@ def remember(path: Path, fault: KnownFault) -> None:
         file.write(orjson.dumps(value) + b"\n")
 
 
-def rank_suspects(cause: Cause, known: Iterable[tuple[str, Cause]]) -> list[KnownBug]:
+def rank_suspects(cause: FailureCause, known: Iterable[tuple[str, FailureCause]]) -> list[KnownBug]:
     """Return (name, cause) of known bugs as suspects. The most specific one with the kind of ``cause`` is first."""
 
-    def rank(bug: tuple[str, Cause]) -> tuple[bool, int, str]:
+    def rank(bug: tuple[str, FailureCause]) -> tuple[bool, int, str]:
         """Return a sort key that is higher the more closely a known bug matches ``cause``."""
         name, needs = bug
         matching_arguments = len(needs.unusual_arguments & cause.unusual_arguments)

@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from raftmon.adapters.api_spec import Api
-from raftmon.driver.search.api.causes import Cause, KnownFault, cause_of
+from raftmon.driver.search.api.causes import FailureCause, KnownFault, cause_of
 from raftmon.driver.search.api.findings import FailureSignature, FindingKind
-from raftmon.driver.search.api.rates import RateMeter, Tally, is_clearly_rarer
+from raftmon.driver.search.api.rates import FailureTally, RateMeter, is_clearly_rarer
 from raftmon.driver.trials.repeats import Repeats
 
 _MAX_PROBES = 3
@@ -24,7 +24,7 @@ class BugVariant:
     """One program of a known bug. It ``is_present`` once it has failed on this server."""
 
     bug: KnownFault
-    cause: Cause
+    cause: FailureCause
     probes_left: int
     is_present: bool = False
 
@@ -34,7 +34,7 @@ class Detection:
     """A known bug that its program has shown. ``is_first`` is false if another variant of it was detected earlier."""
 
     variant: BugVariant
-    tally: Tally
+    tally: FailureTally
     control_repeats: Repeats
     is_first: bool = True
 
@@ -56,7 +56,7 @@ class KnownBugs:
         cause = cause_of(self._api, bug.program, bug.kind)
         self._variants.append(BugVariant(bug, cause, probes_left=0, is_present=True))
 
-    def causes_of(self, name: str | None) -> list[Cause]:
+    def causes_of(self, name: str | None) -> list[FailureCause]:
         """Return the causes of all variants of a bug."""
         return [variant.cause for variant in self._variants if variant.bug.name == name]
 
@@ -83,7 +83,9 @@ class KnownBugs:
                 self._detected_names.add(variant.bug.name)
         return bool(detections)
 
-    def select_present(self, is_relevant: Callable[[Cause], bool], meter: RateMeter) -> list[tuple[str, Cause]]:
+    def select_present(
+        self, is_relevant: Callable[[FailureCause], bool], meter: RateMeter
+    ) -> list[tuple[str, FailureCause]]:
         """Return (name, cause) of the relevant bugs that the server has. Those that have not shown yet are run."""
         relevant = [variant for variant in self._variants if is_relevant(variant.cause)]
 

@@ -21,7 +21,7 @@ _SIGNIFICANCE = 0.05  # maximum probability that a control shows nothing by chan
 
 
 @dataclass(slots=True)
-class Tally:
+class FailureTally:
     """Counts the objects with and without a failure, over several runs of a program."""
 
     signature: FailureSignature
@@ -74,9 +74,9 @@ class RateMeter:
         with ThreadPoolExecutor(self.jobs) as threads:
             return list(threads.map(run, programs))
 
-    def measure(self, program: Program, signature: FailureSignature, rounds: int = MAX_ROUNDS) -> Tally:
+    def measure(self, program: Program, signature: FailureSignature, rounds: int = MAX_ROUNDS) -> FailureTally:
         """Run rounds of a program until one shows the failure."""
-        tally = Tally(signature)
+        tally = FailureTally(signature)
 
         def run_round(_round: int) -> Repeats:
             results = self.run_all([program] * self._runs_per_round)
@@ -87,7 +87,7 @@ class RateMeter:
 
     def compare(
         self, program: Program, control: Program | None, signature: FailureSignature, log_folder: Path
-    ) -> tuple[Tally, Repeats]:
+    ) -> tuple[FailureTally, Repeats]:
         """Run a program and its control in rounds, and return how often each showed the failure.
 
         The control is a variant that should not fail. The rounds end early once the program has failed, and the control
@@ -95,8 +95,8 @@ class RateMeter:
         """
         runs = self._runs_per_round
         controls = [] if control is None else [control] * runs
-        program_tally = Tally(signature)
-        control_tally = Tally(signature)
+        program_tally = FailureTally(signature)
+        control_tally = FailureTally(signature)
 
         for _ in range(MAX_ROUNDS):
             results = self.run_all([program] * runs + controls, log_folder)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.search.api.causes import Cause
+from raftmon.driver.search.api.causes import FailureCause
 from raftmon.driver.search.api.executor import ProgramResult
 from raftmon.driver.search.api.findings import FindingKind, worst
 from raftmon.driver.search.api.program import Program
@@ -31,9 +31,9 @@ class ProgramCase:
     program: Program
     log_folder: Path | None = None
     """Gets the nodes' logs if the program fails."""
-    avoided: frozenset[Cause] = frozenset()
+    avoided: frozenset[FailureCause] = frozenset()
     """The causes of earlier findings that were removed from the program."""
-    suspected: Cause | None = None
+    suspected: FailureCause | None = None
     """Of a candidate: everything in the program that its failure may need."""
     control: Control = field(default_factory=Control)
     """Of a finding. A race may have none, and the control's ``program`` is then None."""

@@ -12,7 +12,7 @@ from typing import Any
 from raftmon.adapters.api_spec import Api
 from raftmon.driver.quantities import counted
 from raftmon.driver.scenarios.loader import scenarios
-from raftmon.driver.search.api.causes import Cause, Recurrence, avoiding, cause_of, is_private
+from raftmon.driver.search.api.causes import FailureCause, Recurrence, avoiding, cause_of, is_private
 from raftmon.driver.search.api.config import ApiSearchConfig
 from raftmon.driver.search.api.executor import ProgramResult
 from raftmon.driver.search.api.findings import Failure, FailureSignature, FindingKind, severity, worst
@@ -48,7 +48,7 @@ class ApiSearch(Search[ProgramCase, ProgramResult]):
         self.config = config
         self.api = api
         self.runner = runner
-        self.found_causes: list[Cause] = []
+        self.found_causes: list[FailureCause] = []
         self.turns: Counter[FailureSignature] = Counter()
         self.objects = 0
         self.judged_objects = 0
@@ -177,11 +177,11 @@ class ApiSearch(Search[ProgramCase, ProgramResult]):
             return {}  # every other lane begins with the servers' defaults
         return ProgramGenerator(self.api, Random(f"{self.config.seed} {slot.lane} {period}")).settings()
 
-    def _draw_causes_to_avoid(self, random: Random) -> list[Cause]:
+    def _draw_causes_to_avoid(self, random: Random) -> list[FailureCause]:
         """Draw the earlier causes that a program avoids. Avoiding all would hide bugs that need the same requests."""
         tolerates_harmless = random.random() < _SHARE_WITH_HARMLESS_CAUSES
 
-        def is_tolerated(cause: Cause) -> bool:
+        def is_tolerated(cause: FailureCause) -> bool:
             if cause.kind.harmless:
                 return tolerates_harmless
             return random.random() < self._recurrence.tolerated(cause)

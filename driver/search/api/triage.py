@@ -11,12 +11,12 @@ from random import Random
 from typing import NoReturn
 
 from raftmon.driver.analysis.anomalies.known_bugs import KnownBug, Symptoms
-from raftmon.driver.search.api.causes import Cause, avoiding, cause_of, rank_suspects
+from raftmon.driver.search.api.causes import FailureCause, avoiding, cause_of, rank_suspects
 from raftmon.driver.search.api.executor import ProgramResult
 from raftmon.driver.search.api.findings import FindingKind, worst
 from raftmon.driver.search.api.known_bugs import Detection, KnownBugs
 from raftmon.driver.search.api.program import Program
-from raftmon.driver.search.api.rates import RateMeter, Tally, is_clearly_rarer
+from raftmon.driver.search.api.rates import FailureTally, RateMeter, is_clearly_rarer
 from raftmon.driver.search.api.records import Control, OpenFailure, ProgramCandidate, ProgramCase, ProgramFinding
 from raftmon.driver.search.api.search import ApiSearch
 from raftmon.driver.search.api.shrink_passes import controls_of, with_plain_faults, without_faults
@@ -149,7 +149,7 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         cause = self._cause
         essential = self._essential_requests
 
-        def is_relevant(known: Cause) -> bool:
+        def is_relevant(known: FailureCause) -> bool:
             """Whether a known bug may explain the finding, and uses a request without which the finding disappears."""
             if not known.covers(cause):
                 return False
@@ -173,7 +173,7 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         return len(self._program.steps) > SHORT
 
     @property
-    def _cause(self) -> Cause:
+    def _cause(self) -> FailureCause:
         return cause_of(self._api, self._program, worst(self.finding.result.failures).kind)
 
     @property
@@ -184,11 +184,11 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
             return frozenset()
         return self._cause.requests - cause_of(self._api, control, self._failure.kind).requests
 
-    def _adopt(self, program: Program, tally: Tally) -> None:
+    def _adopt(self, program: Program, tally: FailureTally) -> None:
         """Continue with a program that has failed."""
         self.finding = self._make_finding(program, tally)
 
-    def _make_finding(self, program: Program, tally: Tally) -> ProgramFinding:
+    def _make_finding(self, program: Program, tally: FailureTally) -> ProgramFinding:
         return Finding(
             candidate=self.candidate,
             case=ProgramCase(self._meter.with_copies(program)),
@@ -265,10 +265,10 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
 
     def _reproduce(self, suspects: Sequence[Program]) -> bool:
         """Run variants of the suspects until one fails, and adopt that one. Return whether one failed."""
-        runs: list[tuple[Program, Tally]] = []
+        runs: list[tuple[Program, FailureTally]] = []
 
         def attempt(program: Program) -> Repeats:
-            tally = Tally(self._signature)
+            tally = FailureTally(self._signature)
             tally.add(self.search.execute(ProgramCase(program)))
             runs.append((program, tally))
             return tally.repeats
@@ -362,11 +362,11 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
             program, _unneeded = options[0]  # it still fails, so it is a simpler program
         return program, None, ""
 
-    def _has_earlier_cause(self, cause: Cause) -> bool:
+    def _has_earlier_cause(self, cause: FailureCause) -> bool:
         found_causes = self.search.found_causes
         return any(earlier.kind.may_show_as(cause.kind) and earlier.covers(cause) for earlier in found_causes)
 
-    def _generalize_earlier_causes(self, recurrence: Cause) -> None:
+    def _generalize_earlier_causes(self, recurrence: FailureCause) -> None:
         """Drop from the earlier causes the arguments and settings without which the same failure came again."""
         causes = self.search.found_causes
         for index, cause in enumerate(causes):
@@ -375,7 +375,7 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
                 common_settings = cause.settings & recurrence.settings
                 causes[index] = replace(cause, unusual_arguments=common_arguments, settings=common_settings)
 
-    def _causes_to_avoid(self) -> list[Cause]:
+    def _causes_to_avoid(self) -> list[FailureCause]:
         """Return the causes that later programs avoid, so that the search does not find this bug again."""
         cause = self._cause
         if not self._is_long:

@@ -14,7 +14,7 @@ from raftmon.driver.search.engine.budget import MAX_SHRINK_MINUTES, check_minute
 from raftmon.driver.search.engine.report import (
     exit_status,
 )
-from raftmon.driver.search.incidents import Incident
+from raftmon.driver.search.incidents import SearchIncident
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import servers_of
 from raftmon.setup.plugins.registry import whole_path
@@ -116,7 +116,7 @@ class FaultSearchResult:
     new: int
     schedules: int
     findings: list[FoundViolation]
-    incidents: list[Incident]
+    incidents: list[SearchIncident]
     curve: list[tuple[float, int]]
 
     @property

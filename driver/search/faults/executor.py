@@ -29,7 +29,7 @@ from raftmon.driver.run.faults.worker import FaultRecord, FaultRow, FaultWorkers
 from raftmon.driver.run.final_reads import ask_stores, read_back
 from raftmon.driver.run.plan import RunPlan, make_plan
 from raftmon.driver.search.faults.generator import Schedule, keeps_warm
-from raftmon.driver.search.messages.in_flight import ActiveFault, mark, states_since
+from raftmon.driver.search.messages.in_flight import FaultInterval, mark, states_since
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.workloads.registry import workload
 from raftmon.monitor.raft.database.reading import open_messages
@@ -254,10 +254,10 @@ def _config_of_trial(config: RunConfig, number: int) -> RunConfig:
     return replace(config, seed=f"{config.seed}/{number}", workload_options=(*config.workload_options, *options))
 
 
-def _list_active_faults(rows: list[FaultRow]) -> list[ActiveFault]:
+def _list_active_faults(rows: list[FaultRow]) -> list[FaultInterval]:
     """Return the period of each fault that took place. One that was not healed lasts until now."""
     return [
-        ActiveFault(row["name"], row["start_ns"], row["stop_ns"] or time.monotonic_ns())
+        FaultInterval(row["name"], row["start_ns"], row["stop_ns"] or time.monotonic_ns())
         for row in rows
         if row["start_ns"] is not None and row["did"]
     ]

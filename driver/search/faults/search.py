@@ -25,7 +25,7 @@ from raftmon.driver.search.faults.config import FaultSearchConfig, FoundViolatio
 from raftmon.driver.search.faults.executor import FaultCase, FaultTrialResult
 from raftmon.driver.search.faults.generator import FaultGenerator, Schedule
 from raftmon.driver.search.faults.scenario_file import scenario_text
-from raftmon.driver.search.incidents import NOT_RECOVERED, Incident
+from raftmon.driver.search.incidents import NOT_RECOVERED, SearchIncident
 from raftmon.driver.storage.crashes import list_crashes
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.driver.trials.oracle import Oracle
@@ -62,7 +62,7 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
         self.say = say
         self.once = once
         self.repeats = config.confirm
-        self.incidents: list[Incident] = []
+        self.incidents: list[SearchIncident] = []
         self.violations: list[FoundViolation] = []
         self._generator = generator
         self._guide = Guide(corpus, generator.random)
@@ -130,7 +130,9 @@ class FaultSearch(Search[FaultCase, FaultTrialResult]):
         if not result.failing:
             if result.unrecovered:
                 sentence = f"after {schedule.text}: {result.trouble}"
-                self.incidents.append(Incident(kind=NOT_RECOVERED, rule="", sentence=sentence, run=result.cluster))
+                self.incidents.append(
+                    SearchIncident(kind=NOT_RECOVERED, rule="", sentence=sentence, run=result.cluster)
+                )
             self._say_crashes(result)
             return None
 

@@ -41,7 +41,7 @@ class Mark(NamedTuple):
     states: int = 0
 
 
-class ActiveFault(NamedTuple):
+class FaultInterval(NamedTuple):
     """The name of a fault, and when it began and ended (CLOCK_MONOTONIC)."""
 
     name: str
@@ -84,7 +84,7 @@ def mark(record: sqlite3.Connection) -> Mark:
     return Mark(*(record.execute(f"SELECT coalesce(max(rowid), 0) FROM {table}").fetchone()[0] for table in tables))
 
 
-def states_since(record: sqlite3.Connection, since: Mark, faults: Sequence[ActiveFault] = ()) -> set[str]:
+def states_since(record: sqlite3.Connection, since: Mark, faults: Sequence[FaultInterval] = ()) -> set[str]:
     """Return the hashes of all states of the cluster after ``since``. ``faults`` are those active at that time.
 
     Each recorded change of a node gives one state. It consists of the nodes of that Raft group, the rare kinds of

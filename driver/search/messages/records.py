@@ -8,7 +8,7 @@ from typing import Any
 
 from raftmon.driver.search.engine.report import verdict_of
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.search.incidents import Incident, drop_repeats
+from raftmon.driver.search.incidents import SearchIncident, drop_repeats
 from raftmon.driver.trials.repeats import Policy, Repeats
 
 POLICY = Policy.MAJORITY
@@ -41,7 +41,7 @@ class StopSignal:
 
 
 @dataclass(frozen=True, slots=True)
-class Replay:
+class ReplayRequest:
     """Steps of the scenario ``file``, to be run several ``times``."""
 
     file: str
@@ -67,7 +67,7 @@ class ClusterRequest:
     corpus: Path | None = None
     learns: bool = False
     """Whether schedules that reached new states are mutated. Otherwise every schedule is new."""
-    replay: Replay | None = None
+    replay: ReplayRequest | None = None
     stop: StopSignal = field(default_factory=StopSignal)
     earlier_schedules: int = 0
     """The schedules of the clusters that this one replaces. Its own are numbered after them."""
@@ -142,7 +142,7 @@ class ClusterResult:
     orders: int = 0
     new: int = 0
     found: list[FoundSchedule] = field(default_factory=list)
-    incidents: list[Incident] = field(default_factory=list)
+    incidents: list[SearchIncident] = field(default_factory=list)
     stopped: str | None = None
     broke_rule: bool = False
     replays: list[ReplayRun] = field(default_factory=list)

@@ -10,14 +10,14 @@ from typing import Any, NamedTuple
 from raftmon.driver.scenarios.loader import load_scenario
 from raftmon.driver.search.engine.report import write_scenario_file
 from raftmon.driver.search.engine.subject import Subject
-from raftmon.driver.search.messages.records import ClusterRequest, FoundSchedule, Replay
+from raftmon.driver.search.messages.records import ClusterRequest, FoundSchedule, ReplayRequest
 from raftmon.driver.search.messages.worker import MessageWorker
 from raftmon.driver.trials.worker import WorkerSite
 from raftmon.setup.errors import InputError
 
 
 @dataclass(frozen=True, slots=True)
-class ReplayResult:
+class ReplayedSteps:
     """The result of running steps ``of`` times on ``subject``.
 
     ``shown`` runs had a violation, first ``sentence``. ``same`` counts the runs in which every step had the usual
@@ -72,7 +72,7 @@ def steps_again(
     times: int = 10,
     shrink_s: float = 0.0,
     output: Path | None = None,
-) -> ReplayResult:
+) -> ReplayedSteps:
     """Run a file's steps ``times`` times on the first version that it names. Raises InputError if it has no steps.
 
     With ``shrink_s``, a failure is shrunk for that long, and written to the scenario file ``output``.
@@ -82,7 +82,7 @@ def steps_again(
         subject,
         seed=1,
         shrink_s=shrink_s,
-        replay=Replay(file, tuple(steps), times),
+        replay=ReplayRequest(file, tuple(steps), times),
         scenario_folder=Path(output or file).parent,
     )
     result = MessageWorker(f"search-{subject.name}", WorkerSite(store)).execute(request, say)
@@ -96,7 +96,7 @@ def steps_again(
     usual = max(traces, key=traces.count)
     unusual = [trace for trace in traces if trace != usual]
     failures = [run.failure for run in result.replays if run.failure is not None]
-    return ReplayResult(
+    return ReplayedSteps(
         subject,
         shown=len(failures),
         of=len(traces),

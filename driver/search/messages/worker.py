@@ -17,10 +17,10 @@ from raftmon.adapters.hooks import has_local_reads
 from raftmon.driver.analysis.results.wire import new_violations
 from raftmon.driver.run.cluster.cluster import Cluster, ClusterOptions
 from raftmon.driver.run.cluster.tmpfs import nodes_in_memory
-from raftmon.driver.search.incidents import NOT_RECOVERED, Incident, read_broken_rules
+from raftmon.driver.search.incidents import NOT_RECOVERED, SearchIncident, read_broken_rules
 from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.quiescence import pin_to_one_cpu
-from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, Replay, ReplayRun, StopSignal
+from raftmon.driver.search.messages.records import ClusterRequest, ClusterResult, ReplayRequest, ReplayRun, StopSignal
 from raftmon.driver.search.messages.search import FixedSchedule, MessageSearch
 from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.search.messages.systems import cluster_options, searched_system
@@ -101,11 +101,11 @@ class MessageWorker(Worker[ClusterRequest, ClusterResult]):
             started.set()  # ends the watching thread
             sandbox.close()
 
-    def _list_incidents(self, result: ClusterResult, folder: RunFolder) -> list[Incident]:
+    def _list_incidents(self, result: ClusterResult, folder: RunFolder) -> list[SearchIncident]:
         """Return the rules of Raft that a cluster broke, and its failure to recover if it stopped early."""
         incidents = read_broken_rules(folder.path)
         if result.stopped is not None:
-            incidents.append(Incident(kind=NOT_RECOVERED, rule="", sentence=result.stopped, run=str(folder.path)))
+            incidents.append(SearchIncident(kind=NOT_RECOVERED, rule="", sentence=result.stopped, run=str(folder.path)))
 
         if self._site.remote:
             for incident in incidents:
@@ -184,7 +184,7 @@ def _start_cluster(
             yield executor, codecs
 
 
-def _replay(search: MessageSearch, replay: Replay, nodes: tuple[str, ...]) -> ClusterResult:
+def _replay(search: MessageSearch, replay: ReplayRequest, nodes: tuple[str, ...]) -> ClusterResult:
     """Run known steps several times. Shrink the first failure if the request has time for it. Raises RaftmonError."""
     schedule = FixedSchedule(parse_steps(replay.steps, nodes), checks_wire=True)
     runs = [search.execute(schedule) for _ in range(replay.times)]

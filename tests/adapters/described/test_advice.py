@@ -14,7 +14,7 @@ from raftmon.adapters.clients.leader_search import PROBE_KEY, PROBE_VALUE
 from raftmon.adapters.described.client import ClientProtocol, DescribedCasClient
 from raftmon.adapters.described.description import Description
 from raftmon.adapters.described.survey import Survey
-from raftmon.adapters.described.transports import Response
+from raftmon.adapters.described.transports import ServerResponse
 from raftmon.adapters.file_check import LogView
 from raftmon.setup.util.marked_values import mark_value
 from tests.adapters.described.test_client import NODES
@@ -82,7 +82,7 @@ class Store:
             fields[form.counter] = self.term if form.counter == "term" else next(self.indexes)
         text = json.dumps(fields, sort_keys=form.is_sorted).replace("VALUE", self.values.get(key, ""))
         text = text.replace("ADDRESS", f"{self.leader.address}:7000").replace('"NUMBER"', self.leader.name[1])
-        return Response(status == 200, f"{status} {text}")
+        return ServerResponse(status == 200, f"{status} {text}")
 
 
 def connect(protocol, node):
@@ -184,7 +184,7 @@ def test_nothing_is_advised_if_a_refusal_equals_a_missing_key(tmp_path):
     store = Store(**PROTOBUF)
     respond = store.respond
     store.respond = lambda operation, words: (
-        Response(True, '200 {"value": ""}')
+        ServerResponse(True, '200 {"value": ""}')
         if operation == "get" and words["node"] != store.leader
         else respond(operation, words)
     )

@@ -12,7 +12,7 @@ from raftmon.adapters.clients.leader_search import PROBE_KEY
 from raftmon.adapters.described.client import ClientProtocol
 from raftmon.adapters.described.description import Description
 from raftmon.adapters.described.survey import Survey
-from raftmon.adapters.described.transports import Response
+from raftmon.adapters.described.transports import ServerResponse
 from raftmon.adapters.file_check import LogView
 from raftmon.setup.util.marked_values import mark_value
 
@@ -48,7 +48,7 @@ class Servers:
         if text is None:
             raise Indefinite("timed out")
         text = text.replace("VALUE", mark_value(key, 0)).replace("INDEX", str(next(self.index)))
-        return Response(text[0] == "2", text.replace("NODE", node).replace("ID", node[1]).replace("KEY", key))
+        return ServerResponse(text[0] == "2", text.replace("NODE", node).replace("ID", node[1]).replace("KEY", key))
 
 
 def check(tmp_path, servers, lines=(), *, are_ready=True, log="readable", rounds=12):
@@ -127,7 +127,7 @@ def test_the_advice_for_missing_keys_matches_no_other_failure(tmp_path, form):
 def test_a_cluster_that_stops_committing_is_no_mistake_of_the_file(tmp_path):
     servers = Servers("200 ok", "200 ok", forwards=True)
     respond = servers.respond
-    failure = Response(True, '200 {"success": false}')
+    failure = ServerResponse(True, '200 {"success": false}')
     servers.respond = lambda *request: respond(*request) if len(servers.store) < 4 else failure
     assert not check(tmp_path, servers, are_ready=False).mistake
 
@@ -137,7 +137,7 @@ def test_the_check_goes_on_while_all_nodes_say_that_they_do_not_lead(tmp_path):
     servers = make_numeric_server()
     respond = servers.respond
     requests = itertools.count()
-    refusal = Response(True, with_status(2))
+    refusal = ServerResponse(True, with_status(2))
     servers.respond = lambda *request: refusal if next(requests) < 90 else respond(*request)
 
     report = check(tmp_path, servers, lines)
@@ -176,7 +176,7 @@ def test_without_failed_only_the_status_that_all_successes_share_acknowledges(tm
     )
 
     assert [
-        code for code in (1, 3, 5) if protocol.is_acknowledgement(Response(True, with_status(code)))
+        code for code in (1, 3, 5) if protocol.is_acknowledgement(ServerResponse(True, with_status(code)))
     ] == acknowledged
     assert not check(tmp_path, servers, [*lines, "failed = ''"]).other_status
 

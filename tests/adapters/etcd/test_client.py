@@ -8,7 +8,7 @@ import pytest
 from etcd3.etcdrpc import rpc_pb2, rpc_pb2_grpc
 
 from raftmon.adapters.base import Definite, Indefinite
-from raftmon.adapters.contract.checks import Relay
+from raftmon.adapters.contract.checks import TcpRelay
 from raftmon.adapters.etcd.client import EtcdClient
 
 
@@ -56,7 +56,7 @@ def etcd(tmp_path):
 @pytest.fixture
 def relay(etcd, tmp_path):
     path = str(tmp_path / "relay.sock")
-    with Relay(path, etcd.path) as relay:
+    with TcpRelay(path, etcd.path) as relay:
         relay.path = path
         yield relay
 
@@ -133,7 +133,7 @@ def test_a_client_finds_a_node_that_came_back_without_being_told(etcd, tmp_path)
     client = EtcdClient(f"unix:{path}", 5.0)
     with pytest.raises(Definite):
         client.read("k")
-    with Relay(path, etcd.path) as relay:
+    with TcpRelay(path, etcd.path) as relay:
         answer = "none"
         while answer == "none":
             try:

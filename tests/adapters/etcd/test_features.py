@@ -13,7 +13,7 @@ from raftmon.adapters.etcd.features.authentication import Permissions
 from raftmon.adapters.etcd.features.keyspace import Keyspace
 from raftmon.adapters.etcd.features.watchers import Watchers
 from raftmon.adapters.etcd.features.wording import describe_response
-from raftmon.adapters.etcd.observer import Change, MemberWatch
+from raftmon.adapters.etcd.observer import MemberWatch, ObservedEvent
 from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.testing.anomalies import Anomaly
 from raftmon.driver.testing.features import Occurrence
@@ -28,8 +28,10 @@ CLUSTER = SimpleNamespace(
         capability=lambda _kind: None,
     )
 )
-A2, B3, A4 = (Change(revision, False, f"w/{key}", "v", 2, 1, 0) for revision, key in ((2, "a"), (3, "b"), (4, "a")))
-GONE_A5, GONE_B5 = (Change(5, True, f"w/{key}", "", 0, 0, 0) for key in "ab")
+A2, B3, A4 = (
+    ObservedEvent(revision, False, f"w/{key}", "v", 2, 1, 0) for revision, key in ((2, "a"), (3, "b"), (4, "a"))
+)
+GONE_A5, GONE_B5 = (ObservedEvent(5, True, f"w/{key}", "", 0, 0, 0) for key in "ab")
 HISTORY = [A2, B3, A4, GONE_A5, GONE_B5]
 MODEL = [[2, 0, "a", "v"], [3, 0, "b", "v"], [4, 0, "a", "v"]]
 

@@ -8,9 +8,9 @@ from etcd3.etcdrpc import rpc_pb2
 
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
 from raftmon.adapters.etcd.model.accounts import READ, READWRITE, WRITE, Accounts, User
-from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, Call
-from raftmon.adapters.etcd.model.membership import NOSPACE, Member, Membership
-from raftmon.adapters.etcd.model.server import Model
+from raftmon.adapters.etcd.model.call import ANONYMOUS, FORGER, ApiCall
+from raftmon.adapters.etcd.model.membership import NOSPACE, ListedMember, Membership
+from raftmon.adapters.etcd.model.server import ServerModel
 from raftmon.adapters.etcd.scripts import matrix, operations
 from raftmon.adapters.etcd.scripts import session as session_module
 from raftmon.adapters.etcd.scripts.connection import CallError
@@ -47,8 +47,8 @@ def session():
     adapter = SimpleNamespace(flag=lambda _name: None, tls=SimpleNamespace(for_client_port=None))
     judge = SimpleNamespace(tolerating=contextlib.nullcontext)
     made = Session(SimpleNamespace(inner=SimpleNamespace(adapter=adapter)), judge, METHODS)
-    members = {1: Member("n1", frozenset()), 2: Member("n2", frozenset(), is_learner=True)}
-    made.model = Model("3.6.0", membership=Membership(members=members, leader="n1"))
+    members = {1: ListedMember("n1", frozenset()), 2: ListedMember("n2", frozenset(), is_learner=True)}
+    made.model = ServerModel("3.6.0", membership=Membership(members=members, leader="n1"))
     for pair in (A, B):
         exchange(made, "Put", {"key": pair["key"], "value": pair["value"]}, {}, pair["mod_revision"])
     return made
@@ -132,7 +132,7 @@ def test_each_missing_refusal_has_its_own_symptom(session, method, fields, node,
     session.model.accounts = Accounts(True, users, {"writer": {("a", ""): WRITE}})
     session.model.membership.alarms = alarms
 
-    prediction = session.predict(Call(method, METHODS[method].request_class(**fields), node, user))
+    prediction = session.predict(ApiCall(method, METHODS[method].request_class(**fields), node, user))
 
     assert [refusal.symptom for refusal in prediction.required_refusals] == symptoms
     assert session.model.store.revision == 3
@@ -181,5 +181,5 @@ def test_a_revocation_that_old_releases_refuse_has_a_symptom_of_no_known_bug(ses
     if has_key:
         exchange(session, "Put", {"key": b"a", "lease": 7}, {}, 4)
     session.model.accounts = Accounts(True, {}, {})
-    prediction = session.predict(Call("LeaseRevoke", METHODS["LeaseRevoke"].request_class(ID=7), "n1", user))
+    prediction = session.predict(ApiCall("LeaseRevoke", METHODS["LeaseRevoke"].request_class(ID=7), "n1", user))
     assert {refusal.symptom for refusal in prediction.required_refusals} == symptoms

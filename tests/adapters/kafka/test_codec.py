@@ -8,7 +8,7 @@ from functools import cache
 import pytest
 
 from raftmon.adapters.kafka.codec import Metadata, entries_of
-from raftmon.adapters.kafka.codec_layouts import LAYOUTS, VOTE, Reader, begins_request
+from raftmon.adapters.kafka.codec_layouts import LAYOUTS, VOTE, FieldReader, begins_request
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.invariants import InvariantChecker
@@ -161,4 +161,4 @@ def test_a_request_is_told_by_its_first_bytes() -> None:
     for wrong in ((60, 99, 2, 7, 6), (5, 52, 2, 7, 6), (60, 52, 50, 7, 6), (60, 52, 2, 7, -1)):
         assert not begins_request(struct.pack(">ihhih", *wrong))
     with pytest.raises((ValueError, IndexError, struct.error)):
-        Reader(b"\x05ab").read(LAYOUTS[VOTE][1], 2)
+        FieldReader(b"\x05ab").read(LAYOUTS[VOTE][1], 2)

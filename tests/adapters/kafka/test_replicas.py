@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 
 from raftmon.adapters.kafka.adapter import compact_text
-from raftmon.adapters.kafka.codec_layouts import CONTROL, Reader
+from raftmon.adapters.kafka.codec_layouts import CONTROL, FieldReader
 from raftmon.adapters.kafka.replicas import read_committed
 
 
@@ -34,4 +34,4 @@ def test_only_the_aborted_transaction_of_a_producer_is_left_out() -> None:
 
 def test_a_long_path_has_a_size_of_two_bytes() -> None:
     for size in (0, 126, 127, 300):
-        assert Reader(compact_text(b"x" * size) + b"\0").read("path:s", 0)["path"] == b"x" * size
+        assert FieldReader(compact_text(b"x" * size) + b"\0").read("path:s", 0)["path"] == b"x" * size

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftmon.driver.search.messages.in_flight import ActiveFault, ObservedNode, abstract, mark, states_since
+from raftmon.driver.search.messages.in_flight import FaultInterval, ObservedNode, abstract, mark, states_since
 
 ROLES = st.sampled_from(["leader", "follower", "candidate"])
 NODES = st.lists(st.builds(ObservedNode, ROLES, st.integers(1, 4), st.integers(0, 30), st.integers(0, 30)), min_size=1)
@@ -70,5 +70,5 @@ def test_rare_messages_of_late_and_faults_that_are_on_are_part_of_a_state(record
     state(record, second + 1, "n1", "candidate", 2)
     state(record, 2 * second, "n1", "candidate", 2)
     node = [ObservedNode("candidate", 2, 0, 0)]
-    windows = [ActiveFault("halves", 2 * second - 1, 3 * second)]
+    windows = [FaultInterval("halves", 2 * second - 1, 3 * second)]
     assert states_since(record, since, windows) == {abstract(node, ["MsgVote"], []), abstract(node, [], ["halves"])}

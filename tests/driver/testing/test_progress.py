@@ -12,10 +12,10 @@ from raftmon.adapters.raft_traits import RaftTraits
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.progress.elections import MOST_LAPSES, MOST_ROUNDS
 from raftmon.driver.testing.steering.progress.oracle import find_stall
-from raftmon.driver.testing.steering.progress.period import Cause, FailedWrite, Period
+from raftmon.driver.testing.steering.progress.period import FailedWrite, QuorumPeriod, StallCause
 from raftmon.driver.testing.steering.progress.replication import MOST_BEATS
 
-PERIOD = Period(
+PERIOD = QuorumPeriod(
     nodes=frozenset({"n1", "n2"}),
     began_ns=0,
     most_voters=3,
@@ -78,7 +78,7 @@ def test_a_pre_candidate_that_ignores_requests_is_named_with_the_messages(record
 
     stall = recording.judge()
 
-    assert (stall.cause, stall.node) == (Cause.IGNORED_REQUESTS, "n2")
+    assert (stall.cause, stall.node) == (StallCause.IGNORED_REQUESTS, "n2")
     assert str(stall).splitlines()[:3] == [
         "n2 ignored the requests for pre-votes of n1 in 3 rounds, although it had asked for votes itself and has heard "
         "no leader since",
@@ -119,10 +119,10 @@ def test_a_voter_that_granted_a_pre_vote_answers_the_vote(recording, answer):
 
     stall = recording.judge()
 
-    assert (stall and (stall.cause, stall.node)) == (None if answer else (Cause.IGNORED_REQUESTS, "n2"))
+    assert (stall and (stall.cause, stall.node)) == (None if answer else (StallCause.IGNORED_REQUESTS, "n2"))
 
 
-@pytest.mark.parametrize(("latency_s", "cause"), [(0.001, Cause.IGNORED_REQUESTS), (1.5, None)])
+@pytest.mark.parametrize(("latency_s", "cause"), [(0.001, StallCause.IGNORED_REQUESTS), (1.5, None)])
 def test_a_voter_whose_response_took_a_whole_round_may_still_answer(recording, latency_s, cause):
     recording.ask("n1->n2", "MsgPreVote", 3, "refuse", after_s=1.0, latency_s=latency_s)
     ignore_pre_votes(recording, 2 * MOST_ROUNDS)
@@ -132,7 +132,7 @@ def test_a_voter_whose_response_took_a_whole_round_may_still_answer(recording, l
     assert (stall and stall.cause) == cause
 
 
-@pytest.mark.parametrize(("voters_index", "cause"), [(9, Cause.NEEDLESS_REFUSALS), (10, None)])
+@pytest.mark.parametrize(("voters_index", "cause"), [(9, StallCause.NEEDLESS_REFUSALS), (10, None)])
 def test_only_a_better_log_is_a_reason_to_refuse_a_pre_vote(recording, voters_index, cause):
     for _ in range(MOST_LAPSES):
         recording.ask("n2->n1", "MsgPreVote", 3, after_s=0.7, index=voters_index, delivered=False)
@@ -155,7 +155,7 @@ def test_a_won_round_leads_to_the_next_step(recording, kind, step):
 
     stall = recording.judge()
 
-    assert (stall.cause, stall.node) == (Cause.UNUSED_MAJORITY, "n1")
+    assert (stall.cause, stall.node) == (StallCause.UNUSED_MAJORITY, "n1")
     assert stall.sentence.endswith(f"in 3 rounds, and did not {step}")
     assert recording.judge(most_voters=4) is None
 
@@ -180,7 +180,7 @@ def test_votes_are_not_split_for_ever(recording):
     split_votes(recording, 1, first_term=3 + MOST_ROUNDS)
     stall = recording.judge(responsive_ns=RESPONSIVE)
 
-    assert stall.cause is Cause.NO_LEADER
+    assert stall.cause is StallCause.NO_LEADER
     assert "no working leader in 20 election rounds of n1 (terms 3 to 22)" in stall.sentence
 
 
@@ -203,7 +203,7 @@ def test_a_silent_voter_is_accused_only_if_it_is_known_to_run(recording):
 
     stall = recording.judge(responsive_ns=RESPONSIVE)
 
-    assert (stall.cause, stall.node) == (Cause.NO_LEADER, "n2")
+    assert (stall.cause, stall.node) == (StallCause.NO_LEADER, "n2")
     assert stall.sentence.endswith("n2 is running and answered none")
     assert recording.judge() is None
     assert recording.judge(responsive_ns={"n2": 10 * 10**9}) is None
@@ -270,7 +270,7 @@ def test_a_follower_that_answers_heartbeats_catches_up(recording, lost, cause):
     recording.beat(2)
     stall = recording.judge()
 
-    assert (stall.cause, stall.node) == (Cause.NO_CATCH_UP, "n1")
+    assert (stall.cause, stall.node) == (StallCause.NO_CATCH_UP, "n1")
     assert stall.sentence.startswith("n2 does not catch up with n1, leader of term 3: it still lacks entry 40")
     assert stall.sentence.endswith(cause)
     assert recording.judge(began_ns=5 * 10**9) is None
@@ -285,7 +285,7 @@ def test_heartbeats_count_from_the_end_of_a_transfer(recording):
     assert recording.judge(receiving_until_ns=receiving) is None
 
     recording.beat(MOST_BEATS + 1)
-    assert recording.judge(receiving_until_ns=receiving).cause is Cause.NO_CATCH_UP
+    assert recording.judge(receiving_until_ns=receiving).cause is StallCause.NO_CATCH_UP
 
 
 def test_the_heartbeats_of_many_reads_count_as_few(recording):
@@ -318,7 +318,7 @@ def test_a_slow_follower_that_advances_is_not_stuck(recording):
     assert recording.judge() is None
 
 
-@pytest.mark.parametrize(("size", "cause"), [(100, Cause.NO_CATCH_UP), (1_000_000, None)])
+@pytest.mark.parametrize(("size", "cause"), [(100, StallCause.NO_CATCH_UP), (1_000_000, None)])
 def test_entries_may_wait_behind_copies_of_a_large_append(recording, size, cause):
     recording.elect()
     recording.send("n1->n2", "MsgApp", 3, index=16, last_index=17)
@@ -342,7 +342,7 @@ def test_a_node_in_a_later_term_tells_the_leader(recording):
     assert recording.judge().sentence.endswith("it does not respond to n1, leader of term 3")
 
 
-@pytest.mark.parametrize(("commit", "cause"), [(10, Cause.NO_COMMIT), (11, None)])
+@pytest.mark.parametrize(("commit", "cause"), [(10, StallCause.NO_COMMIT), (11, None)])
 def test_an_entry_that_all_have_is_committed(recording, commit, cause):
     recording.elect()
     recording.send("n1->n2", "MsgApp", 3, index=10, last_index=11, commit=10)
@@ -355,7 +355,7 @@ def test_an_entry_that_all_have_is_committed(recording, commit, cause):
     assert (stall and stall.cause) == cause
 
 
-@pytest.mark.parametrize(("node", "cause"), [("n1", Cause.NO_APPEND), ("n2", None)])
+@pytest.mark.parametrize(("node", "cause"), [("n1", StallCause.NO_APPEND), ("n2", None)])
 def test_a_leader_in_office_appends_writes(recording, node, cause):
     recording.elect()
     recording.beat(MOST_BEATS + 10)

@@ -31,7 +31,7 @@ from raftmon.driver.testing.steering.conditions import (
 from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.network import ANY
 from raftmon.driver.testing.steering.progress.elections import MOST_LAPSES, ROUND_GAP, Elections
-from raftmon.driver.testing.steering.progress.period import Period, thin_out
+from raftmon.driver.testing.steering.progress.period import QuorumPeriod, thin_out
 from raftmon.driver.testing.steering.progress.rounds import Exchange, pair_exchanges
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
@@ -213,7 +213,9 @@ def test_leaderless_node_answers(raft: TestRaft) -> None:
         not_applicable("a node may refuse without a response (trait refuses_silently)")
     stand_in_one_term(raft)
     raft.only("MsgPreVote")
-    period = Period(nodes=frozenset(raft.nodes), began_ns=raft.now(), most_voters=len(raft.nodes), traits=raft.traits)
+    period = QuorumPeriod(
+        nodes=frozenset(raft.nodes), began_ns=raft.now(), most_voters=len(raft.nodes), traits=raft.traits
+    )
 
     def is_decided() -> bool:
         messages = period.select(raft.messages(ANY))

@@ -41,7 +41,7 @@ from raftmon.driver.testing.steering.fixture import TestRaft
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.network import ANY
 from raftmon.driver.testing.steering.progress.elections import Elections
-from raftmon.driver.testing.steering.progress.period import Period
+from raftmon.driver.testing.steering.progress.period import QuorumPeriod
 
 pytestmark = pytest.mark.cluster(nodes=3, thorough=True)
 
@@ -301,7 +301,9 @@ def test_pre_vote_of_lagging_voter_counts(raft: TestRaft) -> None:
     stand_in_one_term(raft)
     raft.only(pre_votes(candidate, voter))
     lost = raft.expect(f"source {candidate} MsgVote")
-    period = Period(nodes=frozenset(raft.nodes), began_ns=lost.time_ns, most_voters=len(raft.nodes), traits=raft.traits)
+    period = QuorumPeriod(
+        nodes=frozenset(raft.nodes), began_ns=lost.time_ns, most_voters=len(raft.nodes), traits=raft.traits
+    )
 
     def find_next_election() -> list[Message]:
         for stall in Elections(period.select(raft.messages(ANY)), period).find_unused_majorities():

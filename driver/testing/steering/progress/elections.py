@@ -7,7 +7,14 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from raftmon.driver.testing.steering.messages import Message
-from raftmon.driver.testing.steering.progress.period import NS_PER_S, RESPONSE_KINDS, Cause, Period, Stall, thin_out
+from raftmon.driver.testing.steering.progress.period import (
+    NS_PER_S,
+    RESPONSE_KINDS,
+    QuorumPeriod,
+    Stall,
+    StallCause,
+    thin_out,
+)
 from raftmon.driver.testing.steering.progress.rounds import REQUEST_KINDS, Exchange, Round, group_rounds, pair_exchanges
 from raftmon.monitor.raft.message import LEADER_KINDS
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -23,7 +30,7 @@ ROUND_GAP = 0.8
 class Elections:
     """The elections in the messages of a period."""
 
-    def __init__(self, messages: Sequence[Message], period: Period) -> None:
+    def __init__(self, messages: Sequence[Message], period: QuorumPeriod) -> None:
         self._messages = messages
         self._period = period
         exchanges = pair_exchanges(messages)
@@ -77,7 +84,9 @@ class Elections:
                 f"{voter} ignored the {_name_requests(ignored)} of {candidate} in {len(ignored)} rounds, "
                 f"although it had {shown} and has heard no leader since"
             )
-            yield Stall(Cause.IGNORED_REQUESTS, voter, sentence, [leaderless, *ignored[:3], proofs[ignored[-1].id][2]])
+            yield Stall(
+                StallCause.IGNORED_REQUESTS, voter, sentence, [leaderless, *ignored[:3], proofs[ignored[-1].id][2]]
+            )
 
     def _find_later_step(self, request: Message, later: Sequence[Exchange]) -> Message | None:
         """Return a message which shows that a voter is past a request: it answered a later one, or timed out twice."""
@@ -123,7 +132,7 @@ class Elections:
                 f"{voter} refused {candidate} a pre-vote in {len(refused)} rounds, although it has no leader, "
                 "an earlier term and no better log"
             )
-            yield Stall(Cause.NEEDLESS_REFUSALS, voter, sentence, proofs[refused[-1].id])
+            yield Stall(StallCause.NEEDLESS_REFUSALS, voter, sentence, proofs[refused[-1].id])
 
     # Candidates.
 
@@ -138,7 +147,7 @@ class Elections:
                 won, step = ("pre-votes", "ask for votes") if last.first.kind == "MsgPreVote" else ("votes", "lead")
                 sentence = f"{candidate} got a majority of {won} in {len(requests)} rounds, and did not {step}"
                 evidence = [last.first, *last.responses, last.following.first]
-                yield Stall(Cause.UNUSED_MAJORITY, candidate, sentence, evidence)
+                yield Stall(StallCause.UNUSED_MAJORITY, candidate, sentence, evidence)
 
     def _is_wasted(self, one: Round) -> bool:
         """Whether a candidate won a round in its first half, heard of no rival, and began again."""
@@ -238,7 +247,7 @@ class Elections:
             f"{', '.join(sort_numerically(self._period.nodes))} are a connected majority, and got no working leader "
             f"in {len(rounds)} election rounds of {candidate} ({terms}): {cause}"
         )
-        return Stall(Cause.NO_LEADER, node, sentence, [first, last, *rounds[-1].responses, *led])
+        return Stall(StallCause.NO_LEADER, node, sentence, [first, last, *rounds[-1].responses, *led])
 
 
 def _log_end(request: Message) -> tuple[int, int]:

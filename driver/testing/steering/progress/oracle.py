@@ -11,11 +11,11 @@ from collections.abc import Sequence
 
 from raftmon.driver.testing.steering.messages import Message
 from raftmon.driver.testing.steering.progress.elections import Elections
-from raftmon.driver.testing.steering.progress.period import Period, Stall
+from raftmon.driver.testing.steering.progress.period import QuorumPeriod, Stall
 from raftmon.driver.testing.steering.progress.replication import find_reign
 
 
-def find_stall(recording: Sequence[Message], period: Period) -> Stall | None:
+def find_stall(recording: Sequence[Message], period: QuorumPeriod) -> Stall | None:
     """Return the proof that the period's nodes are stuck, or None. ``recording`` has all messages of one Raft group."""
     reign = find_reign(recording, period)
     elections = Elections(period.select(recording), period)

@@ -15,7 +15,7 @@ RESPONSE_KINDS = ("MsgAppResp", "MsgHeartbeatResp")
 """The responses to a leader."""
 
 
-class Cause(enum.StrEnum):
+class StallCause(enum.StrEnum):
     """Why a cluster is stuck. docs/internals/progress.md has the bound of each."""
 
     IGNORED_REQUESTS = "ignored requests"
@@ -31,7 +31,7 @@ class Cause(enum.StrEnum):
 class Stall:
     """The proof that a cluster does not make progress: the node, a sentence, and the messages that show it."""
 
-    cause: Cause
+    cause: StallCause
     node: str
     sentence: str
     evidence: Sequence[Message]
@@ -51,7 +51,7 @@ class FailedWrite:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Period:
+class QuorumPeriod:
     """A time from ``began_ns`` on in which ``nodes`` are a majority, hear each other, and hear no other node.
 
     ``most_voters`` is at least the number of voters in any node's configuration. ``responsive_ns`` has the nodes that

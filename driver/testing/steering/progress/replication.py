@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 
 from raftmon.driver.testing.steering.messages import Message
-from raftmon.driver.testing.steering.progress.period import RESPONSE_KINDS, Cause, Period, Stall, thin_out
+from raftmon.driver.testing.steering.progress.period import RESPONSE_KINDS, QuorumPeriod, Stall, StallCause, thin_out
 from raftmon.driver.testing.steering.progress.rounds import REQUEST_KINDS
 from raftmon.monitor.raft.message import LEADER_KINDS
 
@@ -21,7 +21,7 @@ _MOST_FAILED_WRITES = 3
 class Reign:
     """The messages of the newest leader's term, including those before the period."""
 
-    def __init__(self, recording: Sequence[Message], newest: Message, period: Period) -> None:
+    def __init__(self, recording: Sequence[Message], newest: Message, period: QuorumPeriod) -> None:
         self.leader = newest.source
         self.term = newest.term
         self._period = period
@@ -120,7 +120,7 @@ class Reign:
             f"{follower} does not catch up with {leader}, leader of term {self.term}: it still lacks entry "
             f"{self.last_index} after {len(beats)} of its messages to {leader}; {cause}"
         )
-        return Stall(Cause.NO_CATCH_UP, node, sentence, [*data[-1:], beats[0], *recent[-1:], beats[-1]])
+        return Stall(StallCause.NO_CATCH_UP, node, sentence, [*data[-1:], beats[0], *recent[-1:], beats[-1]])
 
     def _find_missing_commit(self) -> Iterator[Stall]:
         if self._candidacy is None or not self._followers or self._period.leaving:
@@ -141,7 +141,7 @@ class Reign:
                 f"{self.leader}, leader of term {self.term}, has not committed its entry {index} after "
                 f"{len(beats)} heartbeats, although {', '.join(self._followers)} acknowledged it"
             )
-            yield Stall(Cause.NO_COMMIT, self.leader, sentence, [*stored, beats[-1]])
+            yield Stall(StallCause.NO_COMMIT, self.leader, sentence, [*stored, beats[-1]])
 
     def _find_missing_append(self) -> Iterator[Stall]:
         last_index = self.last_index
@@ -160,10 +160,10 @@ class Reign:
                 f"{self.leader}, leader of term {self.term}, appended none of {len(failed)} writes while it got "
                 f"{len(beats)} responses to its heartbeats; the last write ended with: {failed[-1].error}"
             )
-            yield Stall(Cause.NO_APPEND, self.leader, sentence, [appended, beats[-1]])
+            yield Stall(StallCause.NO_APPEND, self.leader, sentence, [appended, beats[-1]])
 
 
-def find_reign(recording: Sequence[Message], period: Period) -> Reign | None:
+def find_reign(recording: Sequence[Message], period: QuorumPeriod) -> Reign | None:
     """Return the reign of the newest leader that sent a message in the period, or None."""
     led = [message for message in period.select(recording) if message.kind in LEADER_KINDS and message.term]
     return Reign(recording, max(led, key=lambda message: message.term), period) if led else None

@@ -13,7 +13,7 @@ from raftmon.driver.testing.outcomes import BadVerdict, Ending, RuleBroken
 from raftmon.driver.testing.steering.messages import Message, MessageLog, Transfer
 from raftmon.driver.testing.steering.progress.elections import MOST_ROUNDS
 from raftmon.driver.testing.steering.progress.oracle import find_stall
-from raftmon.driver.testing.steering.progress.period import FailedWrite, Period
+from raftmon.driver.testing.steering.progress.period import FailedWrite, QuorumPeriod
 from raftmon.monitor.raft.variant import Variant
 from raftmon.setup.process.limits import start_limit_s
 
@@ -45,7 +45,7 @@ class ProgressWatch:
     ) -> None:
         codec = spoken_codec(cluster.adapter, cluster.codecs)
         traits = traits_of(cluster.adapter)
-        self.period = Period(
+        self.period = QuorumPeriod(
             nodes=frozenset(nodes),
             leaving=frozenset(leaving),
             began_ns=time.monotonic_ns(),

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftmon.adapters.etcd.codec.raftpb import Message, read_message
+from raftmon.adapters.etcd.codec.raftpb import WireMessage, read_message
 from raftmon.adapters.etcd.editing.skimmer import PACKETS_BEFORE_BYPASS
 from raftmon.adapters.etcd.editing.snapshots import SnapshotMemory
 from raftmon.monitor.message_rules.triggers import parse_trigger
@@ -44,7 +44,7 @@ def transaction(*writes: tuple[bytes, bytes]) -> bytes:
     return sized(6, sized(1, sized(3, b"guard")) + puts) + sized(100, scalar(1, 7))
 
 
-def writes_of(message: RaftMessage | Message) -> dict[bytes, bytes]:
+def writes_of(message: RaftMessage | WireMessage) -> dict[bytes, bytes]:
     operations = [operation for item in message.entries for operation in item.operations]
     return {operation.key: operation.value for operation in operations if operation.key}
 
@@ -89,7 +89,7 @@ class OpenConnection(Bench):
         assert (receiver.decoder.taps.unparsed, self.shown) == (0, [])
         return [message for message in receiver.messages if message.kind not in ("MsgBeat", "MsgHup")]
 
-    def posted(self) -> list[Message]:
+    def posted(self) -> list[WireMessage]:
         return [read_message(body, 0, len(body)) for _, body, _ in self.agent.posted]
 
 

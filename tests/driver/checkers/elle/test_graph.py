@@ -7,7 +7,7 @@ import pytest
 
 from raftmon.driver.checkers.elle.checker import LEVELS, isolation_level, ruled_out, strongest_left
 from raftmon.driver.checkers.elle.cycles import find_cycles
-from raftmon.driver.checkers.elle.graph import Edges, Kind, components, realtime_edges
+from raftmon.driver.checkers.elle.graph import EdgeKind, Edges, components, realtime_edges
 from raftmon.setup.errors import InputError
 from tests.driver.checkers.making import INFO, op
 from tests.driver.checkers.thoroughness import TIMES
@@ -47,11 +47,11 @@ def test_the_reduction_reaches_exactly_what_returned_before():
 def graph_of(rng, count):
     edges = Edges()
     if count > 3 and rng.random() < 0.2:  # a long fork, which chance alone seldom makes
-        for place, kind in enumerate([Kind.RW, Kind.WR, Kind.RW, Kind.WW]):
+        for place, kind in enumerate([EdgeKind.RW, EdgeKind.WR, EdgeKind.RW, EdgeKind.WW]):
             edges.add(place, (place + 1) % 4, kind, "x", 1, 2)
     weights = rng.choice([(1, 1, 1), (2, 0, 3)])
     for _ in range(rng.randint(1, 2 * count)):
-        kind = rng.choices([Kind.WW, Kind.WR, Kind.RW], weights)[0]
+        kind = rng.choices([EdgeKind.WW, EdgeKind.WR, EdgeKind.RW], weights)[0]
         edges.add(rng.randrange(count), rng.randrange(count), kind, "x", 1, 2)
     return edges.freeze(count, [])
 
@@ -61,8 +61,8 @@ def kinds_of_closed_walks(graph):
     found = set()
     rows = list(zip(graph.source.tolist(), graph.target.tolist(), graph.kind.tolist(), strict=True))
     for start, second, first_kind in rows:
-        first_rw = first_kind == Kind.RW
-        frontier = {(second, int(first_rw), first_rw, False, first_kind == Kind.WR)}
+        first_rw = first_kind == EdgeKind.RW
+        frontier = {(second, int(first_rw), first_rw, False, first_kind == EdgeKind.WR)}
         seen = set(frontier)
         while frontier:
             following = set()
@@ -77,8 +77,14 @@ def kinds_of_closed_walks(graph):
                         found.add("G2-item" if around else "G-nonadjacent")
                 for source, target, kind in rows:
                     if source == vertex:
-                        rw = kind == Kind.RW
-                        state = (target, min(2, count + rw), rw, adjacent or (rw and last_rw), wr or kind == Kind.WR)
+                        rw = kind == EdgeKind.RW
+                        state = (
+                            target,
+                            min(2, count + rw),
+                            rw,
+                            adjacent or (rw and last_rw),
+                            wr or kind == EdgeKind.WR,
+                        )
                         if state not in seen:
                             seen.add(state)
                             following.add(state)
@@ -114,14 +120,14 @@ def test_each_cycle_found_is_one():
             ends = [int(graph.target[edge]) for edge in cycle.edges]
             starts = [int(graph.source[edge]) for edge in cycle.edges]
             assert ends == starts[1:] + starts[:1]
-            rw = sum(graph.kind[edge] == Kind.RW for edge in cycle.edges)
+            rw = sum(graph.kind[edge] == EdgeKind.RW for edge in cycle.edges)
             assert {"G0": rw == 0, "G1c": rw == 0, "G-single": rw == 1}.get(cycle.name, rw >= 2)
 
 
 def test_components_are_given_smallest_first():
     edges = Edges()
     for a, b in [(0, 1), (1, 2), (2, 0), (3, 4), (4, 3), (2, 3)]:
-        edges.add(a, b, Kind.WW, "x", 1, 2)
+        edges.add(a, b, EdgeKind.WW, "x", 1, 2)
     assert [part.tolist() for part in components(edges.freeze(6, []), 1)] == [[3, 4], [0, 1, 2]]
 
 

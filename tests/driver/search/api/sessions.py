@@ -10,7 +10,7 @@ from random import Random
 from typing import Any
 
 from raftmon.adapters.api_spec import Api
-from raftmon.driver.search.api.causes import Cause, KnownFault
+from raftmon.driver.search.api.causes import FailureCause, KnownFault
 from raftmon.driver.search.api.config import ApiSearchConfig
 from raftmon.driver.search.api.executor import ProgramResult
 from raftmon.driver.search.api.known_bugs import KnownBugs
@@ -55,7 +55,7 @@ class Triager:
     clock: Callable[[], float] = lambda: 0.0
     patient: bool = True
     deadline: float = math.inf
-    found_causes: list[Cause] = field(default_factory=list)
+    found_causes: list[FailureCause] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.known_bugs = KnownBugs(self.api, self.known)
