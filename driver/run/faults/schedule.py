@@ -35,7 +35,6 @@ _ENTRY = re.compile(
     r"(?P<name>[A-Za-z][\w-]*|[^()@,]+\.(?i:py)(?::\w+)?)(?:\((?P<options>[^()]*)\))?"
     r"(?:@when\((?P<when>.*)\)\.\.(?P<for>[^()]+)|@every\s+(?P<every>[^@,]+)|@(?!when\()(?!every\b)(?P<start>[^.@,]+(?:\.\d+)?[^.@,]*)\.\.(?P<stop>.*))?"
 )
-_LONGEST_CALM_END_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,13 +218,12 @@ def _random_plan(known: Sequence[str], run_s: float, mtbf_s: float, random: Rand
 
     The gaps are exponential with mean ``mtbf_s`` (Poisson arrivals). Each fault lasts between 1 s and ``mtbf_s``.
 
-    None starts in the last tenth of the run, and all end by the middle of it. That calm end is at most 30 s long.
+    None starts after 90% of the run, and all end by 95%.
     """
     planned = []
-    last_stop_s = max(0.95 * run_s, run_s - _LONGEST_CALM_END_S / 2)
     start_s = min(random.expovariate(1 / mtbf_s), run_s / 3)  # so that a short run has a fault, too
-    while start_s < max(0.9 * run_s, run_s - _LONGEST_CALM_END_S):
-        stop_s = min(start_s + random.uniform(1.0, max(1.0, mtbf_s)), last_stop_s)
+    while start_s < 0.9 * run_s:
+        stop_s = min(start_s + random.uniform(1.0, max(1.0, mtbf_s)), 0.95 * run_s)
         planned.append(PlannedFault(random.choice(list(known)), round(start_s, 3), round(stop_s, 3)))
         start_s = stop_s + random.expovariate(1 / mtbf_s)
     return planned

@@ -105,12 +105,6 @@ def test_random_is_a_pure_function_of_the_seed_and_stays_in_the_run(seed: str, r
     assert all(0 <= fault.start_s <= fault.stop_s <= run_s for fault in faults)
 
 
-def test_a_long_run_has_random_faults_until_shortly_before_its_end():
-    last = plan("random", 28_800, seed="1")[-1]
-    assert 28_700 < last.start_s < 28_770
-    assert last.stop_s <= 28_785
-
-
 def test_every_fault_of_the_catalogue_can_be_made():
     for name in KNOWN:
         needed = (
