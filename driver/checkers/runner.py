@@ -17,6 +17,7 @@ import signal
 import sys
 import time
 import traceback
+from functools import partial
 from typing import Protocol, runtime_checkable
 
 from raftmon.driver.checkers.advice import Advice
@@ -156,11 +157,18 @@ def _in_child(checker: Checker, history: History, timeout_s: float | None, memor
     return unknown(checker, f"{subject} ended without a result (limit {memory_mb:g} MB)", Advice.RAISE_LIMITS)
 
 
+def _end_if_forked(checker_pid: int, number: int, _frame: object) -> None:
+    """Leave a signal to the checker's parent. SIG_IGN would also keep the checker from ending its own processes."""
+    if os.getpid() != checker_pid:
+        os._exit(128 + number)
+
+
 def _work(checker: Checker, history: History, memory_mb: float | None) -> bytes:
     """Run the checker in the child, and return the result as bytes."""
     os.dup2(2, 1)  # a checker's output must not mix with raftmon's, which may be JSON
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.SIG_IGN)  # the parent decides what they mean
+        if callable(signal.getsignal(number)):
+            signal.signal(number, partial(_end_if_forked, os.getpid()))
     gc.freeze()  # a garbage collection of the history would copy all its pages
     # The child must not outlive its parent.
     ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
