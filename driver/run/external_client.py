@@ -74,8 +74,7 @@ class OwnProgram:
                 facts.ended_ns = time.monotonic_ns()
                 cluster.revive()
 
-        facts.faults = workers.list_due()
-        facts.faults_not_due = len(plan.faults) - len(facts.faults)
+        facts.faults = [record.to_json() for record in workers.records]
         facts.deaths += cluster.deaths()
         facts.stayed_down = cluster.stayed_down()
         facts.running = list(cluster.alive())

@@ -95,6 +95,7 @@ class StoredFault(TypedDict, total=False):
     mechanisms: list[str]
     cuts: list[CutRow]
     at_sender: bool
+    never_due: bool
 
 
 class ConnectionWaitRow(TypedDict):

@@ -65,12 +65,14 @@ def collect_warnings(faults: Sequence[FaultRow], counters: Counters | None) -> l
     for fault in faults:
         if fault.get("ended_early"):
             warnings.append(f"the fault {fault['name']} ended early, because its rules were healed or removed")
-        if fault.get("unavailable"):
+        if fault.get("unavailable") and not fault.get("never_due"):
             warnings.append(f"the fault {fault['name']} was not injected: {fault['unavailable']}")
         elif fault.get("links") and (fault.get("receipt") or {}).get("verdict") == "inconclusive":
             warnings.append(f"the fault {fault['name']} showed no effect: {fault['receipt']['sentence']}")
         elif _is_mismatch(fault) and (rival := _find_rival(fault, faults, counters)):
             warnings.append(f"the fault {fault['name']} is not confirmed, because {rival} hit the same node meanwhile")
+    if never_due := sum(fault.get("never_due", False) for fault in faults):
+        warnings.append(f"the run ended before the time of {counted(never_due, 'planned fault')}")
     return warnings + _describe_leaky_cuts(counters)
 
 

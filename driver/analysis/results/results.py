@@ -45,8 +45,8 @@ class RunFacts:
     ``FaultRecord.to_json``. ``stayed_down`` is ``Cluster.stayed_down``, and ``running`` are the nodes that ran after
     the last reads. ``lifted_rules`` are the user's rules that were taken out of force at ``ended_ns``, before the
     recovery was judged. It is None if all rules were left in force. ``connection_waits`` are those of the user's
-    programs. ``faults_not_due`` counts the planned faults that an early end left out. The work ended early for a signal
-    if it was ``interrupted``, and for a nearly full disk if it ran ``out_of_space``.
+    programs. The work ended early for a signal if it was ``interrupted``, and for a nearly full disk if it ran
+    ``out_of_space``.
     """
 
     began_ns: int | None = None
@@ -64,7 +64,6 @@ class RunFacts:
     faults: list[dict[str, Any]] = field(default_factory=list)
     lifted_rules: list[str] | None = None
     connection_waits: list[ConnectionWaitRow] = field(default_factory=list)
-    faults_not_due: int = 0
     out_of_space: bool = False
 
     def to_json(self) -> dict[str, Any]:

@@ -52,7 +52,7 @@ class FakeFaults:
     """Replaces ``FaultWorkers``."""
 
     def __init__(self, reach, cluster, planned):
-        self.list_due = lambda: [fault.to_json() for fault in planned]
+        self.records = planned
         self.begin = cluster.begin_clock
         self._reach = reach
 

@@ -7,6 +7,8 @@ import pytest
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.verdict import judge_run
 from raftmon.driver.run.cluster import disk_space
+from raftmon.driver.run.faults.schedule import PlannedFault
+from raftmon.driver.run.faults.worker import FaultRecord
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.promises.kept import unpacked
 
@@ -54,12 +56,15 @@ def test_postponed_messages_are_decoded_before_the_disk_is_nearly_full(tmp_path,
     assert want.called == is_wanted
 
 
+NEVER_DUE = FaultRecord(PlannedFault("halves", 60, 70), unavailable="the run ended before it", never_due=True)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("ending", "verdict", "words"),
     [
         ({"out_of_space": True}, "unknown", "its disk was nearly full"),
-        ({"faults_not_due": 3000}, "valid", "the run ended before the time of 3,000 planned faults"),
+        ({"faults": [NEVER_DUE.to_json()] * 3000}, "valid", "the run ended before"),
     ],
 )
 def test_the_results_say_what_an_early_end_left_out(tmp_path, ending, verdict, words):
@@ -69,4 +74,4 @@ def test_the_results_say_what_an_early_end_left_out(tmp_path, ending, verdict, w
     results = judge_run(folder, RunFacts.from_json(folder.results() | ending))
 
     assert results.valid == verdict
-    assert sum(words in sentence for sentence in [*results.reasons, *results.sentences]) == 1
+    assert sum(words in sentence for sentence in [*results.reasons, *results.sentences, *results.warnings]) == 1

@@ -52,7 +52,7 @@ def test_the_end_of_the_run_heals_what_is_still_going_on(tmp_path: Path):
         time.sleep(0.001)
     crew.end(30)
     assert target.log == ["pause n1", "resume n1"]
-    assert [row["name"] for row in crew.list_due()] == ["pause-n1"]
+    assert [record.to_json()["never_due"] for record in crew.records] == [False, True]
 
 
 def test_a_fault_has_no_thread_long_before_its_time(tmp_path: Path):
@@ -65,7 +65,7 @@ def test_a_fault_has_no_thread_long_before_its_time(tmp_path: Path):
 
     assert threading.active_count() < threads_before + 10
     crew.end(30)
-    assert len(crew.list_due()) == 1
+    assert sum(record.never_due for record in crew.records) == len(later)
 
 
 class Breaks:
