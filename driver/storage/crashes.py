@@ -15,7 +15,7 @@ from raftmon.setup.util.shell_commands import shorten_path
 
 KNOWN_CRASH = "known bug"
 """The topic of the note that names the bug behind a crash."""
-_EXITS_OF_STOPS = (None, 0, -SIGTERM, 128 + SIGTERM, -SIGKILL)
+EXITS_OF_STOPS = (None, 0, -SIGTERM, 128 + SIGTERM, -SIGKILL)
 
 
 def describe_crash(program: str, exit_code: int | None, last_word: str, log: Path) -> str:
@@ -33,7 +33,7 @@ def list_crashed_stops(log: RunLog) -> list[str]:
     """Return a warning for each way in which nodes crashed in their shutdown."""
     nodes: dict[str, set[str]] = defaultdict(set)
     for stop in log.select(NodeStopped):
-        if stop.exit_code not in _EXITS_OF_STOPS:
+        if stop.exit_code not in EXITS_OF_STOPS:
             nodes[f"ended with exit code {stop.exit_code} after SIGTERM: {stop.last_word}"].add(stop.node)
     return [f"{', '.join(sort_numerically(names))} {ending}" for ending, names in nodes.items()]
 

@@ -203,7 +203,7 @@ class NodeKilled(NodeHalted):
 class NodeStopped(NodeHalted):
     """The driver has ended a node with SIGTERM, or in order to start it with another server or other data.
 
-    ``exit_code`` is None if the node was down already. ``last_word`` is the line of its log that explains the end best.
+    ``exit_code`` is None if the node was down already. ``last_word`` is the line of its log that explains a crash.
     """
 
     exit_code: int | None = None

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.storage.crashes import describe_crash
+from raftmon.driver.storage.crashes import EXITS_OF_STOPS, describe_crash
 from raftmon.monitor.rules.node_signals import NodeAct
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess
@@ -124,7 +124,8 @@ class NodeLives:
     def to_stop_event(self, node: str) -> NodeStopped:
         """Return the event for a node whose process the driver has just ended."""
         process = self._processes[node]
-        return NodeStopped(node=node, exit_code=process.exit_codes[-1], last_word=process.last_word()[:_LONGEST_QUOTE])
+        error = "" if process.exit_codes[-1] in EXITS_OF_STOPS else process.last_word()  # events are shared, logs not
+        return NodeStopped(node=node, exit_code=process.exit_codes[-1], last_word=error[:_LONGEST_QUOTE])
 
     def resume(self, node: str) -> None:
         """Continue a node, whoever has paused it."""

@@ -83,6 +83,7 @@ def test_a_stop_that_ends_in_a_crash_has_a_warning(simulation, exit_code, is_cra
 
     expected = [f"n2 ended with exit code 1 after SIGTERM: {PANIC}"] if is_crash else []
     assert list_crashed_stops(cluster.folder.read_log()) == expected
+    assert (PANIC in cluster.folder.events.read_text()) == is_crash
 
 
 @pytest.mark.parametrize("is_named", [True, False])
