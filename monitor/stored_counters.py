@@ -36,7 +36,7 @@ class RuleCounts(TypedDict):
 
 
 class RuleWindowRow(TypedDict):
-    """A period in which a rule was active; see ``Engine.windows``."""
+    """A period in which a rule was active; see ``RuleEngine.windows``."""
 
     name: str
     rule: str
@@ -50,7 +50,7 @@ class RuleWindowRow(TypedDict):
 
 
 class RuleHitsRow(TypedDict):
-    """When a rule without a window acted; see ``Engine.list_hit_spans``."""
+    """When a rule without a window acted; see ``RuleEngine.list_hit_spans``."""
 
     name: str
     rule: str | None

@@ -46,7 +46,7 @@ _LONGEST_PROBE_S = 30.0
 
 
 @dataclass(frozen=True, slots=True)
-class Probe:
+class HostProbe:
     """One thing to try. Raftmon cannot run if an ``essential`` probe fails."""
 
     name: str
@@ -96,13 +96,13 @@ def _collect_from_child(run: Callable[[Callable[[ProbeResult], None]], object], 
     return results
 
 
-def ask(probe: Probe) -> ProbeResult:
+def ask(probe: HostProbe) -> ProbeResult:
     """Run a probe in a child process, which may change its namespaces."""
     answers = _collect_from_child(lambda send: send(_try(probe.do)), 1)
     return answers[0] if answers else ProbeResult(False, "it gave no answer in time")
 
 
-def ask_in_sandbox(probes: Sequence[Probe]) -> list[ProbeResult]:
+def ask_in_sandbox(probes: Sequence[HostProbe]) -> list[ProbeResult]:
     """Run probes one after another in a new sandbox. Results after its death or a timeout are missing."""
 
     def run(send: Callable[[ProbeResult], None]) -> None:
@@ -131,7 +131,7 @@ def _user_flag() -> int:
         sandbox_init.make_namespaces(CLONE_NEWNET)
         return "made"
 
-    return 0 if os.geteuid() == 0 and ask(Probe("", try_without_user_namespace)).works else CLONE_NEWUSER
+    return 0 if os.geteuid() == 0 and ask(HostProbe("", try_without_user_namespace)).works else CLONE_NEWUSER
 
 
 def _probe_user_namespace() -> str:
@@ -169,7 +169,7 @@ def _probe_private_mounts() -> str:
         return "/proc and /run are private, loopback is up"
 
     # This runs in a child, because only children are in the new pid namespace.
-    answer = ask(Probe("", mount))
+    answer = ask(HostProbe("", mount))
     if not answer.works:
         raise OSError(answer.errno, answer.words)
     return answer.words
@@ -365,24 +365,24 @@ def _probe_system_calls() -> str:
     return "memfd_create, pidfd_open and pidfd_send_signal work"
 
 
-OUTSIDE: tuple[Probe, ...] = (
-    Probe("user namespace", _probe_user_namespace),
-    Probe("network namespace", _make_namespace_probe(CLONE_NEWNET, "net")),
-    Probe("mount namespace", _make_namespace_probe(CLONE_NEWNS, "mnt")),
-    Probe("pid namespace", _make_namespace_probe(CLONE_NEWPID, "pid")),
-    Probe("private mounts", _probe_private_mounts),
-    Probe("system calls", _probe_system_calls, essential=False),
-    Probe("server binary", _probe_server, essential=False),
-    Probe("disk", _probe_disk, essential=False),
+OUTSIDE: tuple[HostProbe, ...] = (
+    HostProbe("user namespace", _probe_user_namespace),
+    HostProbe("network namespace", _make_namespace_probe(CLONE_NEWNET, "net")),
+    HostProbe("mount namespace", _make_namespace_probe(CLONE_NEWNS, "mnt")),
+    HostProbe("pid namespace", _make_namespace_probe(CLONE_NEWPID, "pid")),
+    HostProbe("private mounts", _probe_private_mounts),
+    HostProbe("system calls", _probe_system_calls, essential=False),
+    HostProbe("server binary", _probe_server, essential=False),
+    HostProbe("disk", _probe_disk, essential=False),
 )
-IN_SANDBOX: tuple[Probe, ...] = (
-    Probe("veth pairs", _probe_veth),
-    Probe("iptables", _probe_iptables),
-    Probe("raw sockets", _probe_raw_sockets),
-    Probe("NFQUEUE", _probe_queue),
-    Probe("presented TCP", _probe_tcp),
-    Probe("socket buffers", _probe_socket_buffers, essential=False),
-    Probe("kernel forwarding", _probe_forwarding, essential=False),
+IN_SANDBOX: tuple[HostProbe, ...] = (
+    HostProbe("veth pairs", _probe_veth),
+    HostProbe("iptables", _probe_iptables),
+    HostProbe("raw sockets", _probe_raw_sockets),
+    HostProbe("NFQUEUE", _probe_queue),
+    HostProbe("presented TCP", _probe_tcp),
+    HostProbe("socket buffers", _probe_socket_buffers, essential=False),
+    HostProbe("kernel forwarding", _probe_forwarding, essential=False),
 )
 
 
@@ -440,11 +440,11 @@ def advice(name: str, answer: ProbeResult, facts: Facts) -> str:
 
 
 def examine(
-    outside: Sequence[Probe] = OUTSIDE,
-    in_sandbox: Sequence[Probe] = IN_SANDBOX,
+    outside: Sequence[HostProbe] = OUTSIDE,
+    in_sandbox: Sequence[HostProbe] = IN_SANDBOX,
     facts: Facts | None = None,
-    asking: Callable[[Probe], ProbeResult] = ask,
-    asking_in_sandbox: Callable[[Sequence[Probe]], list[ProbeResult]] = ask_in_sandbox,
+    asking: Callable[[HostProbe], ProbeResult] = ask,
+    asking_in_sandbox: Callable[[Sequence[HostProbe]], list[ProbeResult]] = ask_in_sandbox,
 ) -> list[ProbeReport]:
     """Run the essential probes, then those in a sandbox if one is possible, then the optional ones.
 
@@ -468,7 +468,7 @@ def examine(
     return findings + [_make_report(probe, asking(probe), facts) for probe in optional]
 
 
-def _make_report(probe: Probe, answer: ProbeResult, facts: Facts) -> ProbeReport:
+def _make_report(probe: HostProbe, answer: ProbeResult, facts: Facts) -> ProbeReport:
     if answer.works:
         return ProbeReport(probe.name, "ok", answer.words)
     return ProbeReport(

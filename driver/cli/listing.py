@@ -25,7 +25,7 @@ from raftmon.monitor.message_rules.triggers import TRIGGERS
 from raftmon.monitor.raft.codecs.table import all_codecs, load_named_codec
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
 from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS
-from raftmon.monitor.rules.language.cursor import Word
+from raftmon.monitor.rules.language.cursor import RuleWord
 from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
 from raftmon.setup.plugins.registry import unknown
 
@@ -100,7 +100,7 @@ def _list_topologies() -> Iterator[str]:
     yield from format_entry("FILE.toml", "sites and links of your own")
 
 
-def _list_rule_words(on_packets: Sequence[Word[object]], on_messages: Sequence[Word[object]]) -> _Listing:
+def _list_rule_words(on_packets: Sequence[RuleWord[object]], on_messages: Sequence[RuleWord[object]]) -> _Listing:
     """Return two functions for the keywords of rules: one lists their names, and the other their lines of help."""
 
     def lines() -> Iterator[str]:

@@ -26,7 +26,7 @@ from raftmon.driver.analysis.results.results import FinalReads
 from raftmon.driver.checkers.stores_agree import differing_keys
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import LAST_READS, Outcome
-from raftmon.driver.run.clients.worker import Session
+from raftmon.driver.run.clients.worker import ClientSession
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.settling import await_settled
 from raftmon.driver.run.progress import progress_line
@@ -140,7 +140,9 @@ def _make_readers(
         if node.name in lagging:
             connect = functools.partial(_refuse_stale_node, node.name)
         where = {"node": node.name, "host": "driver"}
-        session = Session(connect, workload, events, FIRST_PROCESS + number, step=len(topology.nodes), where=where)
+        session = ClientSession(
+            connect, workload, events, FIRST_PROCESS + number, step=len(topology.nodes), where=where
+        )
         readers.append(_NodeReader(node.name, session))
     return readers
 
@@ -196,7 +198,7 @@ class _NodeReader:
     """
 
     node: str
-    session: Session
+    session: ClientSession
     answered: set[int] = field(default_factory=set)
     calls_made: int = 0
     error: str = ""

@@ -10,7 +10,7 @@ from functools import partial
 
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.histories.operation import Outcome
-from raftmon.driver.run.clients.worker import CallResult, Session
+from raftmon.driver.run.clients.worker import CallResult, ClientSession
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.faults.base import Background
 from raftmon.driver.workloads.base import Call
@@ -50,16 +50,16 @@ class Writers:
         self._timeout_s = timeout_s
         self._events = EventWriter(cluster.folder.history, _FIRST_PROCESS)
         self._numbers = itertools.count(1)
-        self._sessions: list[Session] = []
-        self._readers: dict[tuple[str, float], Session] = {}  # by node and timeout
+        self._sessions: list[ClientSession] = []
+        self._readers: dict[tuple[str, float], ClientSession] = {}  # by node and timeout
         self._threads: list[Background] = []
 
-    def _connect(self, node: str, timeout_s: float) -> Session:
+    def _connect(self, node: str, timeout_s: float) -> ClientSession:
         topology = self._cluster.topology
         host = topology.host(node)
         connect = partial(compatible_call, self._cluster.adapter.connect, host, timeout_s, topology=topology)
         process = _FIRST_PROCESS + len(self._sessions) * _PROCESSES_PER_SESSION
-        session = Session(connect, RegisterWorkload(), self._events, process, 1, {"node": node, "host": "driver"})
+        session = ClientSession(connect, RegisterWorkload(), self._events, process, 1, {"node": node, "host": "driver"})
         self._sessions.append(session)
         return session
 

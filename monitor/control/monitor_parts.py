@@ -12,7 +12,7 @@ from raftmon.monitor.queue.kernel_path import ClientLinks
 from raftmon.monitor.queue.loop import QueueLoop
 from raftmon.monitor.raft.message import RaftMessage
 from raftmon.monitor.recorder.leader_board import LeaderView
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.setup.topology import Link
 
@@ -23,7 +23,7 @@ class MonitorParts(Protocol):
     names: list[str]
     loop: QueueLoop
     handler: PacketHandler
-    engine: Engine
+    engine: RuleEngine
     messages: MessageRules
     delivery: Delivery
     nodes: NodeSignals

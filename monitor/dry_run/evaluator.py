@@ -30,7 +30,7 @@ from raftmon.monitor.rules.actions.kinds import (
     RewriteMessage,
 )
 from raftmon.monitor.rules.conditions import ALWAYS, Always
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_rule, with_items, write_action
 from raftmon.monitor.rules.node_signals import NodeSignals
@@ -194,7 +194,7 @@ class DryRun:
         self.stages: set[str] = set()
         self._zero_ns = zero_ns
         self._stage = _DryStage(codec)
-        self._engine = Engine(links, seed, 0, strict=strict, message_stage=self._stage, nodes=self._stage.nodes)
+        self._engine = RuleEngine(links, seed, 0, strict=strict, message_stage=self._stage, nodes=self._stage.nodes)
         self._engine.clock.zero_ns = zero_ns
         self._scripts: Scripts | None = None
         self._waiting: dict[str, Rule] = {}  # rules of fired triggers, and rules that need a leader

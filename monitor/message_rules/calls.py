@@ -22,7 +22,7 @@ from raftmon.monitor.message_rules.splicing import SplicingRules
 from raftmon.monitor.packets.view import ACK, SYN, Connection, PacketView
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
-from raftmon.monitor.raft.treatment import Effect
+from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.monitor.rules.actions.decision import ActionEffect
 from raftmon.monitor.rules.actions.kinds import RewriteMessage
 from raftmon.monitor.splice.splicer import Splicer
@@ -171,7 +171,7 @@ class CallRules(SplicingRules):
     def note_lost(self, direction: CallDirection, messages: list[RaftMessage]) -> None:
         """Record that messages are lost because their call has failed."""
         for head in self._read_heads(messages, direction.bytes_to_end, direction.earlier_messages):
-            self._note_step(Effect.DROP, head)
+            self._note_step(RuleEffect.DROP, head)
 
     def note_unwanted(self, lane: Iterable[WaitingPiece]) -> None:
         """Record that the waiting messages of a call are lost, because it has failed or its caller has given up."""
@@ -198,15 +198,15 @@ class CallRules(SplicingRules):
 
     def delay(self, message: KeptMessage, due_ns: int) -> None:
         """See ``Transport``."""
-        self._block(Effect.DELAY, message)
+        self._block(RuleEffect.DELAY, message)
         heapq.heappush(self._delayed, (due_ns, next(self._order), message))
 
     def hold(self, bound: BoundRule, message: KeptMessage) -> None:
         """See ``Transport``."""
-        self._block(Effect.HOLD, message)
+        self._block(RuleEffect.HOLD, message)
         bound.held.append(message)
 
-    def _block(self, effect: Effect, message: KeptMessage) -> None:
+    def _block(self, effect: RuleEffect, message: KeptMessage) -> None:
         self._share_fate(effect, message.head)
         message.item.blocked = True
         message.item.heads = [message.head]
@@ -216,7 +216,7 @@ class CallRules(SplicingRules):
         if not self._is_one_way:
             self.pass_instead(bound, message, NO_COPIES)
             return
-        self._share_fate(Effect.DUPLICATE, message.head)
+        self._share_fate(RuleEffect.DUPLICATE, message.head)
         for due_ns in times_ns:
             heapq.heappush(self._delayed, (due_ns, next(self._order), message))
 
@@ -228,7 +228,7 @@ class CallRules(SplicingRules):
 
     def drop(self, bound: BoundRule, message: KeptMessage) -> None:
         """Lose the message, and let its call fail if somebody may wait for it."""
-        self._share_fate(Effect.DROP, message.head)
+        self._share_fate(RuleEffect.DROP, message.head)
         self._lose_call(message.item)
 
     def _lose_call(self, waiting: WaitingPiece) -> None:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
-from raftmon.monitor.raft.treatment import Effect, Step, Treatment
+from raftmon.monitor.raft.treatment import RuleEffect, Treatment, TreatmentStep
 
 _MAX_OPEN = 256  # per kind; a message that was removed permanently never completes
 _MAX_CHANGES_SHOWN = 8
@@ -75,7 +75,7 @@ def _locate(data: bytes) -> tuple[_Place, _Place]:
 @dataclass(slots=True)
 class _Edit:
     packet: int
-    step: Step
+    step: TreatmentStep
     left: int  # the number of such messages up to the edited one
     held_before: tuple[int, ...]  # the held packets that this one continues
 
@@ -122,14 +122,14 @@ class EditLog:
                 self._held.update(dict.fromkeys(_locate(data), (*held_before, packet)))
                 while len(self._held) > 2 * _MAX_OPEN:
                     del self._held[next(iter(self._held))]
-            elif step.effect is Effect.HOLD_PACKET:
+            elif step.effect is RuleEffect.HOLD_PACKET:
                 self._gathered.extend((*held_before, packet))
 
         if not packet_steps and not treatment.user_comment:
             return None
         return Treatment(tuple(packet_steps), treatment.user_comment)
 
-    def take_steps(self, message: RaftMessage) -> list[Step]:
+    def take_steps(self, message: RaftMessage) -> list[TreatmentStep]:
         """Return the stored steps that probably refer to a message."""
         same_kind = self.open.get(message.kind)
         if not same_kind:

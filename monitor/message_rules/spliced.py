@@ -33,7 +33,7 @@ from raftmon.monitor.packets.view import ACK, SYN, Connection, PacketView
 from raftmon.monitor.raft.codecs.base import Codec
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.message import MessageHead, RaftMessage
-from raftmon.monitor.raft.treatment import Effect
+from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.monitor.rules.actions.decision import ActionEffect, Decision
 from raftmon.monitor.rules.actions.kinds import Accept, Forge, RewriteMessage
 from raftmon.monitor.rules.node_signals import NodeSignals
@@ -314,7 +314,7 @@ class SplicedRules(SplicingRules):
     def delay(self, message: KeptMessage, due_ns: int) -> UnitFate:
         """Take a unit out of its stream until ``due_ns``. If the protocol needs its order, later units wait too."""
         direction, unit = message.item
-        self._share_fate(Effect.DELAY, message.head)
+        self._share_fate(RuleEffect.DELAY, message.head)
         if self.codec.in_order:
             self._inserter.enqueue(direction, QueuedUnit(unit, due_ns, heads=[message.head]))
             return _QUEUED
@@ -323,7 +323,7 @@ class SplicedRules(SplicingRules):
 
     def hold(self, bound: BoundRule, message: KeptMessage) -> UnitFate:
         """Take a message out of its stream until its release. If the protocol needs its order, later ones wait too."""
-        self._share_fate(Effect.HOLD, message.head)
+        self._share_fate(RuleEffect.HOLD, message.head)
         bound.held.append(message)
         if not self.codec.in_order:
             return UnitFate(lost=True)
@@ -337,7 +337,7 @@ class SplicedRules(SplicingRules):
     def duplicate(self, bound: BoundRule, message: KeptMessage, times_ns: Sequence[int]) -> UnitFate:
         """Let a unit pass. Copies without a gap follow it directly."""
         direction, unit = message.item
-        heads = [message.head, *self._note_others(Effect.DUPLICATE, message.head)]
+        heads = [message.head, *self._note_others(RuleEffect.DUPLICATE, message.head)]
         if max(times_ns) <= self._packet.departure_ns:
             if not direction.queue:  # else they wait with the unit, and are reported when they leave
                 for head, time_ns in itertools.product(heads, times_ns):
@@ -351,7 +351,7 @@ class SplicedRules(SplicingRules):
         """Remove a unit. If the protocol's receiver must get something, send the codec's replacement instead."""
         _, unit = message.item
         if self.codec.instead_of is None:
-            self._share_fate(Effect.DROP, message.head)
+            self._share_fate(RuleEffect.DROP, message.head)
             return UnitFate(lost=True)
         try:
             instead = self.codec.instead_of(unit)
@@ -359,7 +359,7 @@ class SplicedRules(SplicingRules):
             instead = None
 
         if instead is not None:
-            self._share_fate(Effect.DROP, message.head)
+            self._share_fate(RuleEffect.DROP, message.head)
             self._heads = []  # the replacement has none of them
             return UnitFate(lost=True, instead=instead)
         if message.head.reject:  # it is already the refusal that would replace it

@@ -32,7 +32,7 @@ _CHECKSUM_OFFSET = {_TCP: 16, _UDP: 6}
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class LinkRoute:
     """A directed link, with its source and destination address at each stage: 8 bytes for IPv4, 32 for IPv6."""
 
     link_id: int
@@ -129,7 +129,7 @@ def _update_transport_checksum(packet: bytearray, is_ipv4: bool, old_sum: int, n
 class AddressBook:
     """Finds the route of a packet by its address pair, or by its ports if hosts share an address.
 
-    ``by_pair`` maps source and destination as in the header (8 or 32 bytes) to a Route. ``to_itself`` is for nodes that
+    ``by_pair`` maps source and destination as in the header (8 or 32 bytes) to a route. ``to_itself`` is for nodes that
     dial their own presented address. It maps the address pair of such a packet to the pair for its delivery.
 
     If hosts share an address, only the dialled port identifies a host. ``undecided`` returns a connection whose other
@@ -138,9 +138,9 @@ class AddressBook:
 
     def __init__(self, config: MonitorConfig) -> None:
         self.links = config.links()
-        self.by_pair: dict[bytes, Route] = {}  # by source and target address on arrival
+        self.by_pair: dict[bytes, LinkRoute] = {}  # by source and target address on arrival
         # The routes of hosts that share an address: address pair -> (source name, target name) -> route.
-        self._shared: dict[bytes, dict[tuple[str | None, str | None], Route]] = {}
+        self._shared: dict[bytes, dict[tuple[str | None, str | None], LinkRoute]] = {}
         self._ports = {host.port: host.name for host in config.hosts if host.port is not None}
         self._dialled: dict[tuple[int, int], tuple[int | None, str | None]] = {}  # ports -> first sequence number, host
         addresses = [host.address for host in config.hosts]
@@ -160,7 +160,7 @@ class AddressBook:
             target = hosts[link.target]
             if source.address in shared and target.address in shared:
                 pair = _pack(source.address, target.address)
-                self._shared.setdefault(pair, {})[link.source, link.target] = Route(link_id, link, pair, pair, pair)
+                self._shared.setdefault(pair, {})[link.source, link.target] = LinkRoute(link_id, link, pair, pair, pair)
                 continue
             self._add_route(link_id, link, source.address, source.presented, target.address, target.presented)
             if source.address6 and target.address6:
@@ -183,12 +183,12 @@ class AddressBook:
             arrival = _pack(source, target_presented)
             delivery = _pack(source_presented, target)
 
-        self.by_pair[arrival] = Route(link_id, link, arrival, delivery, recorded=real)
+        self.by_pair[arrival] = LinkRoute(link_id, link, arrival, delivery, recorded=real)
         if arrival != delivery:
             ip_version = 4 if len(real) == IPV4_PAIR_BYTES else 6
             self._recorded[link_id, ip_version] = real
 
-    def find(self, data: bytes, pair: bytes) -> Route | None:
+    def find(self, data: bytes, pair: bytes) -> LinkRoute | None:
         """Return the route of the packet ``data`` with the addresses ``pair``, or None if it belongs to no link."""
         route = self.by_pair.get(pair)
         if route is not None or pair not in self._shared:

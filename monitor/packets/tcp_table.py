@@ -32,7 +32,7 @@ Item = tuple[bytes | None, int]
 """``(bytes, mark)`` in stream order, or ``(None, size)`` if ``size`` bytes are missing."""
 
 
-class Budget:
+class ByteBudget:
     """A limit in bytes that many buffers share."""
 
     __slots__ = ("limit", "used")
@@ -103,10 +103,10 @@ class HalfStream:
         "strays",
     )
 
-    def __init__(self, limit: int = 4 << 20, budget: Budget | None = None) -> None:
+    def __init__(self, limit: int = 4 << 20, budget: ByteBudget | None = None) -> None:
         self.next_seq: int | None = None  # of the next byte to deliver
         self.limit = limit
-        self.budget = budget or Budget(limit)
+        self.budget = budget or ByteBudget(limit)
         # Sorted by offset: (sequence number, payload, mark).
         self.pending: list[tuple[int, bytes, int]] = []
         self.pending_bytes = 0
@@ -299,7 +299,7 @@ class Flow(NamedTuple):
 class _Half(HalfStream):
     __slots__ = ("closed", "consumer", "first_seq", "peer")
 
-    def __init__(self, budget: Budget) -> None:
+    def __init__(self, budget: ByteBudget) -> None:
         super().__init__(budget=budget)
         self.peer: _Half = self
         self.consumer: Consumer
@@ -367,7 +367,7 @@ class StreamTable:
         self._closed: dict[bytes, _Half] = {}  # complete connections, in the order in which they ended
         self.forgotten = 0
         self._max_halves = 2 * max_connections
-        self.budget = Budget(max_bytes)
+        self.budget = ByteBudget(max_bytes)
         self.segments = 0
         self.other_packets = 0
         self.hole_bytes = 0

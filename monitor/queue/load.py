@@ -19,7 +19,7 @@ from raftmon.monitor.fidelity import Histogram, StarvedPeriods
 from raftmon.monitor.raft.filters.fields import MESSAGE_FIELDS
 from raftmon.monitor.rules.conditions import PayloadMatches, leaves
 from raftmon.monitor.rules.conditions.messages import fields_read
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.rule import Rule
 from raftmon.monitor.stored_counters import Bottleneck, CostlyRule, LoadCounts, RuleWork
 from raftmon.setup.topology import Link
@@ -108,7 +108,7 @@ class LoadMeter:
 
     def __init__(
         self,
-        engine: Engine,
+        engine: RuleEngine,
         enqueue: Callable[[bytes], None],
         clock_ns: Callable[[], int] = time.monotonic_ns,
         read_times: Callable[[], ThreadTimes] = read_thread_times,

@@ -4,7 +4,7 @@ A sender leaves it to the network card to cut up to 64 KiB into packets, and to 
 kernel does both for an ordinary queue, so that the monitor and the receiver get up to 45 packets instead of one.
 
 A verdict cannot replace the content of such a segment, because it would lose that state. So the kernel translates
-its addresses after the verdict. Where that is forbidden, as in a user namespace, a ``SegmentSender`` sends it anew.
+its addresses after the verdict. Where that is forbidden, as in a user namespace, a ``LoopbackSender`` sends it anew.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import struct
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 
-from raftmon.monitor.packets.addresses import Route
+from raftmon.monitor.packets.addresses import LinkRoute
 from raftmon.monitor.packets.headers import IPV4_HEADER_BYTES, IPV4_PAIR_BYTES, is_ipv4_fragment
 from raftmon.monitor.packets.view import FIN, PSH, TCP, completed
 from raftmon.monitor.queue.kernel_path import find_networks, find_passable_routes
@@ -38,7 +38,7 @@ _TCP_CHECKSUM_OFFSET = 16
 _FIELDS = struct.Struct("!12xQ12xB3xH")  # both addresses, the size of the TCP header, its checksum
 
 
-class SegmentSender:
+class LoopbackSender:
     """Lets whole segments arrive on the router's loopback (packet(7)), from where it forwards them. Raises OSError."""
 
     def __init__(self, mtu: int) -> None:
@@ -89,18 +89,18 @@ class SegmentPath:
     ``queue_num`` is that of the ordinary queue. Raises OSError where the kernel cannot do it.
     """
 
-    def __init__(self, routes: Mapping[bytes, Route], mtu: int, queue_num: int) -> None:
+    def __init__(self, routes: Mapping[bytes, LinkRoute], mtu: int, queue_num: int) -> None:
         translated = [route for route in find_passable_routes(routes) if route.moves]
         unchanged = [route for route in routes.values() if len(route.arrival) == IPV4_PAIR_BYTES and not route.moves]
         self.possible = frozenset(route.arrival for route in (*translated, *unchanged))
         self.links: frozenset[bytes] = frozenset()
-        self.sender: SegmentSender | None = None
+        self.sender: LoopbackSender | None = None
 
         with contextlib.ExitStack() as opened:
             try:
                 self._table = SegmentLinks(find_networks(translated[0]) if translated else None)
             except OSError:
-                self.sender = opened.enter_context(contextlib.closing(SegmentSender(mtu)))
+                self.sender = opened.enter_context(contextlib.closing(LoopbackSender(mtu)))
                 self._table = SegmentLinks(None)
             opened.callback(self._table.close)
             if content_can_be_replaced() or has_room_for_bursts():  # root's verdicts go by id

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from raftmon.monitor.packets.link_layer import CapturedPacket
-from raftmon.monitor.packets.tcp_table import Budget, Consumer, Flow, StreamTable
+from raftmon.monitor.packets.tcp_table import ByteBudget, Consumer, Flow, StreamTable
 from raftmon.monitor.packets.tls_share import begins_tls_record
 from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, PairTaps, TapCounters, guess
 from raftmon.monitor.raft.codecs.own_entries import OwnEntries
@@ -109,7 +109,7 @@ class Decoder:
         # Codecs keep the directory, which must not keep the decoder alive.
         weak_self = weakref.ref(self)
         self.directory = Directory(names, lambda: decoder.now_ns if (decoder := weak_self()) is not None else 0)
-        self.buffers = Budget(max_bytes)
+        self.buffers = ByteBudget(max_bytes)
         self.taps = TapCounters()  # bytes that the codecs did not decode, by reason
         self.left_out = TapCounters()  # bytes of connections to other ports
         self.now_ns = 0

@@ -40,7 +40,7 @@ UNCHANGED = "accept"
 """The monitor's line for a user's verdict that lets the packet pass as it is."""
 
 
-class Effect(StrEnum):
+class RuleEffect(StrEnum):
     """What was done to a message, or to its packet. The column ``action`` has the first of them that applies."""
 
     DROP = "drop"
@@ -68,15 +68,17 @@ class Fate(StrEnum):
     UNKNOWN = "unknown"
 
 
-REMOVALS = frozenset({Effect.DROP, Effect.HOLD, Effect.DELAY})
+REMOVALS = frozenset({RuleEffect.DROP, RuleEffect.HOLD, RuleEffect.DELAY})
 """These take a message out of its stream. The monitor delivers a held or delayed one itself."""
 
-MESSAGE_EFFECTS = frozenset({*REMOVALS, Effect.REWRITE, Effect.DUPLICATE, Effect.FORGE, Effect.REPLAY, Effect.WAIT})
+MESSAGE_EFFECTS = frozenset(
+    {*REMOVALS, RuleEffect.REWRITE, RuleEffect.DUPLICATE, RuleEffect.FORGE, RuleEffect.REPLAY, RuleEffect.WAIT}
+)
 """The effects of message rules. All others are those on a whole packet."""
 
-_INSERTIONS = frozenset({Effect.REWRITE, Effect.DUPLICATE, Effect.FORGE, Effect.REPLAY})
+_INSERTIONS = frozenset({RuleEffect.REWRITE, RuleEffect.DUPLICATE, RuleEffect.FORGE, RuleEffect.REPLAY})
 _MAX_STEPS_CHARS = 48 << 10  # a comment has 64 KiB, and may get reports of deliveries too
-_RANK = {effect: rank for rank, effect in enumerate(Effect)}
+_RANK = {effect: rank for rank, effect in enumerate(RuleEffect)}
 _POSITION = r"(?P<source_port>\d{1,5})>(?P<target_port>\d{1,5}):(?P<seq>\d{1,10})(?:\+(?P<number>\d{1,9}))?"
 _FORGED = (
     r"forged (?P<kind>\w+) (?P<source>\S{1,99})->(?P<target>\S{1,99}) term (?P<term>\d{1,20})"
@@ -89,15 +91,15 @@ _EDIT = re.compile(
     rf"(?: at {_POSITION})?"
 )
 _PACKET_STEPS = {
-    Effect.DROP_PACKET: re.compile(r"drop|reject|loss|loss burst|rate: queue full"),
+    RuleEffect.DROP_PACKET: re.compile(r"drop|reject|loss|loss burst|rate: queue full"),
     # Older recordings do not say what a "user verdict" did, so it may have changed anything.
-    Effect.REWRITE_PACKET: re.compile(r"rewrite \d+ B to \d+ B|corrupt \d+ bits?|user verdict"),
-    Effect.INJECT_PACKET: re.compile(r"inject \d+ B"),
-    Effect.DUPLICATE_PACKET: re.compile(r"duplicate x\d+"),
+    RuleEffect.REWRITE_PACKET: re.compile(r"rewrite \d+ B to \d+ B|corrupt \d+ bits?|user verdict"),
+    RuleEffect.INJECT_PACKET: re.compile(r"inject \d+ B"),
+    RuleEffect.DUPLICATE_PACKET: re.compile(r"duplicate x\d+"),
     # Older recordings have "a message's header goes on" for both reasons.
-    Effect.HOLD_PACKET: re.compile(rf"held: a message(?:'s header)? goes on in the next segment|{HELD_HEADER}"),
+    RuleEffect.HOLD_PACKET: re.compile(rf"held: a message(?:'s header)? goes on in the next segment|{HELD_HEADER}"),
     # See ``describe_delay``. Older recordings have "reorder, held 10 ms".
-    Effect.DELAY_PACKET: re.compile(
+    RuleEffect.DELAY_PACKET: re.compile(
         rf"(?:delay|[\w-]+: held|held) (?P<ms>\d+(?:\.\d+)?(?:e\+\d+)?) ms|reorder|{WAITS_ITS_TURN}"
     ),
 }
@@ -136,7 +138,7 @@ class DeliveryReport(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class TreatmentStep:
     """One thing that the monitor did. ``text`` is for display.
 
     The step of a message rule has its message's ``position``, ``kind``, ``term`` and ``index`` (None: not in its
@@ -147,7 +149,7 @@ class Step:
     ``awaits_header`` is whether it held the packet only until a header was complete.
     """
 
-    effect: Effect
+    effect: RuleEffect
     text: str
     kind: str = ""
     term: int | None = None
@@ -164,11 +166,11 @@ class Step:
 class Treatment:
     """What the monitor did to a packet or a message. ``user_comment`` is for display, and decides nothing."""
 
-    steps: tuple[Step, ...] = ()
+    steps: tuple[TreatmentStep, ...] = ()
     user_comment: str = ""
     reports: tuple[DeliveryReport, ...] = ()
 
-    def has(self, effect: Effect) -> bool:
+    def has(self, effect: RuleEffect) -> bool:
         """Whether one of the steps has this effect."""
         return any(step.effect is effect for step in self.steps)
 
@@ -178,7 +180,7 @@ class Treatment:
         return any(step.splices or step.effect in _INSERTIONS or step.text == BEHIND_GAP for step in self.steps)
 
     @property
-    def action(self) -> Effect | None:
+    def action(self) -> RuleEffect | None:
         """The effect that matters most, or None if nothing was done."""
         return min((step.effect for step in self.steps), key=_RANK.__getitem__, default=None)
 
@@ -240,17 +242,21 @@ def _parse_report(match: re.Match[str]) -> DeliveryReport:
     return DeliveryReport(message, match["outcome"] == "delivered", int(match["us"]) * 1000)
 
 
-def _parse_step(part: str) -> Step:
+def _parse_step(part: str) -> TreatmentStep:
     words = _EXPORTED_MESSAGES.sub("", part)
     if edit := _EDIT.fullmatch(words):
         term = None if edit["term"] == "?" else int(edit["term"])
         index = None if edit["index"] == "?" else int(edit["index"])
         ordinal = int(edit["ordinal"] or 1)
         position = _parse_position(edit)
-        return Step(Effect(edit["effect"]), edit["text"], edit["kind"], term, index, ordinal, position=position)
+        return TreatmentStep(
+            RuleEffect(edit["effect"]), edit["text"], edit["kind"], term, index, ordinal, position=position
+        )
 
     for effect, pattern in _PACKET_STEPS.items():
         if step := pattern.fullmatch(words):
             delay_ms = float(step.groupdict().get("ms") or 0)
-            return Step(effect, part, delay_ms=delay_ms, rejects=words == "reject", awaits_header=words == HELD_HEADER)
-    return Step(Effect.OTHER, part, splices=words == "spliced")
+            return TreatmentStep(
+                effect, part, delay_ms=delay_ms, rejects=words == "reject", awaits_header=words == HELD_HEADER
+            )
+    return TreatmentStep(RuleEffect.OTHER, part, splices=words == "spliced")

@@ -10,7 +10,7 @@ from collections import deque
 
 from raftmon.monitor.packets.view import completed
 from raftmon.monitor.recorder import pipe
-from raftmon.monitor.recorder.pipe import NOBODY, Batch, Fed, RecordedPacket
+from raftmon.monitor.recorder.pipe import NOBODY, FrameBatch, Fed, RecordedPacket
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport int64_t, uint8_t, uint16_t, uint32_t, uint64_t
@@ -226,7 +226,7 @@ cdef class Copies:
     def take(self):
         if not self._packets:
             return None
-        batch = Batch(take_bytes(&self._kept), self._packets, self._size, self._counts, self.last_ns)
+        batch = FrameBatch(take_bytes(&self._kept), self._packets, self._size, self._counts, self.last_ns)
         self._counts = {}
         self._packets = self._size = 0
         return batch

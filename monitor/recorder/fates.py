@@ -18,7 +18,7 @@ from raftmon.monitor.packets.view import ACK, RST, SYN
 from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import RaftMessage, StreamPosition
-from raftmon.monitor.raft.treatment import REMOVALS, Effect, Fate, ForgedMessage, Step, Treatment
+from raftmon.monitor.raft.treatment import REMOVALS, Fate, ForgedMessage, RuleEffect, Treatment, TreatmentStep
 from raftmon.monitor.recorder.followed_stream import FollowedStream, LoggedMessage
 
 _MAX_STREAMS = 8192
@@ -29,8 +29,8 @@ _QUIET_NS = 2_000_000_000
 _DEAD_NS = 300_000_000_000  # TCP retransmits at least every two minutes
 _PLAIN_IPV4 = b"\x45"
 _PLAIN_IPV4_KEY = slice(12, 24)
-_HARMLESS = frozenset({Effect.DELAY_PACKET, Effect.DUPLICATE_PACKET})
-_POSTPONING = frozenset({Effect.HOLD, Effect.DELAY, Effect.WAIT})
+_HARMLESS = frozenset({RuleEffect.DELAY_PACKET, RuleEffect.DUPLICATE_PACKET})
+_POSTPONING = frozenset({RuleEffect.HOLD, RuleEffect.DELAY, RuleEffect.WAIT})
 
 
 class FateLog:
@@ -56,7 +56,7 @@ class FateLog:
     ) -> list[tuple[RaftMessage, LoggedMessage]]:
         """Decode a packet, and store and return the messages that it completes. ``recorded`` is its comment."""
         of_packet = self._older_edits.note(number, recorded, data)
-        if recorded.has(Effect.HOLD_PACKET):
+        if recorded.has(RuleEffect.HOLD_PACKET):
             delivered = True  # the packet is sent with a later segment
         if recorded.may_lengthen_stream:
             self._decoder.streams.mark_edited(data)
@@ -160,7 +160,7 @@ class FateLog:
             self._segment_ends.popitem(last=False)
         stream.is_spliced |= any(step.kind or step.splices for step in recorded.steps)
 
-        if not recorded.has(Effect.DROP_PACKET):
+        if not recorded.has(RuleEffect.DROP_PACKET):
             stream.fill_gaps(start, end)
             return
         next_seq = self._decoder.streams.find_next_seq(segment.key)
@@ -202,7 +202,7 @@ class FateLog:
             self._add_step(stream, row, step)
         return row
 
-    def _assign_steps(self, stream: FollowedStream, segment: Segment, steps: Sequence[Step]) -> None:
+    def _assign_steps(self, stream: FollowedStream, segment: Segment, steps: Sequence[TreatmentStep]) -> None:
         """Add the steps of a packet, and the earlier ones of its connection, to the messages that are complete."""
         source_port = int.from_bytes(segment.key[-4:-2], "big")
         for step in steps:
@@ -225,7 +225,7 @@ class FateLog:
                     self._add_step(stream, row, step)
                     break
 
-    def _add_step(self, stream: FollowedStream, row: LoggedMessage, step: Step) -> None:
+    def _add_step(self, stream: FollowedStream, row: LoggedMessage, step: TreatmentStep) -> None:
         """Add what a message rule did. Such steps stand before those on the packet."""
         treatment = row.treatment or Treatment()
         steps = sorted((*treatment.steps, step), key=lambda other: not other.kind)
@@ -234,16 +234,16 @@ class FateLog:
         if step.effect in REMOVALS:
             row.delivered = False
 
-        if step.effect is Effect.DROP:
+        if step.effect is RuleEffect.DROP:
             row.is_removed = True
             self._set_fate(row, Fate.LOST)
             return
         if step.effect in _POSTPONING:
             row.is_removed = row.awaits_delivery = True
             self._set_fate(row, Fate.UNKNOWN)
-        elif step.effect is Effect.REWRITE:
+        elif step.effect is RuleEffect.REWRITE:
             stream.is_shifted = True
-            row.awaits_delivery = not treatment.has(Effect.REPLAY)  # if the stream cannot carry its new form
+            row.awaits_delivery = not treatment.has(RuleEffect.REPLAY)  # if the stream cannot carry its new form
 
         if step.position is not None:
             self._awaited[step.position] = row
@@ -280,8 +280,8 @@ def _can_leave(stream: FollowedStream, now_ns: int) -> bool:
 def _mark_dropped(row: LoggedMessage, drop: Treatment) -> None:
     """Show the drop of any of a message's segments at the message."""
     own = row.treatment or Treatment()
-    if not own.has(Effect.DROP_PACKET):
-        steps = tuple(step for step in drop.steps if step.effect is Effect.DROP_PACKET)
+    if not own.has(RuleEffect.DROP_PACKET):
+        steps = tuple(step for step in drop.steps if step.effect is RuleEffect.DROP_PACKET)
         row.treatment = Treatment(own.steps + steps, own.user_comment or drop.user_comment)
     if row.delivered is not None:
         row.delivered = False

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from operator import attrgetter
 
-from raftmon.monitor.raft.treatment import Fate, Step, Treatment
+from raftmon.monitor.raft.treatment import Fate, Treatment, TreatmentStep
 from raftmon.monitor.splice.segments import distance
 
 _MAX_MESSAGES = 50_000  # more than a window of TCP holds
@@ -35,7 +35,7 @@ class LoggedMessage:
     is_removed: bool = False  # from its stream, so that acknowledgements say nothing about it
     awaits_delivery: bool = False  # by the monitor
 
-    def agrees_with(self, step: Step) -> bool:
+    def agrees_with(self, step: TreatmentStep) -> bool:
         """Whether a step describes this message. If not, the decoder has skipped the step's own message."""
         if step.index is None:
             return step.kind == self.kind and not self.has_entries
@@ -49,7 +49,9 @@ class FollowedStream:
         self.reverse = self
         self.messages: list[LoggedMessage] = []  # in the order of the stream
         self.stopped: deque[LoggedMessage] = deque(maxlen=_MAX_MESSAGES)  # these wait for an acknowledgement
-        self.early_steps: deque[tuple[int, Step]] = deque(maxlen=_MAX_EARLY_STEPS)  # on incomplete messages, by offset
+        self.early_steps: deque[tuple[int, TreatmentStep]] = deque(
+            maxlen=_MAX_EARLY_STEPS
+        )  # on incomplete messages, by offset
         self.undecoded_end: int | None = None  # of the last message that has no row, because the stream was joined
         self.last_drop: tuple[int, Treatment] = (-1, Treatment())  # the packet's number and treatment
         self.last_packet_ns = self.last_action_ns = 0

@@ -28,7 +28,7 @@ from raftmon.monitor.raft.database.store import MessageStore
 from raftmon.monitor.raft.database.unsent import continuous, unsent
 from raftmon.monitor.raft.decoder import Decoder
 from raftmon.monitor.raft.message import Channel, RaftMessage
-from raftmon.monitor.raft.treatment import Effect, Treatment, parse_treatment
+from raftmon.monitor.raft.treatment import RuleEffect, Treatment, parse_treatment
 from raftmon.monitor.recorder.fates import FateLog
 from raftmon.monitor.recorder.followed_stream import LoggedMessage
 from raftmon.monitor.recorder.run_notes import RunNotes
@@ -75,7 +75,7 @@ def _parse_plain_delay(comment: str) -> Treatment | None:
     """Return a packet's treatment if it was only delayed, so that no fate has to be worked out. Else return None."""
     treatment = parse_treatment(comment)
     effects = {step.effect for step in treatment.steps}
-    return treatment if effects == {Effect.DELAY_PACKET} and not treatment.reports else None
+    return treatment if effects == {RuleEffect.DELAY_PACKET} and not treatment.reports else None
 
 
 class MessageRecord:

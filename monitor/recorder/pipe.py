@@ -1,8 +1,8 @@
 """Sends frames from the queue loop to the recorder, in batches over a pipe. The loop never waits for the pipe.
 
 A frame is a head (``time_ns`` u64, link id u16, length of the packet u16, length of what was sent u16, length of the
-comment u16, flags u8; little-endian) and those three byte strings. ``Backlog`` keeps what does not fit in the pipe. If
-the backlog is full, whole batches are lost and counted.
+comment u16, flags u8; little-endian) and those three byte strings. ``PipeBacklog`` keeps what does not fit in the pipe.
+If the backlog is full, whole batches are lost and counted.
 
 ``RecordPath`` converts frames to pcapng blocks. ``_frames.pyx`` has its compiled
 version, with the same results. numpy was no faster in live runs, where few packets arrive at once.
@@ -36,7 +36,7 @@ BATCH_BYTES = 384 << 10  # so that two fit into the pipe
 BATCH_NS = 20_000_000
 """The frames and the bytes of a full batch, and the time after which a smaller one is sent under load."""
 LATE_NS = 60_000_000
-"""How long bytes may stay unread in the pipe before ``Backlog`` calls ``on_late``, by the packets' times."""
+"""How long bytes may stay unread in the pipe before ``PipeBacklog`` calls ``on_late``, by the packets' times."""
 _PIPE_BYTES = 1 << 20
 _SMALLEST_SEGMENT = 40
 _TCP_FLAGS_OFFSET = 13
@@ -87,7 +87,7 @@ def encode(frames: Sequence[PipeFrame | PlainFrame]) -> bytes:
     return b"".join(parts)
 
 
-class Batch(NamedTuple):
+class FrameBatch(NamedTuple):
     """Frames for the pipe: ``chunk`` has ``packets`` frames. Their packets had ``size`` bytes on arrival.
 
     ``links`` has the number of frames by link ID. ``last_ns`` is the time of the last frame.
@@ -100,21 +100,21 @@ class Batch(NamedTuple):
     last_ns: int
 
     @classmethod
-    def of(cls, frames: Sequence[PipeFrame | PlainFrame]) -> Batch:
+    def of(cls, frames: Sequence[PipeFrame | PlainFrame]) -> FrameBatch:
         """Return the batch of these frames, of which there must be at least one."""
         # Both kinds of frames begin with (time_ns, link_id, data). ``map`` is faster than a loop.
         size = sum(map(len, map(itemgetter(2), frames)))
         links = Counter(map(itemgetter(1), frames))
         return cls(encode(frames), len(frames), size, links, last_ns=frames[-1][0])
 
-    def joined(self, other: Batch, chunk: bytes) -> Batch:
+    def joined(self, other: FrameBatch, chunk: bytes) -> FrameBatch:
         """Return both batches as one. ``chunk`` must have the frames of both in order."""
         links = Counter(self.links)
         links.update(other.links)
         last_ns = max(self.last_ns, other.last_ns)
-        return Batch(chunk, self.packets + other.packets, self.size + other.size, links, last_ns)
+        return FrameBatch(chunk, self.packets + other.packets, self.size + other.size, links, last_ns)
 
-    def add_comment(self, take_comment: Callable[[int], str]) -> Batch:
+    def add_comment(self, take_comment: Callable[[int], str]) -> FrameBatch:
         """Return the batch with ``take_comment(time_ns)`` before the comment of its last frame."""
         start = end = 0
         while end < len(self.chunk):
@@ -126,7 +126,7 @@ class Batch(NamedTuple):
         comment = ", ".join(filter(None, (take_comment(last.time_ns), last.comment)))
         return self._replace(chunk=self.chunk[:start] + encode([last._replace(comment=comment)]))
 
-    def split(self, until_ns: int) -> tuple[Batch | None, Batch | None]:
+    def split(self, until_ns: int) -> tuple[FrameBatch | None, FrameBatch | None]:
         """Return the frames up to ``until_ns``, and those after it. Either is None if there are none."""
         offset = 0
         size = 0
@@ -142,11 +142,13 @@ class Batch(NamedTuple):
             links[link] += 1
 
         packets = links.total()
-        early = Batch(self.chunk[:offset], packets, size, links, last_ns) if packets else None
+        early = FrameBatch(self.chunk[:offset], packets, size, links, last_ns) if packets else None
         if packets == self.packets:
             return early, None
         late_links = {link: count - links[link] for link, count in self.links.items() if count > links[link]}
-        return early, Batch(self.chunk[offset:], self.packets - packets, self.size - size, late_links, self.last_ns)
+        return early, FrameBatch(
+            self.chunk[offset:], self.packets - packets, self.size - size, late_links, self.last_ns
+        )
 
 
 def find_syns_in_python(chunk: bytes) -> list[PlainFrame]:
@@ -219,7 +221,7 @@ def open_pipe() -> tuple[int, int]:
     return reader, writer
 
 
-class Backlog:
+class PipeBacklog:
     """Keeps bytes that do not fit in the pipe yet, up to a bound, and counts those that are lost.
 
     ``on_late`` is called when the pipe becomes full, and when the reader leaves bytes unread for ``LATE_NS``. A reader
@@ -239,7 +241,7 @@ class Backlog:
         self.lost_bytes = 0
         self.closed = False
 
-    def put(self, batch: Batch) -> None:
+    def put(self, batch: FrameBatch) -> None:
         """Send a batch, or keep what does not fit in the pipe. Never waits. Batches over the bound are lost."""
         chunk = batch.chunk
         self.push()

@@ -15,7 +15,7 @@ import orjson
 from raftmon.monitor import cpu
 from raftmon.monitor.fidelity import RECORDER, Heartbeats
 from raftmon.monitor.raft.database.location import MESSAGES_FILE
-from raftmon.monitor.recorder.pipe import GO, Backlog, open_pipe
+from raftmon.monitor.recorder.pipe import GO, PipeBacklog, open_pipe
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.forking import start_program
 from raftmon.setup.process.python_child import wait_until_ended
@@ -58,7 +58,7 @@ class RecorderProcess:
         )
         os.close(reader)
 
-        self.backlog = Backlog(writer, backlog_bytes, lambda: cpu.boost(self.pid))
+        self.backlog = PipeBacklog(writer, backlog_bytes, lambda: cpu.boost(self.pid))
         self.said: dict[str, Any] = {}  # the recorder's last report
         self._first_report = threading.Event()
         self._listener = threading.Thread(target=self._listen, name="recorder-report", daemon=True)

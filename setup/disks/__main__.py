@@ -19,7 +19,7 @@ from typing import Any
 import mfusepy
 import orjson
 
-from raftmon.setup.disks.disk import Behaviour, Injector
+from raftmon.setup.disks.disk import DiskBehaviour, Injector
 from raftmon.setup.disks.filesystem import DiskFilesystem
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import EXIT_INTERNAL, RaftmonError
@@ -35,9 +35,9 @@ def _answer(filesystem: DiskFilesystem, injector: Injector, random: Random, requ
         case "cut":
             return filesystem.cut(CutShare(float(request.get("keep", 0)), float(request.get("torn", 0))), random)
         case "behave":
-            return injector.set(Behaviour(**request))
+            return injector.set(DiskBehaviour(**request))
         case "inject":
-            return injector.inject(request.pop("fault"), Behaviour(**request))
+            return injector.inject(request.pop("fault"), DiskBehaviour(**request))
         case "heal":
             return injector.heal(request["fault"])
         case "affected":

@@ -1,6 +1,6 @@
 """The driver's handle of a node's disk: mount it, cut its power, change its behaviour, unmount it.
 
-``Behaviour`` says which calls are slow, fail, or find the disk full, and ``Injector`` applies it in the disk's process.
+``DiskBehaviour`` says which calls are slow, fail, or find the disk full. ``Injector`` applies it in the disk's process.
 Use the handle inside the sandbox. The mount is in the sandbox's mount namespace, and disappears with it.
 """
 
@@ -32,7 +32,7 @@ OPERATIONS = ("read", "write", "fsync")
 
 
 @dataclass(frozen=True, slots=True)
-class Behaviour:
+class DiskBehaviour:
     """Settings of a disk. Times are in ms, sizes in bytes, chances from 0 to 1.
 
     ``read_ms``, ``write_ms``, ``fsync_ms`` delay such calls. Delayed calls take up to ``jitter_ms`` more at random.
@@ -61,7 +61,7 @@ class _Fault:
     """A behaviour that is in force, and the number of calls that it has failed."""
 
     name: str
-    behaviour: Behaviour
+    behaviour: DiskBehaviour
     failures: int = 0
     healed: threading.Event = field(default_factory=threading.Event)
 
@@ -80,14 +80,14 @@ class Injector:
         self.delayed = 0
         self.refused = 0
 
-    def set(self, behaviour: Behaviour) -> None:
+    def set(self, behaviour: DiskBehaviour) -> None:
         """See ``NodeDisk.behave``. The counters continue."""
         ended, self._faults = self._faults, (_Fault(_OWN, behaviour),)
         for fault in ended:
             if fault.name != _OWN or fault.behaviour.stall:
                 fault.healed.set()
 
-    def inject(self, name: str, behaviour: Behaviour) -> None:
+    def inject(self, name: str, behaviour: DiskBehaviour) -> None:
         """See ``NodeDisk.inject``."""
         self._faults += (_Fault(name, behaviour),)
 
@@ -215,11 +215,11 @@ class NodeDisk:
         chosen = how or CutShare()
         return self._request({"op": "cut", "keep": chosen.keep, "torn": chosen.torn})
 
-    def behave(self, behaviour: Behaviour) -> None:
+    def behave(self, behaviour: DiskBehaviour) -> None:
         """Replace the disk's behaviour, and heal its faults. Calls that an earlier ``behave`` delays go on waiting."""
         self._request({"op": "behave", **asdict(behaviour)})
 
-    def inject(self, fault: str, behaviour: Behaviour) -> None:
+    def inject(self, fault: str, behaviour: DiskBehaviour) -> None:
         """Add a behaviour to those in force, until ``heal`` is called with the same name."""
         self._request({"op": "inject", "fault": fault, **asdict(behaviour)})
 

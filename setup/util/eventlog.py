@@ -16,7 +16,7 @@ from typing import Any
 import orjson
 
 from raftmon.setup.errors import NO_ROOM
-from raftmon.setup.util.events import Event
+from raftmon.setup.util.events import RunEvent
 
 
 class EventLog:
@@ -25,7 +25,7 @@ class EventLog:
     def __init__(self, logger: Any) -> None:
         self._logger = logger
 
-    def record(self, event: Event) -> None:
+    def record(self, event: RunEvent) -> None:
         """Append an event."""
         getattr(self._logger, event.LEVEL)(event.event_name, **event.to_fields())
 

@@ -15,7 +15,7 @@ Level = Literal["info", "warning", "error"]
 
 
 @dataclasses.dataclass(kw_only=True)
-class Event:
+class RunEvent:
     """Something that happened at ``time_ns`` (CLOCK_MONOTONIC). The default is the time of the record's creation."""
 
     NAME: ClassVar[str]
@@ -37,8 +37,8 @@ class Event:
         }
 
 
-EventT = TypeVar("EventT", bound=Event)
-_KINDS: dict[str, type[Event]] = {}
+EventT = TypeVar("EventT", bound=RunEvent)
+_KINDS: dict[str, type[RunEvent]] = {}
 _SIGNALS = ("killed", "paused", "resumed", "frozen")
 _PLAIN_TYPES: dict[str, Any] = {"str": str, "int": int, "float": int | float, "bool": bool, "list": list, "dict": dict}
 
@@ -57,7 +57,7 @@ def _event(name: str = "", level: Level = "info") -> Callable[[type[EventT]], ty
     return register
 
 
-def parse_event(line: Mapping[str, Any]) -> Event | None:
+def parse_event(line: Mapping[str, Any]) -> RunEvent | None:
     """Return the record of a line. None if its kind is unknown, or if a required field is missing or damaged."""
     kind = _KINDS.get(str(line.get("event")))
     if kind is None or not isinstance(line.get("time_ns"), int):
@@ -82,49 +82,49 @@ def list_event_names() -> list[str]:
 
 
 @_event("run started")
-class RunStarted(Event):
+class RunStarted(RunEvent):
     """``config`` is the run's configuration, as in config.json."""
 
     config: dict[str, Any]
 
 
 @_event("server environment")
-class ServerEnvironment(Event):
+class ServerEnvironment(RunEvent):
     """The nodes inherit these variables."""
 
     variables: list[str]
 
 
 @_event("workload leaves out", "warning")
-class WorkloadReduced(Event):
+class WorkloadReduced(RunEvent):
     """The adapter lacks some operations of the workload."""
 
     sentence: str
 
 
 @_event("workload began")
-class WorkloadBegan(Event):
+class WorkloadBegan(RunEvent):
     """The clients were ordered to begin at ``begin_ns``, which may be later than the order."""
 
     begin_ns: int
 
 
 @_event("workload ended")
-class WorkloadEnded(Event):
+class WorkloadEnded(RunEvent):
     """The clients have ended."""
 
     end_ns: int | None = None
 
 
 @_event("client raised", "warning")
-class ClientRaised(Event):
+class ClientRaised(RunEvent):
     """An adapter's client raised an exception that is neither Definite nor Indefinite."""
 
     said: str
 
 
 @_event("clients stalled", "warning")
-class ClientsStalled(Event):
+class ClientsStalled(RunEvent):
     """raftmon's own clients on ``host`` could hardly run, from ``time_ns`` on."""
 
     host: str
@@ -132,36 +132,36 @@ class ClientsStalled(Event):
 
 
 @_event("interrupted")
-class Interrupted(Event):
+class Interrupted(RunEvent):
     """The user has interrupted the run."""
 
 
 @_event("finish requested")
-class FinishRequested(Event):
+class FinishRequested(RunEvent):
     """The user has ended the workload before its time. The run is checked as usual."""
 
 
 @_event("cluster down")
-class ClusterDown(Event):
+class ClusterDown(RunEvent):
     """All nodes and the monitor have ended."""
 
 
 @_event("no report", "error")
-class ReportFailed(Event):
+class ReportFailed(RunEvent):
     """The report could not be written."""
 
     error: str
 
 
 @_event("run ended")
-class RunEnded(Event):
+class RunEnded(RunEvent):
     """``valid`` is the verdict."""
 
     valid: str
 
 
 @_event("run failed", "error")
-class RunFailed(Event):
+class RunFailed(RunEvent):
     """The run ended with an exception, and has no verdict."""
 
     error: str
@@ -172,7 +172,7 @@ class RunFailed(Event):
 
 
 @_event()
-class NodeEvent(Event):
+class NodeEvent(RunEvent):
     """Something happened to a node, or to the clients on a client host."""
 
     node: str
@@ -288,7 +288,7 @@ class RuleSignalNoticed(RuleSignalled):
 
 
 @_event("program died", "error")
-class ProgramDied(Event):
+class ProgramDied(RunEvent):
     """A program that runs beside a node's server has failed. ``last_word`` and ``log`` are as in ``NodeDied``."""
 
     node: str
@@ -299,7 +299,7 @@ class ProgramDied(Event):
 
 
 @_event("status")
-class Status(Event):
+class Status(RunEvent):
     """A node reports a new ``role``: leader or follower, or else it is silent and has no ``term``."""
 
     node: str
@@ -308,7 +308,7 @@ class Status(Event):
 
 
 @_event("status unknown", "warning")
-class StatusUnknown(Event):
+class StatusUnknown(RunEvent):
     """The query of the nodes' status raised an exception."""
 
     error: str
@@ -318,7 +318,7 @@ class StatusUnknown(Event):
 
 
 @_event()
-class FaultEvent(Event):
+class FaultEvent(RunEvent):
     """A step in the life of the fault with the name ``fault``."""
 
     fault: str
@@ -375,7 +375,7 @@ class FaultNotHealed(FaultEvent):
 
 
 @_event("clock shifted")
-class ClockShifted(Event):
+class ClockShifted(RunEvent):
     """The wall clocks of ``nodes`` are ``offset_ns`` ahead, and from here on gain ``rate`` of the time that goes by.
 
     ``log_bytes`` has the size of each of their logs at this time, by its path below the run's folder ``nodes``.
@@ -388,7 +388,7 @@ class ClockShifted(Event):
 
 
 @_event("health after fault")
-class HealthAfterFault(Event):
+class HealthAfterFault(RunEvent):
     """Whether a quorum answered after the heal. None if that was not awaited."""
 
     fault: str
@@ -396,7 +396,7 @@ class HealthAfterFault(Event):
 
 
 @_event("step receipt")
-class StepReceipt(Event):
+class StepReceipt(RunEvent):
     """The receipt of a ``step`` of a search or a test, such as ``kill n1``."""
 
     step: str
@@ -408,7 +408,7 @@ class StepReceipt(Event):
 
 
 @_event("rules added")
-class FaultRulesAdded(Event):
+class FaultRulesAdded(RunEvent):
     """The driver has added the ``rules`` of a fault under one ``name``."""
 
     name: str
@@ -416,7 +416,7 @@ class FaultRulesAdded(Event):
 
 
 @_event("rules removed")
-class FaultRulesRemoved(Event):
+class FaultRulesRemoved(RunEvent):
     """The driver has removed a fault's rules. The user had removed those in ``before`` already."""
 
     name: str
@@ -424,7 +424,7 @@ class FaultRulesRemoved(Event):
 
 
 @_event("links cut at senders")
-class SendersCut(Event):
+class SendersCut(RunEvent):
     """All senders of ``links`` drop their packets, which the monitor therefore does not see."""
 
     name: str
@@ -432,14 +432,14 @@ class SendersCut(Event):
 
 
 @_event("links joined at senders")
-class SendersJoined(Event):
+class SendersJoined(RunEvent):
     """The first sender is about to end the ``SendersCut`` with this name."""
 
     name: str
 
 
 @_event("rules lifted")
-class UserRulesLifted(Event):
+class UserRulesLifted(RunEvent):
     """The user's ``rules``, each a ``name`` and its text as ``rule``, are not in force until ``UserRulesRestored``."""
 
     rules: list[dict[str, str]]
@@ -447,19 +447,19 @@ class UserRulesLifted(Event):
 
 
 @_event("rules restored")
-class UserRulesRestored(Event):
+class UserRulesRestored(RunEvent):
     """The lifted rules are in force again."""
 
 
 @_event("monitor hung", "error")
-class MonitorHung(Event):
+class MonitorHung(RunEvent):
     """The monitor gave no sign of life for ``still_s``, and is killed."""
 
     still_s: float
 
 
 @_event("monitor died", "error")
-class MonitorDied(Event):
+class MonitorDied(RunEvent):
     """The monitor has ended by itself, with this exit status."""
 
     status: int | None = None
@@ -469,7 +469,7 @@ class MonitorDied(Event):
 
 
 @_event()
-class MonitorEvent(Event):
+class MonitorEvent(RunEvent):
     """An event of the monitor's process."""
 
 

@@ -11,7 +11,6 @@ from typing import Any, TypeVar
 
 from raftmon.setup.util.events import (
     ClientsStalled,
-    Event,
     EventT,
     FaultHealed,
     FaultStarted,
@@ -24,6 +23,7 @@ from raftmon.setup.util.events import (
     NodeStarted,
     NodeStopped,
     RuleSignalled,
+    RunEvent,
     SendersCut,
     SendersJoined,
     Status,
@@ -31,12 +31,12 @@ from raftmon.setup.util.events import (
     parse_event,
 )
 
-_PeriodT = TypeVar("_PeriodT", bound="Period")
+_PeriodT = TypeVar("_PeriodT", bound="LoggedPeriod")
 _HOW_IT_ENDED = {NodeKilled: "was killed", NodeStopped: "was stopped", NodeDied: "ended by itself"}
 
 
 @dataclass(kw_only=True)
-class Period:
+class LoggedPeriod:
     """A time from ``start_ns`` to ``stop_ns``, which is None if the period lasts until the log ends."""
 
     start_ns: int
@@ -52,7 +52,7 @@ class Period:
 
 
 @dataclass(kw_only=True)
-class Halt(Period):
+class Halt(LoggedPeriod):
     """A time in which a node was down or paused. ``cause`` is the event that began it."""
 
     node: str
@@ -72,7 +72,7 @@ class Halt(Period):
 
 
 @dataclass(kw_only=True)
-class Leadership(Period):
+class ReportedLeadership(LoggedPeriod):
     """A time in which a node reported that it leads. ``term`` is the last that it reported, or 0."""
 
     node: str
@@ -80,21 +80,21 @@ class Leadership(Period):
 
 
 @dataclass(kw_only=True)
-class FaultPeriod(Period):
+class FaultPeriod(LoggedPeriod):
     """A time in which a fault was in force. ``started`` has its name and its effect."""
 
     started: FaultStarted
 
 
 @dataclass(kw_only=True)
-class SenderCutPeriod(Period):
+class SenderCutPeriod(LoggedPeriod):
     """A time in which no packet of ``links`` left its sender."""
 
     links: list[str]
 
 
 @dataclass(kw_only=True)
-class ClientStall(Period):
+class ClientStall(LoggedPeriod):
     """A time in which raftmon's own clients on ``host`` could hardly run. ``is_injected``: a fault had paused them."""
 
     stop_ns: int = 0
@@ -110,18 +110,18 @@ class RunLog:
     A signal without an effect, such as the kill of a dead node, is left out.
     """
 
-    def __init__(self, events: Iterable[Event] = ()) -> None:
-        self.events: list[Event] = []
+    def __init__(self, events: Iterable[RunEvent] = ()) -> None:
+        self.events: list[RunEvent] = []
         self.downtimes: list[Halt] = []
         self.pauses: list[Halt] = []
-        self.leaderships: list[Leadership] = []
+        self.leaderships: list[ReportedLeadership] = []
         self.faults: list[FaultPeriod] = []
         self.sender_cuts: list[SenderCutPeriod] = []
         self.workload_end_ns: int | None = None
         self._cut: dict[str, SenderCutPeriod] = {}
         self._down: dict[str, Halt] = {}
         self._paused: dict[str, Halt] = {}
-        self._leading: dict[str, Leadership] = {}
+        self._leading: dict[str, ReportedLeadership] = {}
         for event in sorted(_merge_signals(events), key=lambda event: event.time_ns):
             if not self._changes_nothing(event):
                 self.events.append(event)
@@ -153,7 +153,7 @@ class RunLog:
         end_ns = self.find_end_ns(node, since_ns, until_ns)
         return end_ns is not None and self._started_in(node, end_ns, until_ns)
 
-    def find_leadership(self, node: str, at_ns: int) -> Leadership | None:
+    def find_leadership(self, node: str, at_ns: int) -> ReportedLeadership | None:
         """Return the leadership that a node claimed at a time, or None."""
         return next((each for each in self.leaderships if each.node == node and each.contains(at_ns)), None)
 
@@ -165,7 +165,7 @@ class RunLog:
     def _started_in(self, node: str, since_ns: int, until_ns: int) -> bool:
         return any(start.node == node and since_ns < start.time_ns <= until_ns for start in self._starts)
 
-    def _changes_nothing(self, event: Event) -> bool:
+    def _changes_nothing(self, event: RunEvent) -> bool:
         match event:
             case NodeKilled() | NodeStopped() | NodeDied() | RuleSignalled(what="killed"):
                 return event.node in self._down
@@ -175,7 +175,7 @@ class RunLog:
                 return event.node not in self._paused
         return False
 
-    def _add(self, event: Event) -> None:
+    def _add(self, event: RunEvent) -> None:
         match event:
             case NodeKilled() | NodeStopped() | NodeDied() | RuleSignalled(what="killed"):
                 _end(self._paused, event.node, event.time_ns)
@@ -205,7 +205,7 @@ class RunLog:
 
     def _note_leader(self, status: Status) -> None:
         if status.node not in self._leading:
-            self._leading[status.node] = Leadership(start_ns=status.time_ns, node=status.node, term=0)
+            self._leading[status.node] = ReportedLeadership(start_ns=status.time_ns, node=status.node, term=0)
             self.leaderships.append(self._leading[status.node])
         self._leading[status.node].term = status.term or 0
 
@@ -217,7 +217,7 @@ class RunLog:
                 return
 
 
-def _merge_signals(events: Iterable[Event]) -> Iterator[Event]:
+def _merge_signals(events: Iterable[RunEvent]) -> Iterator[RunEvent]:
     """Yield the events, with one for each signal of a rule, which both the monitor and the driver log."""
     seen = set()
     for event in events:
@@ -228,7 +228,7 @@ def _merge_signals(events: Iterable[Event]) -> Iterator[Event]:
             yield replace(event, time_ns=event.done_ns)
 
 
-def _shift(event: Event, offset_ns: int) -> Event:
+def _shift(event: RunEvent, offset_ns: int) -> RunEvent:
     if isinstance(event, RuleSignalled):
         return replace(event, done_ns=event.done_ns + offset_ns)
     return replace(event, time_ns=event.time_ns + offset_ns)

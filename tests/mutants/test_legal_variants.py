@@ -74,14 +74,14 @@ def test_hashicorp_raft_may_vote_after_it_lost_its_own_vote(raft: TestRaft) -> N
     third, rival, candidate = sorted(raft.nodes)  # the last member asks all others before it stores its vote
     rivals = Rivals(raft, candidate, rival, restarts=True)
     own_requests = f"source {candidate} MsgVote term = {rivals.term}"
-    raft.cluster.inner.disk(candidate).behave(disk.Behaviour(write_ms=60))
+    raft.cluster.inner.disk(candidate).behave(disk.DiskBehaviour(write_ms=60))
     pause = raft.intercept(own_requests, f"pause {candidate}")
     raft.only(f"{pre_votes(candidate, third)} term <= {rivals.term}")
     raft.expect(own_requests)
 
     raft.only()
     raft.monitor.remove(pause)
-    raft.cluster.inner.disk(candidate).behave(disk.Behaviour())
+    raft.cluster.inner.disk(candidate).behave(disk.DiskBehaviour())
     rivals.forget_connections(rival)
     raft.crash(candidate)
     raft.wait_started(candidate)

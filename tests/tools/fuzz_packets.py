@@ -12,7 +12,7 @@ from raftmon.monitor.packets.view import ICMP, ICMPV6, TCP, UDP, PacketView
 from raftmon.monitor.rules.actions.kinds import Call
 from raftmon.monitor.rules.api import corrupt, rewrite
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.engine import Chain, Engine
+from raftmon.monitor.rules.engine import Chain, RuleEngine
 from raftmon.monitor.rules.language import with_items
 from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import Rule, RuleSet
@@ -56,7 +56,7 @@ def _touch(view: PacketView) -> object:
 
 def build() -> Chain:
     """The chain of a link on which every rule stands."""
-    engine = Engine([LINK], "fuzz", 0, strict=True)
+    engine = RuleEngine([LINK], "fuzz", 0, strict=True)
     engine.load(with_items(RuleSet((), ("n1", "n2")), [*RULES, Rule("user", ALWAYS, Call(_touch))]), 0)
     chain = engine.chain(0)
     assert chain is not None

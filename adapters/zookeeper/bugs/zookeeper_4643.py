@@ -4,7 +4,7 @@ Its epoch is then the newest, so a node that has the history elects it, and trun
 """
 
 from raftmon.scenario import CouldNotSetUp, Scenario, Stage
-from raftmon.setup.disks.disk import Behaviour
+from raftmon.setup.disks.disk import DiskBehaviour
 
 SCENARIO = Scenario(
     seen="a read misses a write that a quorum acknowledged before it",
@@ -32,11 +32,11 @@ def play(stage: Stage) -> str | None:
 
     # It catches up on a slow disk, and is killed when it has stored the new epoch, but not yet the write.
     last_message_id = int(stage.ask_wire("SELECT max(id) FROM messages"))
-    stage.inner.disk(stale).behave(Behaviour(write_ms=700.0))
+    stage.inner.disk(stale).behave(DiskBehaviour(write_ms=700.0))
     stage.cluster.start(stale, leader)
     acknowledged = stage.until_wire(lambda: stage.ask_wire(ACKNOWLEDGED, stale, last_message_id), 40.0)
     stage.cluster.kill(stale, leader)
-    stage.inner.disk(stale).behave(Behaviour())
+    stage.inner.disk(stale).behave(DiskBehaviour())
     if acknowledged is None:
         raise CouldNotSetUp(f"{stale} did not acknowledge {leader} as its new leader within 40 s")
 

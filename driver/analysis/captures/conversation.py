@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Protocol
 
 from raftmon.driver.analysis.captures.effects import ALL_KEYS, FAIL, OK, UNKNOWN_IMPACTS, BroadEffect, Effect, Impact
 from raftmon.driver.analysis.captures.operations import Observed
-from raftmon.monitor.packets.tcp_table import Budget, Flow
+from raftmon.monitor.packets.tcp_table import ByteBudget, Flow
 from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
@@ -48,7 +48,7 @@ class CaptureContext(Protocol):
 
     observed: Observed
     taps: TapCounters
-    buffers: Budget
+    buffers: ByteBudget
     counts: Counter[str]
     shared: dict[str, Any]
     servers: dict[str, set[str]]

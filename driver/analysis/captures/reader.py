@@ -24,7 +24,7 @@ from raftmon.driver.analysis.captures.tls import KeyLog, TlsConnection
 from raftmon.driver.histories.readers.memory_limit import check_memory
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket, CaptureNotes
-from raftmon.monitor.packets.tcp_table import Budget, Flow, StreamTable, read_segment
+from raftmon.monitor.packets.tcp_table import ByteBudget, Flow, StreamTable, read_segment
 from raftmon.monitor.raft.codecs.base import TapCounters, is_tls
 from raftmon.setup.errors import InputError
 from raftmon.setup.plugins.names import by_name, declared
@@ -111,7 +111,7 @@ class Traffic:
             by_name(name) for names in declared("TRAFFIC") for name in names
         )
         self.taps = TapCounters()
-        self.buffers = Budget(64 << 20)
+        self.buffers = ByteBudget(64 << 20)
         self.counts: Counter[str] = Counter()
         self.shared: dict[str, Any] = {}
         self.servers: dict[str, set[str]] = {}  # addresses by protocol

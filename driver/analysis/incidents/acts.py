@@ -11,20 +11,20 @@ from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.incidents.recovery import find_first_sign
 from raftmon.driver.analysis.messages.links import HARMLESS_NS, SEVERE_NS, Hold
 from raftmon.driver.histories.operation import NEVER
-from raftmon.monitor.raft.treatment import Effect
+from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.mechanisms import Mechanism
 
-_ON_PACKETS: dict[Effect, tuple[Mechanism, ...]] = {
-    Effect.DROP_PACKET: (Mechanism.LOSS, Mechanism.REJECT, Mechanism.RATE),
-    Effect.DELAY_PACKET: (Mechanism.DELAY, Mechanism.RATE),
+_ON_PACKETS: dict[RuleEffect, tuple[Mechanism, ...]] = {
+    RuleEffect.DROP_PACKET: (Mechanism.LOSS, Mechanism.REJECT, Mechanism.RATE),
+    RuleEffect.DELAY_PACKET: (Mechanism.DELAY, Mechanism.RATE),
 }
 _ON_MESSAGES = (Mechanism.MESSAGES,)
 _ON_LINKS = {Mechanism.LOSS, Mechanism.REJECT, Mechanism.DELAY, Mechanism.RATE, Mechanism.MESSAGES}
 _LASTING = {Mechanism.DISK, Mechanism.PAUSE, Mechanism.MAINTENANCE, *_ON_LINKS}  # the others act when they begin
 _VERBS = {
-    Effect.DROP_PACKET: "dropped", Effect.DROP: "dropped", Effect.DELAY_PACKET: "delayed", Effect.DELAY: "delayed",
-    Effect.HOLD: "held", Effect.FORGE: "forged", Effect.REPLAY: "replayed",
+    RuleEffect.DROP_PACKET: "dropped", RuleEffect.DROP: "dropped", RuleEffect.DELAY_PACKET: "delayed",
+    RuleEffect.DELAY: "delayed", RuleEffect.HOLD: "held", RuleEffect.FORGE: "forged", RuleEffect.REPLAY: "replayed",
 }  # fmt: skip
 
 
@@ -120,7 +120,7 @@ def _may_have_made(fault: Fault, hold: Hold) -> bool:
 def _leave_out(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: Hold) -> Iterator[Obstacle]:
     """Yield a hold of dropped packets without a beginning or an end in which a cut dropped them anyway."""
     for cut in cuts.select(hold.start_ns, hold.last_ns + MOMENT_NS):
-        if hold.effect is not Effect.DROP_PACKET or not cut.ends <= obstacle.ends:
+        if hold.effect is not RuleEffect.DROP_PACKET or not cut.ends <= obstacle.ends:
             continue
         if cut.start_ns - MOMENT_NS <= obstacle.start_ns:
             obstacle = obstacle._replace(begin=max(obstacle.begin, cut.end))
@@ -138,10 +138,10 @@ def _describe_hold(fault: Fault, period: InForce, hold: Hold) -> Obstacle:
     end = Fact(hold.last_ns, f"{what} for the last time")
     if hold.longest_ns and hold.stop_ns > hold.last_ns:
         end = Fact(hold.stop_ns, f"the data that waited on {hold.link} arrived")
-    elif hold.effect is Effect.DELAY and fault.delay_s:
+    elif hold.effect is RuleEffect.DELAY and fault.delay_s:
         end = Fact(hold.last_ns + round(fault.delay_s * 1e9), f"the last delayed {hold.kind} on {hold.link} was due")
     began, ended = _cite_period(fault, *period)
-    if ended.time_ns <= max(hold.stop_ns, end.time_ns) or hold.effect is Effect.HOLD:
+    if ended.time_ns <= max(hold.stop_ns, end.time_ns) or hold.effect is RuleEffect.HOLD:
         end = ended
 
     wait_ns = (fault.delay_s or 0) * 1e9 or hold.longest_ns or SEVERE_NS  # a lost message never arrives

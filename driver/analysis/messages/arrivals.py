@@ -25,7 +25,7 @@ from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.contents import is_finished
 from raftmon.monitor.raft.database.query import read_meta
-from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Effect, Fate, parse_treatment
+from raftmon.monitor.raft.treatment import MESSAGE_EFFECTS, REMOVALS, Fate, RuleEffect, parse_treatment
 from raftmon.setup.util.events import PacketsFlushed, UserRulesLifted
 
 _FIRST_FORMAT_WITH_FATES = 3
@@ -104,7 +104,7 @@ class Arrivals:
 
         if message["action"] in REMOVALS:
             # The monitor delivers delayed and held messages itself, outside of the recorded stream.
-            return Arrival(Fate.LOST if message["action"] == Effect.DROP else Fate.UNKNOWN)
+            return Arrival(Fate.LOST if message["action"] == RuleEffect.DROP else Fate.UNKNOWN)
 
         packet = message["last_packet"]
         # The cheap conditions come first, because the fates need the whole capture to be read.
@@ -126,7 +126,7 @@ class Arrivals:
         rows = self._connection.execute(
             "SELECT id, time_ns, channel, last_packet, verdict, action FROM messages WHERE channel IN "
             "(SELECT channel FROM messages WHERE action NOT IN (?, ?)) ORDER BY id",
-            (Effect.DROP_PACKET, Effect.OTHER),
+            (RuleEffect.DROP_PACKET, RuleEffect.OTHER),
         )
         releases_ns = self._list_releases_ns()
         arrivals_ns = {}
@@ -151,7 +151,7 @@ class Arrivals:
 
     def _find_delay_ms(self, packet: int, verdict: str, action: str | None) -> float:
         treatment = parse_treatment(verdict)
-        if action == Effect.DELAY_PACKET and not treatment.has(Effect.DELAY_PACKET):
+        if action == RuleEffect.DELAY_PACKET and not treatment.has(RuleEffect.DELAY_PACKET):
             return self._captured_delays_ms.get(packet, 0.0)  # the database has only the comment of a user's verdict
         return treatment.delay_ms
 

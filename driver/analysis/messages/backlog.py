@@ -19,7 +19,7 @@ from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.tcp_table import Segment, read_segment, reverse_key
 from raftmon.monitor.packets.view import ACK, RST, SYN
-from raftmon.monitor.raft.treatment import Effect, parse_treatment
+from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.run_log import RunLog
 
@@ -184,7 +184,7 @@ class _FlowFollower:
         delay_ns = 0
         if packet.comment:
             treatment = parse_treatment(packet.comment)
-            if treatment.has(Effect.DROP_PACKET):
+            if treatment.has(RuleEffect.DROP_PACKET):
                 return
             delay_ns = round(treatment.delay_ms * 1e6)
         flow.ack = ack

@@ -10,14 +10,14 @@ from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.tcp_table import Segment, reverse_key
 from raftmon.monitor.packets.view import ACK, SYN
-from raftmon.monitor.raft.treatment import REMOVALS, Effect, parse_treatment
+from raftmon.monitor.raft.treatment import REMOVALS, RuleEffect, parse_treatment
 
 HARMLESS_NS = 60_000_000  # a read behind another takes eight trips, which then stay below the shortest outage
 SEVERE_NS = 250_000_000  # one such wait in each direction is an outage
 _REPEAT_NS = 600_000_000  # acts that follow each other this closely are one hold
 _REDIAL_NS = 100_000_000
 _LEAST_IN_A_ROW = 6  # fewer drops in a row may be random loss
-_CHANGES = (Effect.REWRITE, Effect.REWRITE_PACKET, Effect.FORGE, Effect.REPLAY)
+_CHANGES = (RuleEffect.REWRITE, RuleEffect.REWRITE_PACKET, RuleEffect.FORGE, RuleEffect.REPLAY)
 _HALF_SPACE = 1 << 31
 
 
@@ -39,7 +39,7 @@ class Hold:
     """
 
     link: str
-    effect: Effect
+    effect: RuleEffect
     packet: int
     start_ns: int
     last_ns: int
@@ -60,7 +60,7 @@ class LinkFollower:
     def __init__(self) -> None:
         self.contacts: list[Contact] = []
         self._holds: list[Hold] = []
-        self._newest: dict[tuple[str, Effect, str, bool], Hold] = {}
+        self._newest: dict[tuple[str, RuleEffect, str, bool], Hold] = {}
         self._drops_in_a_row: dict[str, Hold] = {}
         self._missing: dict[bytes, tuple[int, Hold]] = {}  # the first dropped byte, by the key of its acknowledgement
         self._accepted: set[bytes] = set()
@@ -106,24 +106,26 @@ class LinkFollower:
         treatment = parse_treatment(packet.comment)
         time_ns = packet.time_ns
 
-        def begin(effect: Effect, kind: str = "") -> Hold:
+        def begin(effect: RuleEffect, kind: str = "") -> Hold:
             return Hold(packet.interface, effect, packet.number, time_ns, time_ns, time_ns, kind=kind)
 
         has_data = segment is None or bool(segment.payload or segment.flags & SYN)
-        if treatment.has(Effect.DROP_PACKET):
+        if treatment.has(RuleEffect.DROP_PACKET):
             if drops := self._drops_in_a_row.get(packet.interface):
                 drops.last_ns, drops.acts = time_ns, drops.acts + 1
             else:
-                self._drops_in_a_row[packet.interface] = begin(Effect.DROP_PACKET)
+                self._drops_in_a_row[packet.interface] = begin(RuleEffect.DROP_PACKET)
             if segment is None or treatment.steps[-1].rejects:  # nothing retransmits it
-                self._merge(begin(Effect.DROP_PACKET))
+                self._merge(begin(RuleEffect.DROP_PACKET))
             elif has_data:
-                _, hold = self._missing.setdefault(reverse_key(segment.key), (segment.seq, begin(Effect.DROP_PACKET)))
+                _, hold = self._missing.setdefault(
+                    reverse_key(segment.key), (segment.seq, begin(RuleEffect.DROP_PACKET))
+                )
                 hold.last_ns = time_ns
             return True
 
         if has_data and treatment.delay_ms * 1e6 > HARMLESS_NS:
-            self._add_wait(begin(Effect.DELAY_PACKET), time_ns + round(treatment.delay_ms * 1e6))
+            self._add_wait(begin(RuleEffect.DELAY_PACKET), time_ns + round(treatment.delay_ms * 1e6))
         for step in treatment.steps:
             if step.effect in REMOVALS or step.effect in _CHANGES:
                 self._merge(begin(step.effect, step.kind))

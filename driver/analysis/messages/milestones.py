@@ -12,7 +12,7 @@ from typing import NamedTuple
 from raftmon.driver.analysis.messages.snapshots import format_snapshot, measure_snapshot
 from raftmon.monitor.raft.database.contents import read_member_names
 from raftmon.monitor.raft.entry_detail import parse_detail
-from raftmon.monitor.raft.treatment import Effect
+from raftmon.monitor.raft.treatment import RuleEffect
 
 _SHOWN_KEYS = 3
 # The plus signs make SQLite walk backwards from the message, instead of sorting all appends.
@@ -89,7 +89,7 @@ def find_milestones(connection: sqlite3.Connection) -> Iterator[Milestone]:
 
     for message in connection.execute("SELECT * FROM messages WHERE kind = 'MsgTimeoutNow' ORDER BY id"):
         text = f"{message['source']} begins a leadership transfer to {message['target']} (MsgTimeoutNow)"
-        is_dropped = message["action"] in (Effect.DROP, Effect.DROP_PACKET)
+        is_dropped = message["action"] in (RuleEffect.DROP, RuleEffect.DROP_PACKET)
         yield _make_milestone(message, "transfers", text + (", which a rule drops" if is_dropped else ""))
 
     for message in connection.execute("SELECT * FROM messages WHERE kind = 'MsgSnap' AND snapshot_index ORDER BY id"):

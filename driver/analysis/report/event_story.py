@@ -9,17 +9,17 @@ from typing import Any
 
 from raftmon.driver.analysis.report.story_values import text_of, to_seconds
 from raftmon.setup.util.events import (
-    Event,
     FaultEvent,
     HealthAfterFault,
     MonitorEvent,
     NodeEvent,
+    RunEvent,
     Status,
     WorkloadBegan,
     WorkloadEnded,
     WorkloadReduced,
 )
-from raftmon.setup.util.run_log import Halt, Period, RunLog
+from raftmon.setup.util.run_log import Halt, LoggedPeriod, RunLog
 
 _MAX_ROWS = 2_000
 _SHOWN_KINDS = (MonitorEvent, FaultEvent, HealthAfterFault, NodeEvent, WorkloadBegan, WorkloadEnded, WorkloadReduced)
@@ -56,7 +56,7 @@ def _build_halt_bar(halt: Halt, role: str, began_ns: int) -> dict[str, Any]:
     return {"node": halt.node, "role": role, "predicate": halt.predicate, **_to_bar(halt, began_ns)}
 
 
-def _build_event_row(event: Event, began_ns: int) -> dict[str, Any]:
+def _build_event_row(event: RunEvent, began_ns: int) -> dict[str, Any]:
     """Return an event with its details as ``text``. A ``note`` stands between the messages of the list."""
     fields = event.to_fields()
     return {
@@ -70,5 +70,5 @@ def _build_event_row(event: Event, began_ns: int) -> dict[str, Any]:
     }
 
 
-def _to_bar(period: Period, began_ns: int) -> dict[str, float | None]:
+def _to_bar(period: LoggedPeriod, began_ns: int) -> dict[str, float | None]:
     return {"start": to_seconds(period.start_ns, began_ns), "stop": to_seconds(period.stop_ns, began_ns)}

@@ -14,7 +14,7 @@ from typing import Any
 from raftmon.driver.analysis.applications.events import SHOWN_CHARACTERS, ApplicationEvent, EventKind, parse_report
 from raftmon.driver.run.applications.journal import ApplicationJournal
 from raftmon.driver.run.applications.output import TimedLineReader
-from raftmon.driver.run.applications.users import User, prepare_launcher
+from raftmon.driver.run.applications.users import UnixUser, prepare_launcher
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.node import NodeProcess, Popen
 from raftmon.setup.util.secret_variables import list_secrets, reveal_in_argument
@@ -44,7 +44,7 @@ class InstanceSpec:
     check: bool = True
     echo: Callable[[str], None] | None = None
     inherits_stdin: bool = False
-    user: User | None = None
+    user: UnixUser | None = None
 
 
 @dataclass(slots=True)

@@ -15,7 +15,7 @@ _MAX_ID = 2**32 - 2
 
 
 @dataclass(frozen=True, slots=True)
-class User:
+class UnixUser:
     """A user's name and ids."""
 
     name: str
@@ -23,7 +23,7 @@ class User:
     gid: int
 
 
-def find_user(given: str | int | None, where: str) -> User | None:
+def find_user(given: str | int | None, where: str) -> UnixUser | None:
     """Return the user with a name or an id, or None for root. Raises InputError, which begins with ``where``."""
     if given is None:
         return None
@@ -32,16 +32,16 @@ def find_user(given: str | int | None, where: str) -> User | None:
     is_id = text.isdecimal() and int(text) <= _MAX_ID
     try:
         entry = pwd.getpwuid(int(text)) if is_id else pwd.getpwnam(text)
-        user = User(entry.pw_name, entry.pw_uid, entry.pw_gid)
+        user = UnixUser(entry.pw_name, entry.pw_uid, entry.pw_gid)
     except (KeyError, ValueError):
         if not is_id:
             raise InputError(f"{where}: there is no user {text!r}: give a name such as nobody, or a user id") from None
-        user = User(text, int(text), int(text))
+        user = UnixUser(text, int(text), int(text))
     return user if user.uid else None
 
 
 @functools.cache
-def prepare_launcher(user: User) -> tuple[str, ...]:
+def prepare_launcher(user: UnixUser) -> tuple[str, ...]:
     """Return the words before a command that runs as this user. Raises InputError if the machine forbids that."""
     launcher = (sys.executable, "-I", "-S", user_launcher.__file__, str(user.uid), str(user.gid))
     # Without this trial, a refusal would look like a crash of the application.

@@ -33,7 +33,7 @@ from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.clients.latency import NodeCounts
 from raftmon.driver.run.clients.plan import HostConfig
 from raftmon.driver.run.clients.stalls import StallDetector
-from raftmon.driver.run.clients.worker import StartSignal, Worker
+from raftmon.driver.run.clients.worker import ClientThread, StartSignal
 from raftmon.driver.workloads.registry import workload
 from raftmon.setup.errors import EXIT_INTERNAL, EXIT_USAGE, RaftmonError
 from raftmon.setup.plugins.user_code import compatible_call, place_in_user_code, with_place
@@ -94,7 +94,7 @@ class _Host:
         self._output_lock = threading.Lock()
         self._writer = EventWriter(Path(config.folder) / "history.jsonl", config.host_number, config.hosts)
         self._start_signal = StartSignal()
-        self.workers: list[Worker] = []
+        self.workers: list[ClientThread] = []
         self._selector = selectors.DefaultSelector()
         self._selector.register(_STDIN, selectors.EVENT_READ)
         os.set_blocking(_STDIN, False)
@@ -119,7 +119,9 @@ class _Host:
             node.name: functools.partial(compatible_call, adapter.connect, node, plan.op_timeout_s, topology=topology)
             for node in config.nodes
         }
-        self.workers = [Worker(config, slot, connect, work, self._writer, self._start_signal) for slot in config.slots]
+        self.workers = [
+            ClientThread(config, slot, connect, work, self._writer, self._start_signal) for slot in config.slots
+        ]
 
         gc.freeze()  # imports and set-up are not garbage
         gc.set_threshold(50_000, 20, 100)

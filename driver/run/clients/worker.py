@@ -101,7 +101,7 @@ class CallResult(NamedTuple):
     error: str
 
 
-class Session:
+class ClientSession:
     """Executes calls on one node, each once, and records them under the process id ``process``.
 
     After an unknown outcome, the process id grows by ``step``, and the connection is closed. ``where`` has further
@@ -214,7 +214,7 @@ class Session:
                 client.close()
 
 
-class Worker(threading.Thread):
+class ClientThread(threading.Thread):
     """The thread of one slot. The process id of its ``session`` starts as ``slot``, and grows by ``total_slots``.
 
     Only this thread writes ``counts`` and ``buckets`` (latencies). Others may read them at any time. ``connect`` has a
@@ -243,7 +243,7 @@ class Worker(threading.Thread):
         self.left_out: list[str] = []
 
         where = {"node": self.node, "host": config.host}
-        self.session = Session(connect[self.node], workload, writer, process=slot, step=plan.slots, where=where)
+        self.session = ClientSession(connect[self.node], workload, writer, process=slot, step=plan.slots, where=where)
         self._connect_to_others = [connect_to_node for node, connect_to_node in connect.items() if node != self.node]
         self._workload = workload
         self._hooks = hooks(workload)

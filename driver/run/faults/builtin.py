@@ -18,9 +18,9 @@ from raftmon.driver.run.faults.clocks import CLOCKS, ClockFault
 from raftmon.driver.run.faults.disks import BriefPowerCut, DiskFault, PowerCut, bit_flip, wal_damage
 from raftmon.driver.run.faults.links import BadLinks, Cut, Halves, Intermittent, Jam, MessageFault, Partition
 from raftmon.driver.run.faults.membership import JoinAsLearners, MemberFault
-from raftmon.driver.run.faults.nodes import DutyCycle, Kill, KillN, Pause, Restart, Stop, Throttle
+from raftmon.driver.run.faults.nodes import DutyCycle, KillFault, KillN, PauseFault, Restart, StopFault, Throttle
 from raftmon.driver.run.faults.versions import ApiFault, EnableDowngrade, RollingDowngrade, RollingUpgrade, Upgrade
-from raftmon.setup.disks.disk import OPERATIONS, Behaviour
+from raftmon.setup.disks.disk import OPERATIONS, DiskBehaviour
 from raftmon.setup.errors import InputError
 
 _SHORTEST_INTERVAL_S = 0.05
@@ -98,9 +98,9 @@ BYTES = FaultOption(
 _EVERY = {"every": FaultOption("", "repeat it after this time until the fault ends")}
 
 _VERBS: dict[str, tuple[Callable[[str, str], Fault], str]] = {
-    "kill": (Kill, "SIGKILL, restarted when the fault ends:"),
-    "stop": (Stop, "SIGTERM, restarted when the fault ends:"),
-    "pause": (Pause, "SIGSTOP, SIGCONT when the fault ends:"),
+    "kill": (KillFault, "SIGKILL, restarted when the fault ends:"),
+    "stop": (StopFault, "SIGTERM, restarted when the fault ends:"),
+    "pause": (PauseFault, "SIGSTOP, SIGCONT when the fault ends:"),
     "restart": (Restart, "SIGKILL and immediate restart:"),
 }
 _RANDOM_NODE_FAULTS = ("kill-leader", "kill-one", "pause-leader", "pause-one", "restart-one")
@@ -211,18 +211,20 @@ def messages(action: str, summary: str) -> FaultKind:
 def slow_disk(name: str, node: str, delay: str, jitter: str, calls: str) -> Fault:
     """Return a fault that slows down disk calls, or stalls them until it is healed."""
     if delay == "forever":
-        return DiskFault(name, node, Behaviour(stall=_parse_disk_calls(name, calls)), f"{calls} hang until the heal")
+        return DiskFault(
+            name, node, DiskBehaviour(stall=_parse_disk_calls(name, calls)), f"{calls} hang until the heal"
+        )
     delay_ms = seconds(name, "delay", delay) * 1000
     jitter_ms = seconds(name, "jitter", jitter) * 1000
     slowed: dict[str, Any] = {f"{call}_ms": delay_ms for call in _parse_disk_calls(name, calls)}
-    behaviour = Behaviour(jitter_ms=jitter_ms, **slowed)
+    behaviour = DiskBehaviour(jitter_ms=jitter_ms, **slowed)
     return DiskFault(name, node, behaviour, f"{calls} take {delay} longer")
 
 
 def disk_error(name: str, node: str, calls: str, count: int, **options: str) -> Fault:
     """Return a fault that lets disk calls fail with the probability ``chance``."""
     share = options["chance"]
-    failing = Behaviour(
+    failing = DiskBehaviour(
         fail=_parse_disk_calls(name, calls), fail_chance=chance(name, "chance", share), fail_count=count
     )
     return DiskFault(name, node, failing, f"{calls} fail ({share})")
@@ -432,7 +434,7 @@ FAULTS: dict[str, FaultKind] = {
     ),
     "rate-limit": links("limits the bandwidth of every link", "rate {rate}", rate="512kbit: bits a second"),
     "leader": FaultKind(
-        lambda name, peers: Kill(name, "leader", host=peers),
+        lambda name, peers: KillFault(name, "leader", host=peers),
         "reckon's: SIGKILL of the leader half-way through the run, never restarted",
         PEERS,
         window=(0.5, 1.0),
@@ -440,7 +442,7 @@ FAULTS: dict[str, FaultKind] = {
         hard=CRASH,
     ),
     "leader-recovery": FaultKind(
-        lambda name, peers: Kill(name, "leader", host=peers),
+        lambda name, peers: KillFault(name, "leader", host=peers),
         "reckon's: SIGKILL of the leader, restarted after a third of the run",
         PEERS,
         leader=True,
@@ -521,7 +523,7 @@ FAULTS: dict[str, FaultKind] = {
         disks=True,
     ),
     "full-disk": FaultKind(
-        lambda name, node, room: DiskFault(name, node, Behaviour(), "full", room),
+        lambda name, node, room: DiskFault(name, node, DiskBehaviour(), "full", room),
         "the disk is full (ENOSPC)",
         {**DISK, "room": FaultOption("0", "bytes of free space left", parse=whole)},
         disks=True,

@@ -12,7 +12,7 @@ from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults import grudges
 from raftmon.driver.run.faults.base import Effect, Receipt, Target, Unavailable
 from raftmon.driver.run.faults.links import Partition
-from raftmon.driver.run.faults.nodes import Pause
+from raftmon.driver.run.faults.nodes import PauseFault
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.topology import Link
 from raftmon.setup.util.waiting import until
@@ -53,7 +53,7 @@ def _select_hosts(selector: str, target: Target, random: Random) -> list[str]:
     return [selector]
 
 
-class PauseClients(Pause):
+class PauseClients(PauseFault):
     """Stops the processes of client hosts with SIGSTOP until the fault ends."""
 
     def available(self, target: Target) -> str | None:

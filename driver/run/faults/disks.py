@@ -21,8 +21,8 @@ from typing import Any, NamedTuple
 from raftmon.adapters.capabilities import WriteAheadLog
 from raftmon.driver.run.cluster.first_act import note_act
 from raftmon.driver.run.faults.base import Effect, OnNodes, Receipt, Target, Unavailable, select
-from raftmon.driver.run.faults.nodes import Kill, NodeFault, Restart
-from raftmon.setup.disks.disk import Behaviour, why_not
+from raftmon.driver.run.faults.nodes import KillFault, NodeFault, Restart
+from raftmon.setup.disks.disk import DiskBehaviour, why_not
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.util.mechanisms import Mechanism
@@ -355,7 +355,7 @@ class _OnDisks(NodeFault):
         return super().available(target) or why_not()
 
 
-class PowerCut(_OnDisks, Kill):
+class PowerCut(_OnDisks, KillFault):
     """Kills nodes, silences their hosts, and removes their unsynced data. They are restarted when the fault ends."""
 
     def __init__(self, name: str, node: str, keep: float, torn: float) -> None:
@@ -403,7 +403,9 @@ class DiskFault(_OnDisks):
 
     mechanisms = (Mechanism.DISK,)
 
-    def __init__(self, name: str, node: str, behaviour: Behaviour, words: str, room_bytes: int | None = None) -> None:
+    def __init__(
+        self, name: str, node: str, behaviour: DiskBehaviour, words: str, room_bytes: int | None = None
+    ) -> None:
         super().__init__(name, node)
         self._behaviour = behaviour
         self._description = words
@@ -417,7 +419,7 @@ class DiskFault(_OnDisks):
             disk = target.disk(node)
             behaviour = self._behaviour
             if self._room_bytes is not None:
-                behaviour = Behaviour(full_bytes=disk.usage()["used_bytes"] + self._room_bytes)
+                behaviour = DiskBehaviour(full_bytes=disk.usage()["used_bytes"] + self._room_bytes)
             self._affected.append(node)
             note_act()
             disk.inject(self._key, behaviour)

@@ -55,7 +55,7 @@ def _receipt_of_nodes(nodes: Sequence[str], verb: str, running: Sequence[str], e
     return Receipt("confirmed", f"{', '.join(nodes)} {effect} until the heal")
 
 
-class Kill(NodeFault):
+class KillFault(NodeFault):
     """Kills nodes with SIGKILL. They restart on their own data when the fault ends.
 
     Their peers see silence. If ``host`` is false, they see closed and refused connections, as clients always do.
@@ -104,7 +104,7 @@ STOP_GRACE_S = 30.0
 """How long a node may take to end after SIGTERM, as in Kubernetes."""
 
 
-class Stop(Kill):
+class StopFault(KillFault):
     """Ends nodes in turn with SIGTERM, as an operator does. They restart on their own data when the fault ends."""
 
     verb = "stopped"
@@ -113,7 +113,7 @@ class Stop(Kill):
         target.stop(node, STOP_GRACE_S)
 
 
-class KillN(Kill):
+class KillN(KillFault):
     """Kills the first ``count`` nodes in the topology's order, as reckon's ``kill-n`` does."""
 
     def __init__(self, name: str, count: int, *, host: bool = True) -> None:
@@ -129,7 +129,7 @@ class KillN(Kill):
         return target.topology.node_names()[: self._count]
 
 
-class Restart(Kill):
+class Restart(KillFault):
     """Kills nodes with SIGKILL, and restarts them immediately."""
 
     verb = "restarted"
@@ -155,7 +155,7 @@ class Restart(Kill):
 _STOPS_WITHIN_S = 3.0
 
 
-class Pause(NodeFault):
+class PauseFault(NodeFault):
     """Stops nodes with SIGSTOP until the fault ends. They do not notice that time has passed."""
 
     mechanisms = (Mechanism.PAUSE,)

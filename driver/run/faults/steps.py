@@ -11,14 +11,14 @@ from random import Random
 
 from raftmon.driver.run.faults.base import Effect, Receipt, Target
 from raftmon.driver.run.faults.links import CUT_MECHANISMS, Partition
-from raftmon.driver.run.faults.nodes import Kill, NodeFault, Pause
+from raftmon.driver.run.faults.nodes import KillFault, NodeFault, PauseFault
 from raftmon.driver.run.faults.versions import Upgrade
 from raftmon.setup.topology import Link
 
 _PAUSE_SHOWS_WITHIN_S = 0.2
 
 
-class KillStep(Kill):
+class KillStep(KillFault):
     """Kills a node with SIGKILL. If ``host`` is false, its kernel stays reachable and closes its connections."""
 
     def start(self, target: Target, random: Random) -> Effect:
@@ -52,7 +52,7 @@ class StopStep(KillStep):
         target.stop(node, self._grace_s)
 
 
-class PauseStep(Pause):
+class PauseStep(PauseFault):
     """Stops a node, or the programs of a client host, with SIGSTOP."""
 
     def start(self, target: Target, random: Random) -> Effect:

@@ -26,7 +26,7 @@ import orjson
 from raftmon.driver.run.cluster.leadership import WIRE, LeaderSeen
 from raftmon.driver.run.faults.base import Fault, Target
 from raftmon.driver.run.faults.links import Cut, MessageFault, Partition
-from raftmon.driver.run.faults.nodes import Kill, KillN, Pause, Restart
+from raftmon.driver.run.faults.nodes import KillFault, KillN, PauseFault, Restart
 from raftmon.driver.run.faults.registry import fault_kind, make_fault
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.run.faults.worker import FaultRecord, FaultWorkers
@@ -37,7 +37,7 @@ from raftmon.monitor.raft.database.location import locate_messages
 from raftmon.monitor.stored_counters import COUNTERS_FILE
 from raftmon.setup.errors import InputError
 
-_FREEZABLE_FAULTS = (Cut, Partition, MessageFault, Kill, KillN, Restart, Pause)
+_FREEZABLE_FAULTS = (Cut, Partition, MessageFault, KillFault, KillN, Restart, PauseFault)
 
 
 def check_faults(planned: Sequence[PlannedFault], nodes: tuple[str, ...]) -> None:
@@ -93,7 +93,7 @@ class SessionFaults(FaultWorkers):
     @property
     def paused(self) -> Collection[str]:
         """Return the nodes that a fault pauses. They stay stopped when the cluster continues."""
-        effects = (running.record.effect for running in self._running if isinstance(running.fault, Pause))
+        effects = (running.record.effect for running in self._running if isinstance(running.fault, PauseFault))
         return {node for effect in effects if effect is not None for node in effect.nodes}
 
     def act(self, now_ns: int, fired: str | None = None) -> list[str]:

@@ -40,7 +40,7 @@ from raftmon.driver.testing.steering.network import FOLLOW_STREAMS, SteeredNetwo
 from raftmon.driver.testing.steering.pending import Pending, Proposal
 from raftmon.driver.testing.steering.progress.watch import ProgressWatch
 from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM
-from raftmon.setup.disks.disk import Behaviour
+from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.errors import RaftmonError
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -184,7 +184,7 @@ class TestRaft(SteeredNetwork):
         nodes = list(dict.fromkeys([*staying, *inner.alive()]))  # with the spares that have joined
         for node in nodes:
             if inner.options.disks:
-                inner.disk(node).behave(Behaviour())
+                inner.disk(node).behave(DiskBehaviour())
             if node not in inner.alive():
                 inner.start(node)
             elif inner.stopped(node):

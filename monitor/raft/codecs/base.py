@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Literal, Protocol
 
-from raftmon.monitor.packets.tcp_table import Budget, Consumer, Flow
+from raftmon.monitor.packets.tcp_table import ByteBudget, Consumer, Flow
 from raftmon.monitor.raft.codecs.call_editor import ChooseEditor
 from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.directory import Directory
@@ -69,7 +69,7 @@ class Output(Protocol):
 
     now_ns: int
     taps: TapCounters
-    buffers: Budget
+    buffers: ByteBudget
     directory: Directory
     link_heartbeats: dict[str, int]
     lost_at_join: int

@@ -26,7 +26,7 @@ class Piece:
 
 
 @dataclass(frozen=True, slots=True)
-class Failure:
+class CallFailure:
     """How a call ends whose message was dropped: by bytes for each end, or by a ``reset`` of the connection."""
 
     to_caller: bytes = b""
@@ -58,7 +58,7 @@ class CallEditor:
         """Return the next unit as a piece. Unless it is ``editable``, the unit passes unchanged. Raises Malformed."""
         raise NotImplementedError
 
-    def fail(self, piece: Piece) -> Failure:
+    def fail(self, piece: Piece) -> CallFailure:
         """Return how the call of a dropped piece ends. Failures are delivered in the order of these calls."""
         raise NotImplementedError
 

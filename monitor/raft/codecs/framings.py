@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.monitor.packets.tcp_table import Budget, Flow
+from raftmon.monitor.packets.tcp_table import ByteBudget, Flow
 from raftmon.monitor.raft.codecs.base import Output, PairTaps, TapCounters
 from raftmon.monitor.raft.codecs.framing import CONTENT_ERRORS, MORE, FramedTap, pairs
 from raftmon.monitor.raft.codecs.message_pack import MsgpackEnd as MsgpackEnd
@@ -305,7 +305,7 @@ def _make_framer(tap: Any) -> FramedTap:
     null_output = SimpleNamespace(
         now_ns=0,
         taps=TapCounters(),
-        buffers=Budget(0),
+        buffers=ByteBudget(0),
         directory=Directory(),
         link_heartbeats={},
         lost_at_join=0,

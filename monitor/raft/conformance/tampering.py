@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 from raftmon.monitor.raft.conformance.rules import ALL_RULES
 from raftmon.monitor.raft.rule_record import ANY_KIND
-from raftmon.monitor.raft.treatment import Effect, Treatment
+from raftmon.monitor.raft.treatment import RuleEffect, Treatment
 
 FORGED = "forged"
 REWRITTEN = "rewritten"
 REDELIVERED = "delivered again"
 
-_CHANGE_CONTENT = (Effect.REWRITE, Effect.REWRITE_PACKET, Effect.INJECT_PACKET)
+_CHANGE_CONTENT = (RuleEffect.REWRITE, RuleEffect.REWRITE_PACKET, RuleEffect.INJECT_PACKET)
 
 
 class Intervention(NamedTuple):

@@ -15,12 +15,12 @@ import orjson
 
 from raftmon.monitor.raft.database.where import Condition, parse_where
 from raftmon.monitor.raft.message import CONDITIONAL, LEADER_KINDS, WRITE
-from raftmon.monitor.raft.treatment import Effect, parse_treatment
+from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.numeric_order import sort_numerically
 
 _MAX_UNANSWERED = 10_000
-_IF_DELAYED = f"CASE action WHEN '{Effect.DELAY_PACKET}' THEN verdict END"
+_IF_DELAYED = f"CASE action WHEN '{RuleEffect.DELAY_PACKET}' THEN verdict END"
 MESSAGE_COLUMNS = (
     "m.id, m.time_ns, m.kind, m.source, m.target, m.term, m.log_term, m.log_index, m.commit_index, m.entries, "
     "m.first_index, m.last_index, m.reject, m.reject_hint, m.context, m.snapshot_index, m.snapshot_term, m.grp, "

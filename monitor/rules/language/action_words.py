@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from raftmon.monitor.rules.actions import kinds
-from raftmon.monitor.rules.language.cursor import Cursor, Word, constant, duration, host, literal, number, share
+from raftmon.monitor.rules.language.cursor import Cursor, RuleWord, constant, duration, host, literal, number, share
 
 _DISTRIBUTIONS = ("uniform", "normal", "pareto")
 
@@ -195,18 +195,18 @@ def _write_node(node: str) -> str:
     return node if node in ("source", "target") else host(node)
 
 
-PACKET_ACTIONS: tuple[Word[kinds.Action], ...] = (
+PACKET_ACTIONS: tuple[RuleWord[kinds.Action], ...] = (
     constant("accept", kinds.Accept, "accepts the packet; later rules are not evaluated"),
     constant("drop", kinds.Drop, "drops the packet"),
     constant("reject", kinds.Reject, "drops it and answers with a TCP reset or an ICMP error"),
-    Word(
+    RuleWord(
         "delay 50ms [±10ms] [normal|pareto] [unordered]",
         "delays it; ± adds jitter, unordered allows overtaking",
         _parse_delay,
         {kinds.Delay: _write_delay},
         {"delay": kinds.Delay},
     ),
-    Word(
+    RuleWord(
         "loss 10% | loss bursts enter 1% leave 30%",
         "drops at random, independently or in bursts (Gilbert)",
         _parse_loss,
@@ -218,35 +218,35 @@ PACKET_ACTIONS: tuple[Word[kinds.Action], ...] = (
         },
         {"loss": kinds.Loss, "loss bursts": kinds.LossBursts},
     ),
-    Word(
+    RuleWord(
         "duplicate [3] [gap 5ms]",
         "sends it twice, or 3 more times",
         _parse_duplicate,
         {kinds.Duplicate: _write_duplicate},
         {"duplicate": kinds.Duplicate},
     ),
-    Word(
+    RuleWord(
         "reorder 10ms",
         "holds it so that later packets overtake it",
         _parse_reorder,
         {kinds.Reorder: lambda x: f"reorder {duration(x.ms)}"},
         {"reorder": kinds.Reorder},
     ),
-    Word(
+    RuleWord(
         "corrupt [3 bits] [repaired]",
         "flips bits; repaired fixes the checksum afterwards",
         _parse_corrupt,
         {kinds.Corrupt: _write_corrupt},
         {"corrupt": kinds.Corrupt},
     ),
-    Word(
+    RuleWord(
         "rate 512kbit [queue 128kB] [burst 10kB]",
         "limits the bit rate of each link (token bucket)",
         _parse_rate,
         {kinds.Rate: _write_rate},
         {"rate": kinds.Rate},
     ),
-    Word(
+    RuleWord(
         'rewrite "old" to "new", rewrite commit 0',
         "replaces bytes of the payload, or sets fields of a Raft message",
         _parse_rewrite,
@@ -255,13 +255,13 @@ PACKET_ACTIONS: tuple[Word[kinds.Action], ...] = (
             kinds.RewriteMessage: _write_rewritten_fields,
         },
     ),
-    Word(
+    RuleWord(
         "kill n3, kill source, kill leader",
         "kills a node at once (SIGKILL), the first time it matches; what matched passes",
         lambda cursor, _word: kinds.Kill(_parse_node(cursor)),
         {kinds.Kill: lambda x: f"kill {_write_node(x.node)}"},
     ),
-    Word(
+    RuleWord(
         "pause n3 [2s]",
         "stops a node at once (SIGSTOP), the first time it matches, and resumes it after a time",
         _parse_pause,

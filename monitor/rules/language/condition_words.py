@@ -8,7 +8,7 @@ from typing import Literal
 from raftmon.monitor.packets import view as packet
 from raftmon.monitor.rules import conditions as m
 from raftmon.monitor.rules.conditions import Match
-from raftmon.monitor.rules.language.cursor import Cursor, Word, constant, duration, hosts, literal, regex
+from raftmon.monitor.rules.language.cursor import Cursor, RuleWord, constant, duration, hosts, literal, regex
 
 End = Literal["either", "source", "target"]
 
@@ -92,66 +92,66 @@ def _write_protocol(protocol: m.ProtocolIs) -> str:
     return words.get(protocol.number) or f"protocol {protocol.number}"
 
 
-PACKET_CONDITIONS: tuple[Word[Match], ...] = (
-    Word(
+PACKET_CONDITIONS: tuple[RuleWord[Match], ...] = (
+    RuleWord(
         "source n1, target n1,n2",
         "packets from or to these hosts; also source port 2380",
         _parse_source_or_target,
         {},  # written as links, ports and addresses
         words=("source", "target"),
     ),
-    Word(
+    RuleWord(
         "dialled by n1",
         "both directions of connections opened by n1",
         _parse_dialled,
         {m.Dialled: lambda x: f"dialled by {hosts(x.hosts)}"},
     ),
-    Word(
+    RuleWord(
         "age > 2s",
         "connections first seen longer ago than this",
         lambda cursor, _word: m.Age(cursor.comparison(), cursor.time_ms()),
         {m.Age: lambda x: f"age {x.operator} {duration(x.age_ms)}"},
     ),
-    Word(
+    RuleWord(
         "port 2380, port 2379,2380, port 1..1023",
         "TCP or UDP packets with this port at either end",
         lambda cursor, _word: _parse_ports(cursor),
         {m.Port: _write_port},
     ),
-    Word(
+    RuleWord(
         "address 10.0.0.0/8",
         "packets from or to this address or network",
         lambda cursor, _word: _parse_address(cursor),
         {m.Address: lambda x: f"{_write_end(x.end)}address {x.network}"},
     ),
-    Word(
+    RuleWord(
         f"{', '.join(PROTOCOLS)}, protocol 132",
         "packets of this transport protocol",
         lambda cursor, word: m.ProtocolIs(PROTOCOLS.get(word) or cursor.whole("a protocol's number", 0, 255)),
         {m.ProtocolIs: _write_protocol},
         words=(*PROTOCOLS, "protocol"),
     ),
-    Word(
+    RuleWord(
         "ipv4, ipv6",
         "packets of this IP version",
         lambda _cursor, word: m.Family(4 if word == "ipv4" else 6),
         {m.Family: lambda x: f"ipv{x.version}"},
         words=("ipv4", "ipv6"),
     ),
-    Word(
+    RuleWord(
         ", ".join(FLAGS),
         "TCP segments with this flag",
         lambda _cursor, word: m.Flag(FLAGS[word]),
         {m.Flag: lambda x: " and ".join(word for word, mask in FLAGS.items() if x.mask & mask)},
         words=tuple(FLAGS),
     ),
-    Word(
+    RuleWord(
         "size > 1000",
         "by the size of the IP packet in bytes; in a message rule, of the message",
         Cursor.parse_as_filter,
         {m.Size: lambda x: f"size {x.operator} {x.size}"},
     ),
-    Word(
+    RuleWord(
         'payload > 0 | payload has "vote" | payload ~ /vote\\d+/',
         "by the transport payload: its size, bytes, a regular expression",
         _parse_payload,
@@ -163,5 +163,7 @@ PACKET_CONDITIONS: tuple[Word[Match], ...] = (
     ),
     constant("fragment", m.Fragment, "IP fragments"),
     constant("malformed", m.Malformed, "packets with invalid headers"),
-    Word("all, *", "every packet", lambda _cursor, _word: m.ALWAYS, {m.Always: lambda _condition: "*"}, words=("all",)),
+    RuleWord(
+        "all, *", "every packet", lambda _cursor, _word: m.ALWAYS, {m.Always: lambda _condition: "*"}, words=("all",)
+    ),
 )

@@ -168,7 +168,7 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 @dataclass(frozen=True)
-class Word(Generic[T_co]):
+class RuleWord(Generic[T_co]):
     """An action or a condition, or several that differ only in the keyword.
 
     - ``form``: the keywords with their parameters, as in help texts and docs/rules.md
@@ -190,9 +190,9 @@ class Word(Generic[T_co]):
         object.__setattr__(self, "words", self.words or (self.form.split()[0],))
 
 
-def constant(word: str, kind: Callable[[], T], help: str) -> Word[T]:
+def constant(word: str, kind: Callable[[], T], help: str) -> RuleWord[T]:
     """Return the row of a keyword without parameters, for a class without fields."""
-    return Word(word, help, lambda _cursor, _word: kind(), {type(kind()): lambda _made: word})
+    return RuleWord(word, help, lambda _cursor, _word: kind(), {type(kind()): lambda _made: word})
 
 
 def number(value: float, scale: int = 1) -> str:

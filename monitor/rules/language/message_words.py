@@ -20,7 +20,7 @@ from raftmon.monitor.rules.conditions.messages import (
     Number,
     TextField,
 )
-from raftmon.monitor.rules.language.cursor import MODIFIERS, Cursor, Word, constant, did_you_mean, literal, number
+from raftmon.monitor.rules.language.cursor import MODIFIERS, Cursor, RuleWord, constant, did_you_mean, literal, number
 
 
 def _write_number(condition: Number) -> str:
@@ -75,71 +75,71 @@ def _write_replay(replay: Replay) -> str:
 
 _NUMBERS = ("term", "log_term", "index", "entries", "commit", "first_index", "last_index", "snapshot")
 
-MESSAGE_CONDITIONS: tuple[Word[Match], ...] = (
-    Word(
+MESSAGE_CONDITIONS: tuple[RuleWord[Match], ...] = (
+    RuleWord(
         "MsgApp, MsgVote, MsgHeartbeat, …",
         "messages of this kind; also AppendEntries, RequestVote, …",
         Cursor.parse_as_filter,
         {KindIs: lambda x: x.kind},
         words=tuple(KINDS),
     ),
-    Word(
+    RuleWord(
         "kind ~ Vote, from = n1, to in (n2, n3)",
         "kinds and links as comparisons",
         Cursor.parse_as_filter,
         {},
         words=("kind", "from", "to"),
     ),
-    Word(
+    RuleWord(
         "term > 3, index between 10 and 20",
         f"messages whose field matches the comparison ({', '.join(_NUMBERS)})",
         Cursor.parse_as_filter,
         {Number: _write_number},
         words=_NUMBERS,
     ),
-    Word(
+    RuleWord(
         "reject, not reject, hint < 100",
         "refused or granted votes and appends; the hint of a refused append",
         Cursor.parse_as_filter,
         {},
         words=("hint",),  # reject is also an action, so the parser decides by its position
     ),
-    Word(
+    RuleWord(
         'key has "user/", key = k1, value = 23',
         "messages with such an entry; also request and detail",
         Cursor.parse_as_filter,
         {TextField: _write_text},
         words=("key", "value", "request", "detail"),
     ),
-    Word(
+    RuleWord(
         "op = lease_revoke",
         "messages with such an entry (put, txn, lease_grant, conf_change, noop, …)",
         Cursor.parse_as_filter,
         {},
     ),
-    Word(
+    RuleWord(
         'group has "S-R3F", channel = pipeline, system = etcd',
         "by the Raft group (nats-server has one per stream), the kind of connection, the codec",
         Cursor.parse_as_filter,
         {},
         words=("group", "channel", "system"),
     ),
-    Word(
+    RuleWord(
         'context = "0x00a1", context = 7',
         "messages with this context: text, bytes as `raftmon messages` prints them, or an 8-byte number",
         Cursor.parse_as_filter,
         {},
     ),
 )
-MESSAGE_ACTIONS: tuple[Word[Action], ...] = (
+MESSAGE_ACTIONS: tuple[RuleWord[Action], ...] = (
     constant("hold", Hold, "keeps messages back until they are released or the rule is removed"),
-    Word(
+    RuleWord(
         "forge MsgTimeoutNow [term 9] [index 4] [reject] …",
         "sends a forged message, once per link",
         _parse_forge,
         {Forge: _write_forge},
     ),
-    Word(
+    RuleWord(
         "replay [last 1] when leader changes",
         "lets messages pass and delivers them again each time the trigger fires",
         _parse_replay,

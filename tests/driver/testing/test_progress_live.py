@@ -12,7 +12,7 @@ from raftmon.driver.testing.scripts.raft.test_awkward_states import BROKEN_SNAPS
 from raftmon.driver.testing.scripts.raft.transfers import allow_snapshot, miss_writes
 from raftmon.driver.testing.steering.progress import replication, under_load, watch
 from raftmon.driver.testing.steering.progress.under_load import LoadProgress
-from raftmon.setup.disks.disk import Behaviour
+from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.errors import InputError
 from raftmon.testing import RuleBroken
 from raftmon.testing import replication as replicating
@@ -66,7 +66,7 @@ def test_a_slow_snapshot_is_progress(raft, monkeypatch):
     follower = raft.nodes[1]
     miss_writes(raft, follower)
     disk = raft.cluster.inner.disk(follower)
-    disk.behave(Behaviour(fsync_ms=6000))
+    disk.behave(DiskBehaviour(fsync_ms=6000))
     allow_snapshot(raft, follower)
     raft.until(lambda: disk.usage()["delayed"], "a sync of the snapshot")
 

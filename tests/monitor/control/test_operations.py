@@ -15,7 +15,7 @@ from raftmon.monitor.control.server import ControlServer
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.message_rules.triggers import parse_trigger
 from raftmon.monitor.recorder.leader_board import LeaderView
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.node_signals import NodeSignals
 from raftmon.monitor.rules.scripts import Scripts
@@ -44,7 +44,7 @@ class Served:
         self.scripts = Scripts(scripts, names=NAMES, links=LINKS, seed="seed", note=str, strict=False)
         self.log = MemoryLog()
         self.messages = MessageRules(why_not="they are compressed") if bench is None else bench.stage
-        self.engine = Engine(LINKS, "seed", 0, message_stage=self.messages) if bench is None else bench.engine
+        self.engine = RuleEngine(LINKS, "seed", 0, message_stage=self.messages) if bench is None else bench.engine
         self.engine.load(self.scripts.apply_ready(ruleset_from_items([], NAMES)), 0)
         self.paused = False
         self.stopped = threading.Event()

@@ -10,7 +10,7 @@ from raftmon.adapters.etcd.editing.snapshots import SnapshotDatabase
 from raftmon.monitor.message_rules.spliced import UNREAD
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.raft.codecs.table import codec_of
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.rule import RuleSet
 from raftmon.monitor.rules.verdict import Verdict
@@ -76,7 +76,7 @@ class Bench(Playbook):
         codec = codec_of(system)
         refused = MessageRules(why_not=UNREAD if codec is None else codec.why_not)
         self.stage = EditedRules(self.agent) if system == "etcd" else refused
-        self.engine = Engine(
+        self.engine = RuleEngine(
             LINKS,
             "seed",
             0,

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from raftmon.monitor.packets.view import ACK, SYN, PacketView, transport_sum_is_valid
 from raftmon.monitor.rules.actions.kinds import Call, Drop
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.rule import Rule
 from raftmon.monitor.splice.segments import MASK, OutgoingSegment, build, distance, parse, sack_option, stamp_option
@@ -54,7 +54,9 @@ class Transfer:
         self.left = []  # all packets that have left the monitor
         self.arrived = []  # and all that came to it
         self.errors = []
-        self.engine = Engine(LINKS, str(seed), 0, message_stage=self.stage, on_error=lambda *e: self.errors.append(e))
+        self.engine = RuleEngine(
+            LINKS, str(seed), 0, message_stage=self.stage, on_error=lambda *e: self.errors.append(e)
+        )
         self.now_ns = MS
         self.received = b""
         self.attempts = Counter()

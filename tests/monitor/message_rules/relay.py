@@ -14,7 +14,7 @@ from raftmon.monitor.message_rules.recognition import RecognizingStage
 from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 from raftmon.monitor.recorder.message_sink import MessageRecord
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.splice.segments import OutgoingSegment, build, parse
 from raftmon.setup.topology import Link
@@ -49,7 +49,7 @@ class Relay:
         self._stage = self._use_codec(codec)
         if codecs:
             self._stage = RecognizingStage(self._stage, codecs, self._use_codec)
-        self._engine = Engine([Link("n1", "n2"), Link("n2", "n1")], "seed", 0, message_stage=self._stage)
+        self._engine = RuleEngine([Link("n1", "n2"), Link("n2", "n1")], "seed", 0, message_stage=self._stage)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
         self._ends = {}  # by the ports of the packets that they receive

@@ -15,7 +15,7 @@ from raftmon.monitor.packets.view import ACK, FIN, RST, SYN, PacketView
 from raftmon.monitor.raft.treatment import parse_treatment
 from raftmon.monitor.rules.actions.kinds import MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.rules.rule import Rule
 from raftmon.monitor.rules.verdict import ACCEPT
@@ -115,7 +115,7 @@ class Network:
         self.stage = self._create_stage(codec)
         if libraries:
             self.stage = RecognizingStage(self.stage, libraries, self._create_stage)
-        self.engine = Engine(LINKS, "seed", 0, message_stage=self.stage, strict=True)
+        self.engine = RuleEngine(LINKS, "seed", 0, message_stage=self.stage, strict=True)
         self.load(*rules)
 
     def _create_stage(self, codec):

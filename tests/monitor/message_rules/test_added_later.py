@@ -17,7 +17,7 @@ from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.rules.actions.kinds import MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.monitor.splice.segments import OutgoingSegment, build
 from raftmon.setup.topology import Link
@@ -65,7 +65,7 @@ def watch(name, added_at):
     """Return the packet's position and the view of each message that a rule sees, if it is added at that position."""
     codec = next(codec for codec in BUILT_IN if codec.name == name)
     stage = EditedRules(Agent()) if codec.editable else message_rules(codec, present=bytes, send=len)
-    engine = Engine(LINKS, "seed", 0, message_stage=stage, strict=True)
+    engine = RuleEngine(LINKS, "seed", 0, message_stage=stage, strict=True)
     packets = read_packets(CAPTURES[name])
     seen = []
 

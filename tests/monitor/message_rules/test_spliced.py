@@ -12,7 +12,7 @@ from raftmon.adapters.pysyncobj.codec import CODEC
 from raftmon.adapters.zookeeper.codec import QUORUM
 from raftmon.monitor.message_rules.spliced import message_rules
 from raftmon.monitor.packets.view import ACK, FIN, PSH, RST, SYN
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.monitor.splice.segments import OutgoingSegment, build, parse
 from raftmon.setup.errors import InputError
@@ -41,7 +41,7 @@ class Bench(Playbook):
     def __init__(self, *rules, codec=CODEC, opened=True):
         self.sent = []
         self.stage = message_rules(codec, present=lambda packet: packet, send=self.sent.append)
-        self.engine = Engine([Link("n1", "n2"), Link("n2", "n1")], "seed", 0, message_stage=self.stage)
+        self.engine = RuleEngine([Link("n1", "n2"), Link("n2", "n1")], "seed", 0, message_stage=self.stage)
         self.now_ns, self.seq = MS, 101
         self.load(*rules)
         if not opened:  # the rules come while they speak

@@ -10,7 +10,7 @@
 import re
 
 from raftmon.monitor.raft.codecs.base import Codec
-from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, CallFailure, Piece
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.codecs.units import ResumableUnit
@@ -128,7 +128,7 @@ class ToyCalls(CallEditor):
         )
 
     def fail(self, piece):
-        return Failure(reset=True) if b"fatal" in piece.data else Failure(b"failed\n", b"aborted\n")
+        return CallFailure(reset=True) if b"fatal" in piece.data else CallFailure(b"failed\n", b"aborted\n")
 
     def refund(self, piece):
         return b"refund\n" if b"paid" in piece.data else b""

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftmon.monitor.packets.tcp_table import Budget, Flow, HalfStream, StreamTable, read_segment
+from raftmon.monitor.packets.tcp_table import ByteBudget, Flow, HalfStream, StreamTable, read_segment
 
 
 def _joined(items: list[tuple[bytes | None, int]]) -> bytes:
@@ -112,7 +112,7 @@ def test_memory_stays_within_its_bound_behind_a_hole() -> None:
 
 
 def test_streams_share_one_budget() -> None:
-    budget = Budget(100)
+    budget = ByteBudget(100)
     halves = [HalfStream(limit=1000, budget=budget) for _ in range(10)]
     for half in halves:
         half.start(0)

@@ -10,8 +10,8 @@ from raftmon.monitor.fidelity import MonitorCounters
 from raftmon.monitor.packets.addresses import AddressBook
 from raftmon.monitor.queue.delivery import Delivery, TaskPool
 from raftmon.monitor.queue.handler import PacketHandler
-from raftmon.monitor.recorder.pipe import Batch, FrameDecoder
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.recorder.pipe import FrameBatch, FrameDecoder
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import ruleset_from_items
 from raftmon.setup.topology import Topology
 from tests.monitor.playbook import Playbook
@@ -52,7 +52,7 @@ class Bench(Playbook):
         self.now_ns = 1_000
         self.log = MemoryLog()
         self.counters = MonitorCounters()
-        self.engine = Engine(book.links, "seed", 0, present=book.present, strict=strict)
+        self.engine = RuleEngine(book.links, "seed", 0, present=book.present, strict=strict)
         self.engine.load(ruleset_from_items(list(rules), NAMES), 0)
         self.sent_raw = []
         self.delivery = delivery = Delivery(10, self._send, TaskPool(lambda _: None, 1.0), self.counters)
@@ -150,7 +150,7 @@ class FakeKernelPath:
     def with_copies(self, judged):
         frames = self._gathered + (list(FrameDecoder().feed(judged.chunk)) if judged else [])
         self._gathered = []
-        return Batch.of(frames) if frames else None
+        return FrameBatch.of(frames) if frames else None
 
     def counters(self):
         return {"copies_lost": 7}

@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.monitor.queue import kernel_path
 from raftmon.monitor.queue.kernel_path import Copies, CopiesInPython, KernelPath
-from raftmon.monitor.recorder.pipe import Batch, FrameDecoder
+from raftmon.monitor.recorder.pipe import FrameBatch, FrameDecoder
 from tests.monitor.queue.simulated_kernel import MS, SimulatedKernel
 from tests.monitor.queue.test_copies import PAIRS
 from tests.monitor.queue.test_delivery import BOOK
@@ -28,7 +28,7 @@ def path(kernel, monkeypatch, request):
 
 
 def queued(*times_ms):
-    return Batch.of([(time_ms * MS, 2, b"queued") for time_ms in times_ms])
+    return FrameBatch.of([(time_ms * MS, 2, b"queued") for time_ms in times_ms])
 
 
 def list_times_ms(batch):

@@ -10,7 +10,7 @@ from raftmon.monitor.fidelity import Spoils, describe_starvation, find_disturban
 from raftmon.monitor.queue.load import LoadMeter, ThreadTimes
 from raftmon.monitor.rules.actions.kinds import Call, MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import parse_rule
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.setup.topology import Link, Topology
@@ -24,7 +24,7 @@ READER = Rule("reader", ALWAYS, MessageCall(lambda _view: None))
 
 
 def load(*rules):
-    engine = Engine([BUSY_LINK, QUIET_LINK], "seed", 0)
+    engine = RuleEngine([BUSY_LINK, QUIET_LINK], "seed", 0)
     engine.load(RuleSet().with_rules(parse_rule(rule) if isinstance(rule, str) else rule for rule in rules), 0)
     return engine
 

@@ -14,10 +14,10 @@ from raftmon.monitor.packets.view import PacketView, with_payload
 from raftmon.monitor.raft.codecs.table import variants_of
 from raftmon.monitor.raft.conformance.checker import ConformanceChecker
 from raftmon.monitor.raft.database.store import MessageStore, open_store
-from raftmon.monitor.raft.treatment import HELD, Effect, Treatment, parse_treatment
+from raftmon.monitor.raft.treatment import HELD, RuleEffect, Treatment, parse_treatment
 from raftmon.monitor.rules.actions.kinds import Call
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.monitor.rules.verdict import Copy, Verdict
 from raftmon.setup.topology import Link
@@ -41,7 +41,7 @@ IMITATIONS = (
 
 def record(verdict: Verdict, folder: Path) -> Treatment:
     """Return the treatment that a capture has for a packet for which a user's function returned this verdict."""
-    engine = Engine([Link("n1", "n2")], "seed", 0)
+    engine = RuleEngine([Link("n1", "n2")], "seed", 0)
     engine.load(RuleSet((Rule("forge MsgApp term 2 index 10", ALWAYS, Call(lambda _view: verdict)),)), 0)
     frame = Bench().perform(engine.chain(0)(DATA, 100))
 
@@ -82,12 +82,12 @@ def test_the_monitors_own_words_do_excuse():
 @pytest.mark.parametrize(
     ("verdict", "action"),
     [
-        (Verdict(()), Effect.DROP_PACKET),
-        (Verdict((Copy(5_000_000),)), Effect.DELAY_PACKET),
-        (Verdict((Copy(), Copy())), Effect.DUPLICATE_PACKET),
-        (Verdict((Copy(0, with_payload(DATA, b"jello")),), comment="harmless"), Effect.REWRITE_PACKET),
-        (Verdict((Copy(0, DATA[:8] + b"\x07" + DATA[9:]),)), Effect.OTHER),  # the TTL
-        (Verdict((Copy(),), inject=(DATA,)), Effect.INJECT_PACKET),
+        (Verdict(()), RuleEffect.DROP_PACKET),
+        (Verdict((Copy(5_000_000),)), RuleEffect.DELAY_PACKET),
+        (Verdict((Copy(), Copy())), RuleEffect.DUPLICATE_PACKET),
+        (Verdict((Copy(0, with_payload(DATA, b"jello")),), comment="harmless"), RuleEffect.REWRITE_PACKET),
+        (Verdict((Copy(0, DATA[:8] + b"\x07" + DATA[9:]),)), RuleEffect.OTHER),  # the TTL
+        (Verdict((Copy(),), inject=(DATA,)), RuleEffect.INJECT_PACKET),
         (Verdict((Copy(),), inject=(with_payload(DATA, b""),)), None),
     ],
 )

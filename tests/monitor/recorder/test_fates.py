@@ -13,9 +13,9 @@ from raftmon.monitor.packets.pcapng_writer import PcapngWriter
 from raftmon.monitor.packets.view import ACK, RST, SYN
 from raftmon.monitor.raft.database.store import open_store
 from raftmon.monitor.raft.message import StreamPosition
-from raftmon.monitor.raft.treatment import DeliveryReport, Effect, parse_treatment
+from raftmon.monitor.raft.treatment import DeliveryReport, RuleEffect, parse_treatment
 from raftmon.monitor.recorder.message_sink import MessageRecord, decode_capture
-from raftmon.monitor.recorder.pipe import Batch, FrameDecoder, PipeFrame
+from raftmon.monitor.recorder.pipe import FrameBatch, FrameDecoder, PipeFrame
 from tests.monitor.message_rules.bench import Bench
 from tests.monitor.raft.wire import (
     STREAM_ANSWER,
@@ -195,12 +195,12 @@ def test_a_report_joins_the_comment_of_a_batch_s_last_packet():
     log = DeliveryLog()
     log.add(position, 9 * MS, True)
     log.add(position, 2 * MS, False)
-    batch = Batch.of([(MS, 0, b"a"), PipeFrame(5 * MS, 1, b"b", "drop\nmine", delivered=False)])
+    batch = FrameBatch.of([(MS, 0, b"a"), PipeFrame(5 * MS, 1, b"b", "drop\nmine", delivered=False)])
 
     first, last = (PipeFrame(*fields) for fields in FrameDecoder().feed(batch.add_comment(log.take_comment).chunk))
     treatment = parse_treatment(last.comment)
     assert (first, last.delivered, len(log)) == (PipeFrame(MS, 0, b"a"), False, 1)
-    assert (treatment.action, treatment.text) == (Effect.DROP_PACKET, "mine")
+    assert (treatment.action, treatment.text) == (RuleEffect.DROP_PACKET, "mine")
     assert treatment.reports == (DeliveryReport(position, False, 3 * MS),)
 
 

@@ -11,9 +11,9 @@ from scapy.layers.inet6 import IPv6
 from raftmon.monitor.recorder.pipe import (
     LATE_NS,
     NO_LINK,
-    Backlog,
-    Batch,
+    FrameBatch,
     FrameDecoder,
+    PipeBacklog,
     PipeFrame,
     encode,
     find_syns,
@@ -61,10 +61,10 @@ def read_all(descriptor):
 
 def test_a_full_pipe_is_not_waited_for_and_everything_within_the_bound_arrives_later():
     reader, writer = open_pipe()
-    backlog = Backlog(writer, 8 << 20)
+    backlog = PipeBacklog(writer, 8 << 20)
     batch = [(1, 1, bytes(4000))] * 256
     for _ in range(4):
-        backlog.put(Batch.of(batch))
+        backlog.put(FrameBatch.of(batch))
     assert backlog.waiting_bytes > 0
     decoder = FrameDecoder()
     count = 0
@@ -78,12 +78,12 @@ def test_a_full_pipe_is_not_waited_for_and_everything_within_the_bound_arrives_l
 def test_it_says_once_that_the_pipe_is_full_and_again_only_after_there_was_room():
     reader, writer = open_pipe()
     said = []
-    backlog = Backlog(writer, 64 << 20, lambda: said.append(backlog.waiting_bytes))
+    backlog = PipeBacklog(writer, 64 << 20, lambda: said.append(backlog.waiting_bytes))
     batch = [(1, 1, bytes(4000))] * 256
-    backlog.put(Batch.of(batch[:1]))
+    backlog.put(FrameBatch.of(batch[:1]))
     assert said == []
     for _ in range(4):
-        backlog.put(Batch.of(batch))
+        backlog.put(FrameBatch.of(batch))
     assert len(said) == 1
     assert said[0] > 0
     while backlog.waiting_bytes:
@@ -91,27 +91,27 @@ def test_it_says_once_that_the_pipe_is_full_and_again_only_after_there_was_room(
         backlog.push()
     read_all(reader)
     for _ in range(4):
-        backlog.put(Batch.of(batch))
+        backlog.put(FrameBatch.of(batch))
     assert len(said) == 2
 
 
 def test_what_does_not_fit_is_counted_in_packets_and_bytes_and_later_batches_go_on():
     reader, writer = open_pipe()
-    backlog = Backlog(writer, 1_000)
+    backlog = PipeBacklog(writer, 1_000)
     big = [(1, 1, bytes(4000))] * 1000
-    backlog.put(Batch.of(big))
+    backlog.put(FrameBatch.of(big))
     assert backlog.lost_packets == 1000
     assert backlog.lost_bytes == len(encode(big))
-    backlog.put(Batch.of([(2, 1, b"small")]))
+    backlog.put(FrameBatch.of([(2, 1, b"small")]))
     assert list(FrameDecoder().feed(read_all(reader))) == [PipeFrame(2, 1, b"small")]
 
 
 def test_a_reader_that_is_gone_makes_everything_lost_but_raises_nothing():
     reader, writer = open_pipe()
     os.close(reader)
-    backlog = Backlog(writer, 1_000_000)
-    backlog.put(Batch.of([(1, 1, b"a")]))
-    backlog.put(Batch.of([(1, 1, b"b")]))
+    backlog = PipeBacklog(writer, 1_000_000)
+    backlog.put(FrameBatch.of([(1, 1, b"a")]))
+    backlog.put(FrameBatch.of([(1, 1, b"b")]))
     assert backlog.closed
     assert backlog.lost_packets == 2
     assert backlog.waiting_bytes == 0
@@ -120,11 +120,11 @@ def test_a_reader_that_is_gone_makes_everything_lost_but_raises_nothing():
 def test_it_says_once_that_the_reader_leaves_lying_what_came_long_ago_and_again_when_that_goes_on():
     reader, writer = open_pipe()
     said = []
-    backlog = Backlog(writer, 1_000_000, lambda: said.append(1))
+    backlog = PipeBacklog(writer, 1_000_000, lambda: said.append(1))
     times = [0, LATE_NS // 2, LATE_NS + 1, LATE_NS + 2, 2 * LATE_NS + 2]
     heard = []
     for time_ns in times:
-        backlog.put(Batch.of([(time_ns, 1, b"abc")]))
+        backlog.put(FrameBatch.of([(time_ns, 1, b"abc")]))
         heard.append(len(said))
     assert heard == [0, 0, 1, 1, 2]
     os.close(reader)
@@ -134,9 +134,9 @@ def test_it_says_once_that_the_reader_leaves_lying_what_came_long_ago_and_again_
 def test_a_reader_that_takes_what_comes_is_never_late():
     reader, writer = open_pipe()
     said = []
-    backlog = Backlog(writer, 1_000_000, lambda: said.append(1))
+    backlog = PipeBacklog(writer, 1_000_000, lambda: said.append(1))
     for number in range(10):
-        backlog.put(Batch.of([(number * LATE_NS * 2, 1, bytes(1000))]))
+        backlog.put(FrameBatch.of([(number * LATE_NS * 2, 1, bytes(1000))]))
         assert len(read_all(reader)) > 1000
     assert said == []
     os.close(reader)
@@ -172,8 +172,8 @@ def test_syns_are_found_in_a_batch(find):
 
 def test_each_packet_is_in_the_pipe_or_counted_when_the_backlog_is_closed():
     reader, writer = open_pipe()
-    backlog = Backlog(writer, 8 << 20)
+    backlog = PipeBacklog(writer, 8 << 20)
     for _ in range(4):
-        backlog.put(Batch.of([(1, 1, bytes(4000))] * 200))
+        backlog.put(FrameBatch.of([(1, 1, bytes(4000))] * 200))
     backlog.close()
     assert 0 < backlog.lost_packets == 800 - len(list(FrameDecoder().feed(read_all(reader))))

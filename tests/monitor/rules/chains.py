@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from raftmon.monitor.rules.engine import Chain, Engine
+from raftmon.monitor.rules.engine import Chain, RuleEngine
 from raftmon.monitor.rules.language import with_items
 from raftmon.monitor.rules.replay import craft
 from raftmon.monitor.rules.rule import Rule, RuleSet
@@ -18,8 +18,8 @@ PACKET = craft(THERE, payload=b"x" * 100)
 MS = 1_000_000
 
 
-def engine_with(*rules: str | dict[str, Any] | Rule, **options: Any) -> Engine:
-    engine = Engine(LINKS, "seed", 0, **options)
+def engine_with(*rules: str | dict[str, Any] | Rule, **options: Any) -> RuleEngine:
+    engine = RuleEngine(LINKS, "seed", 0, **options)
     engine.load(with_items(RuleSet((), NAMES), rules), 0)
     return engine
 

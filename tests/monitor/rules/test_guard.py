@@ -10,7 +10,7 @@ import pytest
 
 from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.queue.delivery import TaskPool
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.guard import BREAKPOINT_ADVICE, Guard, UserCodeError, describe_error
 from raftmon.monitor.rules.language import parse_rule, ruleset_from_items
 from raftmon.monitor.rules.node_signals import NodeSignals
@@ -65,7 +65,7 @@ class GuardedBench(Bench):
             on_warning=self.reports.append,
             watchdog=Watchdog(limit_s),
         )
-        self.engine = Engine(LINKS, "seed", 0, message_stage=self.stage, guard=self.guard)
+        self.engine = RuleEngine(LINKS, "seed", 0, message_stage=self.stage, guard=self.guard)
         self._path = folder / "mine.py"
         self._path.write_text(text)
         self._ended_tasks = queue.SimpleQueue()

@@ -15,7 +15,7 @@ from raftmon.monitor.rules.actions import kinds
 from raftmon.monitor.rules.language import ACTIONS, CONDITIONS, ruleset_from_items, vocabulary_help
 from raftmon.monitor.rules.language.action_words import PACKET_ACTIONS
 from raftmon.monitor.rules.language.condition_words import PACKET_CONDITIONS
-from raftmon.monitor.rules.language.cursor import Word
+from raftmon.monitor.rules.language.cursor import RuleWord
 from raftmon.monitor.rules.language.message_words import MESSAGE_ACTIONS, MESSAGE_CONDITIONS
 from raftmon.monitor.rules.replay import replay
 from tests.support.manual_pages import DOCS, list_blocks, read_section
@@ -96,7 +96,7 @@ def test_every_action_has_its_paragraph_and_no_other() -> None:
 
 
 @pytest.mark.parametrize("row", [*PACKET_CONDITIONS, *MESSAGE_CONDITIONS, *PACKET_ACTIONS, *MESSAGE_ACTIONS])
-def test_a_rows_form_has_a_word_of_it_and_its_help_is_one_line(row: Word[object]) -> None:
+def test_a_rows_form_has_a_word_of_it_and_its_help_is_one_line(row: RuleWord[object]) -> None:
     assert any(word in row.form for word in row.words)
     assert "\n" not in row.form + row.help
     assert row.form in vocabulary_help()

@@ -15,7 +15,7 @@ import pytest
 
 from raftmon.monitor.rules import node_signals
 from raftmon.monitor.rules.actions.kinds import Freeze, Kill, Pause
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import parse_rule, ruleset_from_items, write_rule
 from raftmon.monitor.rules.node_signals import NodeAct, NodeSignals, start_ticks
 from raftmon.monitor.rules.rule import RuleSet
@@ -118,7 +118,7 @@ def test_a_pid_of_another_process_is_refused(sleeper: subprocess.Popen[bytes]) -
 
 
 def test_where_nobody_tells_the_pids_such_rules_are_refused() -> None:
-    engine = Engine([Link("n1", "n2")], "seed", 0, nodes=NodeSignals(possible=False, on_act=Told()))
+    engine = RuleEngine([Link("n1", "n2")], "seed", 0, nodes=NodeSignals(possible=False, on_act=Told()))
     with pytest.raises(InputError, match="did not start the nodes"):
         engine.load(ruleset_from_items(["kill n1"], NAMES), 0)
 
@@ -146,7 +146,7 @@ class Noted(NodeSignals):
 )
 def test_a_rule_on_packets_acts_once_unless_it_says_how_often(line: str, asked: list[tuple[str, str, str]]) -> None:
     nodes = Noted()
-    engine = Engine([Link("n1", "n2")], "seed", 0, nodes=nodes)
+    engine = RuleEngine([Link("n1", "n2")], "seed", 0, nodes=nodes)
     engine.load(ruleset_from_items([line], NAMES), 0)
     for _ in range(3):
         if (chain := engine.chain(0)) is not None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.language import parse_rule, ruleset_from_items, write_rule
 from raftmon.monitor.rules.rule import named_roles, with_roles
 from raftmon.setup.errors import InputError
@@ -46,4 +46,4 @@ def test_an_action_on_one_node_is_refused_where_several_have_the_role() -> None:
 
 def test_a_rule_that_nobody_resolved_never_comes_into_force() -> None:
     with pytest.raises(InputError, match="about the leader"):
-        Engine([Link("n1", "n2")], "seed", 0).load(ruleset_from_items(["leader->* drop"], NAMES), 0)
+        RuleEngine([Link("n1", "n2")], "seed", 0).load(ruleset_from_items(["leader->* drop"], NAMES), 0)

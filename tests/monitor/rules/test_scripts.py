@@ -13,7 +13,7 @@ import pytest
 from raftmon.monitor.message_rules.stage import MessageRules
 from raftmon.monitor.rules.actions.kinds import MessageCall
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_match, ruleset_from_items
 from raftmon.monitor.rules.replay import craft, replay
@@ -86,7 +86,7 @@ def test_a_list_of_addons_replaces_the_search(tmp_path: Path) -> None:
 
 def test_a_condition_keeps_the_script_off_other_links(tmp_path: Path) -> None:
     scripts = load(tmp_path / "cut.py", 'match = "n1->n2 port 2380"\n' + DROP_ALL)
-    engine = Engine(LINKS, "", 0)
+    engine = RuleEngine(LINKS, "", 0)
     engine.load(scripts.apply(RuleSet((), NAMES)), 0)
     assert engine.chain(0) is not None
     assert engine.chain(1) is None
@@ -167,7 +167,7 @@ def test_a_changed_file_is_loaded_again_and_starts_afresh(tmp_path: Path) -> Non
     hooks = "def configure(context):\n    global note; note = context.note\ndef done(): note('old done')\n"
     scripts = load(path, hooks + "def packet(view): pass\n", note=notes.append)
     scripts.started()
-    engine = Engine(LINKS, "", 0)
+    engine = RuleEngine(LINKS, "", 0)
     engine.load(scripts.apply(RuleSet((), NAMES)), 0)
     assert scripts.poll(0) is False
     write(path, DROP_ALL + "def started(): print('new started')\n")
@@ -182,7 +182,7 @@ def test_a_changed_file_is_loaded_again_and_starts_afresh(tmp_path: Path) -> Non
 
 def test_counts_go_on_when_a_file_is_loaded_again(tmp_path: Path) -> None:
     scripts = load(tmp_path / "mine.py", DROP_ALL)
-    engine = Engine(LINKS, "", 0)
+    engine = RuleEngine(LINKS, "", 0)
     packet = craft(LINKS[0])
     for time_ns in (1, 10**9):
         engine.load(scripts.apply(RuleSet((), NAMES)), time_ns)

@@ -10,7 +10,7 @@ from raftmon.monitor.packets.view import PacketView
 from raftmon.monitor.rules.actions.kinds import Call, Drop
 from raftmon.monitor.rules.api import Task, accept, delay, drop, kill, rate, work
 from raftmon.monitor.rules.conditions import ALWAYS
-from raftmon.monitor.rules.engine import Engine
+from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.rule import Rule, RuleSet
 from raftmon.monitor.rules.verdict import ACCEPT, Copy, Verdict
@@ -40,7 +40,7 @@ def test_a_users_verdict_keeps_the_effects_of_earlier_rules() -> None:
 
 def test_user_code_that_accepts_stops_later_rules_and_one_without_opinion_does_not() -> None:
     assert chain_with(Rule("first", ALWAYS, Drop()), call(lambda view: accept()))(PACKET, 0).copies == ()
-    engine = Engine(LINKS, "", 0)
+    engine = RuleEngine(LINKS, "", 0)
     engine.load(RuleSet((call(lambda view: accept()), Rule("cut", ALWAYS, Drop()))), 0)
     assert engine.chain(0)(PACKET, 0).copies  # type: ignore[misc]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftmon.setup.disks.disk import Behaviour, NodeDisk
+from raftmon.setup.disks.disk import DiskBehaviour, NodeDisk
 from raftmon.setup.process.node import is_paused
 from raftmon.setup.util.waiting import eventually
 
@@ -45,10 +45,10 @@ def test_a_disk_misbehaves_from_the_answer_on_and_recovers(tmp_path):
     disk = NodeDisk(tmp_path / "n1", "seed")
     disk.open()
     try:
-        disk.behave(Behaviour(fail=("write",)))
+        disk.behave(DiskBehaviour(fail=("write",)))
         with pytest.raises(OSError, match="Input/output"):
             _write(disk.mount / "a", b"1")
-        disk.behave(Behaviour())
+        disk.behave(DiskBehaviour())
         _write(disk.mount / "a", b"1", sync=True)
         assert disk.usage()["failed"] >= 1
     finally:
@@ -73,7 +73,7 @@ def _start_waiting_sync(disk, behaviour):
     return process
 
 
-@pytest.mark.parametrize("behaviour", [Behaviour(stall=("fsync",)), Behaviour(fsync_ms=3_600_000)])
+@pytest.mark.parametrize("behaviour", [DiskBehaviour(stall=("fsync",)), DiskBehaviour(fsync_ms=3_600_000)])
 def test_the_heal_wakes_a_waiting_call(disk, behaviour):
     process = _start_waiting_sync(disk, behaviour)
     disk.heal("slow")
@@ -83,7 +83,7 @@ def test_the_heal_wakes_a_waiting_call(disk, behaviour):
 
 
 def test_a_process_can_be_paused_and_killed_in_a_stalled_sync_which_saves_nothing(disk):
-    process = _start_waiting_sync(disk, Behaviour(stall=("fsync",)))
+    process = _start_waiting_sync(disk, DiskBehaviour(stall=("fsync",)))
     assert not is_paused(process.pid)
     process.send_signal(signal.SIGSTOP)
     eventually(lambda: is_paused(process.pid), "the pause")

@@ -18,7 +18,7 @@ from tests.support.machine import has_libfuse
 if not has_libfuse():
     pytest.skip("needs libfuse 3", allow_module_level=True)
 
-from raftmon.setup.disks.disk import Behaviour, Injector
+from raftmon.setup.disks.disk import DiskBehaviour, Injector
 from raftmon.setup.disks.filesystem import DiskFilesystem
 from raftmon.setup.disks.pages import GRAVEYARD, CutShare, DirtyFile
 from raftmon.setup.util.waiting import eventually
@@ -125,10 +125,10 @@ def _contents(folder):
 
 def _fsync(disk, injector, path, *, works):
     handle = disk.open(path, os.O_RDONLY)  # as sync(1) does
-    injector.set(Behaviour(fail=() if works else ("fsync",)))
+    injector.set(DiskBehaviour(fail=() if works else ("fsync",)))
     with contextlib.nullcontext() if works else pytest.raises(OSError, match="Input/output"):
         disk.fsync(path, 0, handle)
-    injector.set(Behaviour())
+    injector.set(DiskBehaviour())
     disk.release(path, handle)
 
 
@@ -219,12 +219,12 @@ def test_each_sector_of_a_torn_file_is_the_old_or_the_new_one(writes, size, data
 
 def _disk(folder, behaviour=None):
     injector = Injector(Random(0))
-    injector.set(behaviour or Behaviour())
+    injector.set(behaviour or DiskBehaviour())
     return DiskFilesystem(folder, injector), injector
 
 
 def test_a_full_disk_refuses_what_does_not_fit(tmp_path):
-    disk, injector = _disk(tmp_path, Behaviour(full_bytes=100))
+    disk, injector = _disk(tmp_path, DiskBehaviour(full_bytes=100))
     handle = disk.create("/a", 0o600, os.O_RDWR)
     assert disk.write("/a", b"x" * 100, 0, handle) == 100
     with pytest.raises(OSError, match="No space left"):
@@ -235,7 +235,7 @@ def test_a_full_disk_refuses_what_does_not_fit(tmp_path):
 
 
 def test_what_is_removed_or_shortened_makes_room_on_a_full_disk(tmp_path):
-    disk, _ = _disk(tmp_path, Behaviour(full_bytes=100))
+    disk, _ = _disk(tmp_path, DiskBehaviour(full_bytes=100))
     first, second = (disk.create(name, 0o600, os.O_RDWR) for name in ("/a", "/b"))
     disk.write("/a", b"x" * 100, 0, first)
     disk.unlink("/a")
@@ -249,7 +249,7 @@ def test_what_is_removed_or_shortened_makes_room_on_a_full_disk(tmp_path):
 
 
 def test_a_failing_disk_fails_so_many_calls_and_no_others(tmp_path):
-    disk, injector = _disk(tmp_path, Behaviour(fail=("fsync",), fail_count=2))
+    disk, injector = _disk(tmp_path, DiskBehaviour(fail=("fsync",), fail_count=2))
     handle = disk.create("/a", 0o600, os.O_RDWR)
     disk.write("/a", b"x", 0, handle)
     failures = 0
@@ -262,7 +262,7 @@ def test_a_failing_disk_fails_so_many_calls_and_no_others(tmp_path):
 
 
 def test_a_failed_sync_makes_nothing_durable(tmp_path):
-    disk, _ = _disk(tmp_path, Behaviour(fail=("fsync",), fail_count=1))
+    disk, _ = _disk(tmp_path, DiskBehaviour(fail=("fsync",), fail_count=1))
     handle = disk.create("/a", 0o600, os.O_RDWR)
     disk.write("/a", b"x", 0, handle)
     with pytest.raises(OSError, match="Input/output"):
@@ -273,8 +273,8 @@ def test_a_failed_sync_makes_nothing_durable(tmp_path):
 
 
 def test_a_slow_disk_waits_before_each_call(tmp_path):
-    disk, injector = _disk(tmp_path, Behaviour(write_ms=20))
-    injector.inject("second", Behaviour(write_ms=10, fsync_ms=50))
+    disk, injector = _disk(tmp_path, DiskBehaviour(write_ms=20))
+    injector.inject("second", DiskBehaviour(write_ms=10, fsync_ms=50))
     handle = disk.create("/a", 0o600, os.O_RDWR)
     began = time.monotonic()
     disk.write("/a", b"x", 0, handle)
@@ -285,8 +285,8 @@ def test_a_slow_disk_waits_before_each_call(tmp_path):
 
 def test_the_heal_of_one_fault_leaves_the_other_in_force(tmp_path):
     disk, injector = _disk(tmp_path)
-    injector.inject("failing", Behaviour(fail=("write",)))
-    injector.inject("slow", Behaviour(write_ms=1))
+    injector.inject("failing", DiskBehaviour(fail=("write",)))
+    injector.inject("slow", DiskBehaviour(write_ms=1))
     injector.heal("slow")
     with pytest.raises(OSError, match="Input/output"):
         disk.write("/a", b"x", 0, disk.create("/a", 0o600, os.O_RDWR))
@@ -306,7 +306,7 @@ def test_a_failed_sync_marks_pages_clean_and_the_next_one_does_not_save_them(tmp
     disk, injector = _disk(tmp_path)
     handle = _written(disk, "/a", b"old" * 3000, sync=False)
     disk.write("/a", b"new", 0, handle)
-    injector.set(Behaviour(fail=("fsync",), fail_count=1))
+    injector.set(DiskBehaviour(fail=("fsync",), fail_count=1))
     with pytest.raises(OSError, match="Input/output"):
         disk.fsync("/a", 0, handle)
     disk.write("/a", b"NEW", 8000, handle)
@@ -321,7 +321,7 @@ def test_each_descriptor_that_was_open_is_told_of_a_failed_sync_once(tmp_path):
     disk, injector = _disk(tmp_path)
     writes = _written(disk, "/a", b"x")
     reads = disk.open("/a", os.O_RDONLY)
-    injector.set(Behaviour(fail=("fsync",), fail_count=1))
+    injector.set(DiskBehaviour(fail=("fsync",), fail_count=1))
     later = []
     for handle in (writes, reads, writes, reads):
         try:

@@ -3,7 +3,7 @@ import subprocess
 
 import pytest
 
-from raftmon.driver.run.applications.users import User, prepare_launcher
+from raftmon.driver.run.applications.users import UnixUser, prepare_launcher
 from raftmon.setup.process.user_launcher import swap_with_root
 
 
@@ -26,5 +26,5 @@ def test_under_sudo_the_program_reaches_the_callers_private_folder(tmp_path):
     home = tmp_path / "home"
     home.mkdir(mode=0o700)
     os.chown(home, 1234, 1234)
-    command = [*prepare_launcher(User("db", 4321, 4321)), "sh", "-c", "touch home/file && id -u"]
+    command = [*prepare_launcher(UnixUser("db", 4321, 4321)), "sh", "-c", "touch home/file && id -u"]
     assert subprocess.check_output(command, cwd=tmp_path, text=True) == "4321\n"

@@ -29,7 +29,7 @@ from raftmon.monitor.packets.headers import (
 )
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.view import RST, TCP
-from raftmon.monitor.raft.treatment import Effect, Treatment, parse_treatment
+from raftmon.monitor.raft.treatment import RuleEffect, Treatment, parse_treatment
 from raftmon.setup.process.limits import uncollected
 
 _BATCH = 8192
@@ -230,6 +230,6 @@ def _is_rejected(treatment: Treatment) -> bool:
 
 def _measure_hold_s(treatment: Treatment) -> float:
     """Return ``Headers.held_s``. A rejection keeps no sender waiting."""
-    if treatment.has(Effect.DROP_PACKET):
+    if treatment.has(RuleEffect.DROP_PACKET):
         return 0.0 if _is_rejected(treatment) else np.inf
     return treatment.delay_ms / 1000

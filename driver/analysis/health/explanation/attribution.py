@@ -15,7 +15,7 @@ from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import Traffic
-from raftmon.monitor.raft.treatment import Effect
+from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.mechanisms import Mechanism
 
 _AFTERMATH_NS = 2_000_000_000
@@ -64,7 +64,7 @@ def find_injections(traffic: Traffic, reading: Reading, members: Set[str], perio
     symptom = reading.symptom
     mechanisms = {each for cause in reading.causes for each in cause.traits.mechanisms}
     if symptom.sign is Sign.HELD_PACKETS:
-        mechanisms.discard(Mechanism.DELAY if symptom.action == Effect.DROP else Mechanism.LOSS)
+        mechanisms.discard(Mechanism.DELAY if symptom.action == RuleEffect.DROP else Mechanism.LOSS)
 
     least_s = find_least_delay_s(symptom)
     fitting = [each for each in traffic.run.injections if each.delay_s is None or each.delay_s >= least_s]

@@ -11,7 +11,7 @@ from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.holds import measure_packet_holds
 from raftmon.driver.analysis.health.visibility.timing import RECURRENCE_S, STALL_S
 from raftmon.driver.analysis.health.visibility.traffic import Traffic
-from raftmon.monitor.raft.treatment import Effect
+from raftmon.monitor.raft.treatment import RuleEffect
 
 _SLACK = 4  # an interference acts in two directions, and a measurement may be twice too large
 _OVERTAKING_S = 0.001  # more than the error of a recorded delay
@@ -50,7 +50,7 @@ def find_held_packets(traffic: Traffic, symptom: Symptom) -> Symptom | None:
         return None
 
     link = max(holds, key=lambda each: holds[each].measure_cover_s(period))
-    action = Effect.DROP if np.isinf(held[link].held_s).mean() > 1 / 2 else Effect.DELAY
+    action = RuleEffect.DROP if np.isinf(held[link].held_s).mean() > 1 / 2 else RuleEffect.DELAY
     span = Period(held[link].period.start_s, min(float(holds[link].ends.time_s.max()), period.end_s))
     return Symptom(Sign.HELD_PACKETS, span, held[link].cite(), member=symptom.member, link=link, action=action)
 

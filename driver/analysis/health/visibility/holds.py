@@ -14,7 +14,7 @@ from raftmon.driver.analysis.health.columns.series import Column, Delays, Series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.visibility.timing import PROMPT_S
-from raftmon.monitor.raft.treatment import Effect
+from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.mechanisms import Mechanism
 
 _HELD_BACK = """
@@ -47,7 +47,7 @@ def read_held_messages(
         )
         sent = Series((time_ns - zero_ns) / 1e9, packet)
         lengths_s = sent[has_passed > 0].find_next_s(sent.time_s) - sent.time_s
-        if action == Effect.DELAY:
+        if action == RuleEffect.DELAY:
             stated_s = _find_stated_delays(time_ns, (source, target), injections)
             lengths_s = np.where(stated_s > 0, stated_s, lengths_s)
         yield HeldMessages((source, target), kind, action, Delays(sent.time_s, packet, lengths_s)[is_held > 0])

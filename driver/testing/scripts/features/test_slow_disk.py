@@ -67,12 +67,12 @@ def call_while_busy(crossing, leader, call):
         start_times_s.append(began_s)
 
     with ThreadPoolExecutor(MOST_WRITERS) as pool:
-        device.behave(disk.Behaviour(fsync_ms=SYNC_MS))
+        device.behave(disk.DiskBehaviour(fsync_ms=SYNC_MS))
         calling = pool.submit(call)
         while wait([calling], WRITE_EVERY_S).not_done:
             pool.submit(write)
         recent_writes = sum(began_s > time.monotonic() - CHANGE_S for began_s in start_times_s)
-        device.behave(disk.Behaviour())
+        device.behave(disk.DiskBehaviour())
     return calling.result(), recent_writes
 
 

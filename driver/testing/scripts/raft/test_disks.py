@@ -54,7 +54,7 @@ _TORN_PAGES = CutShare(keep=1.0, torn=0.07)
 
 
 @contextlib.contextmanager
-def _slow_down(raft: TestRaft, node: str, behaviour: disk.Behaviour) -> Iterator[Callable[[], int]]:
+def _slow_down(raft: TestRaft, node: str, behaviour: disk.DiskBehaviour) -> Iterator[Callable[[], int]]:
     """Delay the calls that a node begins during a block, also beyond its end. Yield a function that counts them."""
     device = raft.cluster.inner.disk(node)
     earlier = device.usage()["delayed"]
@@ -62,11 +62,11 @@ def _slow_down(raft: TestRaft, node: str, behaviour: disk.Behaviour) -> Iterator
     try:
         yield lambda: device.usage()["delayed"] - earlier
     finally:
-        device.behave(disk.Behaviour())
+        device.behave(disk.DiskBehaviour())
 
 
 def _slow_syncs(raft: TestRaft, node: str, sync_s: float) -> contextlib.AbstractContextManager[Callable[[], int]]:
-    return _slow_down(raft, node, disk.Behaviour(fsync_ms=1000 * sync_s))
+    return _slow_down(raft, node, disk.DiskBehaviour(fsync_ms=1000 * sync_s))
 
 
 def _stall_store(raft: TestRaft, follower: str) -> bool:
@@ -222,7 +222,7 @@ def _tear_append(raft: TestRaft, follower: str) -> tuple[Message, int]:
     raft.need(raft.leader != follower, f"{follower} became the leader")
     _await_idle(raft, follower)
     began_ns = raft.now()
-    with _slow_down(raft, follower, disk.Behaviour(write_ms=1000 * _CRASH_WINDOW_S)) as count_writes:
+    with _slow_down(raft, follower, disk.DiskBehaviour(write_ms=1000 * _CRASH_WINDOW_S)) as count_writes:
         raft.begin_write(raft.leader, value=_TORN_VALUE)
         raft.until(count_writes, f"{follower} to write an entry")
         _kill(raft, follower)

@@ -47,7 +47,7 @@ _RELEASE_S = 0.5  # from the decision to release a message to its arrival, on a 
 def _stop_at(raft: TestRaft, node: str, message: str) -> None:
     """Stop a node when it sends a message. Its disk is slow, so that it cannot finish a write that it began late."""
     if raft.cuts_power:
-        raft.cluster.inner.disk(node).behave(disk.Behaviour(write_ms=_SLOW_WRITE_MS))
+        raft.cluster.inner.disk(node).behave(disk.DiskBehaviour(write_ms=_SLOW_WRITE_MS))
     raft.intercept(f"source {node} {message}", f"pause {node}")
 
 
@@ -55,7 +55,7 @@ def _crash(raft: TestRaft, node: str) -> str:
     """Drop all messages, so that the node learns nothing from the others, and crash it. Return the fault's name."""
     raft.only()
     if raft.cuts_power:
-        raft.cluster.inner.disk(node).behave(disk.Behaviour())
+        raft.cluster.inner.disk(node).behave(disk.DiskBehaviour())
     return raft.crash(node)
 
 

@@ -143,7 +143,7 @@ def _find_usual_kind(label: str) -> str | None:
 
 
 @dataclass(slots=True)
-class Fields:
+class RoleFields:
     """The fields of a message: ``values`` and ``names`` by role, and the values of ``unknown`` ones by name."""
 
     values: dict[str, Any] = field(default_factory=dict)
@@ -200,9 +200,9 @@ class Vocabulary:
                 return counterpart
         return _usual_role(rpc, name)
 
-    def assign(self, rpc: str, content: Mapping[str, Any]) -> Fields:
+    def assign(self, rpc: str, content: Mapping[str, Any]) -> RoleFields:
         """Return the fields of a flattened message by their roles. A role that several fit equally well has none."""
-        fields = Fields()
+        fields = RoleFields()
         candidates: dict[str, list[str]] = {}
         for name, value in content.items():
             role = self.role_of(rpc, name)

@@ -6,7 +6,7 @@ from collections import OrderedDict, deque
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 
-from raftmon.monitor.raft.codecs.by_names.names import APPEND, HEARTBEAT, PRE_VOTE, SNAPSHOT, VOTE, VOTES, Fields
+from raftmon.monitor.raft.codecs.by_names.names import APPEND, HEARTBEAT, PRE_VOTE, SNAPSHOT, VOTE, VOTES, RoleFields
 
 _MAX_CALLS = 20_000
 _MAX_UNANSWERED = 32  # of one link, if nothing identifies the request of a response
@@ -30,7 +30,7 @@ class Envelope:
 
 
 @dataclass(slots=True)
-class Request:
+class PendingRequest:
     """``end`` is the index that an acceptance acknowledges, or None if it acknowledges no entry.
 
     ``is_contested``: an earlier response fitted this request and another one, so it may have been answered already.
@@ -53,7 +53,7 @@ class Candidates:
     requests that it may answer, also as a copy, or None if the first request's term counts.
     """
 
-    requests: list[Request] = field(default_factory=list)
+    requests: list[PendingRequest] = field(default_factory=list)
     is_certain: bool = False
     highest_term: int | None = None
 
@@ -77,12 +77,12 @@ class OpenRequests:
     """The recent requests of a cluster, filed under the keys by which responses look for them."""
 
     def __init__(self) -> None:
-        self._requests: OrderedDict[Hashable, deque[Request]] = OrderedDict()
+        self._requests: OrderedDict[Hashable, deque[PendingRequest]] = OrderedDict()
         self._kinds_sent: set[str] = set()
         self._kinds_with_own_response: set[str] = set()
         self._pre_votes_share_response = False
 
-    def add(self, request: Request, envelope: Envelope, identifier: object) -> None:
+    def add(self, request: PendingRequest, envelope: Envelope, identifier: object) -> None:
         """Remember a request. ``identifier`` is its id, or None."""
         self._kinds_sent.add(request.rpc)
         keys: list[Hashable] = [("call", envelope.call), ("link", envelope.ends, request.rpc in VOTES)]
@@ -95,12 +95,12 @@ class OpenRequests:
         while len(self._requests) > _MAX_CALLS:
             self._requests.popitem(last=False)
 
-    def find_latest(self, call: Hashable) -> Request | None:
+    def find_latest(self, call: Hashable) -> PendingRequest | None:
         """Return the latest request of a call, or None."""
         requests = self._requests.get(("call", call))
         return requests[-1] if requests else None
 
-    def find(self, asked: str | None, envelope: Envelope, fields: Fields) -> Candidates:
+    def find(self, asked: str | None, envelope: Envelope, fields: RoleFields) -> Candidates:
         """Return the requests that a message may answer. ``asked`` is their kind if the message's type names it."""
         if asked is not None:
             self._kinds_with_own_response.add(PRE_VOTE if "preVote" in fields.names else asked)
@@ -109,7 +109,7 @@ class OpenRequests:
 
         # Otherwise, take the unanswered requests of the same call, or else of the same link.
         of_call = self._requests.get(("call", envelope.call)) if envelope.answers else None
-        requests: Iterable[Request] = of_call or ()
+        requests: Iterable[PendingRequest] = of_call or ()
         if of_call is None and asked is not None:
             requests = self._requests.get(("link", envelope.ends[::-1], asked in VOTES), ())
         waiting = [request for request in requests if not request.answered]
@@ -128,7 +128,7 @@ class OpenRequests:
             return Candidates(waiting, is_certain=True)
         return Candidates(waiting, highest_term=max((request.term for request in requests), default=None))
 
-    def _find_by_id(self, asked: str | None, envelope: Envelope, fields: Fields) -> list[Request] | None:
+    def _find_by_id(self, asked: str | None, envelope: Envelope, fields: RoleFields) -> list[PendingRequest] | None:
         """Return the request whose id a message has, or an empty list. None if no id decides."""
         identifier = fields.values.get("inReplyTo")
         if identifier is not None:
@@ -142,7 +142,7 @@ class OpenRequests:
                 return []
         return None
 
-    def _select_kind(self, asked: str, waiting: list[Request], term: object) -> list[Request]:
+    def _select_kind(self, asked: str, waiting: list[PendingRequest], term: object) -> list[PendingRequest]:
         """Return the requests of the kind ``asked``, and those of a related kind that has no response of its own."""
         if asked == VOTE:
             return self._select_votes(waiting, term)
@@ -152,7 +152,7 @@ class OpenRequests:
         related = {HEARTBEAT, SNAPSHOT} - self._kinds_with_own_response if asked == APPEND else set()
         return [request for request in waiting if request.rpc == asked or request.rpc in related]
 
-    def _select_votes(self, waiting: list[Request], term: object) -> list[Request]:
+    def _select_votes(self, waiting: list[PendingRequest], term: object) -> list[PendingRequest]:
         """Return the requests that a response to RequestVote may answer. Some servers send it for pre-votes, too."""
         votes = [request for request in waiting if request.rpc == VOTE]
         pre_votes = [request for request in waiting if request.rpc == PRE_VOTE]

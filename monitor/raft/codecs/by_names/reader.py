@@ -10,15 +10,15 @@ from typing import Any
 from raftmon.monitor.raft.codecs.by_names import advice, doubts, etcd_types, names, outcomes
 from raftmon.monitor.raft.codecs.by_names.entries import EntryReader, encode_entry
 from raftmon.monitor.raft.codecs.by_names.log_ends import ReportedLogEnds
-from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, VOTES, Fields, Vocabulary
+from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, VOTES, RoleFields, Vocabulary
 from raftmon.monitor.raft.codecs.by_names.numbering import Numbering
-from raftmon.monitor.raft.codecs.by_names.pairing import Candidates, Envelope, OpenRequests, Request
+from raftmon.monitor.raft.codecs.by_names.pairing import Candidates, Envelope, OpenRequests, PendingRequest
 from raftmon.monitor.raft.codecs.by_names.reporting import Reporter
 from raftmon.monitor.raft.inferences import PARTIAL_ACKS, Inferences, MessageType
 from raftmon.monitor.raft.message import APPEND_END, Entry
 from raftmon.setup.plugins.raft_wire import IGNORE, WireSettings
 
-__all__ = ["Envelope", "NamedReader", "Reading"]
+__all__ = ["Envelope", "NamedReader", "ParsedMessage"]
 
 _MAX_KNOWN_ENTRIES = 10_000
 _MAY_BE_LOG_END = re.compile(r"(last|stored|durable|persisted|synced)+(log|entry)?(index|idx)?")
@@ -31,7 +31,7 @@ _OWN_ROLES = {"lastLogTerm", "prevLogTerm", "entries", "leaderCommit"}
 
 
 @dataclass(slots=True)
-class Reading:
+class ParsedMessage:
     """The kind of a message, and its fields for ``made_message``."""
 
     kind: str
@@ -48,7 +48,7 @@ class _Message:
 
     envelope: Envelope
     content: Mapping[str, Any]
-    common: Fields
+    common: RoleFields
     labels: list[str]
     label: str
     wrapper: str
@@ -79,7 +79,7 @@ class NamedReader:
         self._responds_separately = False  # whether a response came as a call of its own
         self._has_termless_results = False  # whether a call's result without a term was taken as a response
 
-    def read(self, envelope: Envelope, body: object) -> Reading | None:
+    def read(self, envelope: Envelope, body: object) -> ParsedMessage | None:
         """Return a message's reading, or None if it is not one of Raft. Raises ValueError for a wrong value."""
         if envelope.answers:
             body = self._open_result(envelope, body)
@@ -97,7 +97,7 @@ class NamedReader:
             return None  # an error of the transport, not a response of Raft
         if not message.label and (kind := etcd_types.find_side_kind(message.labels)):
             self._inferences.add_type(MessageType(message.type_name, kind, dict(common.names)))
-            return Reading(kind, {"term": common.number("term"), "group": str(common.values.get("group") or "")})
+            return ParsedMessage(kind, {"term": common.number("term"), "group": str(common.values.get("group") or "")})
 
         rpc = self._vocabulary.recognise(message.label, message.content, message.labels)
         if not message.label and (asked := self._find_namesake(message.type_name)):
@@ -190,7 +190,7 @@ class NamedReader:
 
     # Requests.
 
-    def _read_request(self, rpc: str, message: _Message) -> Reading | None:
+    def _read_request(self, rpc: str, message: _Message) -> ParsedMessage | None:
         """Read a request of the kind ``rpc``, and remember it for its response. None if it may be no request."""
         envelope = message.envelope
         fields = self._vocabulary.assign(rpc, message.content)
@@ -201,14 +201,14 @@ class NamedReader:
         self._reporter.report_reading(rpc, message.type_name, envelope.transport, fields, None)
         self._reporter.doubt_if_missing(rpc, fields, ["term"], is_certain=envelope.typed)
 
-        request = Request(rpc, fields.number("term"), str(fields.values.get("group") or ""))
+        request = PendingRequest(rpc, fields.number("term"), str(fields.values.get("group") or ""))
         self._request = (rpc, envelope.ends, request.term)
         if rpc in VOTES:
             reading = self._read_vote(request, fields, typed=envelope.typed)
         elif rpc == names.SNAPSHOT:
             reading = self._read_snapshot(request, fields)
         elif rpc == names.TIMEOUT_NOW:
-            reading = Reading("MsgTimeoutNow")
+            reading = ParsedMessage("MsgTimeoutNow")
         else:
             reading = self._read_append(request, fields, typed=envelope.typed)
 
@@ -224,7 +224,7 @@ class NamedReader:
         reading.fields.update(term=request.term, group=request.group)
         return reading
 
-    def _check_second_type(self, rpc: str, message: _Message, fields: Fields) -> bool:
+    def _check_second_type(self, rpc: str, message: _Message, fields: RoleFields) -> bool:
         """Doubt a request if another type was read as the same kind. Return False if it looks like a response."""
         if not message.type_name or rpc not in (*VOTES, names.APPEND):
             return True
@@ -241,7 +241,7 @@ class NamedReader:
             self._inferences.doubt(doubts.ALL, reason, advice.name_kind(first, names.PRE_VOTE))
         return True
 
-    def _read_vote(self, request: Request, fields: Fields, *, typed: bool) -> Reading:
+    def _read_vote(self, request: PendingRequest, fields: RoleFields, *, typed: bool) -> ParsedMessage:
         """Read a request for a vote or a pre-vote, which states the candidate's last index or its log's length.
 
         If the transport is ``typed``, a missing field cannot have been left out for being zero.
@@ -270,17 +270,19 @@ class NamedReader:
                 )
 
         kind = "MsgVote" if request.rpc == names.VOTE else "MsgPreVote"
-        return Reading(kind, {"index": index, "log_term": last_term})
+        return ParsedMessage(kind, {"index": index, "log_term": last_term})
 
-    def _read_snapshot(self, request: Request, fields: Fields) -> Reading:
+    def _read_snapshot(self, request: PendingRequest, fields: RoleFields) -> ParsedMessage:
         """Read a snapshot or a chunk of one. Only the response to the last chunk acknowledges its index."""
         self._reporter.doubt_if_missing(request.rpc, fields, ["lastIncludedIndex"], is_certain=True)
         index = self._numbering.convert(fields.number("lastIncludedIndex"))
         if fields.values.get("done", True):
             request.end = index
-        return Reading("MsgSnap", {"snapshot_index": index, "snapshot_term": max(0, fields.number("lastIncludedTerm"))})
+        return ParsedMessage(
+            "MsgSnap", {"snapshot_index": index, "snapshot_term": max(0, fields.number("lastIncludedTerm"))}
+        )
 
-    def _read_append(self, request: Request, fields: Fields, *, typed: bool) -> Reading:
+    def _read_append(self, request: PendingRequest, fields: RoleFields, *, typed: bool) -> ParsedMessage:
         """Read an append, which is a heartbeat if it has no entries. Stores in ``request`` what it covers of the log.
 
         If the transport is ``typed``, a missing field cannot have been left out for being zero.
@@ -298,7 +300,7 @@ class NamedReader:
 
         if previous < -1 and not contents:  # such an index marks a heartbeat that says nothing about the log
             request.rpc = names.HEARTBEAT
-            return Reading("MsgHeartbeat", {"commit": self._numbering.convert_commit(commit)})
+            return ParsedMessage("MsgHeartbeat", {"commit": self._numbering.convert_commit(commit)})
         if request.rpc == names.APPEND or contents:
             self._reporter.doubt_if_missing(
                 request.rpc, fields, ["prevLogIndex", "entries", "leaderCommit"], is_certain=typed
@@ -321,7 +323,7 @@ class NamedReader:
             request.end = request.previous + len(entries)
         position = {"index": request.previous, "log_term": previous_term if request.previous else 0}
         log = {"commit": self._numbering.convert_commit(commit), "entries": entries}
-        return Reading("MsgApp" if entries else "MsgHeartbeat", position | log)
+        return ParsedMessage("MsgApp" if entries else "MsgHeartbeat", position | log)
 
     def _renumber(self, entries: list[Entry]) -> None:
         """Convert the entries' indexes from the server's numbering to the Raft paper's, which begins at 1."""
@@ -385,7 +387,7 @@ class NamedReader:
 
     # Responses.
 
-    def _read_named_response(self, asked: str, message: _Message) -> Reading | None:
+    def _read_named_response(self, asked: str, message: _Message) -> ParsedMessage | None:
         """Read a response whose type names ``asked``, the kind of its request."""
         fields = self._vocabulary.assign(asked + RESPONSE, message.content)
         if fields.values.get("preVote"):
@@ -405,7 +407,7 @@ class NamedReader:
             asked = candidates.requests[0].rpc
         return self._read_response(asked, message, candidates)
 
-    def _read_response(self, asked: str, message: _Message, candidates: Candidates) -> Reading | None:
+    def _read_response(self, asked: str, message: _Message, candidates: Candidates) -> ParsedMessage | None:
         """Read a response to a request of the kind ``asked``, or return None if it only confirms a delivery."""
         envelope = message.envelope
         fields = self._vocabulary.assign(asked + RESPONSE, message.content)
@@ -418,7 +420,7 @@ class NamedReader:
         for index in log_ends.values():
             candidates.prefer_end(index)
         candidates.close_first()
-        request = candidates.requests[0] if candidates.requests else Request(asked, term=0, group="")
+        request = candidates.requests[0] if candidates.requests else PendingRequest(asked, term=0, group="")
 
         type_name = message.type_name if message.label or not envelope.answers else ""
         shown_name = type_name or f"the result of {self._first_types.get(asked, asked)}"
@@ -429,7 +431,7 @@ class NamedReader:
         if accepts and candidates.is_certain:
             term = max(term, request.term)  # some servers fill in the response before they adopt the request's term
 
-        reading = Reading("MsgAppResp", {"term": term, "reject": not accepts})
+        reading = ParsedMessage("MsgAppResp", {"term": term, "reject": not accepts})
         reading.fields["group"] = str(fields.values.get("group") or request.group)
         if not accepts and is_current:
             reading.fields["extra"] = {"request_term": True}  # it may be a copy, and not the term of the sender
@@ -449,7 +451,7 @@ class NamedReader:
             reading.fields["index"] = request.previous
         return reading
 
-    def _find_type_outcome(self, message: _Message, fields: Fields) -> bool | None:
+    def _find_type_outcome(self, message: _Message, fields: RoleFields) -> bool | None:
         """Return whether a response accepts according to its type. None if a flag decides, or nothing does."""
         outcome = self._vocabulary.find_type_outcome(message.label)
         if outcome is False:
@@ -465,7 +467,7 @@ class NamedReader:
             return None if is_receipt or advice.rank_suspects(fields.unknown, "success") else True
         return outcome
 
-    def _is_receipt(self, envelope: Envelope, fields: Fields) -> bool:
+    def _is_receipt(self, envelope: Envelope, fields: RoleFields) -> bool:
         """Whether a result without a term only confirms the delivery, and the response comes as a call of its own."""
         if self._responds_separately and self._has_termless_results:
             self._inferences.doubt(doubts.OF_VOTES, "the receipts of the first requests look like responses")
@@ -483,7 +485,7 @@ class NamedReader:
         self._has_termless_results = True
         return False
 
-    def _accepts(self, asked: str, type_name: str, fields: Fields, *, is_current: bool) -> bool:
+    def _accepts(self, asked: str, type_name: str, fields: RoleFields, *, is_current: bool) -> bool:
         """Whether the flag of a response grants the request of the kind ``asked``. An unclear one makes rules doubted.
 
         Responses that need no flag accept if ``is_current``, which means that their term is not above the request's.
@@ -509,7 +511,7 @@ class NamedReader:
         return bool(truth)
 
     def _find_acknowledged(
-        self, asked: str, fields: Fields, candidates: Candidates, log_ends: Mapping[str, int]
+        self, asked: str, fields: RoleFields, candidates: Candidates, log_ends: Mapping[str, int]
     ) -> dict[str, Any]:
         """Return the ``index`` that a response acknowledges, and its ``extra`` if the leader may count more.
 
@@ -539,7 +541,7 @@ class NamedReader:
         self._inferences.note(PARTIAL_ACKS, "may report less than their append")
         return {"index": index, "extra": {APPEND_END: end}}
 
-    def _read_log_ends(self, fields: Fields) -> dict[str, int]:
+    def _read_log_ends(self, fields: RoleFields) -> dict[str, int]:
         """Return the index at which each field of a response may say that the follower's log ends, by its name."""
         stated = {}
         if "matchIndex" in fields.names:

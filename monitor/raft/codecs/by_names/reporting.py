@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from raftmon.monitor.raft.codecs.by_names import advice, doubts, names
-from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, Fields, Vocabulary
+from raftmon.monitor.raft.codecs.by_names.names import RESPONSE, RoleFields, Vocabulary
 from raftmon.monitor.raft.codecs.by_names.nesting import IDS_PER_TERM, RankedTerm
 from raftmon.monitor.raft.inferences import RANKED_TERMS, Inferences, MessageType
 from raftmon.setup.plugins.raft_wire import IGNORE
@@ -30,7 +30,9 @@ class Reporter:
         self._unclear_values: dict[str, list[object]] = {}  # by the name of a field that states an outcome
         self.unread_words: dict[str, str] = {}  # the latest result that was a bare word, by the kind of its request
 
-    def report_reading(self, rpc: str, type_name: str, transport: str, fields: Fields, outcome: bool | None) -> None:
+    def report_reading(
+        self, rpc: str, type_name: str, transport: str, fields: RoleFields, outcome: bool | None
+    ) -> None:
         """Report how a message was read, and doubt what an unknown field of it may change.
 
         ``outcome`` is whether its type accepts a request, or None if the type does not say.
@@ -82,7 +84,7 @@ class Reporter:
         self._inferences.doubt(rules, reason, remedy, subject=("unread", type_name))
 
     def doubt_if_missing(
-        self, rpc: str, fields: Fields, roles: Iterable[str], *, is_certain: bool, rules: Iterable[str] = ()
+        self, rpc: str, fields: RoleFields, roles: Iterable[str], *, is_certain: bool, rules: Iterable[str] = ()
     ) -> None:
         """Doubt the rules that rely on missing fields. Unless ``is_certain``, they may be left out for being zero."""
         for role in roles:
@@ -92,7 +94,7 @@ class Reporter:
             if not self._doubt_suspects(affected, rpc, role, fields, (rpc, role)) and is_certain:
                 self._inferences.doubt(affected, f"{rpc} has no {role}", subject=(rpc, role))
 
-    def doubt_if_flagless(self, rpc: str, type_name: str, role: str, fields: Fields) -> None:
+    def doubt_if_flagless(self, rpc: str, type_name: str, role: str, fields: RoleFields) -> None:
         """Doubt rules until a response of this type has had its flag ``role``. The type itself may be the outcome."""
         subject = (type_name or rpc, role)
         rules = doubts.BY_ROLE[role]
@@ -104,7 +106,7 @@ class Reporter:
         remedy = advice.name_outcomes([type_name]) if has_accepted else ""
         self._inferences.widen_doubt(rules, f"{type_name or rpc} has no {role}", remedy, subject=subject)
 
-    def _is_missing(self, message: str, role: str, fields: Fields) -> bool:
+    def _is_missing(self, message: str, role: str, fields: RoleFields) -> bool:
         """Whether no such message has had a field. If an earlier one had it, it is zero here."""
         if role in fields.names:
             if len(self._roles_seen) < _MAX_NAMES:
@@ -114,7 +116,7 @@ class Reporter:
         return (message, role) not in self._roles_seen
 
     def _doubt_suspects(
-        self, rules: Iterable[str], rpc: str, role: str, fields: Fields, subject: tuple[str, str]
+        self, rules: Iterable[str], rpc: str, role: str, fields: RoleFields, subject: tuple[str, str]
     ) -> bool:
         """Doubt rules if unknown fields could have a missing role, and return whether there are such fields."""
         suspects = advice.rank_suspects(fields.unknown, role)
@@ -137,7 +139,7 @@ class Reporter:
         remedy = advice.correct_flag(name) if is_index else advice.name_outcomes(shown)
         self._inferences.widen_doubt(doubts.BY_ROLE[role], reason, remedy, subject=("values", name))
 
-    def doubt_unpaired(self, rpc: str, fields: Fields) -> None:
+    def doubt_unpaired(self, rpc: str, fields: RoleFields) -> None:
         """Doubt the rules on acknowledgements, because a response fits several appends."""
         reason = "a response to AppendEntries has no matchIndex and no id, and fits several requests"
         suspects = [name for name in advice.rank_suspects(fields.unknown, "matchIndex") if advice.is_like_index(name)]

@@ -14,7 +14,7 @@ from types import MappingProxyType
 from hpack import Decoder, HPACKError
 from hpack.hpack import encode_integer
 
-from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, CallFailure, Piece
 from raftmon.monitor.raft.codecs.framings import UnitProgress
 from raftmon.monitor.raft.codecs.http2 import PREFACE, frame_unit
 from raftmon.monitor.raft.codecs.protobuf import Malformed
@@ -151,8 +151,8 @@ class GrpcEditor(CallEditor):
         block = _EMPTY_TABLE + b"".join(literals)
         return Piece(_frame_block(block, unit[_FLAGS_OFFSET] & _END_STREAM, stream), stream)
 
-    def fail(self, piece: Piece) -> Failure:
-        return Failure(
+    def fail(self, piece: Piece) -> CallFailure:
+        return CallFailure(
             to_caller=_frame(_RST_STREAM, 0, piece.lane, _INTERNAL_ERROR),
             to_server=_frame(_RST_STREAM, 0, piece.lane, _CANCEL),
         )

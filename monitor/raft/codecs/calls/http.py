@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, CallFailure, Piece
 from raftmon.monitor.raft.codecs.framings import JsonEnd, UnitProgress
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
@@ -61,8 +61,8 @@ class HttpEditor(CallEditor):
             self._header_awaiting_body = head if _expects_continue(head) else b""
         return Piece(unit, 0)
 
-    def fail(self, piece: Piece) -> Failure:
-        return Failure(reset=True)
+    def fail(self, piece: Piece) -> CallFailure:
+        return CallFailure(reset=True)
 
 
 def _expects_continue(head: bytes) -> bool:

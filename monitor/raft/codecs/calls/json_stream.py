@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import orjson
 
-from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, CallFailure, Piece
 from raftmon.monitor.raft.codecs.framings import ResumableUnit, UnitProgress
 
 
@@ -56,13 +56,13 @@ class JsonEditor(CallEditor):
             self._is_waiting = is_request
         return Piece(unit, self._lanes[forth])
 
-    def fail(self, piece: Piece) -> Failure:
+    def fail(self, piece: Piece) -> CallFailure:
         """End a dropped message's call: by an error in JSON-RPC, else by a reset if its caller waits for a response."""
         if piece.data.startswith(b"{") and self._habits.answers:
             content = orjson.loads(piece.data)
             if content.get("id") is not None and content.keys() & {"params", "result"}:
-                return Failure(to_caller=_encode_error(content))
-        return Failure(reset=not self.is_one_way)
+                return CallFailure(to_caller=_encode_error(content))
+        return CallFailure(reset=not self.is_one_way)
 
 
 def _encode_error(content: dict[str, object]) -> bytes:

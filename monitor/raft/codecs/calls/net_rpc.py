@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-from raftmon.monitor.raft.codecs.call_editor import CallEditor, Failure, Piece
+from raftmon.monitor.raft.codecs.call_editor import CallEditor, CallFailure, Piece
 from raftmon.monitor.raft.codecs.framings import UnitProgress
 from raftmon.monitor.raft.codecs.net_rpc import GobTypes, IncompleteValue, NetRpcTap, gob_message, gob_uint
 from raftmon.monitor.raft.codecs.protobuf import Malformed
@@ -119,9 +119,9 @@ class NetRpcEditor(CallEditor):
             raise Malformed("no header of net/rpc")
         return Piece(b"".join(call.values), call.header.get("Seq", 0), shared=b"".join(call.definitions))
 
-    def fail(self, piece: Piece) -> Failure:
+    def fail(self, piece: Piece) -> CallFailure:
         definition = b"" if self._has_defined_response else _RESPONSE_TYPE
         self._has_defined_response = True
         # Seq and Error. In gob, each field follows the difference of its number (1), and 0 ends the struct.
         fields = b"\1" + _encode_uint(piece.lane) + b"\1" + _prefix_length(b"raftmon dropped the message") + b"\0"
-        return Failure(to_caller=definition + _prefix_length(_encode_uint(2 * _OWN_TYPE) + fields) + _EMPTY_BODY)
+        return CallFailure(to_caller=definition + _prefix_length(_encode_uint(2 * _OWN_TYPE) + fields) + _EMPTY_BODY)

@@ -13,7 +13,7 @@ import socket
 import time
 from collections.abc import Callable, Iterator
 
-from raftmon.setup.disks.disk import Behaviour
+from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.process.clocks import ShiftedClocks
 from tests.bench.diagnosis.incidents.certificates import Authority
 from tests.bench.diagnosis.incidents.lab import Lab, require, retry
@@ -133,7 +133,7 @@ def slow_disk(lab: Lab, fsync_ms: int, jitter_ms: int) -> Steps:
     yield None
     before = {name: lab.member.read_metric(name) for name in metrics}
     for member in lab.culprits:
-        member.disk.behave(Behaviour(fsync_ms=fsync_ms, jitter_ms=jitter_ms))
+        member.disk.behave(DiskBehaviour(fsync_ms=fsync_ms, jitter_ms=jitter_ms))
     yield None
     if fsync_ms >= 1000:  # its metrics wait for the disk too
         yield verify_log(lab.member, "slow fdatasync")
@@ -162,7 +162,7 @@ def stall_disk(lab: Lab, length_s: float, every_s: float) -> Steps:
 
     def switch(is_on: bool) -> None:
         for member in lab.culprits:
-            member.disk.behave(Behaviour(fsync_ms=1000 * length_s if is_on else 0))
+            member.disk.behave(DiskBehaviour(fsync_ms=1000 * length_s if is_on else 0))
 
     return _recur(lab, switch, length_s, every_s)
 
@@ -451,7 +451,7 @@ def spread(lab: Lab, one_way_ms: int) -> Steps:
 def use_ordinary_disks(lab: Lab) -> Steps:
     """Let each fsync take as long as on a cloud's SSD."""
     for member in lab.members:
-        member.disk.behave(Behaviour(fsync_ms=2, jitter_ms=4))
+        member.disk.behave(DiskBehaviour(fsync_ms=2, jitter_ms=4))
     return leave_alone(lab)
 
 

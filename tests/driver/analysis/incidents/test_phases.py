@@ -15,7 +15,7 @@ from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
-from raftmon.monitor.raft.treatment import Effect
+from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.events import MemberChanged, NodeStarted, RuleSignalled, Status
 from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.run_log import RunLog
@@ -210,7 +210,7 @@ def test_a_candidate_that_is_killed_with_its_votes_loses_for_that_reason(explain
 
 def test_a_rule_that_drops_the_votes_prolongs_the_failover(explain):
     dropping = rule("rule r1", 0, 2000, "n2->n3", Mechanism.MESSAGES)
-    holds = [hold("n2->n3", Effect.DROP, 1501, 1501, kind="MsgVoteResp")]
+    holds = [hold("n2->n3", RuleEffect.DROP, 1501, 1501, kind="MsgVoteResp")]
     incident = explain(None, 2.31, [*VOTES_FOR_N3, *elect_n2_later()], KILL, dropping, holds=holds)
     assert "due to kill, prolonged by rule r1" in str(incident)
     assert "1 failed election: rule r1 dropped MsgVoteResp" in str(incident)
@@ -228,13 +228,13 @@ def test_a_rule_that_drops_the_votes_prolongs_the_failover(explain):
 )
 def test_a_rule_is_a_cause_only_if_it_held_up_what_the_clients_waited_for(explain, link, hit_link, fields, causes):
     delaying = rule("rule mine", 0, 3000, link, Mechanism.DELAY, **fields)
-    incident = explain("n3", 3.0, [], delaying, holds=[hold(hit_link, Effect.DELAY_PACKET, 1000, 3000, 900)])
+    incident = explain("n3", 3.0, [], delaying, holds=[hold(hit_link, RuleEffect.DELAY_PACKET, 1000, 3000, 900)])
     assert incident.causes == causes
 
 
 @pytest.mark.parametrize(("window_ms", "end_s"), [(2000, 2.0), (9000, 1.7)], ids=["window", "last drop"])
 def test_a_rule_in_python_that_drops_everything_is_a_cut(explain, window_ms, end_s):
-    holds = [Hold("n1->n3", Effect.DROP_PACKET, 9, 1010 * MS, 1700 * MS, 2900 * MS, is_total=True)]
+    holds = [Hold("n1->n3", RuleEffect.DROP_PACKET, 9, 1010 * MS, 1700 * MS, 2900 * MS, is_total=True)]
     stalls = [Stall("n1", "n3", 1700 * MS, 2900 * MS)]
     dropping = rule("rule mine", 1000, window_ms, "n1->n3", Mechanism.LOSS)
     incident = explain("n3", 2.9, [], dropping, holds=holds, stalls=stalls)

@@ -6,7 +6,7 @@ import orjson
 
 from raftmon.driver.histories.event_writer import EventWriter
 from raftmon.driver.run.clients.plan import ClientPlan, HostConfig
-from raftmon.driver.run.clients.worker import StartSignal, Worker
+from raftmon.driver.run.clients.worker import ClientThread, StartSignal
 
 
 def one_worker(path, workload, connect, start_signal=None, *, slot=0, slots=1, node="n1", others=(), arrivals=None):
@@ -15,7 +15,7 @@ def one_worker(path, workload, connect, start_signal=None, *, slot=0, slots=1, n
     plan = ClientPlan("none", slots, "1")
     config = HostConfig("c1", 0, 1, [slot], {slot: node}, [], str(path.parent), plan)
     every = {node: connect, **{f"other-{number}": one for number, one in enumerate(others)}}
-    worker = Worker(config, slot, every, workload, writer, start_signal or StartSignal())
+    worker = ClientThread(config, slot, every, workload, writer, start_signal or StartSignal())
     worker._arrivals = arrivals
 
     def written():

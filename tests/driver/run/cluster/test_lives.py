@@ -20,8 +20,7 @@ import pytest
 from raftmon.adapters.base import NodeCommand
 from raftmon.driver.run.cluster.options import ClusterOptions
 from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
-from raftmon.driver.run.faults.nodes import Kill as KillFault
-from raftmon.driver.run.faults.nodes import Pause as PauseFault
+from raftmon.driver.run.faults.nodes import KillFault, PauseFault
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.testing.observed_cluster import ObservedCluster
 from raftmon.monitor.rules import node_signals

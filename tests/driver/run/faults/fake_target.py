@@ -11,7 +11,7 @@ import pytest
 
 from raftmon.driver.run.cluster.leadership import WIRE, LeaderSeen
 from raftmon.monitor.message_rules.reach import Reach
-from raftmon.setup.disks.disk import Behaviour
+from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.disks.pages import CutShare
 from raftmon.setup.topology import Host, Link, Topology
 
@@ -89,7 +89,7 @@ class FakeDisk:
     """A disk that remembers; n1's loses something at a power cut, the others nothing."""
 
     def __init__(self, name: str, log: list[str]) -> None:
-        self.name, self.log, self.behaviour = name, log, Behaviour()
+        self.name, self.log, self.behaviour = name, log, DiskBehaviour()
         self.calls = 0
 
     def cut(self, how: CutShare) -> dict[str, Any]:
@@ -97,12 +97,12 @@ class FakeDisk:
         files = [{"name": "wal", "lost_bytes": 1234, "before": 9000, "after": 7766}] if self.name == "n1" else []
         return {"files": files, "entries": ["snap created"] if self.name == "n1" else []}
 
-    def inject(self, fault: str, behaviour: Behaviour) -> None:
+    def inject(self, fault: str, behaviour: DiskBehaviour) -> None:
         self.behaviour = behaviour
         self.log.append(f"{self.name} ill")
 
     def heal(self, fault: str) -> None:
-        self.behaviour = Behaviour()
+        self.behaviour = DiskBehaviour()
         self.log.append(f"{self.name} healthy")
 
     def count_affected(self, fault: str) -> int:

@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.driver.run.faults.base import Unavailable
 from raftmon.driver.run.faults.registry import catalogue, make_fault
-from raftmon.setup.disks.disk import Behaviour
+from raftmon.setup.disks.disk import DiskBehaviour
 from raftmon.setup.errors import InputError
 from tests.driver.run.faults.fake_target import FakeTarget
 
@@ -42,10 +42,10 @@ def test_a_power_cut_of_nodes_that_are_dead_is_unavailable(target):
 def test_a_disk_misbehaves_until_the_heal_and_its_node_lives_after_it(target):
     fault = _fault("slow-disk", node="n2", delay="30ms", calls="fsync")
     fault.start(target, Random(1))
-    assert target.disks["n2"].behaviour == Behaviour(fsync_ms=30.0)
+    assert target.disks["n2"].behaviour == DiskBehaviour(fsync_ms=30.0)
     target.dead = {"n2"}
     fault.stop(target)
-    assert target.disks["n2"].behaviour == Behaviour()
+    assert target.disks["n2"].behaviour == DiskBehaviour()
     assert target.dead == set()
 
 
@@ -81,7 +81,7 @@ def test_a_node_that_dies_after_its_disk_is_well_is_started(target):
 def test_the_heal_of_a_slow_disk_kills_no_node(target):
     fault = _fault("slow-disk", node="n2", delay="forever", calls="fsync")
     fault.start(target, Random(1))
-    assert target.disks["n2"].behaviour == Behaviour(stall=("fsync",))
+    assert target.disks["n2"].behaviour == DiskBehaviour(stall=("fsync",))
     target.disks["n2"].calls = 1
     target.deaf = {"n2"}
     fault.stop(target)
@@ -115,7 +115,7 @@ def test_a_full_disk_takes_what_it_is_said_to_have_room_for(target):
 
 def test_a_failing_disk_fails_the_calls_that_are_named(target):
     _fault("disk-error", node="n1", calls="write+fsync", chance="10%", count="3").start(target, Random(1))
-    assert target.disks["n1"].behaviour == Behaviour(fail=("write", "fsync"), fail_chance=0.1, fail_count=3)
+    assert target.disks["n1"].behaviour == DiskBehaviour(fail=("write", "fsync"), fail_chance=0.1, fail_count=3)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from raftmon.driver.run.faults.holds import HoldingTarget, NodeHolds
-from raftmon.driver.run.faults.nodes import Kill, Pause
+from raftmon.driver.run.faults.nodes import KillFault, PauseFault
 from tests.driver.run.faults.fake_target import FakeTarget
 
 
@@ -40,12 +40,12 @@ def test_a_fault_on_a_follower_passes_over_a_dead_node(dead):
         cluster = FakeTarget()
         cluster.leads = "n1"
         cluster.kill(dead)
-        Pause("pause-follower", "follower").start(cluster, Random(seed))
+        PauseFault("pause-follower", "follower").start(cluster, Random(seed))
         assert cluster.still == {"n2", "n3"} - {dead}
 
 
 def test_a_kill_names_only_the_nodes_that_it_killed():
     cluster = FakeTarget()
     cluster.kill("n1")
-    assert Kill("kill-all", "all").start(cluster, Random(0)).sentence == "killed n2, n3 (all)"
-    assert Kill("kill-n1", "n1").start(cluster, Random(0)).sentence == "killed no node, because n1 had no process"
+    assert KillFault("kill-all", "all").start(cluster, Random(0)).sentence == "killed n2, n3 (all)"
+    assert KillFault("kill-n1", "n1").start(cluster, Random(0)).sentence == "killed no node, because n1 had no process"

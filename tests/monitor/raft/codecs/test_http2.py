@@ -7,7 +7,7 @@ import random
 import hpack
 import pytest
 
-from raftmon.monitor.packets.tcp_table import Budget
+from raftmon.monitor.packets.tcp_table import ByteBudget
 from raftmon.monitor.raft.codecs.base import TapCounters
 from raftmon.monitor.raft.codecs.http2 import PREFACE, Http2Tap, Http2TapInPython
 from raftmon.monitor.raft.codecs.protobuf import Malformed, fields
@@ -40,7 +40,7 @@ class Streams:
 
 class Output:
     def __init__(self):
-        self.taps, self.buffers = TapCounters(), Budget(1 << 20)
+        self.taps, self.buffers = TapCounters(), ByteBudget(1 << 20)
 
 
 def frame(kind, flags, stream, body):

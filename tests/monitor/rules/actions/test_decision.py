@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftmon.monitor.packets.view import PacketView
-from raftmon.monitor.raft.treatment import Effect, parse_treatment
+from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
 from raftmon.monitor.rules.actions.decision import Decision, Order
 from raftmon.monitor.rules.actions.kinds import Call
 from raftmon.monitor.rules.conditions import ALWAYS
@@ -161,5 +161,5 @@ def test_the_recording_has_the_delay_of_any_action(cause):
     verdict = decision.finish(Order())
 
     recorded = parse_treatment(verdict.comment)
-    assert (recorded.action, recorded.delay_ms) == (Effect.DELAY_PACKET, 2.5)
+    assert (recorded.action, recorded.delay_ms) == (RuleEffect.DELAY_PACKET, 2.5)
     assert verdict.copies[0].due_ns == 2.5 * MS
