@@ -27,9 +27,9 @@ from raftmon.driver.releases.atlas import (
     AtlasConfig,
     measure_atlas,
     read_tables,
+    with_recommended,
 )
 from raftmon.driver.releases.atlas_page import html, markdown
-from raftmon.driver.releases.documented import with_recommended
 from raftmon.driver.releases.tables import merge_tables
 from raftmon.driver.scenarios.loader import LoadedScenario, load_scenario, scenarios
 from raftmon.driver.storage.atomic_write import refuse_foreign, written_whole

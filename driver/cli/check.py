@@ -31,12 +31,12 @@ from raftmon.driver.analysis.results.history_check import CheckConfig, check_his
 from raftmon.driver.analysis.results.rule_outcomes import describe_interventions
 from raftmon.driver.analysis.results.verdict_lines import format_conclusions
 from raftmon.driver.checkers.advice import what_to_do
-from raftmon.driver.checkers.base import Result, Valid, combine
+from raftmon.driver.checkers.base import Checker, Result, Valid, combine
 from raftmon.driver.checkers.linearizability.models import MODELS
 from raftmon.driver.checkers.registry import checker
 from raftmon.driver.checkers.runner import MEMORY_MB, TIMEOUT_S, check_safely
+from raftmon.driver.checkers.supported_operations import Understanding
 from raftmon.driver.cli.arguments import CommandParser, command
-from raftmon.driver.cli.check_options import find_ignored_on_capture, find_ignored_on_history, report_ignored
 from raftmon.driver.cli.list_entries import checker_lines, print_entries
 from raftmon.driver.cli.pager import paged
 from raftmon.driver.cli.standard_input import is_stream, name_of_input, progress, spooled_input
@@ -49,9 +49,14 @@ from raftmon.driver.storage.run_folder import CONFIG, RunFolder, find_run
 from raftmon.driver.wrapping import print_diagram
 from raftmon.monitor.packets.capture_reader import is_capture
 from raftmon.setup.errors import EXIT_USAGE, InputError
+from raftmon.setup.util.notices import notify_once
 from raftmon.setup.util.shell_commands import format_command
 
 _SHOWN_PROBLEMS = 20
+
+_EXCUSING_OPTIONS = ("--skew-ms", "--level", "--initial")
+_CHOOSING_OPTIONS = "--checker or --model"
+_DEFAULT_LEVELS = (None, "linearizable", "strict-serializable")
 
 
 @command(__doc__)
@@ -243,7 +248,7 @@ def _check_captures(paths: Sequence[Path], arguments: argparse.Namespace, name: 
             memory_mb=arguments.memory,
             tls_keys=arguments.tls_keys,
         )
-    report_ignored(find_ignored_on_capture(arguments), combine(results))
+    _report_ignored(_find_ignored_on_capture(arguments), combine(results))
     return _report(history, results, time.perf_counter() - start, arguments, name)
 
 
@@ -312,7 +317,7 @@ def _check_history(history: History, arguments: argparse.Namespace) -> list[Resu
         trusted=arguments.trust,
     )
     check = check_history(history, config, lambda name: progress(f"checking ({name})", limit_s=config.timeout_s))
-    report_ignored(find_ignored_on_history(arguments, check.checkers), combine(check.history_results))
+    _report_ignored(_find_ignored_on_history(arguments, check.checkers), combine(check.history_results))
     return check.history_results + check.run_results
 
 
@@ -407,3 +412,44 @@ def _print(name: str, history: History, results: Sequence[Result], seconds: floa
     kinds = [kind for result in results if result.valid is Valid.UNKNOWN for kind in result.advice]
     if verdict is Valid.UNKNOWN and (advice := what_to_do(kinds, format_command(name))):
         print(f"what to do: {advice}")
+
+
+def _find_ignored_on_history(arguments: argparse.Namespace, checkers: Sequence[Checker]) -> dict[str, str]:
+    """Return the reason for each given option that these checkers of a history ignore."""
+    given = {
+        "--skew-ms": arguments.skew_ms,
+        "--closed": arguments.closed,
+        "--strict": arguments.strict,
+        "--tls-keys": arguments.tls_keys,
+    }
+    ignored = {option: "it applies to captures, and this is a history" for option, value in given.items() if value}
+
+    has_levels = any(isinstance(checker, Understanding) and "level" in checker.kind.options for checker in checkers)
+    if arguments.level not in _DEFAULT_LEVELS and not has_levels:
+        ignored["--level"] = f"the checker {checkers[-1].name} has no levels"
+    return ignored
+
+
+def _find_ignored_on_capture(arguments: argparse.Namespace) -> dict[str, str]:
+    """Return the reason for each given option that the check of a capture ignores."""
+    given = {
+        _CHOOSING_OPTIONS: bool(arguments.checker),
+        "--level": arguments.level not in _DEFAULT_LEVELS,
+        "--initial": arguments.initial is not None,
+        "--format": arguments.format != "auto",
+        "--per-key": arguments.per_key,
+        "--explain": arguments.explain,
+    }
+    return {option: "it applies to histories, and this is a capture" for option, value in given.items() if value}
+
+
+def _report_ignored(ignored: dict[str, str], verdict: Valid) -> None:
+    """Warn about each ignored option, because scripts pass one set of options to many kinds of files.
+
+    Raises InputError if the verdict would mislead: an *invalid* that the option was meant to excuse, or any verdict of
+    another checker than the chosen one.
+    """
+    for option, reason in ignored.items():
+        if option == _CHOOSING_OPTIONS or (verdict is Valid.NO and option in _EXCUSING_OPTIONS):
+            raise InputError(f"{option} could change the verdict, but {reason}: leave it out")
+        notify_once(f"{option} has no effect: {reason}")

@@ -10,20 +10,22 @@ from typing import Any
 
 import orjson
 
+from raftmon.adapters.declarations import Documented
+from raftmon.adapters.registry import SYSTEMS
 from raftmon.driver.checkers.availability.checker import Label
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.histories.readers.encodings import utf8_of
 from raftmon.driver.releases.bisect import ScenarioAnswers
-from raftmon.driver.releases.documented import find_promise
 from raftmon.driver.releases.tables import BAD, GOOD, OPEN, AtlasCell, AtlasRow, AtlasTable, in_order
 from raftmon.driver.scenarios.loader import AttemptOutcome, LoadedScenario, by_any_name
 from raftmon.driver.scenarios.runner import to_reproduce
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.trials.campaign import Workers, workers
-from raftmon.driver.trials.matrix import Matrix
+from raftmon.driver.trials.matrix import Matrix, asked_system
 from raftmon.driver.trials.single_run import find_median_outage
 from raftmon.driver.trials.sweep import open_sweep
+from raftmon.setup.binaries.releases import ordered
 from raftmon.setup.binaries.servers import cache_folder
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.shell_commands import format_command
@@ -37,6 +39,9 @@ _CAP_TEXTS = {
     Label.OUTAGE: "consistent",
 }
 """What a table says for the labels of a run with a fault."""
+
+PROMISED: Mapping[str, Documented] = {name: kind.promised for name, kind in SYSTEMS.items() if kind.promised}
+RECOMMENDED: Mapping[str, Documented] = {name: kind.recommended for name, kind in SYSTEMS.items() if kind.recommended}
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,3 +271,33 @@ def _strip_local_paths(sentence: str, store: Path) -> str:
     for folder in (cache_folder(), store.resolve().parent):
         sentence = sentence.replace(f"{folder}/", "")
     return sentence
+
+
+def find_promise(system: str) -> Documented | None:
+    """Return what the documentation promises for an entry of ``--systems``, or None."""
+    asked = asked_system(system)
+    recommended = RECOMMENDED.get(asked.name)
+    if recommended is not None and set(asked.settings) == set(recommended.settings):
+        return recommended
+    return PROMISED.get(asked.name)
+
+
+def with_recommended(systems: Sequence[str], version_of: Callable[[str], str]) -> Iterator[str]:
+    """Yield each server, and then the same one with the recommended settings. Raises InputError if it is too old."""
+    for system in systems:
+        yield system
+        asked = asked_system(system)
+        recommended = RECOMMENDED.get(asked.name)
+        if recommended is None or asked.settings:
+            continue
+
+        settings = ",".join(recommended.settings)
+        if recommended.since:
+            version = version_of(asked.server or asked.name)
+            is_too_old = ordered([recommended.since, version])[0] != recommended.since
+            if is_too_old:
+                raise InputError(
+                    f"--recommended: {system} is {version} here, and {settings} needs {recommended.since} or newer: "
+                    f"name such a release, as in {asked.name}@{recommended.since}"
+                )
+        yield f"{system}({settings})"

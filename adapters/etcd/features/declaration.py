@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import Any
 
 from raftmon.adapters.capabilities import Authentication
+from raftmon.adapters.etcd.api import EtcdApi
+from raftmon.adapters.etcd.endpoint import find_endpoint
 from raftmon.adapters.etcd.features.authentication import Permissions
 from raftmon.adapters.etcd.features.background import WatchersAndLeases
 from raftmon.adapters.etcd.features.key_features import Compaction, RandomTransactions, Watches
 from raftmon.adapters.etcd.features.leases import Leases
-from raftmon.adapters.etcd.features.wal import LOG_FILES
 from raftmon.adapters.etcd.known_bugs import KNOWN_BUGS
 from raftmon.adapters.etcd.scripts import matrix, operations, regressions
 from raftmon.driver.testing.cluster_fixture import TestCluster
-from raftmon.driver.testing.features import REQUEST_S, FeatureSet, scale_limit_s, sending_once
+from raftmon.driver.testing.features import REQUEST_S, FeatureSet, LogFiles, scale_limit_s, sending_once
 from raftmon.driver.testing.member_feature import MemberFeature
 from raftmon.setup.topology import Host
 
@@ -27,6 +29,25 @@ _FLAGS = (
     "--auto-compaction-retention=0",
 )
 _SLOW_BATCHES = "--experimental-compaction-sleep-interval=300ms"
+
+_WAL_FILE_BYTES = 64_000_000
+_ENTRY_BYTES = 1_000_000
+_SNAPSHOT_ENTRIES = 10
+
+
+def _fill_wal_file(cluster: TestCluster, node: Host) -> None:
+    """Delete long keys that do not exist. A snapshot after them releases the full file."""
+    keys = ["x" * _ENTRY_BYTES] * (_WAL_FILE_BYTES // _ENTRY_BYTES) + ["x"] * (2 * _SNAPSHOT_ENTRIES)
+    with contextlib.closing(EtcdApi(find_endpoint(cluster.inner.adapter, node), REQUEST_S)) as api:
+        for key in keys:
+            api.delete(key)
+
+
+_LOG_FILES = LogFiles(
+    pattern="member/wal/*.wal",
+    fill=_fill_wal_file,
+    options={"server_flags": [f"--snapshot-count={_SNAPSHOT_ENTRIES}", "--max-wals=1"]},
+)
 
 
 def _choose_options(adapter: Any) -> dict[str, Any]:
@@ -59,7 +80,7 @@ FEATURES = FeatureSet(
     traffic=WatchersAndLeases,
     version=_read_version,
     known_bugs=KNOWN_BUGS,
-    log_files=LOG_FILES,
+    log_files=_LOG_FILES,
     kept_entries=lambda adapter: adapter.kept_entries,
     left_out="mixed versions, proxies, and large stores",
     scripts={"requests": matrix.list_tests, "operations": operations.list_tests, "regressions": regressions.list_tests},

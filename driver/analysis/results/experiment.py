@@ -20,7 +20,7 @@ from raftmon.driver.analysis.results.rule_outcomes import (
     find_rule_shortfalls,
 )
 from raftmon.driver.checkers.availability.checker import answered, only_reads
-from raftmon.driver.checkers.availability.node_acts import list_node_acts
+from raftmon.driver.checkers.availability.rule_windows import list_node_acts
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.functions import MUTATING, STORING, TAKING, words
 from raftmon.driver.histories.history import NEVER, OUTCOMES, History

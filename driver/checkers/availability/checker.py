@@ -11,8 +11,9 @@ from __future__ import annotations
 import enum
 import math
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
@@ -23,7 +24,9 @@ from raftmon.driver.histories.functions import READS, WRITES
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import NEVER, Operation
 from raftmon.driver.histories.outages import SESSIONS, longest_silence_ms
+from raftmon.setup.util.events import NodeStarted
 from raftmon.setup.util.numeric_order import sort_numerically
+from raftmon.setup.util.run_log import RunLog
 
 
 @dataclass(frozen=True, slots=True)
@@ -423,3 +426,30 @@ class Availability:
 def has_answered_too_few(answers: int, operations: int) -> bool:
     """Whether a node left many requests unanswered. A single one may have been under way when the run ended."""
     return operations - answers > 1 and answers < SERVED_SHARE * operations
+
+
+def measure_quorum_loss_ms(
+    log: RunLog, nodes: Collection[str], began_ns: int, ended_ns: int, *, needs_majority: bool = True
+) -> float:
+    """Return for how long too many of the ``nodes`` were down or paused between two times.
+
+    A history does not show that time if the clients were idle meanwhile.
+    One running node is enough without ``needs_majority``, and after a change of members, whose majority is unknown.
+    """
+    all_nodes = {*nodes, *(start.node for start in log.select(NodeStarted))}
+    halts = [halt for halt in (*log.downtimes, *log.pauses) if halt.node in all_nodes]
+    changed_ns = min((fault.start_ns for fault in log.faults if fault.started.changes_members), default=ended_ns)
+    edges_ns = {began_ns, ended_ns, changed_ns}
+    for halt in halts:
+        edges_ns |= {halt.start_ns, halt.stop_ns or ended_ns}
+
+    lost_ns = 0
+    for start_ns, stop_ns in pairwise(sorted(edge for edge in edges_ns if began_ns <= edge <= ended_ns)):
+        halted = {halt.node for halt in halts if halt.contains(start_ns)}
+        if needs_majority and start_ns < changed_ns:
+            has_quorum = len(set(nodes) - halted) > len(nodes) // 2
+        else:
+            has_quorum = halted != all_nodes
+        if halted and not has_quorum:
+            lost_ns += stop_ns - start_ns
+    return lost_ns / 1e6

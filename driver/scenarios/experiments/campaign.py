@@ -3,21 +3,29 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from raftmon.driver.histories.outages import qualify
 from raftmon.driver.quantities import counted
-from raftmon.driver.scenarios.experiments.comparison import run_experiments
+from raftmon.driver.scenarios.experiments.program import ExperimentProgram
 from raftmon.driver.scenarios.experiments.published import (
     Contender,
     Experiment,
     ExperimentResult,
+    Measurements,
     why_not,
 )
 from raftmon.driver.scenarios.experiments.tables import read_csv, write_csv
+from raftmon.driver.scenarios.loader import AFFECTED
+from raftmon.driver.scenarios.records import AttemptResult, ExperimentSettings
+from raftmon.driver.scenarios.runner import Attempt, not_set_up, play_all, play_once
+from raftmon.setup.errors import RaftmonError
 from raftmon.setup.process.limits import START_S
 from raftmon.setup.util.toml_files import read_typed_text
+
+_LONGEST_REASON = 300
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -54,17 +62,7 @@ def run_campaign(config: CampaignConfig, say: Callable[[str], None]) -> list[Exp
             say(f"{system.label}: no scenario of five nodes: {', '.join(reasons)}")
 
     results = list(earlier)
-    new_results = run_experiments(
-        missing,
-        config.seed,
-        config.store,
-        config.cut_s,
-        config.after_s,
-        config.jobs,
-        config.stop_after_s,
-        config.start_timeout_s,
-    )
-    for number, result in enumerate(new_results, 1):
+    for number, result in enumerate(run_experiments(config, missing), 1):
         results.append(result)
         config.record.write_text(write_csv(results))  # after each run, so that an interruption loses nothing
         say(f"{number} of {len(missing)}: {result.scenario} on {result.system}: {_describe_result(result)}")
@@ -99,3 +97,53 @@ def _find_missing_runs(
                 if is_applicable and round_number >= finished_rounds:
                     missing.append((scenario, system, round_number))
     return missing
+
+
+def run_experiments(
+    config: CampaignConfig, wanted: Iterable[tuple[Experiment, Contender, int]]
+) -> Iterator[ExperimentResult]:
+    """Run each (experiment, system, round), ``config.jobs`` at a time, and yield the results as the runs end.
+
+    No run starts after ``config.stop_after_s`` seconds.
+    """
+    began_s = time.monotonic()
+
+    def plan_attempts() -> Iterator[Attempt]:
+        """Yield an attempt for each wanted run. It is lazy, so the time limit is checked as the runs proceed."""
+        for experiment, contender, round_number in wanted:
+            if config.stop_after_s is not None and time.monotonic() - began_s > config.stop_after_s:
+                return
+            settings = ExperimentSettings(contender.system, contender.server, config.cut_s, config.after_s)
+            scenario = ExperimentProgram(experiment, settings).to_scenario(config.start_timeout_s)
+            yield Attempt(scenario, AFFECTED, contender.label, config.seed + round_number, settings)
+
+    def play(attempt: Attempt) -> AttemptResult:
+        """Make one attempt, and turn an error into the result "could not be set up"."""
+        attempt_began_s = time.time()
+        try:
+            return play_once(attempt, config.store, call="")
+        except RaftmonError as error:  # one unavailable system does not end the comparison
+            return not_set_up(str(error), attempt_began_s)
+
+    for attempt, result in play_all(plan_attempts(), config.jobs, play, say=lambda _text: None):
+        yield _make_table_row(attempt, result, round_number=attempt.seed - config.seed)
+
+
+def _make_table_row(attempt: Attempt, result: AttemptResult, round_number: int) -> ExperimentResult:
+    """Return the measurements of an attempt as a row of the comparison, or a row that says why there are none."""
+    name = attempt.loaded.scenario.name
+    findings = result.get("experiment")
+    if findings is None:
+        reason = (result["sentence"] or "")[:_LONGEST_REASON]
+        return ExperimentResult(name, attempt.version, round_number, "not set up", measured=None, why=reason)
+
+    return ExperimentResult(
+        scenario=name,
+        system=attempt.version,
+        round=round_number,
+        verdict=findings["verdict"],
+        measured=Measurements.from_json(findings["measured"]),
+        why=findings["broken"] or "",
+        run=result["run"],
+        busy_percent=findings["busy_percent"],
+    )

@@ -25,7 +25,7 @@ from raftmon.driver.search.debugger.target import DebugTarget, SteppedNetwork, S
 from raftmon.driver.search.engine.subject import Subject
 from raftmon.driver.search.messages.executor import ScheduleExecutor
 from raftmon.driver.search.messages.replay import steps_of
-from raftmon.driver.search.messages.scenario_entry import write_history
+from raftmon.driver.search.messages.scenario_file import write_history
 from raftmon.driver.search.messages.steps import parse_steps
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.message_rules.triggers import parse_trigger

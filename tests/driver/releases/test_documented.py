@@ -4,7 +4,7 @@ import pytest
 
 from raftmon.adapters.options import system_option
 from raftmon.adapters.registry import SYSTEMS, system
-from raftmon.driver.releases.documented import PROMISED, RECOMMENDED, find_promise, with_recommended
+from raftmon.driver.releases.atlas import PROMISED, RECOMMENDED, find_promise, with_recommended
 from raftmon.driver.trials.matrix import asked_system
 from raftmon.setup.errors import InputError
 

@@ -6,9 +6,8 @@ import pytest
 
 from raftmon.driver.analysis.applications.connections import WaitFinder
 from raftmon.driver.analysis.results.results import RunFacts
-from raftmon.driver.checkers.availability.checker import Availability, FaultWindow
+from raftmon.driver.checkers.availability.checker import Availability, FaultWindow, measure_quorum_loss_ms
 from raftmon.driver.checkers.availability.plain_summary import describe_service
-from raftmon.driver.checkers.availability.quorum import measure_quorum_loss_ms
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome

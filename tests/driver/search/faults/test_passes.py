@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from raftmon.driver.run.config import RunConfig
 from raftmon.driver.run.faults.registry import fault_kind
 from raftmon.driver.run.faults.schedule import PlannedFault, fault_text, plan_faults, schedule_text
-from raftmon.driver.search.faults.reductions import REDUCTIONS, move_faults_early
+from raftmon.driver.search.faults.shrinker import REDUCTIONS, move_faults_early
 
 TIMES = st.lists(st.tuples(st.floats(0, 30), st.floats(0.1, 9)), max_size=5)
 
