@@ -196,9 +196,6 @@ class Pair(NamedTuple):
         return [self.put] if self.take is None else [self.put, self.take]
 
 
-FUNCTIONS = frozenset(("enqueue", "dequeue", "drain"))
-
-
 class Queue(SearchWrapper):
     """Checks queues in the given ``order``: ``fifo`` or ``any``. Raises InputError for other values."""
 

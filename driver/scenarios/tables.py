@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from rich.table import Table
@@ -11,11 +11,10 @@ from rich.table import Table
 from raftmon.driver.escaping import markdown_link, markdown_table, markdown_text
 from raftmon.driver.quantities import counted
 from raftmon.driver.scenarios.loader import LoadedScenario
-from raftmon.driver.scenarios.runner import ScenarioResult, VersionResult, to_reproduce
+from raftmon.driver.scenarios.runner import Reproductions, ScenarioResult, VersionResult, to_reproduce
 from raftmon.driver.scenarios.scenario import Scenario
 from raftmon.driver.scenarios.status import format_status, link_report, link_status
 
-Reproductions = Sequence[tuple[LoadedScenario, ScenarioResult]]
 HEAD = """# Bugs that raftmon reproduces
 
 `raftmon reproduce NAME` runs a scenario on an affected version and on a control. *m of n*: attempts that showed it.

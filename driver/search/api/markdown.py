@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
+from raftmon.driver.escaping import markdown_table
+
 # An underscore inside a word is not markup, nor is a bracket without a link's target. These stay, for readability.
 _MARKUP = re.compile(r"[\\`*<&~$]|\](?=\()|(?<![^\W_])_|_(?![^\W_])")
 _MIN_FENCE = 3
@@ -30,12 +32,8 @@ def code_block(text: str, language: str) -> str:
 
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Return a table whose cells are Markdown."""
-
-    def format_row(cells: Sequence[str]) -> str:
-        return "| " + " | ".join(cell.replace("|", "\\|") for cell in cells) + " |"
-
-    rule = "|---" * len(header) + "|"
-    return "\n".join([format_row(header), rule, *map(format_row, rows)])
+    columns, *body = ([cell.replace("|", "\\|") for cell in row] for row in (header, *rows))
+    return "\n".join(markdown_table(columns, body))
 
 
 def _longest_backtick_run(text: str) -> int:

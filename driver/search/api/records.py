@@ -16,7 +16,7 @@ from raftmon.driver.trials.repeats import Repeats
 
 
 @dataclass(frozen=True, slots=True)
-class Control:
+class ControlProgram:
     """A program ``without`` one thing that a failure needs. ``repeats`` counts its objects with the failure."""
 
     program: Program | None = None
@@ -35,7 +35,7 @@ class ProgramCase:
     """The causes of earlier findings that were removed from the program."""
     suspected: FailureCause | None = None
     """Of a candidate: everything in the program that its failure may need."""
-    control: Control = field(default_factory=Control)
+    control: ControlProgram = field(default_factory=ControlProgram)
     """Of a finding. A race may have none, and the control's ``program`` is then None."""
 
 

@@ -29,7 +29,6 @@ from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
 from raftmon.setup.process.sandbox import sandboxed
 
-MOST_LINES = 50
 CLIENTS = "python"
 """The folder beside a server with the client libraries that raftmon has installed for it. ``java`` has its runtime."""
 _LONGEST_S = 240.0

@@ -17,7 +17,7 @@ from raftmon.driver.search.api.findings import FindingKind, worst
 from raftmon.driver.search.api.known_bugs import Detection, KnownBugs
 from raftmon.driver.search.api.program import Program
 from raftmon.driver.search.api.rates import FailureTally, RateMeter, is_clearly_rarer
-from raftmon.driver.search.api.records import Control, OpenFailure, ProgramCandidate, ProgramCase, ProgramFinding
+from raftmon.driver.search.api.records import ControlProgram, OpenFailure, ProgramCandidate, ProgramCase, ProgramFinding
 from raftmon.driver.search.api.search import ApiSearch
 from raftmon.driver.search.api.shrink_passes import controls_of, with_plain_faults, without_faults
 from raftmon.driver.search.api.shrinker import SHORT, ProgramShrinker
@@ -137,7 +137,7 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
 
         self._adopt(program, tally)
         if control is not None and is_clearly_rarer(control_repeats, tally.repeats):
-            conclusive = Control(self._meter.with_copies(control), omitted, control_repeats)
+            conclusive = ControlProgram(self._meter.with_copies(control), omitted, control_repeats)
             self.finding.case = replace(self.finding.case, control=conclusive)
 
     def symptoms(self) -> list[Symptoms]:
@@ -258,7 +258,7 @@ class ProgramTriage(Triage[ProgramCase, ProgramResult]):
         bug = detection.variant.bug
         control = None if bug.control is None else self._meter.with_copies(bug.control)
         finding = self._make_finding(bug.program, detection.tally)
-        finding.case = replace(finding.case, control=Control(control, bug.without, detection.control_repeats))
+        finding.case = replace(finding.case, control=ControlProgram(control, bug.without, detection.control_repeats))
         finding.candidate = replace(self.candidate, confirmed_at=self.turn.clock())
         finding.known_as = bug.name
         self._context.report(finding)

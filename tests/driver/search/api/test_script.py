@@ -16,10 +16,12 @@ from raftmon.driver.search.api import report as script
 from raftmon.driver.search.api.causes import is_private, known_faults
 from raftmon.driver.search.api.findings import FindingKind
 from raftmon.driver.search.api.program import program_of
-from raftmon.driver.search.api.report import MOST_LINES, ScriptRun, check_scenario_report, run_script, script_of
+from raftmon.driver.search.api.report import ScriptRun, check_scenario_report, run_script, script_of
 from raftmon.driver.search.api.spec_loader import declared_api
 from raftmon.setup.binaries.servers import resolve
 from raftmon.setup.errors import InputError
+
+MOST_LINES = 50
 
 
 @pytest.mark.parametrize("name", ["nats-raised-limit", "nats-two-limits", "nats-deleted-back", "kafka-old-retention"])
