@@ -15,7 +15,7 @@ from raftmon.setup.util.eventlog import open_event_log
 from tests.promises.kept import unpacked
 
 pytestmark = pytest.mark.slow
-FORMAT_1 = Path(__file__).with_name("facts-format-1.json")
+FORMAT_1 = Path(__file__).parents[2] / "promises" / "formats" / "facts-1.json"
 
 
 @pytest.fixture
