@@ -213,7 +213,7 @@ def _order_transactions(history: History) -> list[_Transaction]:
     )
 
 
-class BranchesChecker:
+class Branches:
     """Replays transactions with comparisons. ``details``: also ``transactions``, ``changes``, ``unknown``."""
 
     name = "txn-branches"

@@ -3,7 +3,7 @@
 import pytest
 
 from raftmon.driver.checkers.base import Valid
-from raftmon.driver.checkers.conditional_txn import BranchesChecker
+from raftmon.driver.checkers.conditional_txn import Branches
 from raftmon.driver.histories.history import History
 from tests.driver.checkers.judging import assert_found
 from tests.driver.checkers.making import FAIL, INFO, op
@@ -35,7 +35,7 @@ def good():
 
 
 def judged(rows):
-    return BranchesChecker().check(History(rows))
+    return Branches().check(History(rows))
 
 
 def test_a_history_that_agrees_with_its_revisions_is_valid():
@@ -67,7 +67,7 @@ MISTAKES = [
 
 @pytest.mark.parametrize(("name", "_what", "mistake"), MISTAKES)
 def test_a_planted_mistake_is_found_by_its_name(name, _what, mistake):
-    assert_found(BranchesChecker(), good(), name, mistake)
+    assert_found(Branches(), good(), name, mistake)
 
 
 def test_a_transaction_of_unknown_outcome_may_have_taken_a_revision():
@@ -121,7 +121,7 @@ def test_ranges_the_past_and_transactions_inside_agree_too():
     ],
 )
 def test_a_mistake_in_a_range_the_past_or_inside_is_found(name, _what, mistake):
-    assert_found(BranchesChecker(), wide(), name, mistake)
+    assert_found(Branches(), wide(), name, mistake)
 
 
 def test_what_a_transaction_of_unknown_outcome_can_have_deleted_is_unknown():

@@ -6,7 +6,7 @@ import pytest
 
 from raftmon.driver.analysis.anomalies.collect import collect
 from raftmon.driver.analysis.anomalies.explain import explain
-from raftmon.driver.checkers.conditional_txn import BranchesChecker
+from raftmon.driver.checkers.conditional_txn import Branches
 from raftmon.driver.checkers.lease import Lease
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -79,7 +79,7 @@ def test_a_write_of_a_transaction_that_failed_at_a_read_names_its_bug(version, e
         transact(2, [["get", "a"]], [read], 2),
     ]
 
-    explanation = explain_run(BranchesChecker(), operations, None, version=version)
+    explanation = explain_run(Branches(), operations, None, version=version)
 
     assert name_bugs(explanation) == bugs
     assert ("(put a 2, get a at revision 1)" in explanation["blame"]) == bool(bugs)
