@@ -17,6 +17,7 @@ from collections.abc import Iterator
 
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.timeline import build_timeline
+from raftmon.driver.analysis.timeline_row import TimelineRow
 from raftmon.driver.cli.arguments import CommandParser, command
 from raftmon.driver.cli.message_source import (
     add_message_source,
@@ -27,7 +28,7 @@ from raftmon.driver.cli.message_source import (
     read_selected_nodes,
 )
 from raftmon.driver.cli.pager import paged
-from raftmon.driver.cli.timeline_rows import TimelineRow, TimelineView, print_rows
+from raftmon.driver.cli.timeline_rows import TimelineView, print_rows
 from raftmon.driver.histories.outages import OUTAGE_MS
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError
@@ -59,7 +60,7 @@ def main(arguments: argparse.Namespace) -> int:
     with message_source(arguments, needs_messages=not (arguments.logs or arguments.ops)) as source:
         nodes = read_selected_nodes(arguments, source)
         events = build_timeline(source, arguments.outage_ms, verbose=arguments.verbose, warn=_warn)
-        zero_ns = source.zero_ns or (events[0][0] if events else 0)
+        zero_ns = source.zero_ns or (events[0].time_ns if events else 0)
         since_ns, until_ns = (_read_bound(arguments, name, zero_ns) for name in ("since", "until"))
         view = TimelineView(nodes=nodes, since_ns=since_ns, until_ns=until_ns, verbose=arguments.verbose)
 

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from raftmon.driver.analysis.messages.formatting import shorten
 from raftmon.driver.analysis.messages.source import MessageSource
-from raftmon.driver.cli.timeline_rows import TimelineRow, TimelineView
+from raftmon.driver.analysis.timeline_row import TimelineRow
+from raftmon.driver.cli.timeline_rows import TimelineView
 from raftmon.driver.quantities import counted, enumerate_nodes, format_duration
 from raftmon.driver.storage.node_logs import LogEntry, NodeLogs
 from raftmon.driver.storage.run_folder import RunFolder

@@ -5,23 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
 
+from raftmon.driver.analysis.timeline_row import TimelineRow
 from raftmon.driver.wrapping import print_wrapped
 
 _CAUSES = ("fault", "rule")
 _ABOUT_ALL_NODES = (*_CAUSES, "run", "monitor", "BROKEN")
 _OF_INCIDENTS = ("clients", "wire")  # their further lines are phases, which lie before the row's time
 _ORIGIN_WIDTH = 7
-
-
-class TimelineRow(NamedTuple):
-    """An event at a time of the message database. Further lines of its ``text`` are indented."""
-
-    time_ns: int
-    origin: str
-    text: str
-    is_exact: bool = True
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -39,9 +30,9 @@ class TimelineView:
         is_late = self.until_ns is not None and time_ns > self.until_ns
         return not is_early and not is_late
 
-    def select(self, events: Iterable[tuple[int, str, str]], all_nodes: Collection[str]) -> Iterator[TimelineRow]:
+    def select(self, events: Iterable[TimelineRow], all_nodes: Collection[str]) -> Iterator[TimelineRow]:
         """Yield the events within the bounds, except those that name only other nodes. Faults concern every node."""
-        for row in (TimelineRow(*event) for event in events):
+        for row in events:
             heading = row.text.partition("\n")[0]
             is_of_others = self.nodes and _mentions(heading, all_nodes) and not _mentions(heading, self.nodes)
             if self.includes(row.time_ns) and (row.origin in _ABOUT_ALL_NODES or not is_of_others):

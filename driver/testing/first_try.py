@@ -71,7 +71,7 @@ def _find_standing_excuse(cluster: TestCluster, nodes: Collection[str] | None) -
 
 def _was_halted(cluster: TestCluster, nodes: Collection[str], since_ns: int) -> bool:
     log = cluster.inner.folder.read_log()
-    halts = [halt for halt in (*log.downtimes, *log.pauses) if halt.node in nodes]
+    halts = [halt for halt in log.halts if halt.node in nodes]
     return any(halt.stop_ns is None or halt.stop_ns > since_ns for halt in halts)
 
 

@@ -135,6 +135,11 @@ class RunLog:
         events = (event for event in map(parse_event, lines) if event is not None)
         return cls(_shift(event, offset_ns) for event in events) if offset_ns else cls(events)
 
+    @property
+    def halts(self) -> list[Halt]:
+        """The downtimes, and then the pauses."""
+        return [*self.downtimes, *self.pauses]
+
     def select(self, kind: type[EventT]) -> list[EventT]:
         """Return the events of one kind."""
         return [event for event in self.events if isinstance(event, kind)]

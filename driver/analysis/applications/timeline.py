@@ -11,6 +11,7 @@ from typing import Any
 from raftmon.driver.analysis.applications.events import read_application_events
 from raftmon.driver.analysis.applications.holders import Tenure, collect_tenures, find_conflicts
 from raftmon.driver.analysis.messages.milestones import LeaseSpan, find_leases
+from raftmon.driver.analysis.timeline_row import TimelineRow
 from raftmon.driver.histories.operation import NEVER
 from raftmon.driver.quantities import counted
 from raftmon.monitor.raft.database.reading import open_messages
@@ -28,24 +29,24 @@ def read_leases(folder: Path) -> list[LeaseSpan]:
     return []
 
 
-def list_application_lines(folder: Path, *, verbose: bool) -> Iterator[tuple[int, str, str]]:
-    """Yield (time in ns, origin, text). Unless ``verbose``, only the first tenures are listed."""
+def list_application_lines(folder: Path, *, verbose: bool) -> Iterator[TimelineRow]:
+    """Yield the applications' rows of the timeline. Unless ``verbose``, only the first tenures are listed."""
     events = read_application_events(folder)
     for event in events:
         if event.text:
-            yield event.time_ns, "app", f"{event.instance} {event.text}"
+            yield TimelineRow(event.time_ns, "app", f"{event.instance} {event.text}")
 
     tenures = collect_tenures(events)
     for number, tenure in enumerate(tenures):
         if number == _LISTED_TENURES and not verbose:
-            yield tenure.start_ns, "app", "further lines about holders are left out; -v prints all"
+            yield TimelineRow(tenure.start_ns, "app", "further lines about holders are left out; -v prints all")
             break
         actions = counted(len(tenure.actions), "action")
-        yield tenure.start_ns, "app", f"{tenure.label} HOLDS {tenure.lock}"
-        yield tenure.stop_ns, "app", f"{tenure.label} acts on {tenure.lock} for the last time ({actions})"
+        yield TimelineRow(tenure.start_ns, "app", f"{tenure.label} HOLDS {tenure.lock}")
+        yield TimelineRow(tenure.stop_ns, "app", f"{tenure.label} acts on {tenure.lock} for the last time ({actions})")
 
     for conflict in find_conflicts(tenures):
-        yield conflict.time_ns, "BROKEN", f"two holders: {conflict.describe()}"
+        yield TimelineRow(conflict.time_ns, "BROKEN", f"two holders: {conflict.describe()}")
 
 
 def build_application_story(folder: Path, began_ns: int, notes: list[str]) -> dict[str, Any]:

@@ -56,7 +56,7 @@ def _cite_period(fault: Fault, start_ns: int, stop_ns: int | None) -> tuple[Fact
 
 def _list_cuts(account: Account) -> Iterator[Obstacle]:
     signals = {}
-    for halt in (*account.log.downtimes, *account.log.pauses):
+    for halt in account.log.halts:
         ends = frozenset([halt.node])
         end = Fact(halt.stop_ns, f"{halt.node} ran again") if halt.stop_ns else NO_END
         signals[ends, halt.stop_ns] = Fact(halt.signalled_ns, f"{halt.node} {halt.predicate}"), end

@@ -160,7 +160,7 @@ def _tabulate(incident: Incident, account: Account, stalls: Sequence[Stall], tim
             row["backoff_ms"] = measure_ms(heal[0], max(retries_ns))
 
     if incident.node:
-        halts = (each for each in (*account.log.downtimes, *account.log.pauses) if each.node == incident.node)
+        halts = (each for each in account.log.halts if each.node == incident.node)
         row["node"], row["halted_ms"] = incident.node, sum(measure_ms(each.start_ns, each.stop_ns) for each in halts)
     else:  # a leader may answer its client before it announces the commit
         until_ns = stop_ns if incident.at_least else stop_ns + MOMENT_NS

@@ -437,7 +437,7 @@ def measure_quorum_loss_ms(
     One running node is enough without ``needs_majority``, and after a change of members, whose majority is unknown.
     """
     all_nodes = {*nodes, *(start.node for start in log.select(NodeStarted))}
-    halts = [halt for halt in (*log.downtimes, *log.pauses) if halt.node in all_nodes]
+    halts = [halt for halt in log.halts if halt.node in all_nodes]
     changed_ns = min((fault.start_ns for fault in log.faults if fault.started.changes_members), default=ended_ns)
     edges_ns = {began_ns, ended_ns, changed_ns}
     for halt in halts:

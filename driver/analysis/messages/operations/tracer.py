@@ -72,7 +72,7 @@ class OperationTracer:
             heard = self._recording.format_time(heard_ns)
             yield f"Before the call, {call.node} last heard from a leader ({leader}) at {heard}."
 
-        for halt in (*self._log.downtimes, *self._log.pauses):
+        for halt in self._log.halts:
             if halt.node in nodes and halt.overlaps(call.call_ns, call.end_ns + _LOGGING_NS):
                 yield f"At {self._recording.format_time(halt.start_ns)}, {halt.node} {halt.predicate}."
         if sent := next((step.message for step in trace.steps if step.message["source"] == call.node), None):
@@ -82,7 +82,7 @@ class OperationTracer:
                 yield f"TCP held back what {call.node} wrote to {sent['target']} after {since}, behind lost packets."
 
     def _describe_faults(self, call: ClientCall) -> Iterator[str]:
-        halts = {f"{each.node} {each.predicate}" for each in (*self._log.downtimes, *self._log.pauses)}
+        halts = {f"{each.node} {each.predicate}" for each in self._log.halts}
         for fault in self._faults:
             if fault.overlaps(call.call_ns, call.end_ns) and not fault.is_setup and fault.did not in halts:
                 yield f"In force: {fault.quote}."

@@ -99,7 +99,7 @@ def test_a_step_of_the_wall_clock_does_not_move_since_to_a_later_time(step_s):
 
 def test_the_stored_sample_keeps_its_verdict():
     assert [result.valid for result in check_applications(SAMPLE)] == ["valid", "invalid"]
-    broken = [text for _, origin, text in list_application_lines(SAMPLE, verbose=False) if origin == "BROKEN"]
+    broken = [row.text for row in list_application_lines(SAMPLE, verbose=False) if row.origin == "BROKEN"]
     assert broken == ["two holders: c2 (token 2) acted as the holder of ledger 4.215 s after c1 (token 7) took over"]
 
 

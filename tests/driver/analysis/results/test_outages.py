@@ -5,7 +5,7 @@ import json
 import pytest
 
 from raftmon.driver.analysis.account.record import Account, Packets, RaftAccount, Role, RoleChange, Stall, Tenure
-from raftmon.driver.analysis.faults import Cut, Fault, list_faults
+from raftmon.driver.analysis.faults import Cut, Fault, list_faults, read_faults
 from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.analysis.report.timeline import _bin_operations
 from raftmon.driver.analysis.results import outages
@@ -177,7 +177,7 @@ def test_the_timeline_has_each_cut_of_an_intermittent_fault(tmp_path):
         "results.json",
         {"faults": [{"name": "flap", "did": "cut", "start_ns": 1, "links": ["n1->n2", "n2->n1"], "cuts": cuts}]},
     )
-    assert [line[::2] for line in _list_cuts(folder)] == [
+    assert [(row.time_ns, row.text) for row in _list_cuts(read_faults(folder))] == [
         (1, "cut 1 of flap begins"),
         (2, "cut 1 of flap ends"),
         (3, "cut 2 of flap begins"),
