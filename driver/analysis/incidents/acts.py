@@ -29,7 +29,7 @@ _VERBS = {
 
 
 def list_acts(account: Account, packets: Packets) -> Iterator[Obstacle]:
-    """Yield the cuts, halts and absent members, the data that rules kept back, and the other faults on nodes."""
+    """Yield an obstacle for each cut, halt, absent member and hold of data, and for each unmeasured fault."""
     cuts = list(_list_cuts(account))
     yield from cuts
     yield from _list_absent_members(account, packets)
@@ -47,7 +47,7 @@ def list_acts(account: Account, packets: Packets) -> Iterator[Obstacle]:
                 continue
             for hold in holds.select(period.start_ns, period.stop_ns or NEVER):
                 if _may_have_made(fault, hold):
-                    yield from _leave_out(cut_index, _describe_hold(fault, period, hold), hold)
+                    yield from _trim_by_cuts(cut_index, _describe_hold(fault, period, hold), hold)
 
 
 def _cite_period(fault: Fault, start_ns: int, stop_ns: int | None) -> tuple[Fact, Fact]:
@@ -99,7 +99,7 @@ def _list_absent_members(account: Account, packets: Packets) -> Iterator[Obstacl
 
 
 def _list_unmeasured(fault: Fault, period: InForce) -> Iterator[Obstacle]:
-    """Yield a fault on each of its nodes or links. A slow disk, for example, leaves no record of its single waits."""
+    """Yield an obstacle per node or link of a fault whose single delays are not recorded, such as a slow disk."""
     is_lasting = not fault.mechanisms or not fault.mechanisms.isdisjoint(_LASTING)
     begin, end = _cite_period(fault, *period)
     end = end if is_lasting else begin
@@ -109,7 +109,7 @@ def _list_unmeasured(fault: Fault, period: InForce) -> Iterator[Obstacle]:
 
 
 def _may_have_made(fault: Fault, hold: Hold) -> bool:
-    """Whether a fault acted at the time of a hold, on its link, and in its way."""
+    """Whether a fault can have caused a hold: their times, links and mechanisms match."""
     is_meanwhile = fault.overlaps(hold.start_ns - MOMENT_NS, hold.last_ns + MOMENT_NS)
     is_on_link = not fault.links or hold.link in fault.links
     return (
@@ -117,8 +117,8 @@ def _may_have_made(fault: Fault, hold: Hold) -> bool:
     )
 
 
-def _leave_out(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: Hold) -> Iterator[Obstacle]:
-    """Yield a hold of dropped packets without a beginning or an end in which a cut dropped them anyway."""
+def _trim_by_cuts(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: Hold) -> Iterator[Obstacle]:
+    """Trim the obstacle of dropped packets where a cut covers its start or its end, and yield what remains."""
     for cut in cuts.select(hold.start_ns, hold.last_ns + MOMENT_NS):
         if hold.effect is not RuleEffect.DROP_PACKET or not cut.ends <= obstacle.ends:
             continue

@@ -23,7 +23,10 @@ _LEAST_REFUSALS = 10  # fewer in a row may be conflicts
 
 
 class Waiting(NamedTuple):
-    """The wait of some clients for a ``node``, or for any. ``obstacles`` are those that only they know of."""
+    """The clients' side of an outage. They waited for ``node``, or for any node if that is None.
+
+    ``obstacles`` are the clients' own, such as their timeouts and the errors that they got.
+    """
 
     node: str | None
     begin: Fact
@@ -51,9 +54,10 @@ def read_waiting(account: Account, requests: Requests, outage: Outage) -> Waitin
 def _list_pauses(account: Account, requests: Requests, begin: Fact, end: Fact) -> Iterator[Obstacle]:
     """Yield the times of an outage in which the clients could not have noticed a recovery."""
     for stall in account.log.client_stalls:
-        who = "the whole run" if (stall.start_ns, stall.stop_ns) in account.freezes else "raftmon's clients"
+        is_freeze = (stall.start_ns, stall.stop_ns) in account.freezes
+        who = "the whole run" if is_freeze else "raftmon's clients"
         facts = Fact(stall.start_ns, f"{who} stopped running"), Fact(stall.stop_ns, f"{who} ran again")
-        strength = Strength.FREEZES if who == "the whole run" else Strength.BLOCKS
+        strength = Strength.FREEZES if is_freeze else Strength.BLOCKS
         yield Obstacle(PhaseKind.CLIENTS_STALLED, *facts, f"{who} stood still", strength=strength)
 
     if pause := requests.find_last_pause(begin.time_ns, end.time_ns):
@@ -69,7 +73,7 @@ def _list_pauses(account: Account, requests: Requests, begin: Fact, end: Fact) -
 
 
 def _list_errors(requests: Requests, start_ns: int, stop_ns: int) -> Iterator[Obstacle]:
-    """Yield the times in which calls ended with one error before their timeout, again and again."""
+    """Yield an obstacle for each series of calls that failed with the same error before their timeout."""
     runs = []  # the first and the last call of each
     newest: dict[str, list[int]] = {}
     for position in sorted(requests.select_calls(start_ns, stop_ns).tolist(), key=requests.find_end_ns):
@@ -131,7 +135,11 @@ def find_refused_writes(requests: Requests, zero_ns: int) -> Iterator[tuple[Outa
 def _select_refusals(
     requests: Requests, positions: Integers, is_write: NDArray[np.bool_], is_failed: NDArray[np.bool_]
 ) -> list[int]:
-    """Return the failed writes with the most frequent error, if their nodes mostly answered the read before."""
+    """Return the writes that nodes refused with one error while they served reads.
+
+    A node counts as serving if it answered its latest read. At least half of the writes with that error must have gone
+    to such a node.
+    """
     serving = set()
     by_error = defaultdict(list)
     while_serving: Counter[str] = Counter()

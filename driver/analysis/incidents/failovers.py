@@ -42,7 +42,7 @@ def list_failovers(account: Account, acts: PeriodIndex[Obstacle]) -> Iterator[Ob
 
 
 class _Failover:
-    """The time from the ``old`` tenure to the ``new`` one, which ``election`` began if the messages show it."""
+    """The time between the ``old`` leader and the ``new`` one. ``election`` is None unless the messages show it."""
 
     def __init__(
         self, account: Account, acts: PeriodIndex[Obstacle], old: Tenure, new: Tenure | None, election: Election | None
@@ -102,7 +102,10 @@ class _Failover:
         return text
 
     def _list_last_contacts(self, timeout_ns: int, culprits: Sequence[Obstacle]) -> Iterator[Fact]:
-        """Yield the facts before which more than the timers was awaited: the leader was heard, or campaigns hidden."""
+        """Yield the facts after which the election timeout can have begun.
+
+        These are when the candidate last heard the leader, and the end of a fault that held earlier campaigns back.
+        """
         if role := self._raft.silent_candidacies.get(timeout_ns):
             yield Fact(role.unheard_since_ns or 0, f"{role.node} last heard the leader")
         later = walk_forward(self._raft.bursts, self._old.stop_ns, self._new.stop_ns if self._new else NEVER)
@@ -114,7 +117,7 @@ class _Failover:
         return [each for each in self._acts.select(since_ns, until_ns) if each.strength is Strength.BLOCKS]
 
     def _list_campaigns(self, until_ns: int) -> list[Burst]:
-        """Return the first request of each round. A node that is cut off does not hold the others up."""
+        """Return the first vote request of each round, except those of candidates that could reach no majority."""
         campaigns = []
         last: dict[str, Burst] = {}
         for burst in walk_forward(self._raft.bursts, self._old.stop_ns, until_ns):
@@ -182,7 +185,7 @@ class _Failover:
         return Obstacle(PhaseKind.FAILED_ELECTIONS, cite(campaigns[0]), won, text, causes, grounds=grounds)
 
     def _explain_defeat(self, campaign: Burst, until_ns: int) -> list[Obstacle]:
-        """Return the first setbacks of a round that left its candidate no majority, or nothing."""
+        """Return the earliest setbacks that together cost a candidate its majority. Empty if they do not suffice."""
         voters = self._account.list_voters(campaign.seen_ns)
         known = self._select_blocks(campaign.seen_ns, campaign.seen_ns)
         setbacks = sorted(self._list_setbacks(campaign, until_ns), key=lambda each: each.stop_ns)
@@ -193,7 +196,10 @@ class _Failover:
         return []
 
     def _list_setbacks(self, campaign: Burst, until_ns: int) -> Iterator[Obstacle]:
-        """Yield what took votes from a round. The ``end`` of each is when the vote was lost for certain."""
+        """Yield each way in which a candidate lost a vote: a fault, a refusal, a lost response, or a silent voter.
+
+        The ``end`` of each is when the vote was lost for certain.
+        """
         candidate = campaign.source
         over = Fact(until_ns, "the round was over")
         for act in self._acts.select(campaign.seen_ns, until_ns):

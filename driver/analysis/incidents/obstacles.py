@@ -1,4 +1,4 @@
-"""An obstacle lasts from one recorded fact to another. It counts only if a node or the cluster needed what it hit."""
+"""Defines obstacles, and finds those that kept a node or the cluster from a leader with a majority."""
 
 from __future__ import annotations
 
@@ -42,7 +42,11 @@ class Strength(IntEnum):
 
 
 class Obstacle(NamedTuple):
-    """A time in which something had to be awaited. ``ends`` has one node, both ends of a link, or nothing for all."""
+    """A time in which a node or a link could not serve, such as a cut, a restart or an election.
+
+    ``ends`` says where: at one node, between the two ends of a link, or everywhere if it is empty. ``causes`` names the
+    faults or rules that led to it.
+    """
 
     kind: PhaseKind
     begin: Fact
@@ -62,6 +66,11 @@ class Obstacle(NamedTuple):
     def stop_ns(self) -> int:
         """The time of ``end``."""
         return self.end.time_ns
+
+    @property
+    def length_ns(self) -> int:
+        """How long it lasted."""
+        return self.stop_ns - self.start_ns
 
 
 _Timed = TypeVar("_Timed", Obstacle, Hold)
@@ -89,7 +98,7 @@ def list_causes(obstacles: Iterable[Obstacle]) -> tuple[str, ...]:
 def find_strongest(
     acts: Sequence[Obstacle], node: str | None, leader: str | None, voters: Collection[str]
 ) -> list[Obstacle]:
-    """Return the culprits among some acts. Weaker ones count only if the stronger ones do not suffice."""
+    """Return ``find_culprits`` of the strongest acts. Weaker ones are added only until there are culprits."""
     for weakest in Strength:
         if culprits := find_culprits([each for each in acts if each.strength <= weakest], node, leader, voters):
             return culprits
@@ -99,9 +108,10 @@ def find_strongest(
 def find_culprits(
     obstacles: Sequence[Obstacle], node: str | None, leader: str | None, voters: Collection[str]
 ) -> list[Obstacle]:
-    """Return those of some simultaneous obstacles that keep a node, or the cluster, from a leader with a majority.
+    """Return the obstacles that keep ``node``, or the cluster if that is None, from a leader with a majority.
 
-    Without a ``leader``, any voter could become one. If some causes suffice alone, the others are left out.
+    All ``obstacles`` count as simultaneous. Without a ``leader``, any voter could become one. The obstacles of each
+    cause are first tried alone, so that a fault that merely coincides with a sufficient one is not blamed.
     """
     culprits = []
     for causes in dict.fromkeys(each.causes for each in obstacles):
@@ -112,6 +122,7 @@ def find_culprits(
 def _select_blocking(
     obstacles: Sequence[Obstacle], node: str | None, leader: str | None, voters: Collection[str]
 ) -> list[Obstacle]:
+    """Return the obstacles that leave no possible leader a majority, or that separate ``node`` from each such one."""
 
     def select(one: str, others: Collection[str]) -> list[Obstacle]:
         return [each for each in obstacles if any(each.ends <= {one, other} for other in others)]

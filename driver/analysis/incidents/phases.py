@@ -1,8 +1,4 @@
-"""Gives each moment of an outage to the most basic thing that was awaited then, so that the phases add up.
-
-``_divide`` cuts the outage wherever an obstacle begins or ends. ``_explain_moment`` names each part: *no quorum* if
-faults leave no majority, else the first kind in ``_ORDER`` that stops the service. Equal neighbours become one phase.
-"""
+"""Divides an outage into phases. Where obstacles overlap, ``_ORDER`` decides which one names the phase."""
 
 from __future__ import annotations
 
@@ -87,7 +83,7 @@ class Investigation:
         blamed = set(first_causes)
         for before, part in itertools.pairwise(parts):
             is_next = before.kind is not PhaseKind.UNEXPLAINED and before.strength < part.strength
-            if is_next and part.strength is Strength.UNMEASURED and _measure_ns(part) >= _OUTAGE_NS:
+            if is_next and part.strength is Strength.UNMEASURED and part.length_ns >= _OUTAGE_NS:
                 blamed.update(part.causes)
         if unmeasured := [each for each in near if each.strength is Strength.UNMEASURED]:
             near = [each for each in near if each.strength is not Strength.UNMEASURED]
@@ -102,7 +98,7 @@ class Investigation:
         return Incident(**vars(outage), phases=(self._write_phase(errors._replace(causes=causes)),))
 
     def _divide(self, outage: Outage, waiting: Waiting, near: Sequence[Obstacle]) -> list[Obstacle]:
-        """Return the parts of a wait. Each begins and ends with a fact, and has those of its culprits as grounds."""
+        """Split an outage wherever an obstacle begins or ends, explain each part, and join equal neighbours."""
         start_ns, stop_ns = waiting.begin.time_ns, waiting.end.time_ns
         tenures = self._account.raft.tenures
         facts = [fact for each in near for fact in (each.begin, each.end)]
@@ -116,7 +112,11 @@ class Investigation:
     def _explain_moment(
         self, outage: Outage, node: str | None, near: PeriodIndex[Obstacle], begin: Fact, end: Fact
     ) -> Obstacle:
-        """Add up the active obstacles in ``_ORDER`` until they stop the service. The last kind names the part."""
+        """Explain the time between two neighbouring facts, in which no obstacle begins or ends.
+
+        A lost quorum comes first. Otherwise, the obstacles are added kind by kind in ``_ORDER`` until they suffice to
+        stop the service. The kind that was added last names the part.
+        """
         leader = self._account.raft.find_leader(begin.time_ns)
         voters = self._account.list_voters(begin.time_ns)
         active = near.select(begin.time_ns + 1, begin.time_ns)
@@ -138,7 +138,7 @@ class Investigation:
         return Obstacle(PhaseKind.UNEXPLAINED, begin, end, "unexplained", strength=Strength.SLOWS)
 
     def _find_first_causes(self, waiting: Waiting, parts: Sequence[Obstacle]) -> tuple[str, ...]:
-        """Return what acted on the clients' nodes as they began to wait, for a first part that names no cause."""
+        """Return the faults that hit the clients' nodes as the outage began. Used if its first part has no cause."""
         start_ns = waiting.begin.time_ns
         near = _locate_clients(self._acts.select(start_ns - _OUTAGE_NS, start_ns + MOMENT_NS), waiting)
         # A call that was under way may be lost although the service goes on. If the first part has its own reason, an
@@ -185,7 +185,11 @@ class Investigation:
 
 
 def _locate_clients(obstacles: Iterable[Obstacle], waiting: Waiting) -> Iterator[Obstacle]:
-    """Yield the obstacles. One on the clients' own link to a node concerns only the clients of that node."""
+    """Yield the obstacles as the waiting clients met them.
+
+    An obstacle at a client host needs no test of majorities, so its ``ends`` are cleared. It is weakened, because other
+    hosts may be served. One on the link to a node that the clients did not wait for is left out.
+    """
     for each in obstacles:
         if each.ends.isdisjoint(waiting.hosts):
             yield each
@@ -217,12 +221,8 @@ def _make_part(kind: PhaseKind, begin: Fact, end: Fact, text: str, culprits: Seq
     return Obstacle(kind, begin, end, text, list_causes(culprits), grounds=grounds)
 
 
-def _measure_ns(part: Obstacle) -> int:
-    return part.stop_ns - part.start_ns
-
-
 def _join(parts: Iterable[Obstacle]) -> list[Obstacle]:
-    """Return one part for each run of parts that say the same."""
+    """Merge neighbouring parts that have the same kind and text."""
     joined = []
     for _, group in itertools.groupby(parts, key=lambda each: (each.kind, each.text)):
         alike = list(group)
@@ -232,9 +232,9 @@ def _join(parts: Iterable[Obstacle]) -> list[Obstacle]:
 
 
 def _absorb_slivers(parts: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Merge each part shorter than MOMENT_NS, such as a response's transit, into the previous one. Elections stay."""
-    kept = [each for each in parts if _measure_ns(each) >= MOMENT_NS or each.kind is PhaseKind.ELECTION]
-    kept = kept or [max(parts, key=_measure_ns)]
+    """Merge each part that is shorter than ``MOMENT_NS`` into the one before it, unless it is an election."""
+    kept = [each for each in parts if each.length_ns >= MOMENT_NS or each.kind is PhaseKind.ELECTION]
+    kept = kept or [max(parts, key=lambda each: each.length_ns)]
     edges = [parts[0].begin, *(each.begin for each in kept[1:]), parts[-1].end]
     for part, (begin, end) in zip(kept, itertools.pairwise(edges), strict=True):
         yield part._replace(begin=begin, end=end)

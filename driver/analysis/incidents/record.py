@@ -102,7 +102,7 @@ class Incident(Outage):
         return round(sum(phase.ms for phase in self.phases if phase.kind in kinds), 1)
 
     def describe(self) -> str:
-        """Return one line on who was affected, when, and why, with a lone phase that says more than its causes."""
+        """Return one line on who was affected, when, and why. A single phase is appended if it adds something."""
         first = self.phases[0].causes
         clauses = {"due to": first, "prolonged by": [name for name in self.causes if name not in first]}
         text = ", ".join(
@@ -160,9 +160,10 @@ def order_incidents(incidents: Iterable[Incident]) -> list[Incident]:
 
 
 def rank_incidents(incidents: Iterable[Incident], most: int = SHOWN_INCIDENTS) -> list[Incident]:
-    """Return the ``most`` important incidents in the order of ``order_incidents``, and then the others in that order.
+    """Return the ``most`` important incidents and then the others, both in the order of ``order_incidents``.
 
-    The cluster's and the longest are important. So is the longest of a node, which many of the cluster would hide.
+    Incidents of the cluster rank before those of nodes, then those without an end, then the longer ones. One place is
+    reserved for a node's incident, so that many of the cluster cannot hide it.
     """
     ranked = sorted(incidents, key=lambda each: (each.node is not None, not each.at_least, -each.ms))
     of_nodes = [each for each in ranked if each.node is not None]

@@ -44,7 +44,7 @@ def cite_victory(tenure: Tenure) -> Fact:
 
 
 def find_first_sign(account: Account, packets: Packets, node: str, since_ns: int, needs_answer: bool = False) -> Fact:
-    """Return what first shows after a time that a node's process works: a connection, a message or its status.
+    """Return a node's first sign of life after a time: a connection, a message or a status report.
 
     With ``needs_answer``, a connection counts only if a peer opened it. A new member dials before it can take part.
     """
@@ -72,7 +72,7 @@ def find_first_sign(account: Account, packets: Packets, node: str, since_ns: int
 
 
 def _list_backoffs(act: Obstacle, stalls: Sequence[Stall]) -> Iterator[Obstacle]:
-    """Yield the time from the end of an act until a stream that had last tried during it tried again."""
+    """Yield TCP's backoff for each stream that an act stalled: from the act's end to the next retransmission."""
     for stall in select_between(stalls, act.stop_ns, act.stop_ns + _LONGEST_BACKOFF_NS, key=lambda each: each.stop_ns):
         is_due_to_act = stall.previous_try_ns >= act.start_ns - MOMENT_NS and stall.spans(act.stop_ns)
         if act.ends == {stall.source, stall.target} and is_due_to_act:

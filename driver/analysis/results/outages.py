@@ -122,7 +122,7 @@ def add_outages(
 
 
 def _measure_news_ms(incident: Incident, of_cluster: Sequence[Incident]) -> tuple[float, float]:
-    """Return the time that the cluster's incidents do not tell: that of the servers, and that of the clients."""
+    """Return how long an incident lasted outside those of the cluster: (due to the servers, due to the clients)."""
     excused = _OF_CLIENTS if incident.node else (PhaseKind.CLIENTS_STALLED,)
     totals_ms = {False: 0.0, True: 0.0}
     for phase in incident.phases:
