@@ -43,7 +43,7 @@ def write_headline(assessment: Assessment, repeats: Collection[Trouble]) -> str:
     elif assessment.troubles:
         state = f"degraded: {injected}"
     elif assessment.incidents:
-        return f"degraded: clients had outages{cause or ', and no member shows a trouble'}."
+        return f"degraded: clients had outages{cause or ', and there is no finding about a member'}."
     elif assessment.doubt:
         doubt = _DOUBTS[assessment.doubt].format(
             length_s=traffic.period.length_s, members=enumerated(assessment.members)
