@@ -10,7 +10,6 @@ protocol (1, 2 and 1). Here it is part of the first request.
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -25,6 +24,7 @@ from raftmon.monitor.raft.codecs.framings import MsgpackEnd, ResumableUnit, Unit
 from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation
+from raftmon.setup.util.json_lines import json_objects
 
 APPEND, VOTE, SNAPSHOT, TIMEOUT_NOW, PRE_VOTE = range(5)
 """The types of requests."""
@@ -156,8 +156,8 @@ def _read_operations(kind: int, data: bytes) -> tuple[LoggedOperation, ...]:
     """Return what an entry does. Of commands, those of raftmon's own server (``setup/raftkv``) are read."""
     name = _ENTRY_NAMES.get(kind, f"entry_{kind}")
     if name == "command" and data.startswith(b'{"op":'):
-        with contextlib.suppress(orjson.JSONDecodeError, KeyError, AttributeError):
-            request = orjson.loads(data)
+        request = next(json_objects([data]), {})
+        if isinstance(request.get("key"), str):
             value_field = "new" if "new" in request else "value"  # of a cas, or of a write
             value = orjson.dumps(request[value_field]) if value_field in request else b""
             return (LoggedOperation(name, request["key"].encode(), value, detail=request["op"], effect=CONDITIONAL),)

@@ -150,7 +150,7 @@ def _read_operations(kind: int, data: bytes, keys: dict[str, str]) -> tuple[Logg
         content = orjson.loads(data)
         if not isinstance(content, list):
             return (LoggedOperation("election_timer", value=data),)
-        tables = content[1]
+        tables = content[1] if len(content) > 1 and isinstance(content[1], dict) else {}
         operations = []
         for table, rows in tables.items():
             if table.startswith("_") or not isinstance(rows, dict):
@@ -164,7 +164,7 @@ def _read_operations(kind: int, data: bytes, keys: dict[str, str]) -> tuple[Logg
                 else:
                     operations.append(LoggedOperation("update", key, orjson.dumps(columns), detail=table))
         return tuple(operations) or (LoggedOperation("opaque", value=data),)
-    except (ValueError, AttributeError, IndexError, TypeError):
+    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
         return (LoggedOperation("opaque", value=data),)
 
 

@@ -208,8 +208,8 @@ def _check_one_cluster(folder: Path, config: dict[str, Any]) -> Iterator[BrokenA
     if not isinstance(nodes, dict) or len(nodes) < 2 or config.get("peers_talk") is False:
         return
 
+    counters = RunFolder(folder).counters()
     try:
-        counters = RunFolder(folder).counters()
         packets = {str(link): int(count) for link, count in counters["links"].items()}
     except (ValueError, TypeError, KeyError, AttributeError):
         return  # there was no monitor between the nodes, or its counters do not include links

@@ -76,6 +76,17 @@ def lifetimes(pairs: Sequence[Pair]) -> list[Lifetime]:
     return values
 
 
+class IncomparableValues(TypeError):
+    """The values of a priority queue have no order, such as numbers among texts."""
+
+
+def _argsort(values: Sequence[Any], *, reverse: bool = False) -> list[int]:
+    try:
+        return sorted(range(len(values)), key=values.__getitem__, reverse=reverse)
+    except TypeError as error:
+        raise IncomparableValues(str(error)) from error
+
+
 def _time_columns(values: Sequence[Lifetime]) -> NDArray[np.int64]:
     """Return four arrays: the calls and the returns of the puts, and those of the takes."""
     return np.array([value[:4] for value in values], np.int64).reshape(-1, 4).T
@@ -86,12 +97,12 @@ def gone_by(values: Sequence[Lifetime], empties: Sequence[Operation], *, ranked:
 
     Such a value blocks the values below it, so it was gone when one of them was taken, or when the container was found
     empty. The deadline is NEVER if neither happened. In a stack, earlier values are below. In a priority queue
-    (``ranked``), smaller ones are. Raises TypeError if values cannot be compared.
+    (``ranked``), smaller ones are. Raises IncomparableValues if values cannot be compared.
     """
     put_call, put_return, take_call, take_return = _time_columns(values)
     rank = np.empty(len(values), np.int64)
     if ranked:
-        ascending = sorted(range(len(values)), key=lambda index: values[index].pair.put.value)
+        ascending = _argsort([value.pair.put.value for value in values])
         rank[ascending] = np.arange(len(values))
 
     deadlines = []
@@ -161,10 +172,10 @@ def find_priority_conflict(
     late as possible. If there is no such time before its extract returned, the history is wrong. (After Lee and Mathur,
     "Efficient decrease-and-conquer linearizability monitoring", 2024, and Bouajjani, Enea and Wang, CONCUR 2017.)
 
-    ``values`` has each value with its sort key. Raises TypeError if values cannot be compared.
+    ``values`` has each value with its sort key. Raises IncomparableValues if values cannot be compared.
     """
     blocked = IntervalSet()
-    ordered = sorted(values, key=lambda pair: pair[0], reverse=True)
+    ordered = [values[index] for index in _argsort([key for key, _ in values], reverse=True)]
     for position, (_, value) in enumerate(ordered):
         extracted_at = NEVER if value.take_call == NEVER else blocked.after(max(value.take_call, value.put_call))
         if extracted_at > value.take_return:
@@ -281,7 +292,7 @@ class UniqueValues(SearchWrapper):
 
         searched = keys
         if history.meta.initial is None:
-            with contextlib.suppress(TypeError):  # values cannot be compared
+            with contextlib.suppress(IncomparableValues):  # the search reports them
                 # Takes of unknown outcome are assigned values. None means that the key needs the search.
                 assignments = [(operations, order.prepare(operations)) for operations in keys]
                 decidable = [

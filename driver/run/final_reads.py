@@ -296,8 +296,10 @@ def _add_differing_keys(
     """Add the first keys in which the nodes differ to their ``states``, unless all hashes and revisions are equal."""
     if len({(state["revision"], state["hash"]) for state in states.values()}) <= 1:
         return
+    stores = {}
     with contextlib.suppress(Exception):  # the hashes suffice if a node does not return its keys
         stores = {node.name: stored(inspect, node, timeout_s) for node in nodes if node.name in states}
+    if stores:
         for name, keys in differing_keys(stores).items():
             states[name]["keys"] = keys
 

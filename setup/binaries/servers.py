@@ -404,9 +404,11 @@ def _find_binary(recipe: Recipe) -> ServerBinary | None:
         binary = folder / recipe.binary
         try:
             stamp = json.loads((folder / _STAMP).read_text())
+            if not isinstance(stamp, dict):
+                continue
             is_complete = stamp["binary_bytes"] == binary.stat().st_size and os.access(binary, os.X_OK)
             is_complete = is_complete and stamp.get("sources") == _digest_sources(recipe)
-        except (OSError, ValueError, KeyError, TypeError):
+        except (OSError, ValueError, KeyError):
             continue
         if is_complete and _starts(recipe, folder):
             tools = {name: folder / path for name, path in recipe.tools.items()}

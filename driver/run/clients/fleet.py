@@ -56,8 +56,10 @@ class HostProcess:
         output: IO[bytes] | None = self.process.stdout
         assert output is not None
         for line in output:
-            with contextlib.suppress(KeyError, TypeError, ValueError):  # output of an adapter
-                self._receive(orjson.loads(line))
+            with contextlib.suppress(KeyError, ValueError):  # output of an adapter
+                match orjson.loads(line):
+                    case {"event": str()} as message:
+                        self._receive(message)
         self.ended.set()
         self.connected.set()  # wakes up wait_connected, which then finds that the host has ended
 

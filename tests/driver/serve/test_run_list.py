@@ -1,0 +1,21 @@
+"""The list of a store's runs."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftmon.driver.serve.run_list import render_run_list
+from raftmon.driver.storage.index import select_runs
+from raftmon.driver.storage.run_folder import RESULTS, RunFolder
+
+
+@pytest.mark.parametrize(("windows", "error"), [([5], "TypeError"), ([{}], "KeyError")])
+def test_a_damaged_run_stays_listed_and_the_error_is_named(tmp_path, windows, error):
+    folder = RunFolder.create(tmp_path, "battered")
+    folder.save_config({"config": {"system": "etcd"}})
+    folder.save(RESULTS, {"valid": "valid"})
+    folder.save("monitor.json", {"rule_windows": windows})
+
+    with pytest.warns(RuntimeWarning, match=rf"left out the outcome of .*battered.*{error}.* at .*\.py:\d+"):
+        page = render_run_list(select_runs(tmp_path), "", None)
+    assert folder.title in page
