@@ -34,7 +34,7 @@ from raftmon.driver.analysis.captures.effects import (
     key_of,
     keys_under,
 )
-from raftmon.driver.analysis.captures.http import Exchange, HttpConversation
+from raftmon.driver.analysis.captures.http import HttpConversation, HttpExchange
 from raftmon.driver.histories.byte_text import text
 
 _START = re.compile(
@@ -170,7 +170,7 @@ class ConsulConversation(HttpConversation):
     def recognises(payload: bytes, *, from_start: bool) -> bool:
         return _START.match(payload) is not None
 
-    def exchange(self, exchange: Exchange) -> None:
+    def exchange(self, exchange: HttpExchange) -> None:
         """Record the effects of one request and its response on the keys."""
         is_read = exchange.method in ("GET", "HEAD")
         has_known_parameters = exchange.parameters.keys() <= _KNOWN_PARAMETERS.get(exchange.method, set())
@@ -190,7 +190,7 @@ class ConsulConversation(HttpConversation):
         name = f"{exchange.method} {endpoint}"
         self.record(name, effects, exchange.call_ns, exchange.end_ns, outcome)
 
-    def _read_effects(self, exchange: Exchange, outcome: int) -> Iterator[Effect]:
+    def _read_effects(self, exchange: HttpExchange, outcome: int) -> Iterator[Effect]:
         """Yield the effects of a request on keys, and remember the newest (ModifyIndex, value) of each key."""
         data_set = (self.observed.cluster_of(self.server), _space_of(exchange))
         # All connections to the same cluster and namespace share what is known.
@@ -212,14 +212,14 @@ class ConsulConversation(HttpConversation):
                 yield effect
 
 
-def _space_of(exchange: Exchange) -> str:
+def _space_of(exchange: HttpExchange) -> str:
     """Return the datacenter and namespace that a request names."""
     given = {**exchange.parameters, **exchange.headers}
     names = [f"{name}={given[name]}" for name in _ELSEWHERE + _ELSEWHERE_HEADERS if given.get(name)]
     return UNCERTAIN + "&".join(names) if names else ""
 
 
-def _outcome_of(exchange: Exchange) -> int:
+def _outcome_of(exchange: HttpExchange) -> int:
     """Return OK, FAIL if the request certainly had no effect, or INFO if that is unknown."""
     if exchange.method == "GET":
         return OK if exchange.status in (HTTPStatus.OK, HTTPStatus.NOT_FOUND) else FAIL
@@ -231,7 +231,7 @@ def _outcome_of(exchange: Exchange) -> int:
     return FAIL if exchange.status and error is not None and error.definite else INFO
 
 
-def _parse_response(exchange: Exchange) -> Any:
+def _parse_response(exchange: HttpExchange) -> Any:
     if exchange.status == HTTPStatus.NOT_FOUND:
         return []
     if "raw" in exchange.parameters and "recurse" not in exchange.parameters:
@@ -251,7 +251,7 @@ def _key_operations(body: bytes) -> Iterator[dict[str, Any]]:
 
 
 def _parse_transaction(
-    exchange: Exchange, response: Any, known: dict[str, tuple[int, str | None]]
+    exchange: HttpExchange, response: Any, known: dict[str, tuple[int, str | None]]
 ) -> list[tuple[_Row, _Command, Any]]:
     """Return (function that yields its effects, command, result) for each operation of a transaction."""
     operations = list(_key_operations(exchange.body))

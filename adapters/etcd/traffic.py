@@ -30,7 +30,12 @@ from raftmon.adapters.etcd.traffic_commands import (
 from raftmon.adapters.etcd.traffic_leases import CapturedLeases
 from raftmon.adapters.etcd.traffic_shapes import has_etcd_header, identify_method, possible_reach
 from raftmon.adapters.outcomes import judge
-from raftmon.driver.analysis.captures.conversation import ANY_EFFECT, Conversation, NotUnderstood, TappedConversation
+from raftmon.driver.analysis.captures.conversation import (
+    ANY_EFFECT,
+    ClientConversation,
+    NotUnderstood,
+    TappedConversation,
+)
 from raftmon.driver.analysis.captures.effects import (
     CAS,
     FAIL,
@@ -43,8 +48,8 @@ from raftmon.driver.analysis.captures.effects import (
     Reach,
     TimedEffect,
 )
-from raftmon.driver.analysis.captures.http import Exchange, HttpConversation
-from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.analysis.captures.http import HttpConversation, HttpExchange
+from raftmon.driver.analysis.captures.reader import CapturedTraffic
 from raftmon.driver.histories.byte_text import text
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.http2 import PREFACE, Http2Tap
@@ -119,7 +124,7 @@ class _EtcdState:
 class _CallRecorder:
     """Records the calls of one connection."""
 
-    def __init__(self, conversation: Conversation) -> None:
+    def __init__(self, conversation: ClientConversation) -> None:
         self._conversation = conversation
         self.state: _EtcdState = conversation.capture.shared.setdefault("etcd", _EtcdState())
         cluster = conversation.observed.cluster_of(conversation.server)
@@ -239,7 +244,7 @@ class EtcdClientConversation(TappedConversation):
     name = "etcd"
     is_certain = False  # other services use HTTP/2, too
 
-    def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+    def __init__(self, capture: CapturedTraffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
         self.calls: dict[int, _Call] = {}
         self._recorder = _CallRecorder(self)
@@ -282,7 +287,7 @@ class EtcdClientConversation(TappedConversation):
         return self.capture.time_ns(self._taps[1].mark)
 
     def lose(self) -> None:
-        """See ``Conversation``. References to header fields get other numbers, so known methods are forgotten."""
+        """See ``ClientConversation``. References to header fields get other numbers, so known methods are forgotten."""
         self.close()
         self._gaps += 1
         self._methods.clear()
@@ -413,7 +418,7 @@ def _from_json(body: bytes, name: str, *, skips_unknown: bool) -> Message:
     return message(parsed.SerializeToString())
 
 
-def _gateway_error(exchange: Exchange) -> tuple[int, str] | None:
+def _gateway_error(exchange: HttpExchange) -> tuple[int, str] | None:
     """Return gRPC's code and message, if the response has them."""
     try:
         body = {} if exchange.status == HTTPStatus.OK else json.loads(exchange.response)
@@ -431,7 +436,7 @@ class EtcdGatewayConversation(HttpConversation):
     def recognises(payload: bytes, *, from_start: bool) -> bool:
         return _START.match(payload) is not None
 
-    def exchange(self, exchange: Exchange) -> None:
+    def exchange(self, exchange: HttpExchange) -> None:
         """Record a JSON request and its response as the gRPC call that they represent."""
         path = _VERSION.sub("", exchange.path)
         if exchange.method in ("GET", "HEAD") or (path not in _GATEWAY_METHODS and path.startswith(_HARMLESS_PATHS)):

@@ -25,7 +25,7 @@ from raftmon.adapters.kafka.codec_layouts import (
 )
 from raftmon.driver.analysis.captures.conversation import CLIENT, SizedConversation
 from raftmon.driver.analysis.captures.logs import TOPIC_ID, ObservedLogs, Record
-from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.analysis.captures.reader import CapturedTraffic
 from raftmon.driver.histories.byte_text import text
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
@@ -127,7 +127,7 @@ class KafkaConversation(SizedConversation):
     name = "kafka"
     max_message = _LARGEST
 
-    def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+    def __init__(self, capture: CapturedTraffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
         self._waiting: dict[int, _Request] = {}
         self._logs: ObservedLogs = self.observed.logs

@@ -23,14 +23,14 @@ from raftmon.adapters.nats.traffic_commands import (
 )
 from raftmon.driver.analysis.captures.conversation import (
     CLIENT,
-    Conversation,
+    ClientConversation,
     Incomplete,
 )
 from raftmon.driver.analysis.captures.data_sets import UNCERTAIN
 from raftmon.driver.analysis.captures.effects import (
     OK,
 )
-from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.analysis.captures.reader import CapturedTraffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
@@ -39,12 +39,12 @@ _WITH_BODY = frozenset(("PUB", "HPUB", "MSG", "HMSG"))
 _CREDENTIALS = ("user", "nkey", "jwt", "auth_token")
 
 
-class NatsConversation(Conversation):
+class NatsConversation(ClientConversation):
     """One client of nats-server. Each request has its own inbox, so only missing responses are lost."""
 
     name = "nats"
 
-    def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+    def __init__(self, capture: CapturedTraffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
         self._request_by_inbox: dict[str, NatsRequest] = {}
         self._shared_inboxes: set[str] = set()  # inboxes of several requests at once

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from raftmon.adapters.redis.traffic_commands import LOST, ROWS, was_refused
 from raftmon.adapters.redis.traffic_reach import NAMES, reach_of
-from raftmon.driver.analysis.captures.conversation import ANY_EFFECT, CLIENT, Conversation, Incomplete
+from raftmon.driver.analysis.captures.conversation import ANY_EFFECT, CLIENT, ClientConversation, Incomplete
 from raftmon.driver.analysis.captures.data_sets import UNCERTAIN
 from raftmon.driver.analysis.captures.effects import (
     ALL_KEYS,
@@ -24,7 +24,7 @@ from raftmon.driver.analysis.captures.effects import (
     Impact,
     TimedEffect,
 )
-from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.analysis.captures.reader import CapturedTraffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
 
@@ -158,12 +158,12 @@ def _ends_pairing(name: str, words: list[bytes]) -> bool:
     return name in _NOT_PAIRED
 
 
-class RedisConversation(Conversation):
+class RedisConversation(ClientConversation):
     """One client of Redis or Valkey."""
 
     name = "redis"
 
-    def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+    def __init__(self, capture: CapturedTraffic, client: Flow, server: Flow, *, joined: bool) -> None:
         """With ``joined``, the capture began in the middle of the connection."""
         super().__init__(capture, client, server, joined=joined)
         self._unanswered_requests: deque[_Request] = deque()

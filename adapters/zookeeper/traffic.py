@@ -26,7 +26,7 @@ from raftmon.driver.analysis.captures.effects import (
     ObservedEffect,
     key_of,
 )
-from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.analysis.captures.reader import CapturedTraffic
 from raftmon.driver.histories.byte_text import text
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.protobuf import Malformed
@@ -117,7 +117,7 @@ class ZooKeeperConversation(SizedConversation):
     name = "zookeeper"
     max_message = 1 << 25
 
-    def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+    def __init__(self, capture: CapturedTraffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
         self._expects_greeting = [not joined, not joined]
         self._waiting: dict[int, _Request] = {}

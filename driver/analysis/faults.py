@@ -40,7 +40,7 @@ class InForce(NamedTuple):
     stop_ns: int | None
 
 
-class Cut(NamedTuple):
+class CutPeriod(NamedTuple):
     """A time in which one node was halted, or all packets in a direction between two hosts were lost."""
 
     start_ns: int
@@ -48,7 +48,7 @@ class Cut(NamedTuple):
     ends: frozenset[str]
 
 
-class Fault(NamedTuple):
+class ActedFault(NamedTuple):
     """A fault, a step of a test or a rule, from its first act to its end. ``periods`` has its breaks, too."""
 
     name: str
@@ -61,7 +61,7 @@ class Fault(NamedTuple):
     links: frozenset[str] = frozenset()  # such as ``n1->n2``; empty unless it is confined to them
     mechanisms: frozenset[str] = frozenset()  # empty if it may have any effect
     delay_s: float | None = None  # if it only delays
-    cuts: tuple[Cut, ...] = ()
+    cuts: tuple[CutPeriod, ...] = ()
     is_setup: bool = False  # a rule of the topology or of ``--leader``
     ends_with_hit: bool = False  # it is a rule that stayed in force, and ``stop_ns`` is its last hit
     is_in_monitor: bool = False  # rules carry it out, so a pause of the rules interrupts it
@@ -107,10 +107,10 @@ class Fault(NamedTuple):
         return self.start_ns < stop_ns and start_ns <= (self.stop_ns or stop_ns)
 
 
-_Timed = TypeVar("_Timed", Fault, Cut, InForce)
+_Timed = TypeVar("_Timed", ActedFault, CutPeriod, InForce)
 
 
-def read_faults(folder: RunFolder, offset_ns: int = 0) -> list[Fault]:
+def read_faults(folder: RunFolder, offset_ns: int = 0) -> list[ActedFault]:
     """Return those of ``list_faults`` that had an effect, with ``offset_ns`` added to their times."""
 
     def shift(period: _Timed) -> _Timed:
@@ -124,7 +124,7 @@ def read_faults(folder: RunFolder, offset_ns: int = 0) -> list[Fault]:
     ]
 
 
-def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -> list[Fault]:
+def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -> list[ActedFault]:
     """Return all that acted, each from its first act on, in the order of time. A live run may lack ``results``."""
     rows: list[Mapping[str, Any]] = [row for row in results.get("faults") or () if in_force_ns(row) is not None]
     known = {row["name"] for row in rows}
@@ -167,7 +167,7 @@ def _list_pauses(log: RunLog) -> Iterator[tuple[int, int]]:
         yield paused_ns, NEVER
 
 
-def _leave_out(pauses: Sequence[tuple[int, int]], fault: Fault) -> Fault:
+def _leave_out(pauses: Sequence[tuple[int, int]], fault: ActedFault) -> ActedFault:
     """Return a fault without the times of some pauses. A pause that lasts until the fault's end is its end."""
 
     def split(period: _Timed) -> Iterator[_Timed]:
@@ -190,12 +190,12 @@ def _leave_out(pauses: Sequence[tuple[int, int]], fault: Fault) -> Fault:
     )
 
 
-def _read_row(row: Mapping[str, Any]) -> Fault:
+def _read_row(row: Mapping[str, Any]) -> ActedFault:
     receipt = row.get("receipt") or {}
     links = frozenset([*(row.get("links") or ()), *row.get("hit_links", ())])
     mechanisms = row.get("mechanisms") or ([Mechanism.KILL] if row.get("hard") in (CRASH, POWER_CUT) else [])
     needs_target = links or (Mechanism.KILL in mechanisms and not row.get("nodes"))
-    return Fault(
+    return ActedFault(
         row["name"],
         in_force_ns(row) or 0,
         row.get("stop_ns"),
@@ -209,7 +209,7 @@ def _read_row(row: Mapping[str, Any]) -> Fault:
     )
 
 
-def _read_window(window: Mapping[str, Any], log: RunLog) -> Fault:
+def _read_window(window: Mapping[str, Any], log: RunLog) -> ActedFault:
     """Return a row of ``rule_windows``. A rule behind an ``accept`` has no cuts, because packets could pass it."""
     rule = _read_row(window)._replace(is_in_monitor=True)
     if window.get("leaky") and not any(rule.overlaps(*pause) for pause in _list_pauses(log)):
@@ -217,7 +217,7 @@ def _read_window(window: Mapping[str, Any], log: RunLog) -> Fault:
     return rule._replace(cuts=_list_cuts(rule.periods, window["links"]))
 
 
-def _read_hits(span: Mapping[str, Any], log: RunLog) -> Fault:
+def _read_hits(span: Mapping[str, Any], log: RunLog) -> ActedFault:
     """Return a row of ``rule_hits``. If the rule began before the clients, or outlasted them, its hits date it."""
     in_force = InForce(span.get("start_ns", span["first_ns"]), span.get("stop_ns", span["last_ns"]))
     was_early = any(in_force.start_ns <= each.begin_ns for each in log.select(WorkloadBegan))
@@ -230,9 +230,9 @@ def _read_hits(span: Mapping[str, Any], log: RunLog) -> Fault:
     return rule._replace(ends_with_hit=has_stayed, is_in_monitor=True, in_force=(in_force,))
 
 
-def _list_cuts(periods: Iterable[InForce], links: Iterable[str]) -> tuple[Cut, ...]:
+def _list_cuts(periods: Iterable[InForce], links: Iterable[str]) -> tuple[CutPeriod, ...]:
     pairs = dict.fromkeys(frozenset(link.split("->")) for link in sorted(links))
-    return tuple(Cut(*period, pair) for period in periods for pair in pairs)
+    return tuple(CutPeriod(*period, pair) for period in periods for pair in pairs)
 
 
 def _read_delay_s(rule: str) -> float | None:
@@ -247,7 +247,7 @@ def _read_delay_s(rule: str) -> float | None:
     return (action.ms + action.jitter_ms) / 1000 if isinstance(action, Delay) else None
 
 
-def _list_rules(counters: StoredCounters, log: RunLog) -> Iterator[Fault]:
+def _list_rules(counters: StoredCounters, log: RunLog) -> Iterator[ActedFault]:
     for row in counters.get("rule_windows") or ():
         if not is_fault_rule(counters, row["name"]):
             rule = _read_window({**row, "name": f"rule {row['name']}", "did": describe_window(counters, row)}, log)
@@ -257,7 +257,7 @@ def _list_rules(counters: StoredCounters, log: RunLog) -> Iterator[Fault]:
             yield _read_hits(span, log)
 
 
-def _list_logged_steps(log: RunLog, counters: StoredCounters) -> Iterator[Fault]:
+def _list_logged_steps(log: RunLog, counters: StoredCounters) -> Iterator[ActedFault]:
     """Yield each signal that halted a node, and each cut that the monitor did not make."""
     for halts, mechanism in ((log.downtimes, Mechanism.KILL), (log.pauses, Mechanism.PAUSE)):
         for halt in (each for each in halts if not isinstance(each.cause, NodeDied)):
@@ -265,8 +265,8 @@ def _list_logged_steps(log: RunLog, counters: StoredCounters) -> Iterator[Fault]
                 name, did = f"rule {halt.cause.rule}", f"rule {halt.cause.rule} {halt.cause.what} {halt.node}"
             else:
                 name, did = f"{_VERBS[type(halt.cause)]}-{halt.node}", f"{halt.node} {halt.predicate}"
-            cut = Cut(_find_silenced_ns(halt, counters), halt.stop_ns, frozenset([halt.node]))
-            step = Fault(name, halt.signalled_ns, halt.stop_ns, did)
+            cut = CutPeriod(_find_silenced_ns(halt, counters), halt.stop_ns, frozenset([halt.node]))
+            step = ActedFault(name, halt.signalled_ns, halt.stop_ns, did)
             yield step._replace(nodes=cut.ends, mechanisms=frozenset([mechanism]), cuts=(cut,))
     for each in log.sender_cuts:
         did = f"cut {', '.join(each.links)} at the sender"
@@ -286,7 +286,7 @@ def _find_silenced_ns(halt: Halt, counters: StoredCounters) -> int:
     return halt.signalled_ns
 
 
-def _is_part_of(step: Fault, fault: Fault, requested_ns: int) -> bool:
+def _is_part_of(step: ActedFault, fault: ActedFault, requested_ns: int) -> bool:
     if (step.stop_ns or NEVER) > fault.start_ns:  # not every record has the time of the request
         requested_ns = min(requested_ns, fault.start_ns - _LONGEST_START_NS)
     is_during = requested_ns <= step.start_ns < (fault.stop_ns or NEVER)
@@ -295,7 +295,7 @@ def _is_part_of(step: Fault, fault: Fault, requested_ns: int) -> bool:
     return fault.may_act(step.nodes, step.mechanisms)
 
 
-def _add_steps(fault: Fault, steps: list[Fault], row: Mapping[str, Any]) -> Fault:
+def _add_steps(fault: ActedFault, steps: list[ActedFault], row: Mapping[str, Any]) -> ActedFault:
     """Give a fault the times of the signals and rules that carried it out."""
     periods = tuple(_read_repeated_cut(cut, steps) for cut in row.get("cuts") or ())
     if Mechanism.MEMBERS in fault.mechanisms and "completed_ns" not in row:  # earlier releases dated it by its end
@@ -310,7 +310,7 @@ def _add_steps(fault: Fault, steps: list[Fault], row: Mapping[str, Any]) -> Faul
     )
 
 
-def _read_repeated_cut(cut: Mapping[str, Any], steps: Sequence[Fault]) -> InForce:
+def _read_repeated_cut(cut: Mapping[str, Any], steps: Sequence[ActedFault]) -> InForce:
     """Return one cut of an intermittent fault. It ends early if the user has removed its rules."""
     removals_ns = (step.stop_ns for step in steps if step.stop_ns and step.stop_ns > cut["start_ns"])
     return InForce(cut["start_ns"], min(filter(None, (cut["stop_ns"], *removals_ns)), default=None))

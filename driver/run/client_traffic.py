@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from raftmon.driver.analysis.applications.connections import WaitFinder
 from raftmon.driver.analysis.captures.operations import Observed
-from raftmon.driver.analysis.captures.reader import Clock, Traffic
+from raftmon.driver.analysis.captures.reader import CapturedTraffic, Clock
 from raftmon.driver.analysis.captures.unnamed_keys import check_unnamed_keys
 from raftmon.driver.analysis.captures.verdict import describe_gap, describe_uncertain
 from raftmon.driver.analysis.results.wire import CLIENTS_CAPTURE
@@ -70,7 +70,7 @@ def write_traffic_history(folder: RunFolder, topology: Topology, say: Callable[[
     """Create the history from the capture."""
     path = folder.path / CLIENTS_CAPTURE
     observed = Observed(names={node.address: node.name for node in topology.nodes})
-    traffic = Traffic(observed)
+    traffic = CapturedTraffic(observed)
     traffic.read([Clock(path)])
     history, _ = observed.histories(path, closed=True)
     for sentence in traffic.sentences() + describe_uncertain(observed):

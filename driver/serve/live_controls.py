@@ -12,7 +12,7 @@ from typing import Any
 
 from raftmon.driver.run.faults.grudges import in_words
 from raftmon.driver.serve.live_rules import LiveRule, list_links, read_rules
-from raftmon.driver.serve.live_state import Stage, connect, find_stage, read_clock_s
+from raftmon.driver.serve.live_state import RunStage, connect, find_stage, read_clock_s
 from raftmon.driver.storage.run_folder import FINISH, RunFolder
 from raftmon.monitor.control.client import MonitorClient
 from raftmon.monitor.rules.actions.kinds import Action, Delay, Drop
@@ -60,9 +60,9 @@ def control(folder: RunFolder, request: Any) -> Any:
         raise InputError(f"{operation} needs {_TYPE_NAMES[argument_type]} as its argument")
 
     stage = find_stage(folder, folder.read_log())
-    if stage not in (Stage.STARTING, Stage.WORKING):
+    if stage not in (RunStage.STARTING, RunStage.WORKING):
         raise InputError("this run's workload is over: start another run to change rules or nodes")
-    if operation in _NEED_WORKLOAD and stage is not Stage.WORKING:
+    if operation in _NEED_WORKLOAD and stage is not RunStage.WORKING:
         raise InputError(f"{operation} works only while the clients of raftmon run work: wait until they have begun")
     if operation == "finish":
         return _request_finish(folder)

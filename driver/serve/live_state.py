@@ -19,7 +19,7 @@ import orjson
 
 from raftmon.driver.analysis.account.present import PresentNode, describe_absence, read_present
 from raftmon.driver.analysis.account.record import Role
-from raftmon.driver.analysis.faults import Fault, list_faults
+from raftmon.driver.analysis.faults import ActedFault, list_faults
 from raftmon.driver.analysis.report.timeline import build_story
 from raftmon.driver.analysis.results.rule_outcomes import is_encrypted
 from raftmon.driver.serve.live_rules import LiveRule, read_rules
@@ -35,7 +35,7 @@ _AUTHOR = "raftmon serve"
 _MOST_PLANNED = 3
 
 
-class Stage(StrEnum):
+class RunStage(StrEnum):
     """How far a run is."""
 
     STARTING = "starting"  # also all of a test or of --shell, where raftmon run has no workload
@@ -46,7 +46,7 @@ class Stage(StrEnum):
 
 
 @dataclass
-class NodeView:
+class DrawnNode:
     """A node in the picture. None is unknown. ``halt`` says why it is down or paused.
 
     ``absence`` says that it has not joined the leader again after a heal, and why.
@@ -86,17 +86,17 @@ def read_clock_s(folder: RunFolder) -> float:
     return (time.monotonic_ns() - folder.zero_ns()) / 1e9
 
 
-def find_stage(folder: RunFolder, log: RunLog) -> Stage:
+def find_stage(folder: RunFolder, log: RunLog) -> RunStage:
     """Return how far a run is."""
     has_workload = bool(log.select(WorkloadBegan))
     if folder.is_live:
         if log.workload_end_ns is not None:
-            return Stage.ENDING
-        return Stage.WORKING if has_workload else Stage.STARTING
+            return RunStage.ENDING
+        return RunStage.WORKING if has_workload else RunStage.STARTING
     if not (folder.path / RESULTS).exists():
-        return Stage.CHECKING
+        return RunStage.CHECKING
     is_writing_report = has_workload and not log.select(RunEnded) and not folder.results().get("error")
-    return Stage.CHECKING if is_writing_report else Stage.OVER
+    return RunStage.CHECKING if is_writing_report else RunStage.OVER
 
 
 def read_story(folder: RunFolder) -> bytes:
@@ -141,14 +141,14 @@ def read_cluster(folder: RunFolder) -> bytes:
         "stage": stage,
         "at_s": at_s,
         "duration_s": folder.config.get("duration_s"),
-        "can_finish": stage is Stage.WORKING and not folder.config.get("programs"),
+        "can_finish": stage is RunStage.WORKING and not folder.config.get("programs"),
         "has_monitor": bool(stats),
         "are_rules_paused": bool(stats.get("paused")),
-        "note": _describe_sight(present, group, stats) if stage is Stage.WORKING else "",
+        "note": _describe_sight(present, group, stats) if stage is RunStage.WORKING else "",
         "nodes": nodes,
         "links": [_view_link(Link(*ends), active, stats, log) for ends in itertools.permutations(names, 2)],
         "rules": list(_list_user_rules(rules, active, held, stats)),
-        "faults": list(_list_faults(plan, log, at_s)) if stage is Stage.WORKING else [],
+        "faults": list(_list_faults(plan, log, at_s)) if stage is RunStage.WORKING else [],
     }
     return orjson.dumps(cluster)
 
@@ -170,10 +170,10 @@ def _describe_sight(present: Sequence[PresentNode], group: str, stats: Mapping[s
     return f"{reason}, so commit indexes are unknown, and roles are as the nodes report them."
 
 
-def _view_node(name: str, decoded: PresentNode | None, log: RunLog) -> NodeView:
-    view = NodeView(name)
+def _view_node(name: str, decoded: PresentNode | None, log: RunLog) -> DrawnNode:
+    view = DrawnNode(name)
     if decoded is not None:
-        view = NodeView(name, decoded.role, decoded.term or None, decoded.commit or None)
+        view = DrawnNode(name, decoded.role, decoded.term or None, decoded.commit or None)
     if view.role == Role.UNKNOWN:
         for status in log.select(Status):
             if status.node == name:
@@ -189,7 +189,9 @@ def _view_node(name: str, decoded: PresentNode | None, log: RunLog) -> NodeView:
     return view
 
 
-def _add_absences(nodes: Sequence[NodeView], folder: RunFolder, faults: Sequence[Fault], *, is_decoded: bool) -> None:
+def _add_absences(
+    nodes: Sequence[DrawnNode], folder: RunFolder, faults: Sequence[ActedFault], *, is_decoded: bool
+) -> None:
     """Mark the nodes that were kept from the leader, and are not back yet. Without messages, only terms show that."""
     leader = max((each for each in nodes if each.role == Role.LEADER), key=lambda each: each.term or 0, default=None)
     for node in nodes:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.report.templates import render
 from raftmon.driver.histories.outages import qualify
-from raftmon.driver.serve.query import Campaign, Trial
+from raftmon.driver.serve.query import Campaign, CurvePoint
 
 _WIDTH = 900
 _HEIGHT = 260
@@ -29,7 +29,7 @@ _SIGNS = {
 }
 
 
-class Series(NamedTuple):
+class ChartSeries(NamedTuple):
     """A line (``kind`` line) or signs (``dot``, ``cross``, ``ring``). Points are (x, y, text)."""
 
     name: str
@@ -38,7 +38,7 @@ class Series(NamedTuple):
     colour: str = "ink"
 
 
-def chart(title: str, x_label: str, y_label: str, series: Sequence[Series]) -> str:
+def chart(title: str, x_label: str, y_label: str, series: Sequence[ChartSeries]) -> str:
     """Return an SVG figure of several series with common axes, which begin at zero. Empty without points."""
     series = [data for data in series if data.points]
     if not series:
@@ -153,7 +153,7 @@ def _sweep_charts(rows: Sequence[Mapping[str, Any]]) -> str:
         if verdict in verdicts:
             so_far = accumulate((actual == verdict for actual in verdicts), initial=0)
             points = [(number, float(count), "") for number, count in enumerate(so_far)]
-            lines.append(Series(verdict, "line", points, colour))
+            lines.append(ChartSeries(verdict, "line", points, colour))
 
     latency = _chart_of_column(rows, "call_p99_ms", "99th percentile of latency")
     if not latency:  # an older ledger
@@ -174,21 +174,23 @@ def _chart_of_column(rows: Sequence[Mapping[str, Any]], column: str, title: str)
             points[row["verdict"]].append((number, value, tooltip))
 
     shapes = {"valid": "dot", "invalid": "cross"}
-    series = [Series(verdict, shapes.get(verdict, "ring"), points[verdict], _COLOURS[verdict]) for verdict in points]
+    series = [
+        ChartSeries(verdict, shapes.get(verdict, "ring"), points[verdict], _COLOURS[verdict]) for verdict in points
+    ]
     return chart(title, "run", "ms", series)
 
 
-def exploration_page(name: str, explorations: Sequence[Sequence[Trial]]) -> str:
+def exploration_page(name: str, explorations: Sequence[Sequence[CurvePoint]]) -> str:
     """Return the page of an exploration: states over time, violations, and the schedules that reached most states."""
     series = []
     for number, exploration in enumerate(explorations, 1):
         points = [(trial.seconds, float(trial.states), "") for trial in exploration]
-        series.append(Series(f"exploration {number}" if len(explorations) > 1 else "states", "line", points))
+        series.append(ChartSeries(f"exploration {number}" if len(explorations) > 1 else "states", "line", points))
 
     trials = [trial for exploration in explorations for trial in exploration]
     bad = [trial for trial in trials if trial.failing]
     crosses = [(trial.seconds, float(trial.states), f"{trial.failing}: {trial.schedule}") for trial in bad]
-    curves = chart("States reached", "seconds", "states", [*series, Series("violation", "cross", crosses, "bad")])
+    curves = chart("States reached", "seconds", "states", [*series, ChartSeries("violation", "cross", crosses, "bad")])
     new = sorted((trial for trial in trials if trial.new_states), key=lambda trial: -trial.new_states)[:_BEST_TRIALS]
 
     return render(

@@ -28,7 +28,7 @@ MOST_CAMPAIGNS = 500
 MOST_TRIALS = 20_000
 
 
-class Trial(NamedTuple):
+class CurvePoint(NamedTuple):
     """A row of an exploration's ``curve.csv``. ``states`` counts all states reached so far."""
 
     number: int
@@ -71,15 +71,15 @@ def sweep_rows(folder: Path) -> tuple[list[dict[str, Any]], int]:
         raise InputError(f"{path} cannot be read ({error})") from error
 
 
-def explorations(folder: Path) -> list[list[Trial]]:
+def explorations(folder: Path) -> list[list[CurvePoint]]:
     """Return the trials of each exploration in a folder's ``curve.csv``. Raises InputError if it is unreadable."""
-    groups: list[list[Trial]] = []
+    groups: list[list[CurvePoint]] = []
     try:
         with (folder / "curve.csv").open(newline="", encoding="utf-8", errors="replace") as file:
             for row in islice(csv.reader(file), MOST_TRIALS + 1):
                 with contextlib.suppress(ValueError):  # the heading, and a torn last line
                     number, seconds, states, new_states, failing, schedule, *_ = row
-                    trial = Trial(int(number), float(seconds), int(states), int(new_states), failing, schedule)
+                    trial = CurvePoint(int(number), float(seconds), int(states), int(new_states), failing, schedule)
                     # Each exploration numbers its trials from the start.
                     if not groups or trial.number <= groups[-1][-1].number:
                         groups.append([])

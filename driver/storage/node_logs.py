@@ -41,7 +41,7 @@ class LogEntry:
 
 
 @dataclass
-class _Life:
+class _LoggedLife:
     """The lines of one start of a program, by their positions. ``crashed_ns`` is when it ended by itself."""
 
     start_ns: int
@@ -98,7 +98,7 @@ class NodeLogs:
         elif misfits := len(stamps) - len(moments):
             self._warn(path, f"the time of {counted(misfits, 'line')} lies outside the run, and was ignored")
 
-    def _split_lives(self, path: Path) -> list[_Life]:
+    def _split_lives(self, path: Path) -> list[_LoggedLife]:
         node = path.parent.name
         unmarked, *parts = _split_at_marks(self._read_bytes(path))
         if unmarked:  # a file that the server writes itself
@@ -114,7 +114,7 @@ class NodeLogs:
         lives = []
         for lines, start_ns, stop_ns in zip(parts, starts_ns, [*starts_ns[1:], self._period.stop], strict=False):
             crashes_ns = (each.time_ns for each in deaths if each.node == node and start_ns <= each.time_ns < stop_ns)
-            lives.append(_Life(start_ns, lines, next(crashes_ns, None)))
+            lives.append(_LoggedLife(start_ns, lines, next(crashes_ns, None)))
         return lives
 
     def _read_bytes(self, path: Path) -> bytes:
@@ -143,7 +143,7 @@ def _split_at_marks(content: bytes) -> list[dict[int, LogLine]]:
     return parts
 
 
-def _group_lines(path: Path, life: _Life, moments: Mapping[int, Moment]) -> list[LogEntry]:
+def _group_lines(path: Path, life: _LoggedLife, moments: Mapping[int, Moment]) -> list[LogEntry]:
     """Return an entry for each line with a time. What a crashed process printed after the last one is its report."""
     program = "" if path.name == MAIN_LOG else path.stem
     last_stamped = max((position for position in life.lines if position in moments), default=-1)

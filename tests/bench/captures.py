@@ -17,7 +17,7 @@ from pathlib import Path
 import hpack
 
 from raftmon.driver.analysis.captures.operations import Observed
-from raftmon.driver.analysis.captures.reader import Clock, Traffic
+from raftmon.driver.analysis.captures.reader import CapturedTraffic, Clock
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.raft.codecs.http2 import PREFACE
 from raftmon.monitor.raft.codecs.protobuf import write_varint
@@ -129,7 +129,7 @@ MADE: dict[str, Callable[[int], list[Packet]]] = {"redis": redis_packets, "etcd"
 def read(path: Path) -> Observed:
     """Read a capture as ``raftmon check`` does, without judging it."""
     observed = Observed()
-    Traffic(observed).read([Clock(path)])
+    CapturedTraffic(observed).read([Clock(path)])
     return observed
 
 

@@ -13,7 +13,7 @@ from typing import NamedTuple, TypeVar
 import orjson
 
 from raftmon.driver.analysis.messages.arrivals import Arrivals
-from raftmon.driver.analysis.messages.voters import Voters
+from raftmon.driver.analysis.messages.voters import RecordedVoters
 from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.raft.database.reading import read_message
 from raftmon.monitor.raft.message import LEADER_KINDS
@@ -96,8 +96,8 @@ class GroupTraffic:
         return self._voters.select(members, self.name, time_ns)
 
     @cached_property
-    def _voters(self) -> Voters:
-        return Voters(self.connection)
+    def _voters(self) -> RecordedVoters:
+        return RecordedVoters(self.connection)
 
     def find_received_ns(self, message_id: int) -> int | None:
         """Return when a message's receiver could read it, or None. A paused process reads when it resumes."""
@@ -136,7 +136,7 @@ def walk_back(bursts: Sequence[Burst], before_ns: int) -> Iterator[Burst]:
 def read_groups(
     connection: sqlite3.Connection, waits_ns: Mapping[int, int], arrivals: Arrivals, log: RunLog
 ) -> list[GroupTraffic]:
-    """Return the traffic of each Raft group. ``waits_ns`` is that of a ``Backlog``."""
+    """Return the traffic of each Raft group. ``waits_ns`` is that of a ``SendBacklog``."""
     groups: dict[str, list[Burst]] = defaultdict(list)
     for row in _query_bursts(connection, orjson.dumps(list(waits_ns)).decode()):
         written_ns = row["MIN(time_ns)"] - waits_ns.get(row["MIN(last_packet)"], 0)

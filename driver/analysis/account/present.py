@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from raftmon.driver.analysis.account.reading import read_raft
 from raftmon.driver.analysis.account.record import Role, RoleChange
-from raftmon.driver.analysis.faults import Cut
+from raftmon.driver.analysis.faults import CutPeriod
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.query import cluster_now
 from raftmon.monitor.raft.database.reading import open_messages
@@ -74,7 +74,7 @@ def read_present(folder: RunFolder) -> list[PresentNode]:
     return nodes
 
 
-def describe_absence(folder: RunFolder, node: str, leader: str, cut: Cut) -> str:
+def describe_absence(folder: RunFolder, node: str, leader: str, cut: CutPeriod) -> str:
     """Return that a node has answered no leader since a cut or a halt ended, and why. Empty if it has answered."""
     with open_messages(folder.path) as wire:
         if wire.execute(_ANSWER, (cut.stop_ns, node)).fetchone():

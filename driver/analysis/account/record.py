@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from raftmon.driver.analysis.account.bursts import Burst, select_between
 from raftmon.driver.analysis.anomalies.evidence import LeaderOverlap
-from raftmon.driver.analysis.faults import Fault
-from raftmon.driver.analysis.messages.links import Contact, Hold
+from raftmon.driver.analysis.faults import ActedFault
+from raftmon.driver.analysis.messages.links import Contact, LinkHold
 from raftmon.driver.histories.outage import Outage
 from raftmon.setup.util.events import MemberChanged
 from raftmon.setup.util.mechanisms import Mechanism
@@ -105,7 +105,7 @@ class TermStart(NamedTuple):
     latest_ns: int
 
 
-class Election(NamedTuple):
+class DatedElection(NamedTuple):
     """A candidacy, from its last round of pre-votes on. ``winner`` is the leadership of its term."""
 
     candidacy: RoleChange
@@ -128,7 +128,7 @@ class LogEnd(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Refusal:
+class VoteRefusal:
     """A voter's first refusal of a candidate in a term. Its grounds are None unless messages show them."""
 
     group: str
@@ -159,7 +159,7 @@ class Replacement(NamedTuple):
     leader: str
 
 
-class Stall(NamedTuple):
+class TcpStall(NamedTuple):
     """A stream of messages stood still until TCP's retransmission at ``stop_ns``."""
 
     source: str
@@ -176,9 +176,9 @@ class Stall(NamedTuple):
 class Packets(NamedTuple):
     """What the packets show beyond their messages. ``stalls`` are by their end, and ``contacts`` by node."""
 
-    stalls: Sequence[Stall] = ()
+    stalls: Sequence[TcpStall] = ()
     contacts: Mapping[str, Sequence[Contact]] = {}
-    holds: Sequence[Hold] | None = None  # None without the packets
+    holds: Sequence[LinkHold] | None = None  # None without the packets
 
 
 class Tenure(NamedTuple):
@@ -200,13 +200,13 @@ class RaftAccount:
 
     group: str = ""  # through which the clients' writes go
     roles: Sequence[RoleChange] = ()
-    elections: Sequence[Election] = ()
-    refusals: Sequence[Refusal] = ()  # in the order of time
+    elections: Sequence[DatedElection] = ()
+    refusals: Sequence[VoteRefusal] = ()  # in the order of time
     replacements: Sequence[Replacement] = ()
     overlaps: Sequence[LeaderOverlap] = ()
     first_commits_ns: dict[int, int] = field(default_factory=dict)  # by term of ``group``
     terms: Sequence[TermStart] = ()  # of ``group``
-    waits_ns: dict[int, int] = field(default_factory=dict)  # see ``Backlog``
+    waits_ns: dict[int, int] = field(default_factory=dict)  # see ``SendBacklog``
     tenures: Sequence[Tenure] = ()  # of ``group``
     bursts: Sequence[Burst] = ()  # of ``group``
 
@@ -251,7 +251,7 @@ class RaftAccount:
         position = bisect_right(self.tenures, time_ns, key=lambda each: each.start_ns)
         return self.tenures[position - 1] if position else None
 
-    def select_elections(self, since_ns: int, until_ns: int) -> Iterator[Election]:
+    def select_elections(self, since_ns: int, until_ns: int) -> Iterator[DatedElection]:
         """Yield the elections that began in a period."""
         return select_between(self.elections, since_ns, until_ns, key=lambda each: each.start_ns)
 
@@ -267,7 +267,7 @@ class Account:
     zero_ns: int = 0
     raft: RaftAccount = field(default_factory=RaftAccount)
     log: RunLog = field(default_factory=RunLog)
-    faults: Sequence[Fault] = ()
+    faults: Sequence[ActedFault] = ()
     members: Collection[str] = ()  # they are taken to vote unless the messages say who does
     freezes: Sequence[tuple[int, int]] = ()  # see ``list_freezes``
     capture: Path | None = None
@@ -278,7 +278,7 @@ class Account:
         """Return the start and the end of an outage."""
         return self.zero_ns + round(outage.start_s * 1e9), self.zero_ns + round(outage.end_s * 1e9)
 
-    def list_in_force(self, mechanism: Mechanism, start_ns: int, stop_ns: int) -> list[Fault]:
+    def list_in_force(self, mechanism: Mechanism, start_ns: int, stop_ns: int) -> list[ActedFault]:
         """Return the faults with a mechanism that acted, and were in force at some time in a period."""
         alike = (each for each in self.faults if mechanism in each.mechanisms and each.has_acted)
         return [each for each in alike if each.overlaps(start_ns, stop_ns)]

@@ -7,7 +7,7 @@ from collections import defaultdict
 from typing import Any
 
 from raftmon.driver.analysis.account.reading import read_raft_of_source
-from raftmon.driver.analysis.account.record import Election, KnownRole
+from raftmon.driver.analysis.account.record import DatedElection, KnownRole
 from raftmon.driver.analysis.messages.source import MessageSource
 
 
@@ -28,7 +28,7 @@ def add_account(statistics: dict[str, Any], source: MessageSource) -> None:
                 sample.update(term=known.term, role=known.role.value)
 
 
-def _tabulate_election(election: Election, zero_ns: int) -> dict[str, Any]:
+def _tabulate_election(election: DatedElection, zero_ns: int) -> dict[str, Any]:
     change, victory = election.candidacy, election.victory
     unheard_since_ns = change.unheard_since_ns if change.is_dated else None
     return {

@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 from raftmon.driver.analysis.account.record import (
     MOMENT_NS,
-    Election,
+    DatedElection,
     Reason,
-    Refusal,
     Replacement,
     Role,
     RoleChange,
+    VoteRefusal,
 )
 from raftmon.driver.quantities import enumerate_nodes
 from raftmon.setup.util.numeric_order import sort_numerically
@@ -77,7 +77,7 @@ def _explain_step_down(change: RoleChange, leader: RoleChange, zero_ns: int) -> 
     return f"{why}, and had heard no majority since {_at(change.unheard_since_ns, zero_ns)}"
 
 
-def describe_candidacy(election: Election, zero_ns: int) -> str:
+def describe_candidacy(election: DatedElection, zero_ns: int) -> str:
     """Return when and why a node ran for leader, and who voted for it."""
     change = election.candidacy
     why = change.reason.value
@@ -89,7 +89,7 @@ def describe_candidacy(election: Election, zero_ns: int) -> str:
     return f"{change.node} {ran} ({why}), {', '.join(votes) or 'no recorded votes'}"
 
 
-def describe_election(election: Election, zero_ns: int) -> str:
+def describe_election(election: DatedElection, zero_ns: int) -> str:
     """Return a candidacy with its result."""
     change, winner = election.candidacy, election.winner
     if winner is None:
@@ -103,7 +103,7 @@ def describe_election(election: Election, zero_ns: int) -> str:
     return f"election of term {change.term}: {describe_candidacy(election, zero_ns)}; {result}"
 
 
-def describe_refusals(refusals: Sequence[Refusal]) -> str:
+def describe_refusals(refusals: Sequence[VoteRefusal]) -> str:
     """Describe the refusals of one request, each with the grounds that messages show."""
     first = refusals[0]
     voters_by_grounds: dict[str, list[str]] = {}
@@ -116,7 +116,7 @@ def describe_refusals(refusals: Sequence[Refusal]) -> str:
     return f"{first.candidate} is refused a {vote} for term {first.term} by {voters}"
 
 
-def _describe_grounds(refusal: Refusal) -> str:
+def _describe_grounds(refusal: VoteRefusal) -> str:
     if refusal.leader is not None:
         return f" (too late: {refusal.leader} has been elected)"
     if refusal.voter_term > refusal.term:

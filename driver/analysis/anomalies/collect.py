@@ -15,14 +15,14 @@ from typing import Any, NamedTuple
 import orjson
 
 from raftmon.driver.analysis.anomalies.evidence import (
-    Evidence,
+    AnomalyEvidence,
     IgnoredCondition,
     LeaderOverlap,
-    LogEntry,
     NodeRestart,
     OperationEvidence,
     Succession,
     ViolatingMessage,
+    WrittenEntry,
     entry_name,
     find_offender,
     successions,
@@ -87,7 +87,7 @@ def collect(
     zero_ns: int,
     together: Iterable[LeaderOverlap] = (),
     ruled: Iterable[str] = (),
-) -> Evidence:
+) -> AnomalyEvidence:
     """Return the evidence about one *invalid* result.
 
     ``wire`` is the message database. ``stores`` describes each node's final data. ``together`` are the run's
@@ -109,7 +109,7 @@ def collect(
     if key is None or compares_stores:
         data_by_node.update(stores)
 
-    return Evidence(
+    return AnomalyEvidence(
         checker=result.checker,
         sentence=result.sentence,
         key=key,
@@ -348,7 +348,7 @@ class RecordedGroup(NamedTuple):
         rows = self.rows(follows, node, term, operation.return_ns + _APPLY_NS)
         return Succession(node, *rows[0]) if rows else None
 
-    def _find_entries(self, operation: Operation, value: Any) -> Iterator[LogEntry]:
+    def _find_entries(self, operation: Operation, value: Any) -> Iterator[WrittenEntry]:
         """Yield the log entries of a write, each with the time at which a quorum had acknowledged it."""
         meta = read_meta(self.wire)
         covers_entry = "log_index >= ?3"
@@ -382,7 +382,7 @@ class RecordedGroup(NamedTuple):
             if is_doubted:
                 quorum_ns = None
                 quorum_known = False
-            yield LogEntry(
+            yield WrittenEntry(
                 index=index,
                 term=row["term"],
                 leader=str(leader),

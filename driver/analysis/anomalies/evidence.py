@@ -86,7 +86,7 @@ def entry_name(index: int, number: int, *more: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class LogEntry:
+class WrittenEntry:
     """A log entry that contains the value written by an operation.
 
     ``proposed_ns`` is when its leader first sent it, ``quorum_ns`` when a quorum had acknowledged it. If that is None,
@@ -125,7 +125,7 @@ class OperationEvidence:
     """
 
     operation: Operation
-    entries: tuple[LogEntry, ...] = ()
+    entries: tuple[WrittenEntry, ...] = ()
     leader: str | None = None
     served_without_quorum_ns: int | None = None
     deposed: Succession | None = None
@@ -193,7 +193,7 @@ def find_offender(messages: Sequence[ViolatingMessage], sentence: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Evidence:
+class AnomalyEvidence:
     """One anomaly: the checker's message, the operations that it names, and related facts.
 
     ``rule`` is the violated invariant or rule of Raft, ``broken`` is the message about it, and ``messages`` are those

@@ -20,11 +20,11 @@ from raftmon.driver.analysis.anomalies.collect import collect, copies
 from raftmon.driver.analysis.anomalies.evidence import (
     MAJORITY,
     RECOVERY,
-    Evidence,
+    AnomalyEvidence,
     LeaderOverlap,
-    LogEntry,
     NodeRestart,
     OperationEvidence,
+    WrittenEntry,
 )
 from raftmon.driver.analysis.anomalies.known_bugs import Precondition, Symptoms, looks_like, recognize, symptoms_of
 from raftmon.driver.analysis.anomalies.requests import LEASE_FUNCTIONS
@@ -74,13 +74,13 @@ _CAUSE_BY_CHECKER = {
 }
 
 
-def _find_cause(evidence: Evidence) -> str | None:
+def _find_cause(evidence: AnomalyEvidence) -> str | None:
     if evidence.checker in _CAUSE_BY_CHECKER:
         return _CAUSE_BY_CHECKER[evidence.checker]
     return next(filter(None, (suspicion(evidence) for suspicion in _SUSPICIONS)), None)
 
 
-def _describe_unknown_cause(evidence: Evidence) -> str:
+def _describe_unknown_cause(evidence: AnomalyEvidence) -> str:
     if evidence.wire:
         return f"{UNKNOWN}{_describe_earlier_violation(evidence)}{_describe_user_rules(evidence)}"
     read = f"the {evidence.read:,} Raft messages of this run carry no entries"
@@ -88,7 +88,7 @@ def _describe_unknown_cause(evidence: Evidence) -> str:
     return f"cause unknown: {why}{_describe_user_rules(evidence)}"
 
 
-def _describe_earlier_violation(evidence: Evidence) -> str:
+def _describe_earlier_violation(evidence: AnomalyEvidence) -> str:
     """Return a clause about the first broken rule, if that preceded an anomaly of clients."""
     if evidence.first_violation is None:
         return ""
@@ -98,7 +98,7 @@ def _describe_earlier_violation(evidence: Evidence) -> str:
     return f"; the first broken rule was {rule}, at {evidence.at(time_ns)}"
 
 
-def _describe_user_rules(evidence: Evidence) -> str:
+def _describe_user_rules(evidence: AnomalyEvidence) -> str:
     """Return what the user's own rules did. They may be the cause if nothing else is known."""
     return f"; meanwhile {', '.join(evidence.ruled)}" if evidence.ruled else ""
 
@@ -107,7 +107,7 @@ def _join_node_names(restarts: Iterable[NodeRestart]) -> str:
     return enumerate_nodes({restart.node for restart in restarts})
 
 
-def _relevant_restarts(evidence: Evidence) -> list[NodeRestart]:
+def _relevant_restarts(evidence: AnomalyEvidence) -> list[NodeRestart]:
     """Return the restarts that began after the first response, and were over before the anomaly was complete."""
     operations = [witnessed.operation for witnessed in evidence.operations]
     first_response_ns = min(
@@ -119,7 +119,7 @@ def _relevant_restarts(evidence: Evidence) -> list[NodeRestart]:
     return [restart for restart in restarts if not operations or first_response_ns < restart.down_ns]
 
 
-def _blame_changed_data(evidence: Evidence) -> str | None:
+def _blame_changed_data(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a fault changed a node's disk between a commit and the message that lacks the entry."""
     if evidence.rule not in _LOST_ENTRY_RULES or not evidence.messages:
         return None
@@ -137,7 +137,7 @@ def _blame_changed_data(evidence: Evidence) -> str | None:
     )
 
 
-def _blame_displaced_entry(evidence: Evidence) -> str | None:
+def _blame_displaced_entry(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a client of a deposed leader got a result that its own log entry cannot have produced."""
     for witnessed in _select_acknowledged(evidence, "read", "write", "cas"):
         deposed = witnessed.deposed
@@ -165,7 +165,7 @@ def _blame_displaced_entry(evidence: Evidence) -> str | None:
     return None
 
 
-def _was_replaced_unanswered(entry: LogEntry, operation: Operation) -> bool:
+def _was_replaced_unanswered(entry: WrittenEntry, operation: Operation) -> bool:
     """Whether an entry was replaced before the operation's response, and before a quorum had it."""
     if entry.replaced is None:
         return False
@@ -174,7 +174,7 @@ def _was_replaced_unanswered(entry: LogEntry, operation: Operation) -> bool:
     return replaced_ns <= operation.last_ns and not had_quorum
 
 
-def _blame_forgotten_term(evidence: Evidence) -> str | None:
+def _blame_forgotten_term(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a node was in a lower term after a restart than before."""
     forgot = [
         restart
@@ -194,7 +194,7 @@ def _blame_forgotten_term(evidence: Evidence) -> str | None:
     )
 
 
-def _blame_forgotten_vote(evidence: Evidence) -> str | None:
+def _blame_forgotten_vote(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a node restarted between two votes, or two leaders' messages, that contradict each other."""
     if evidence.rule not in ("one_vote", "vote_own", "vote_log", "election_safety"):
         return None
@@ -216,7 +216,7 @@ def _blame_forgotten_vote(evidence: Evidence) -> str | None:
     )
 
 
-def _blame_lost_log(evidence: Evidence) -> str | None:
+def _blame_lost_log(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a node's log was shorter after a restart than before."""
     shortened = [
         restart
@@ -241,7 +241,7 @@ def _blame_lost_log(evidence: Evidence) -> str | None:
     )
 
 
-def _blame_power_cut(evidence: Evidence) -> str | None:
+def _blame_power_cut(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a power cut removed unsynced data between an acknowledgement and an anomaly of clients."""
     cut = [restart for restart in _relevant_restarts(evidence) if restart.lost]
     if not cut or evidence.rule is not None:
@@ -253,7 +253,7 @@ def _blame_power_cut(evidence: Evidence) -> str | None:
     )
 
 
-def _select_acknowledged(evidence: Evidence, *functions: str) -> list[OperationEvidence]:
+def _select_acknowledged(evidence: AnomalyEvidence, *functions: str) -> list[OperationEvidence]:
     """Return the acknowledged operations of these functions. Default: all except reads."""
     done = [
         witnessed
@@ -269,7 +269,7 @@ def _describe_acknowledgement(witnessed: OperationEvidence) -> str:
     return f"{witnessed.operation.f} {witnessed.operation.value!r} through {witnessed.operation.node} was acknowledged"
 
 
-def _blame_early_response(evidence: Evidence) -> str | None:
+def _blame_early_response(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a write was acknowledged before a quorum had any of its entries."""
     for write in _select_acknowledged(evidence):
         returned_ns = write.operation.return_ns or 0
@@ -288,7 +288,7 @@ def _blame_early_response(evidence: Evidence) -> str | None:
     return None
 
 
-def _blame_double_cas(evidence: Evidence, *, applied: bool) -> str | None:
+def _blame_double_cas(evidence: AnomalyEvidence, *, applied: bool) -> str | None:
     """Return a cause if several acknowledged compare-and-sets expected the same value.
 
     With ``applied``, all of them must be in the recorded log, which proves that the condition was not checked. Without
@@ -314,7 +314,7 @@ def _blame_double_cas(evidence: Evidence, *, applied: bool) -> str | None:
     return f"{won}, entries {places} were both committed, and all were acknowledged; {_UNCHECKED}"
 
 
-def _blame_ignored_condition(evidence: Evidence) -> str | None:
+def _blame_ignored_condition(evidence: AnomalyEvidence) -> str | None:
     if evidence.ignored is None:
         return None
     cas, entry, value, writer = evidence.ignored
@@ -324,12 +324,12 @@ def _blame_ignored_condition(evidence: Evidence) -> str | None:
     )
 
 
-def _may_be_cause(evidence: Evidence, time_ns: int) -> bool:
+def _may_be_cause(evidence: AnomalyEvidence, time_ns: int) -> bool:
     """Whether an event in the log came in time. An anomaly without a read may be about the log itself."""
     return not _select_acknowledged(evidence, "read") or time_ns <= evidence.complete_ns
 
 
-def _blame_duplicate(evidence: Evidence) -> str | None:
+def _blame_duplicate(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if one write is in the log twice. Libraries such as librdkafka resend to the next leader."""
     for witnessed in evidence.operations:
         if (
@@ -343,7 +343,7 @@ def _blame_duplicate(evidence: Evidence) -> str | None:
     return None
 
 
-def _blame_stale_leader(evidence: Evidence) -> str | None:
+def _blame_stale_leader(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a leader of an older term served a read."""
     for read in _select_acknowledged(evidence, "read"):
         if read.served_without_quorum_ns is not None:
@@ -355,7 +355,7 @@ def _blame_stale_leader(evidence: Evidence) -> str | None:
     return None
 
 
-def _blame_unsent_entries(evidence: Evidence) -> str | None:
+def _blame_unsent_entries(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if the node that served a read was never sent some committed entries."""
     if evidence.rule is not None:
         return None
@@ -365,14 +365,14 @@ def _blame_unsent_entries(evidence: Evidence) -> str | None:
     return None
 
 
-def _was_settled_before(read: Operation, write: Operation, entry: LogEntry) -> bool:
+def _was_settled_before(read: Operation, write: Operation, entry: WrittenEntry) -> bool:
     """Whether a write of the read's key was acknowledged, and a quorum had its entry, before the read began."""
     if write.key != read.key or not entry.quorum_ns:
         return False
     return max(write.return_ns or 0, entry.quorum_ns) < read.call_ns
 
 
-def _blame_stale_read(evidence: Evidence) -> str | None:
+def _blame_stale_read(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a read misses a write that was committed and acknowledged before the read began."""
     written = [
         (witnessed.entries[-1], witnessed.operation)
@@ -399,7 +399,7 @@ def _blame_stale_read(evidence: Evidence) -> str | None:
     return None
 
 
-def _blame_unfit_leader(evidence: Evidence) -> str | None:
+def _blame_unfit_leader(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if the final log lacks a client's entry, and the first broken rule protects entries."""
     if evidence.first_violation is None or evidence.anomalies.isdisjoint(_MISSING_ENTRY_ANOMALIES):
         return None
@@ -409,7 +409,7 @@ def _blame_unfit_leader(evidence: Evidence) -> str | None:
     return f"the entry may have been overwritten: a server broke the rule {rule} at {evidence.at(time_ns)}"
 
 
-def _blame_refusal_pattern(evidence: Evidence) -> str | None:
+def _blame_refusal_pattern(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a write is in the log, although the patterns of a TOML file took its response for a refusal."""
     for witnessed in evidence.operations:
         write = witnessed.operation
@@ -423,7 +423,7 @@ def _blame_refusal_pattern(evidence: Evidence) -> str | None:
     return None
 
 
-def _blame_two_leaders(evidence: Evidence) -> str | None:
+def _blame_two_leaders(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if two nodes were leaders at once while the anomaly's operations ran."""
     if evidence.rule is not None or not evidence.operations:
         return None
@@ -438,7 +438,7 @@ def _blame_two_leaders(evidence: Evidence) -> str | None:
     return None
 
 
-def _blame_leader_change(evidence: Evidence) -> str | None:
+def _blame_leader_change(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if the leader changed after a write's acknowledgement, in a run without decoded entries."""
     if evidence.rule is not None or evidence.wire:
         return None
@@ -455,7 +455,7 @@ def _blame_leader_change(evidence: Evidence) -> str | None:
     return None
 
 
-def _blame_replaced_entry(evidence: Evidence) -> str | None:
+def _blame_replaced_entry(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a later leader replaced an acknowledged entry after a quorum had it."""
     for write in _select_acknowledged(evidence):
         lost = write.entries[-1] if write.entries else None
@@ -473,7 +473,7 @@ def _blame_replaced_entry(evidence: Evidence) -> str | None:
     return None
 
 
-def _blame_revocation(evidence: Evidence) -> str | None:
+def _blame_revocation(evidence: AnomalyEvidence) -> str | None:
     """Return a cause if a server revoked a lease that was alive. The reads that miss its keys are then right."""
     if (revocation := evidence.revocation) is None:
         return None
@@ -488,7 +488,7 @@ def _blame_revocation(evidence: Evidence) -> str | None:
     )
 
 
-def _describe_aborted_transaction(evidence: Evidence, transaction: Operation) -> str:
+def _describe_aborted_transaction(evidence: AnomalyEvidence, transaction: Operation) -> str:
     return (
         f"a failed transaction was applied on some nodes only: {transaction.node} refused it at "
         f"{evidence.at(transaction.return_ns)}, because it read a revision that was not available. The other nodes "
@@ -496,22 +496,22 @@ def _describe_aborted_transaction(evidence: Evidence, transaction: Operation) ->
     )
 
 
-def _blame_broken_rule(evidence: Evidence) -> str | None:
+def _blame_broken_rule(evidence: AnomalyEvidence) -> str | None:
     return None if evidence.rule is None else evidence.origin or _describe_rule(evidence)
 
 
-def _describe_rule(evidence: Evidence) -> str:
+def _describe_rule(evidence: AnomalyEvidence) -> str:
     return f"a server broke a rule of Raft, {evidence.rule} ({evidence.means}): {evidence.broken}"
 
 
-def _blame_differing_stores(evidence: Evidence) -> str | None:
+def _blame_differing_stores(evidence: AnomalyEvidence) -> str | None:
     if not evidence.differ:
         return None
     held = "; ".join(f"{node}: {words}" for node, words in evidence.stores.items())
     return "the servers applied the same log differently" + (f": {held}" if held else "")
 
 
-_SUSPICIONS: tuple[Callable[[Evidence], str | None], ...] = (
+_SUSPICIONS: tuple[Callable[[AnomalyEvidence], str | None], ...] = (
     _blame_displaced_entry,
     _blame_changed_data,
     _blame_forgotten_term,
@@ -572,7 +572,7 @@ class Explanation:
         return cast(ExplanationRow, {name: value for name, value in asdict(self).items() if name != "symptoms"})
 
 
-def explain(evidence: Evidence, config: Mapping[str, Any] | None = None) -> Explanation:
+def explain(evidence: AnomalyEvidence, config: Mapping[str, Any] | None = None) -> Explanation:
     """Return the explanation of an anomaly. Pure. ``config`` is the run's configuration."""
     wire = [line for witnessed in evidence.operations for line in _wire_lines(evidence, witnessed)]
     if revocation := evidence.revocation:
@@ -630,7 +630,7 @@ def _describe_value(operation: Operation) -> str:
     return ", ".join(f"{name} {field}" for name, field in value.items() if not isinstance(field, Mapping | list))
 
 
-def _client_line(evidence: Evidence, operation: Operation) -> str:
+def _client_line(evidence: AnomalyEvidence, operation: Operation) -> str:
     value = _describe_value(operation)
     shown = value if len(value) <= 60 else f"{value[:57]}…"
     ended = operation.outcome.value + (f" at {evidence.at(operation.return_ns)}" if operation.return_ns else "")
@@ -639,7 +639,7 @@ def _client_line(evidence: Evidence, operation: Operation) -> str:
     return f"{text}: called at {evidence.at(operation.call_ns)}, {ended}"
 
 
-def _wire_lines(evidence: Evidence, witnessed: OperationEvidence) -> Iterator[str]:
+def _wire_lines(evidence: AnomalyEvidence, witnessed: OperationEvidence) -> Iterator[str]:
     """Yield what the Raft messages show about an operation: a read's stale leader, or a write's log entries."""
     if witnessed.operation.key is None or witnessed.operation.f in LEASE_FUNCTIONS:
         yield f"{witnessed.operation.f}: not looked up, because it has no single key"
@@ -661,7 +661,7 @@ def _wire_lines(evidence: Evidence, witnessed: OperationEvidence) -> Iterator[st
         yield f"{what}: no entry found"
 
 
-def _restart_line(evidence: Evidence, restart: NodeRestart) -> str:
+def _restart_line(evidence: AnomalyEvidence, restart: NodeRestart) -> str:
     clauses = [f"{restart.node} ended at {evidence.at(restart.down_ns)}, started at {evidence.at(restart.up_ns)}"]
     if restart.log_before is not None and restart.log_after is not None:
         clauses.append(f"log up to {restart.log_before} before, {restart.log_after} after")

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from raftmon.driver.analysis.anomalies.evidence import Evidence
+from raftmon.driver.analysis.anomalies.evidence import AnomalyEvidence
 from raftmon.driver.quantities import enumerated
 from raftmon.driver.storage.stored_results import KnownBugRow
 from raftmon.setup.binaries.servers import spec_of
@@ -27,7 +27,7 @@ RAFT_CHECKERS = ("invariants",)
 STALE_READ = "stale read"
 """The anomaly of a schedule of messages in which a client read an old value."""
 IGNORED_CONDITION = "an ignored condition"
-"""An anomaly that the messages show, whatever the checker's message is (``Evidence.ignored``)."""
+"""An anomaly that the messages show, whatever the checker's message is (``AnomalyEvidence.ignored``)."""
 _NO_FIX = "no fixed version is known"
 
 
@@ -225,7 +225,7 @@ def recognize(symptoms: Symptoms, suspects: Iterable[KnownBug] | None = None) ->
     return [bug for bug in (known_bugs_of(symptoms.system) if suspects is None else suspects) if bug.matches(symptoms)]
 
 
-def symptoms_of(evidence: Evidence, config: Mapping[str, Any]) -> Symptoms:
+def symptoms_of(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> Symptoms:
     """Return the symptoms of an anomaly of a run. ``config`` is the run's configuration."""
     restarts = [restart for restart in evidence.restarts if restart.down_ns <= evidence.complete_ns]
     has_power_cut = any(restart.lost for restart in restarts)
@@ -257,7 +257,7 @@ def symptoms_of_schedule(system: str, server: str, anomaly: str, steps: Sequence
     return Symptoms(system, versions=versions_of({"server": server}), rule=anomaly, steps=steps)
 
 
-def looks_like(evidence: Evidence, config: Mapping[str, Any]) -> str:
+def looks_like(evidence: AnomalyEvidence, config: Mapping[str, Any]) -> str:
     """Return a sentence with the known bugs that resemble an anomaly, or "". ``config`` is the run's configuration."""
     symptoms = symptoms_of(evidence, config)
     matches = recognize(symptoms)

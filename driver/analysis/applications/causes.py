@@ -7,7 +7,7 @@ from pathlib import Path
 
 from raftmon.driver.analysis.anomalies.explain import Explanation
 from raftmon.driver.analysis.applications.events import EventKind, read_application_events
-from raftmon.driver.analysis.applications.holders import HolderConflict, Tenure, collect_tenures, find_conflicts
+from raftmon.driver.analysis.applications.holders import HolderConflict, LockTenure, collect_tenures, find_conflicts
 from raftmon.driver.analysis.applications.timeline import read_leases
 from raftmon.driver.analysis.messages.milestones import LeaseSpan
 from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, Result, Valid
@@ -79,7 +79,7 @@ def _explain_conflict(folder: Path, result: Result, zero_ns: int) -> Explanation
 
 
 def _find_lease_lost_in_queue(
-    conflict: HolderConflict, tenures: Sequence[Tenure], leases: Sequence[LeaseSpan]
+    conflict: HolderConflict, tenures: Sequence[LockTenure], leases: Sequence[LeaseSpan]
 ) -> LeaseSpan | None:
     """Return the lease that one of two holders lost while it still waited for the lock, or None.
 

@@ -13,7 +13,7 @@ from raftmon.driver.histories.operation import Operation, Outcome
 
 
 @dataclass(slots=True)
-class Tenure:
+class LockTenure:
     """The actions of one instance under one acquisition of a lock. It lasts from the first action to the last."""
 
     instance: str
@@ -43,8 +43,8 @@ class HolderConflict:
     """``stale`` acted at ``time_ns``, although ``successor`` had begun. ``anomaly`` is the lock checker's name."""
 
     anomaly: str
-    stale: Tenure
-    successor: Tenure
+    stale: LockTenure
+    successor: LockTenure
     time_ns: int
 
     @property
@@ -52,7 +52,7 @@ class HolderConflict:
         """Whether both holders are in one instance, and differ by their ids."""
         return self.stale.instance == self.successor.instance and self.stale.hold_id != self.successor.hold_id
 
-    def name_holder(self, tenure: Tenure) -> str:
+    def name_holder(self, tenure: LockTenure) -> str:
         """Return the label of one of the two holders, with its id if nothing else tells them apart."""
         if self.stale.label == self.successor.label and tenure.hold_id:
             return f"{tenure.instance} (id {tenure.hold_id})"
@@ -70,14 +70,14 @@ class HolderConflict:
         )
 
 
-def collect_tenures(events: Iterable[ApplicationEvent]) -> list[Tenure]:
+def collect_tenures(events: Iterable[ApplicationEvent]) -> list[LockTenure]:
     """Group the actions into tenures, one per acquisition of a lock, in the order of their first action.
 
     A token identifies a tenure for the whole run. A tenure without one ends with a release or a restart.
     """
     tenures = []
-    with_token: dict[tuple[str, str, int], Tenure] = {}
-    without_token: dict[str, dict[str, dict[str, Tenure]]] = {}  # by instance, lock and id
+    with_token: dict[tuple[str, str, int], LockTenure] = {}
+    without_token: dict[str, dict[str, dict[str, LockTenure]]] = {}  # by instance, lock and id
     for event in events:
         locks = without_token.setdefault(event.instance, {})
         if event.kind is EventKind.STARTED:
@@ -88,7 +88,7 @@ def collect_tenures(events: Iterable[ApplicationEvent]) -> list[Tenure]:
             locks.pop(event.lock, None)
         elif event.kind is EventKind.HOLDER:
             # Continue the tenure if it is known, else begin this new one.
-            tenure = Tenure(event.instance, event.lock, event.token, event.hold_id)
+            tenure = LockTenure(event.instance, event.lock, event.token, event.hold_id)
             if event.token is None:
                 tenure = locks.setdefault(event.lock, {}).setdefault(event.hold_id, tenure)
             else:
@@ -100,7 +100,7 @@ def collect_tenures(events: Iterable[ApplicationEvent]) -> list[Tenure]:
     return sorted(tenures, key=lambda tenure: tenure.start_ns)
 
 
-def find_conflicts(tenures: Sequence[Tenure]) -> list[HolderConflict]:
+def find_conflicts(tenures: Sequence[LockTenure]) -> list[HolderConflict]:
     """Return the first conflicts in the order of time, one for each pair of tenures."""
     operations = _make_operations(tenures)
     result = Lock(expires=True).check(History(operations))
@@ -114,7 +114,7 @@ def find_conflicts(tenures: Sequence[Tenure]) -> list[HolderConflict]:
     return sorted(conflicts.values(), key=lambda conflict: conflict.time_ns)
 
 
-def _make_operations(tenures: Sequence[Tenure]) -> list[Operation]:
+def _make_operations(tenures: Sequence[LockTenure]) -> list[Operation]:
     """Return a history in which each tenure is a process. Only its first and its latest action can decide."""
     operations: list[Operation] = []
     for process, tenure in enumerate(tenures):
@@ -139,7 +139,7 @@ def _earliest_ns(action: ApplicationEvent) -> int:
     return action.time_ns if action.earliest_ns is None else action.earliest_ns
 
 
-def _make_conflict(finding: Mapping[str, Any], stale: Tenure, successor: Tenure) -> HolderConflict:
+def _make_conflict(finding: Mapping[str, Any], stale: LockTenure, successor: LockTenure) -> HolderConflict:
     """Return a finding of the lock checker as a conflict, timed by the first action after the takeover."""
     # An instance may be deposed before its first action. Then only its token shows that it is the older holder.
     if stale.token is not None and successor.token is not None and stale.token > successor.token:

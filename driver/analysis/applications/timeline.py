@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from raftmon.driver.analysis.applications.events import read_application_events
-from raftmon.driver.analysis.applications.holders import Tenure, collect_tenures, find_conflicts
+from raftmon.driver.analysis.applications.holders import LockTenure, collect_tenures, find_conflicts
 from raftmon.driver.analysis.messages.milestones import LeaseSpan, find_leases
 from raftmon.driver.analysis.timeline_row import TimelineRow
 from raftmon.driver.histories.operation import NEVER
@@ -93,7 +93,7 @@ def build_application_story(folder: Path, began_ns: int, notes: list[str]) -> di
     return {"holders": holder_bars, "leases": lease_bars, "conflicts": conflict_marks}
 
 
-def _name_lane(tenure: Tenure) -> str:
+def _name_lane(tenure: LockTenure) -> str:
     return f"{tenure.instance}: {tenure.lock}"
 
 

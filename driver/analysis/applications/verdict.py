@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from raftmon.driver.analysis.applications.events import ApplicationEvent, EventKind, read_application_events
-from raftmon.driver.analysis.applications.holders import HolderConflict, Tenure, collect_tenures, find_conflicts
+from raftmon.driver.analysis.applications.holders import HolderConflict, LockTenure, collect_tenures, find_conflicts
 from raftmon.driver.checkers.base import APPLICATION_NAME, HOLDERS_NAME, Result, Valid
 from raftmon.driver.quantities import counted
 
@@ -74,7 +74,7 @@ def check_holders(events: Sequence[ApplicationEvent]) -> Result:
     return Result(Valid.YES, HOLDERS_NAME, sentence, details)
 
 
-def _count_handovers(tenures: Sequence[Tenure]) -> int:
+def _count_handovers(tenures: Sequence[LockTenure]) -> int:
     """Count how often a lock passed from one instance to another."""
     holders: dict[str, str] = {}
     handovers = 0

@@ -44,7 +44,7 @@ Receiver = Callable[[bytes, Any], None]
 
 
 class CaptureContext(Protocol):
-    """The state that all conversations of a capture share. ``Traffic`` implements it."""
+    """The state that all conversations of a capture share. ``CapturedTraffic`` implements it."""
 
     observed: Observed
     taps: TapCounters
@@ -60,7 +60,7 @@ class CaptureContext(Protocol):
         """Whether the packet ``response`` acknowledges all of the packet ``request``."""
 
 
-class Conversation:
+class ClientConversation:
     """Base class of all protocols. ``name`` is that of the system."""
 
     name: ClassVar[str]
@@ -194,7 +194,7 @@ class Conversation:
         self.capture.counts["requests without a response"] += 1
 
 
-class SizedConversation(Conversation):
+class SizedConversation(ClientConversation):
     """Base class of protocols whose messages follow their size, which has 4 bytes."""
 
     max_message: ClassVar[int]
@@ -212,7 +212,7 @@ class SizedConversation(Conversation):
         return data[start : start + size], start + size
 
 
-class TappedConversation(Conversation):
+class TappedConversation(ClientConversation):
     """Base class of protocols that the monitor's taps parse, one for each side."""
 
     _taps: tuple[Any, ...]

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from raftmon.driver.analysis.captures.conversation import TappedConversation
-from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.analysis.captures.reader import CapturedTraffic
 from raftmon.monitor.packets.tcp_table import Flow
 from raftmon.monitor.raft.codecs.http import Request, Response, body_taps, unpacked
 from raftmon.monitor.raft.codecs.protobuf import Malformed
@@ -17,7 +17,7 @@ _MOST_WAITING = 64
 _UNREADABLE = (Malformed, ValueError, IndexError, KeyError, TypeError, AttributeError, RecursionError)
 
 
-class Exchange(NamedTuple):
+class HttpExchange(NamedTuple):
     """A request with its response. ``status`` is 0 if that is not in the capture."""
 
     method: str
@@ -33,7 +33,7 @@ class Exchange(NamedTuple):
 
 class _PendingRequest(NamedTuple):
     head: Request
-    exchange: Exchange
+    exchange: HttpExchange
     last_packet: Any
 
 
@@ -43,7 +43,7 @@ class HttpConversation(TappedConversation):
     max_message = 64 << 20
     requests = responses = None  # there are no channels
 
-    def __init__(self, capture: Traffic, client: Flow, server: Flow, *, joined: bool) -> None:
+    def __init__(self, capture: CapturedTraffic, client: Flow, server: Flow, *, joined: bool) -> None:
         super().__init__(capture, client, server, joined=joined)
         # The HTTP parsers ("taps") use ``out`` and ``waiting``, and call ``read`` with each message.
         self.out = capture
@@ -51,7 +51,7 @@ class HttpConversation(TappedConversation):
         self._pending: deque[_PendingRequest] = deque()
         self._taps = body_taps(self, client, server, joined=joined)
 
-    def exchange(self, exchange: Exchange) -> None:
+    def exchange(self, exchange: HttpExchange) -> None:
         """Record the operations of a request."""
         raise NotImplementedError
 
@@ -80,7 +80,7 @@ class HttpConversation(TappedConversation):
         url = urlsplit(head.path)
         parameters = dict(reversed(parse_qsl(url.query, keep_blank_values=True)))  # the first one of a name counts
         path = unquote(url.path, "latin-1")
-        exchange = Exchange(head.method, path, parameters, body, head.headers, self.capture.time_ns(last_packet))
+        exchange = HttpExchange(head.method, path, parameters, body, head.headers, self.capture.time_ns(last_packet))
 
         self._pending.append(_PendingRequest(head, exchange, last_packet))
         if len(self._pending) > _MOST_WAITING:

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 from raftmon.driver.analysis.captures.operations import Observed
-from raftmon.driver.analysis.captures.reader import Traffic
+from raftmon.driver.analysis.captures.reader import CapturedTraffic
 from raftmon.driver.analysis.captures.sniffer import PacketSocket
 from raftmon.driver.analysis.captures.unnamed_keys import check_unnamed_keys
 from raftmon.driver.analysis.captures.verdict import check_histories, describe_uncertain, describe_unchecked
@@ -75,7 +75,7 @@ class ClientWatch:
         self._closed = closed
         self._record = record
         self._observed = Observed()
-        self._traffic = Traffic(self._observed, tls_keys)
+        self._traffic = CapturedTraffic(self._observed, tls_keys)
         self._table = self._traffic.table()
         self._packets = self._dropped = 0
         self._stop_requested_ns = 0

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from raftmon.driver.analysis.captures.conversation import CLIENT, SERVER, Conversation, Receiver, address
+from raftmon.driver.analysis.captures.conversation import CLIENT, SERVER, ClientConversation, Receiver, address
 from raftmon.driver.analysis.captures.effects import ALL_KEYS
 from raftmon.driver.analysis.captures.operations import Observed
 from raftmon.driver.analysis.captures.strays import StrayRequest, StrayRequests
@@ -101,13 +101,13 @@ Mark = tuple[int, int, CapturedPacket]
 """(time by the first capture's clock, number of the capture, packet)."""
 
 
-class Traffic:
+class CapturedTraffic:
     """All connections of the captures, which are read as one capture. ``shared`` is storage for protocols."""
 
     def __init__(self, observed: Observed, tls_keys: Path | None = None) -> None:
         self.observed = observed
         # Each adapter declares the classes that read its clients' protocols.
-        self.protocols: tuple[type[Conversation], ...] = tuple(
+        self.protocols: tuple[type[ClientConversation], ...] = tuple(
             by_name(name) for names in declared("TRAFFIC") for name in names
         )
         self.taps = TapCounters()
@@ -216,10 +216,10 @@ class Traffic:
     def table(self, place: int = 0) -> StreamTable:
         """Return a table that follows the connections of the capture with the number ``place``, from 0."""
 
-        def opened(client: Flow, server: Flow) -> tuple[_Side, _Side]:
+        def opened(client: Flow, server: Flow) -> tuple[_CapturedSide, _CapturedSide]:
             """Return the consumers of a new connection. Only the first capture that has the connection reads it."""
             ends = tuple(sorted(((client.source, client.source_port), (server.source, server.source_port))))
-            connection = _Connection(self, client, server)
+            connection = _CapturedConnection(self, client, server)
             connection.sides = connection.side(CLIENT), connection.side(SERVER)
             has_several_captures = len(self.notes) > 1
             if has_several_captures and self._capture_of_connection.setdefault(ends, place) != place:
@@ -229,11 +229,11 @@ class Traffic:
 
         return StreamTable(opened, failed=self._failed)
 
-    def _failed(self, error: Exception, size: int) -> _Side:
+    def _failed(self, error: Exception, size: int) -> _CapturedSide:
         if isinstance(error, InputError | MemoryError):
             raise error
         self.taps.not_understood(size, error)
-        return _Side()
+        return _CapturedSide()
 
     def sentences(self) -> list[str]:
         """Return messages for the user on what was found in the captures, and on what they lack."""
@@ -277,7 +277,7 @@ def _packets(number: int, clock: Clock, notes: CaptureNotes) -> Iterator[Mark]:
 
 
 @dataclass(slots=True)
-class _Side:
+class _CapturedSide:
     """One direction of a connection: the ``Consumer`` of the stream table."""
 
     data: Receiver = lambda payload, mark: None
@@ -285,14 +285,14 @@ class _Side:
     end: Callable[[], None] = lambda: None
 
 
-class _Connection:
+class _CapturedConnection:
     """A connection: it is followed as soon as its protocol is known."""
 
-    def __init__(self, traffic: Traffic, client: Flow, server: Flow) -> None:
+    def __init__(self, traffic: CapturedTraffic, client: Flow, server: Flow) -> None:
         self._traffic = traffic
         self._flows = (client, server)
         self._began_before_capture = not client.from_start
-        self._conversation: Conversation | None = None
+        self._conversation: ClientConversation | None = None
         self._tls: TlsConnection | None = None
         self._client_side = 0  # 1 if the first captured packet was the server's
         self._first_bytes = b""
@@ -302,10 +302,10 @@ class _Connection:
         self.is_ignored = False  # a duplicate, encrypted, or of an unknown protocol
         self._is_unrecognised = False
         self._strays: list[StrayRequest | None] = [None, None]  # of each side, until the other one sends
-        self.sides: tuple[_Side, _Side]
+        self.sides: tuple[_CapturedSide, _CapturedSide]
 
-    def side(self, side: int) -> _Side:
-        return _Side(functools.partial(self.data, side), functools.partial(self.hole, side), self.end)
+    def side(self, side: int) -> _CapturedSide:
+        return _CapturedSide(functools.partial(self.data, side), functools.partial(self.hole, side), self.end)
 
     def data(self, side: int, payload: bytes, mark: Mark) -> None:
         """Decrypt the next bytes of a side (0 or 1), and pass them to the protocol's reader, or find the protocol."""

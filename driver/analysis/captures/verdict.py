@@ -8,7 +8,7 @@ from pathlib import Path
 
 from raftmon.driver.analysis.captures.effects import READ
 from raftmon.driver.analysis.captures.operations import OUTSIDE, Observed
-from raftmon.driver.analysis.captures.reader import Clock, Traffic, compare_clocks, counted
+from raftmon.driver.analysis.captures.reader import CapturedTraffic, Clock, compare_clocks, counted
 from raftmon.driver.analysis.captures.unnamed_keys import Check, check_unnamed_keys
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.checkers.register import RegisterChecker
@@ -42,7 +42,7 @@ def check_captures(
         unknown_clocks = [clock for clock in clocks if clock.within_ns is None]
         within_ns = max(clock.within_ns or 0 for clock in clocks)
         observed = Observed(skew_ns=within_ns if skew_ms is None else round(skew_ms * 1e6), strict=strict)
-        traffic = Traffic(observed, tls_keys)
+        traffic = CapturedTraffic(observed, tls_keys)
         traffic.read(clocks)
         registers, versions = observed.histories(paths[0], closed=closed)
         logs = observed.log_history(paths[0])
@@ -74,7 +74,7 @@ def check_captures(
     return history, results
 
 
-def describe_gap(traffic: Traffic, registers: History) -> str:
+def describe_gap(traffic: CapturedTraffic, registers: History) -> str:
     """Return why the traffic cannot be called valid even if its histories are. Empty if it can."""
     if unread := traffic.describe_unread():
         return f"a part of the traffic was not checked: {unread}"
@@ -110,7 +110,7 @@ def count_uncertain(results: Sequence[Result], observed: Observed) -> None:
         result.text = "; ".join([result.text, *describe_uncertain(observed)])
 
 
-def _describe_nothing_checked(traffic: Traffic) -> str:
+def _describe_nothing_checked(traffic: CapturedTraffic) -> str:
     """Return why the captures have no successful operation."""
     if unread := traffic.describe_unread():
         return f"no operation could be read: {unread}"
@@ -196,7 +196,7 @@ def _without_absence(operation: Operation) -> Operation | None:
     return replace(operation, extra=None) if operation.f == "delete" else operation
 
 
-def _describe_captures(traffic: Traffic, observed: Observed, clocks: Sequence[Clock]) -> list[str]:
+def _describe_captures(traffic: CapturedTraffic, observed: Observed, clocks: Sequence[Clock]) -> list[str]:
     """Return notes for the user on what the captures contain, what was not checked, and how their clocks differ."""
     sentences = traffic.sentences()
     if observed.stores > 1:

@@ -9,7 +9,7 @@ from typing import Self
 from raftmon.setup.util.mechanisms import Mechanism
 
 
-class Role(Enum):
+class CauseRole(Enum):
     """Where a cause stands in the list of findings."""
 
     STATED = auto()  # a server or the monitor stated it, so it comes first
@@ -25,7 +25,7 @@ class Traits:
 
     name: str  # in JSON
     rank: int  # it explains the signs of causes with a higher rank. For example, a narrow link drops packets
-    role: Role
+    role: CauseRole
     symptom: str  # the words after the member's name; may contain {peer}
     label: str  # in the first line, and on the member's lane in the report
     silences: bool  # the member cannot vote on the affected links meanwhile
@@ -38,7 +38,7 @@ class Traits:
     @property
     def is_root(self) -> bool:
         """Whether it needs no other cause."""
-        return self.role in (Role.STATED, Role.ROOT)
+        return self.role in (CauseRole.STATED, CauseRole.ROOT)
 
 
 class Cause(StrEnum):
@@ -55,7 +55,7 @@ class Cause(StrEnum):
     REMOVED_MEMBER = Traits(
         name="removed-member",
         rank=10,
-        role=Role.STATED,
+        role=CauseRole.STATED,
         symptom="contacted {peer} after its removal",
         label="removed member",
         silences=True,
@@ -65,7 +65,7 @@ class Cause(StrEnum):
     CLUSTER_ID = Traits(
         name="cluster-id",
         rank=11,
-        role=Role.STATED,
+        role=CauseRole.STATED,
         symptom="belonged to another cluster than {peer}",
         label="cluster ID mismatch",
         silences=True,
@@ -73,7 +73,7 @@ class Cause(StrEnum):
     VERSION = Traits(
         name="version",
         rank=12,
-        role=Role.STATED,
+        role=CauseRole.STATED,
         symptom="was incompatible with {peer}",
         label="version mismatch",
         silences=True,
@@ -81,7 +81,7 @@ class Cause(StrEnum):
     ALARM = Traits(
         name="alarm",
         rank=13,
-        role=Role.STATED,
+        role=CauseRole.STATED,
         symptom="raised an alarm",
         label="alarm",
         silences=False,
@@ -90,7 +90,7 @@ class Cause(StrEnum):
     MOVED = Traits(
         name="moved",
         rank=20,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="was not reached at its peer URL",
         label="wrong peer address",
         silences=False,
@@ -99,7 +99,7 @@ class Cause(StrEnum):
     UNRESOLVED = Traits(
         name="unresolved",
         rank=19,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="opened no connection to {peer}",
         label="peer's name not resolved",
         silences=False,
@@ -108,7 +108,7 @@ class Cause(StrEnum):
     DEAD = Traits(
         name="dead",
         rank=23,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="was down",
         label="dead",
         silences=True,
@@ -119,7 +119,7 @@ class Cause(StrEnum):
     TLS_MISMATCH = Traits(
         name="tls-mismatch",
         rank=21,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="could not agree on TLS with {peer}",
         label="TLS settings differ",
         silences=True,
@@ -128,7 +128,7 @@ class Cause(StrEnum):
     CERTIFICATE = Traits(
         name="certificate",
         rank=22,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="failed its TLS handshakes with {peer}",
         label="certificate rejected",
         silences=True,
@@ -136,7 +136,7 @@ class Cause(StrEnum):
     REFUSED = Traits(
         name="refused",
         rank=24,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="lacked connections with {peer}",
         label="refuses connections",
         silences=True,
@@ -145,7 +145,7 @@ class Cause(StrEnum):
     NARROW_LINK = Traits(
         name="narrow-link",
         rank=30,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="had a congested link with {peer}",
         label="narrow link",
         silences=False,
@@ -154,7 +154,7 @@ class Cause(StrEnum):
     MTU = Traits(
         name="mtu",
         rank=31,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="could not exchange large messages with {peer}",
         label="MTU black hole",
         silences=False,
@@ -163,7 +163,7 @@ class Cause(StrEnum):
     PACKET_LOSS = Traits(
         name="packet-loss",
         rank=32,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="lost packets on its link with {peer}",
         label="packet loss",
         silences=False,
@@ -172,7 +172,7 @@ class Cause(StrEnum):
     ONE_WAY_LOSS = Traits(
         name="one-way-loss",
         rank=33,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="lost packets on its link with {peer}",
         label="one-way loss",
         silences=True,
@@ -181,7 +181,7 @@ class Cause(StrEnum):
     UNREACHABLE = Traits(
         name="unreachable",
         rank=34,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="had no contact with {peer}",
         label="unreachable",
         silences=True,
@@ -191,7 +191,7 @@ class Cause(StrEnum):
     RESET = Traits(
         name="reset",
         rank=35,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="kept losing its connections with {peer}",
         label="connections are reset",
         silences=False,
@@ -200,7 +200,7 @@ class Cause(StrEnum):
     REJECTED = Traits(
         name="rejected",
         rank=36,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="could not open its streams with {peer}",
         label="rejected",
         silences=True,
@@ -209,7 +209,7 @@ class Cause(StrEnum):
     SLOW_LINK = Traits(
         name="slow-link",
         rank=37,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="had a slow link with {peer}",
         label="slow link",
         silences=False,
@@ -219,7 +219,7 @@ class Cause(StrEnum):
     SLOW_MONITOR = Traits(
         name="slow-monitor",
         rank=38,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="waited for raftmon's monitor",
         label="slowed by raftmon's monitor",
         silences=False,
@@ -227,7 +227,7 @@ class Cause(StrEnum):
     INJECTED = Traits(
         name="injected",
         rank=40,
-        role=Role.STATED,
+        role=CauseRole.STATED,
         symptom="had messages held back",
         label="messages held back by a rule",
         silences=False,
@@ -236,7 +236,7 @@ class Cause(StrEnum):
     SLOW_LEADER_DISK = Traits(
         name="slow-leader-disk",
         rank=50,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="sent no heartbeat",
         label="slow leader disk",
         silences=False,
@@ -247,7 +247,7 @@ class Cause(StrEnum):
     SLOW_DISK = Traits(
         name="slow-disk",
         rank=51,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="responded late",
         label="slow disk",
         silences=False,
@@ -258,7 +258,7 @@ class Cause(StrEnum):
     PAUSED = Traits(
         name="paused",
         rank=52,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="sent nothing",
         label="paused",
         silences=True,
@@ -268,7 +268,7 @@ class Cause(StrEnum):
     SLOW_PROCESS = Traits(
         name="slow-process",
         rank=53,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="responded late",
         label="slow process",
         silences=False,
@@ -278,7 +278,7 @@ class Cause(StrEnum):
     CLOCK = Traits(
         name="clock",
         rank=54,
-        role=Role.EFFECT,
+        role=CauseRole.EFFECT,
         symptom="had a wrong clock",
         label="clock differs",
         silences=False,
@@ -288,7 +288,7 @@ class Cause(StrEnum):
     INJECTED_PACKETS = Traits(
         name="injected-packets",
         rank=55,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="had packets held back",
         label="packets held back by a rule",
         silences=False,
@@ -297,7 +297,7 @@ class Cause(StrEnum):
     SNAPSHOT = Traits(
         name="snapshot",
         rank=60,
-        role=Role.OPERATION,
+        role=CauseRole.OPERATION,
         symptom="waited for a snapshot",
         label="snapshot does not complete",
         silences=False,
@@ -306,7 +306,7 @@ class Cause(StrEnum):
     LEARNER = Traits(
         name="learner",
         rank=61,
-        role=Role.OPERATION,
+        role=CauseRole.OPERATION,
         symptom="did not catch up as a learner",
         label="learner does not catch up",
         silences=False,
@@ -314,7 +314,7 @@ class Cause(StrEnum):
     NO_ENTRIES = Traits(
         name="no-entries",
         rank=62,
-        role=Role.ROOT,
+        role=CauseRole.ROOT,
         symptom="got heartbeats but no entries from {peer}",
         label="gets no entries",
         silences=False,
@@ -322,7 +322,7 @@ class Cause(StrEnum):
     TRANSFER = Traits(
         name="transfer",
         rank=63,
-        role=Role.OPERATION,
+        role=CauseRole.OPERATION,
         symptom="failed to take over as the leader",
         label="failed leadership transfer",
         silences=False,
@@ -331,18 +331,23 @@ class Cause(StrEnum):
     ELECTIONS = Traits(
         name="elections",
         rank=70,
-        role=Role.EFFECT,
+        role=CauseRole.EFFECT,
         symptom="kept starting elections",
         label="keeps starting elections",
         silences=False,
     )
     MISSING = Traits(
-        name="missing", rank=80, role=Role.UNKNOWN, symptom="had no packet", label="not in the capture", silences=True
+        name="missing",
+        rank=80,
+        role=CauseRole.UNKNOWN,
+        symptom="had no packet",
+        label="not in the capture",
+        silences=True,
     )
     UNEXPLAINED = Traits(
         name="unexplained",
         rank=81,
-        role=Role.UNKNOWN,
+        role=CauseRole.UNKNOWN,
         symptom="had failing connections with {peer}",
         label="connections fail",
         silences=False,
@@ -350,7 +355,7 @@ class Cause(StrEnum):
     NO_LEADER = Traits(
         name="no-leader",
         rank=82,
-        role=Role.UNKNOWN,
+        role=CauseRole.UNKNOWN,
         symptom="had no leader",
         label="no leader",
         silences=False,
@@ -359,7 +364,7 @@ class Cause(StrEnum):
     BEHIND = Traits(
         name="behind",
         rank=83,
-        role=Role.UNKNOWN,
+        role=CauseRole.UNKNOWN,
         symptom="did not keep up",
         label="behind",
         silences=False,

@@ -11,7 +11,7 @@ from raftmon.driver.analysis.health.record import Diagnosis
 from raftmon.driver.analysis.health.symptoms.detectors import observe
 from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.analysis.health.visibility.run import read_run
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.health.words.diagnosis import write_diagnosis
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.run_folder import RunFolder
@@ -39,7 +39,7 @@ def diagnose(source: MessageSource, *, any_size: bool = False) -> Diagnosis:
     return Diagnosis(unseen=unseen, zero_ns=source.zero_ns, is_skipped=is_skipped, incidents=incidents)
 
 
-def diagnose_clusters(clusters: list[Traffic], zero_ns: int) -> Diagnosis:
+def diagnose_clusters(clusters: list[PeerTraffic], zero_ns: int) -> Diagnosis:
     """Return the findings for the result of ``read_clusters``."""
     if not clusters:
         return Diagnosis(unseen=[_NO_TRAFFIC], zero_ns=zero_ns)

@@ -11,7 +11,15 @@ from raftmon.driver.analysis.health.causes import INDISTINGUISHABLE, Cause
 from raftmon.driver.analysis.incidents.record import Incident, tell_incidents
 from raftmon.driver.quantities import counted
 
-__all__ = ["INDISTINGUISHABLE", "NO_PROBLEM", "Cause", "Condition", "Diagnosis", "Finding", "Leadership"]
+__all__ = [
+    "INDISTINGUISHABLE",
+    "NO_PROBLEM",
+    "Cause",
+    "ClusterHealth",
+    "Diagnosis",
+    "HealthFinding",
+    "InferredLeadership",
+]
 
 NO_PROBLEM = "no problem found"
 WITHOUT_PACKETS = "the packets are missing, and messages that waited in TCP look like new ones"
@@ -19,7 +27,7 @@ _MOST_INCIDENTS = 20
 _READING_COMMAND = re.compile(r"`raftmon (messages|timeline)\b")
 
 
-class Condition(StrEnum):
+class ClusterHealth(StrEnum):
     """The worst state of a cluster during a recording."""
 
     HEALTHY = "healthy"
@@ -28,7 +36,7 @@ class Condition(StrEnum):
     UNKNOWN = "unknown"
 
 
-class Leadership(NamedTuple):
+class InferredLeadership(NamedTuple):
     """A time in which the rhythm of the packets shows a leader, and a follower if that answers."""
 
     leader: str
@@ -38,7 +46,7 @@ class Leadership(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class HealthFinding:
     """A member's trouble. Times are on the clock of the message database."""
 
     cause: Cause
@@ -75,22 +83,22 @@ class Finding:
 class Diagnosis:
     """The condition of a cluster, and the findings of its recording, the most important first."""
 
-    findings: list[Finding] = field(default_factory=list)
+    findings: list[HealthFinding] = field(default_factory=list)
     examined: str = ""  # empty if the recording has no traffic between members
     unseen: list[str] = field(default_factory=list)  # what this recording cannot show
     zero_ns: int = 0  # the seconds in sentences count from here
     is_skipped: bool = False  # because of the recording's size
-    condition: Condition = Condition.UNKNOWN
+    condition: ClusterHealth = ClusterHealth.UNKNOWN
     headline: str = ""  # states the condition; empty if nothing was examined
     notes: list[str] = field(default_factory=list)  # remarks on what is no trouble
     members: list[str] = field(default_factory=list)
     leader: str | None = None  # at the end
     heartbeat_s: float | None = None  # the measured interval
     clusters: list[list[str]] = field(default_factory=list)  # the members of each
-    leaderships: list[Leadership] = field(default_factory=list)  # only if no message is decoded
+    leaderships: list[InferredLeadership] = field(default_factory=list)  # only if no message is decoded
     incidents: list[Incident] = field(default_factory=list)
 
-    def select_findings(self, *, with_repeats: bool = False) -> list[Finding]:
+    def select_findings(self, *, with_repeats: bool = False) -> list[HealthFinding]:
         """Return the findings to show."""
         return [each for each in self.findings if with_repeats or not each.repeats_fault]
 

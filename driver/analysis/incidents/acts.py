@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets, RaftAccount, Reason
-from raftmon.driver.analysis.faults import Fault, InForce
-from raftmon.driver.analysis.incidents.obstacles import NO_END, Fact, Obstacle, PeriodIndex, Strength
+from raftmon.driver.analysis.faults import ActedFault, InForce
+from raftmon.driver.analysis.incidents.obstacles import NO_END, Obstacle, PeriodIndex, Strength, TimedFact
 from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.incidents.recovery import find_first_sign
-from raftmon.driver.analysis.messages.links import HARMLESS_NS, SEVERE_NS, Hold
+from raftmon.driver.analysis.messages.links import HARMLESS_NS, SEVERE_NS, LinkHold
 from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.events import NodeDied
@@ -50,16 +50,16 @@ def list_acts(account: Account, packets: Packets) -> Iterator[Obstacle]:
                     yield from _trim_by_cuts(cut_index, _describe_hold(fault, period, hold), hold)
 
 
-def _cite_period(fault: Fault, start_ns: int, stop_ns: int | None) -> tuple[Fact, Fact]:
-    return Fact(start_ns, f"{fault.name} began"), Fact(stop_ns, f"{fault.name} ended") if stop_ns else NO_END
+def _cite_period(fault: ActedFault, start_ns: int, stop_ns: int | None) -> tuple[TimedFact, TimedFact]:
+    return TimedFact(start_ns, f"{fault.name} began"), TimedFact(stop_ns, f"{fault.name} ended") if stop_ns else NO_END
 
 
 def _list_cuts(account: Account) -> Iterator[Obstacle]:
     signals = {}
     for halt in account.log.halts:
         ends = frozenset([halt.node])
-        end = Fact(halt.stop_ns, f"{halt.node} ran again") if halt.stop_ns else NO_END
-        signals[ends, halt.stop_ns] = Fact(halt.signalled_ns, f"{halt.node} {halt.predicate}"), end
+        end = TimedFact(halt.stop_ns, f"{halt.node} ran again") if halt.stop_ns else NO_END
+        signals[ends, halt.stop_ns] = TimedFact(halt.signalled_ns, f"{halt.node} {halt.predicate}"), end
         if isinstance(halt.cause, NodeDied):
             cause = f"a crash of {halt.node}"
             yield Obstacle(PhaseKind.FAULT, *signals[ends, halt.stop_ns], cause, (cause,), ends)
@@ -80,7 +80,7 @@ def _add_handover(raft: RaftAccount, halt: Obstacle) -> Obstacle:
     for each in raft.select_elections(halt.start_ns, halt.stop_ns):
         if each.victory and each.candidacy.reason is Reason.TRANSFER:
             text = f"{halt.text}; it handed over to {each.victory.node} in term {each.victory.term}"
-            led = Fact(each.victory.latest_ns, f"{each.victory.node} led", each.victory.packet or 0)
+            led = TimedFact(each.victory.latest_ns, f"{each.victory.node} led", each.victory.packet or 0)
             return halt._replace(text=text, grounds=(*halt.grounds, led))
     return halt
 
@@ -95,10 +95,12 @@ def _list_absent_members(account: Account, packets: Packets) -> Iterator[Obstacl
             faults = account.list_in_force(Mechanism.MEMBERS, time_ns, time_ns + MOMENT_NS)
             causes = tuple(each.name for each in faults) or (f"the addition of {node}",)
             text = f"{node} was added, and had not joined yet"
-            yield Obstacle(PhaseKind.FAULT, Fact(time_ns, change.describe()), sign, text, causes, frozenset([node]))
+            yield Obstacle(
+                PhaseKind.FAULT, TimedFact(time_ns, change.describe()), sign, text, causes, frozenset([node])
+            )
 
 
-def _list_unmeasured(fault: Fault, period: InForce) -> Iterator[Obstacle]:
+def _list_unmeasured(fault: ActedFault, period: InForce) -> Iterator[Obstacle]:
     """Yield an obstacle per node or link of a fault whose single delays are not recorded, such as a slow disk."""
     is_lasting = not fault.mechanisms or not fault.mechanisms.isdisjoint(_LASTING)
     begin, end = _cite_period(fault, *period)
@@ -108,7 +110,7 @@ def _list_unmeasured(fault: Fault, period: InForce) -> Iterator[Obstacle]:
         yield Obstacle(PhaseKind.FAULT, begin, end, f"during {fault.name}", (fault.name,), ends, Strength.UNMEASURED)
 
 
-def _may_have_made(fault: Fault, hold: Hold) -> bool:
+def _may_have_made(fault: ActedFault, hold: LinkHold) -> bool:
     """Whether a fault can have caused a hold: their times, links and mechanisms match."""
     is_meanwhile = fault.overlaps(hold.start_ns - MOMENT_NS, hold.last_ns + MOMENT_NS)
     is_on_link = not fault.links or hold.link in fault.links
@@ -117,7 +119,7 @@ def _may_have_made(fault: Fault, hold: Hold) -> bool:
     )
 
 
-def _trim_by_cuts(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: Hold) -> Iterator[Obstacle]:
+def _trim_by_cuts(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: LinkHold) -> Iterator[Obstacle]:
     """Trim the obstacle of dropped packets where a cut covers its start or its end, and yield what remains."""
     for cut in cuts.select(hold.start_ns, hold.last_ns + MOMENT_NS):
         if hold.effect is not RuleEffect.DROP_PACKET or not cut.ends <= obstacle.ends:
@@ -130,16 +132,18 @@ def _trim_by_cuts(cuts: PeriodIndex[Obstacle], obstacle: Obstacle, hold: Hold) -
         yield obstacle
 
 
-def _describe_hold(fault: Fault, period: InForce, hold: Hold) -> Obstacle:
+def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Obstacle:
     """Return the part of a hold in which its fault was in force."""
     verb = _VERBS.get(hold.effect, "changed")
     what = f"{fault.name} {verb} {hold.kind or 'a packet'} on {hold.link}"
-    begin = Fact(hold.start_ns, what, hold.packet)
-    end = Fact(hold.last_ns, f"{what} for the last time")
+    begin = TimedFact(hold.start_ns, what, hold.packet)
+    end = TimedFact(hold.last_ns, f"{what} for the last time")
     if hold.longest_ns and hold.stop_ns > hold.last_ns:
-        end = Fact(hold.stop_ns, f"the data that waited on {hold.link} arrived")
+        end = TimedFact(hold.stop_ns, f"the data that waited on {hold.link} arrived")
     elif hold.effect is RuleEffect.DELAY and fault.delay_s:
-        end = Fact(hold.last_ns + round(fault.delay_s * 1e9), f"the last delayed {hold.kind} on {hold.link} was due")
+        end = TimedFact(
+            hold.last_ns + round(fault.delay_s * 1e9), f"the last delayed {hold.kind} on {hold.link} was due"
+        )
     began, ended = _cite_period(fault, *period)
     if ended.time_ns <= max(hold.stop_ns, end.time_ns) or hold.effect is RuleEffect.HOLD:
         end = ended

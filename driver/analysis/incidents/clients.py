@@ -11,7 +11,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from raftmon.driver.analysis.account.record import Account
-from raftmon.driver.analysis.incidents.obstacles import Fact, Obstacle, Strength
+from raftmon.driver.analysis.incidents.obstacles import Obstacle, Strength, TimedFact
 from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.checkers.availability.checker import only_reads
 from raftmon.driver.histories.functions import STORING
@@ -29,8 +29,8 @@ class Waiting(NamedTuple):
     """
 
     node: str | None
-    begin: Fact
-    end: Fact
+    begin: TimedFact
+    end: TimedFact
     obstacles: tuple[Obstacle, ...] = ()
     hosts: frozenset[str] = frozenset()  # of all clients
     answering_node: str | None = None
@@ -42,33 +42,33 @@ def read_waiting(account: Account, requests: Requests, outage: Outage) -> Waitin
     rows = requests.select_calls(start_ns, stop_ns)
     asked = {requests.find_node(row) for row in rows.tolist()}
     first = requests.find_node(rows[0]) if len(rows) else None
-    begin = Fact(start_ns, f"a client asked {first or 'the cluster'}, and got no answer in time")
+    begin = TimedFact(start_ns, f"a client asked {first or 'the cluster'}, and got no answer in time")
     last = requests.find_answering_node(stop_ns)
-    end = Fact(stop_ns, "the clients stopped" if outage.at_least else f"{last or 'a node'} answered a client")
+    end = TimedFact(stop_ns, "the clients stopped" if outage.at_least else f"{last or 'a node'} answered a client")
 
     obstacles = (*_list_pauses(account, requests, begin, end), *_list_errors(requests, start_ns, stop_ns))
     hosts = frozenset(host for _, host in requests.columns.places if host)
     return Waiting(asked.pop() if len(asked) == 1 else outage.node, begin, end, obstacles, hosts, last)
 
 
-def _list_pauses(account: Account, requests: Requests, begin: Fact, end: Fact) -> Iterator[Obstacle]:
+def _list_pauses(account: Account, requests: Requests, begin: TimedFact, end: TimedFact) -> Iterator[Obstacle]:
     """Yield the times of an outage in which the clients could not have noticed a recovery."""
     for stall in account.log.client_stalls:
         is_freeze = (stall.start_ns, stall.stop_ns) in account.freezes
         who = "the whole run" if is_freeze else "raftmon's clients"
-        facts = Fact(stall.start_ns, f"{who} stopped running"), Fact(stall.stop_ns, f"{who} ran again")
+        facts = TimedFact(stall.start_ns, f"{who} stopped running"), TimedFact(stall.stop_ns, f"{who} ran again")
         strength = Strength.FREEZES if is_freeze else Strength.BLOCKS
         yield Obstacle(PhaseKind.CLIENTS_STALLED, *facts, f"{who} stood still", strength=strength)
 
     if pause := requests.find_last_pause(begin.time_ns, end.time_ns):
-        last_call = Fact(pause.start_ns, "the last call in vain began")
-        last_end = Fact(pause.idle_ns, "the last call in vain ended")
+        last_call = TimedFact(pause.start_ns, "the last call in vain began")
+        last_end = TimedFact(pause.idle_ns, "the last call in vain ended")
         text = f"the clients waiting for earlier requests, with a timeout of {requests.timeout_ns / 1e9:g} s"
         if not requests.has_only_errors(begin.time_ns - requests.timeout_ns, end.time_ns):
             yield Obstacle(PhaseKind.CLIENT_TIMEOUT, last_call, last_end, text, strength=Strength.SLOWS)
         last_ns = int(requests.call_ns[max(int(requests.call_ns.searchsorted(pause.stop_ns)) - 1, 0)])  # of any node
-        idle = max(last_end, Fact(min(last_ns, pause.stop_ns), "a client asked another node"))
-        asking = Fact(pause.stop_ns, "a client asked again")
+        idle = max(last_end, TimedFact(min(last_ns, pause.stop_ns), "a client asked another node"))
+        asking = TimedFact(pause.stop_ns, "a client asked again")
         yield Obstacle(PhaseKind.CLIENTS_IDLE, idle, asking, "no client asked", strength=Strength.SLOWS)
 
 
@@ -89,8 +89,8 @@ def _list_errors(requests: Requests, start_ns: int, stop_ns: int) -> Iterator[Ob
         yield Obstacle(PhaseKind.ERRORS, *facts, text, strength=Strength.SLOWS)
 
 
-def _cite_error(requests: Requests, row: int) -> Fact:
-    return Fact(
+def _cite_error(requests: Requests, row: int) -> TimedFact:
+    return TimedFact(
         requests.find_end_ns(row), f"a call to {requests.find_node(row)} ended with: {requests.find_error(row)}"
     )
 
@@ -124,7 +124,7 @@ def find_refused_writes(requests: Requests, zero_ns: int) -> Iterator[tuple[Outa
         begin, end = _cite_error(requests, refused[0]), _cite_error(requests, refused[-1])
         at_least = between.stop == len(rows)
         if not at_least:
-            end = Fact(int(requests.until_ns[positions[between.stop]]), "a write succeeded")
+            end = TimedFact(int(requests.until_ns[positions[between.stop]]), "a write succeeded")
         if end.time_ns - begin.time_ns >= OUTAGE_MS * 1e6:
             start_s, end_s = (round((each.time_ns - zero_ns) / 1e9, 4) for each in (begin, end))
             text = f"{len(refused):,} writes ended with: {requests.find_error(refused[0])}"

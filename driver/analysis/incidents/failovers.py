@@ -6,13 +6,13 @@ import itertools
 from collections.abc import Iterator, Sequence
 
 from raftmon.driver.analysis.account.bursts import RESPONSES, Burst, select_between, walk_back, walk_forward
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Election, Reason, Tenure
+from raftmon.driver.analysis.account.record import MOMENT_NS, Account, DatedElection, Reason, Tenure
 from raftmon.driver.analysis.incidents.obstacles import (
     NO_END,
-    Fact,
     Obstacle,
     PeriodIndex,
     Strength,
+    TimedFact,
     cite,
     find_culprits,
     find_strongest,
@@ -45,7 +45,12 @@ class _Failover:
     """The time between the ``old`` leader and the ``new`` one. ``election`` is None unless the messages show it."""
 
     def __init__(
-        self, account: Account, acts: PeriodIndex[Obstacle], old: Tenure, new: Tenure | None, election: Election | None
+        self,
+        account: Account,
+        acts: PeriodIndex[Obstacle],
+        old: Tenure,
+        new: Tenure | None,
+        election: DatedElection | None,
     ) -> None:
         self._account = account
         self._raft = account.raft
@@ -56,13 +61,13 @@ class _Failover:
     def divide(self) -> Iterator[Obstacle]:
         """Yield its phases."""
         old, new = self._old, self._new
-        lost = Fact(old.stop_ns, f"{old.node} last had a majority")
+        lost = TimedFact(old.stop_ns, f"{old.node} last had a majority")
         led = won = cite_victory(new) if new else NO_END
         if self._election:
             candidacy = self._election.candidacy
             first = next(walk_forward(self._raft.bursts, self._election.start_ns), None)
             packet = first.packet if first and first.source == candidacy.node else 0
-            won = Fact(self._election.start_ns, f"{candidacy.node} campaigned for term {candidacy.term}", packet)
+            won = TimedFact(self._election.start_ns, f"{candidacy.node} campaigned for term {candidacy.term}", packet)
         campaigns = self._list_campaigns(won.time_ns)
         timeout = cite(campaigns[0]) if campaigns else won
         loss, culprits = self._explain_loss(timeout.time_ns)
@@ -84,7 +89,10 @@ class _Failover:
             text = f"the {'handover to' if self._is_transfer else 'election of'} {new.node} in term {new.term}"
             end = led
             if commit_ns := self._raft.first_commits_ns.get(new.term):
-                text, end = f"{text}, and its first commit", Fact(commit_ns, f"{new.node} announced its first commit")
+                text, end = (
+                    f"{text}, and its first commit",
+                    TimedFact(commit_ns, f"{new.node} announced its first commit"),
+                )
             begin = lost if self._is_transfer else won
             yield Obstacle(PhaseKind.ELECTION, begin, led, text, causes, grounds=(won,))
             yield Obstacle(PhaseKind.ELECTION, led, end, text, causes, strength=Strength.HOLDS_UP)
@@ -101,13 +109,13 @@ class _Failover:
             text += f": the election timeout and the election of term {new.term}"
         return text
 
-    def _list_last_contacts(self, timeout_ns: int, culprits: Sequence[Obstacle]) -> Iterator[Fact]:
+    def _list_last_contacts(self, timeout_ns: int, culprits: Sequence[Obstacle]) -> Iterator[TimedFact]:
         """Yield the facts after which the election timeout can have begun.
 
         These are when the candidate last heard the leader, and the end of a fault that held earlier campaigns back.
         """
         if role := self._raft.silent_candidacies.get(timeout_ns):
-            yield Fact(role.unheard_since_ns or 0, f"{role.node} last heard the leader")
+            yield TimedFact(role.unheard_since_ns or 0, f"{role.node} last heard the leader")
         later = walk_forward(self._raft.bursts, self._old.stop_ns, self._new.stop_ns if self._new else NEVER)
         hidden = (each for each in later if each.kind in _CAMPAIGNS and each.has_waited)
         if any(each.written_ns < timeout_ns and each.source != self._old.node for each in hidden):
@@ -170,7 +178,9 @@ class _Failover:
                 return burst.seen_ns
         return old.start_ns
 
-    def _explain_failures(self, campaigns: Sequence[Burst], won: Fact, causes: tuple[str, ...], loss: str) -> Obstacle:
+    def _explain_failures(
+        self, campaigns: Sequence[Burst], won: TimedFact, causes: tuple[str, ...], loss: str
+    ) -> Obstacle:
         """Return the phase of failed elections, with the reason of each defeat that has one."""
         reasons: list[Obstacle] = []
         next_round_ns: dict[str, int] = {}
@@ -201,7 +211,7 @@ class _Failover:
         The ``end`` of each is when the vote was lost for certain.
         """
         candidate = campaign.source
-        over = Fact(until_ns, "the round was over")
+        over = TimedFact(until_ns, "the round was over")
         for act in self._acts.select(campaign.seen_ns, until_ns):
             if act.strength is Strength.HOLDS_UP:
                 yield act._replace(end=over)
@@ -213,7 +223,7 @@ class _Failover:
             if (refusal.group, refusal.candidate) == (self._raft.group, candidate):
                 text = "the votes were split" if refusal.voted_for else f"{refusal.voter} refused its vote"
                 text = f"the log of {candidate} was behind" if refusal.longer_log else text
-                fact = Fact(refusal.time_ns, f"{refusal.voter} refused to vote for {candidate}", refusal.packet)
+                fact = TimedFact(refusal.time_ns, f"{refusal.voter} refused to vote for {candidate}", refusal.packet)
                 yield Obstacle(PhaseKind.FAILED_ELECTIONS, fact, fact, text, (), frozenset([candidate, refusal.voter]))
 
         for election in self._raft.select_elections(campaign.seen_ns, until_ns):

@@ -10,11 +10,11 @@ import numpy as np
 
 from raftmon.driver.analysis.account.bursts import Burst
 from raftmon.driver.analysis.incidents.record import PhaseKind
-from raftmon.driver.analysis.messages.links import Hold
+from raftmon.driver.analysis.messages.links import LinkHold
 from raftmon.driver.histories.operation import NEVER
 
 
-class Fact(NamedTuple):
+class TimedFact(NamedTuple):
     """A message, a connection, an event or a response. With ``earliest_ns``, ``time_ns`` is only its upper bound."""
 
     time_ns: int
@@ -23,12 +23,12 @@ class Fact(NamedTuple):
     earliest_ns: int = 0
 
 
-NO_END = Fact(NEVER, "")
+NO_END = TimedFact(NEVER, "")
 
 
-def cite(burst: Burst) -> Fact:
+def cite(burst: Burst) -> TimedFact:
     """Return the first message of a burst as a fact."""
-    return Fact(burst.seen_ns, f"{burst.source} sent {burst.kind} to {burst.target}", burst.packet)
+    return TimedFact(burst.seen_ns, f"{burst.source} sent {burst.kind} to {burst.target}", burst.packet)
 
 
 class Strength(IntEnum):
@@ -49,13 +49,13 @@ class Obstacle(NamedTuple):
     """
 
     kind: PhaseKind
-    begin: Fact
-    end: Fact
+    begin: TimedFact
+    end: TimedFact
     text: str
     causes: tuple[str, ...] = ()
     ends: frozenset[str] = frozenset()
     strength: Strength = Strength.BLOCKS
-    grounds: tuple[Fact, ...] = ()  # further facts, on which ``text`` and ``causes`` rest
+    grounds: tuple[TimedFact, ...] = ()  # further facts, on which ``text`` and ``causes`` rest
 
     @property
     def start_ns(self) -> int:
@@ -73,7 +73,7 @@ class Obstacle(NamedTuple):
         return self.stop_ns - self.start_ns
 
 
-_Timed = TypeVar("_Timed", Obstacle, Hold)
+_Timed = TypeVar("_Timed", Obstacle, LinkHold)
 
 
 class PeriodIndex(Generic[_Timed]):

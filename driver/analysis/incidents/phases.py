@@ -12,10 +12,10 @@ from raftmon.driver.analysis.incidents.acts import list_acts
 from raftmon.driver.analysis.incidents.clients import Waiting
 from raftmon.driver.analysis.incidents.failovers import list_failovers
 from raftmon.driver.analysis.incidents.obstacles import (
-    Fact,
     Obstacle,
     PeriodIndex,
     Strength,
+    TimedFact,
     find_culprits,
     find_strongest,
     list_causes,
@@ -67,8 +67,8 @@ class Investigation:
         start_ns, stop_ns = self._account.locate(outage)
         waiting = waiting or Waiting(
             outage.node,
-            Fact(start_ns, "the last response to a leader"),
-            Fact(stop_ns, "the recording ended" if outage.at_least else "the next response to a leader"),
+            TimedFact(start_ns, "the last response to a leader"),
+            TimedFact(stop_ns, "the recording ended" if outage.at_least else "the next response to a leader"),
         )
         near = [*_locate_clients(self._obstacles.select(start_ns, stop_ns), waiting), *waiting.obstacles]
         for restart in [each for each in near if each.kind is PhaseKind.RESTART]:
@@ -110,7 +110,7 @@ class Investigation:
         return _join(_absorb_slivers(_join(parts)))
 
     def _explain_moment(
-        self, outage: Outage, node: str | None, near: PeriodIndex[Obstacle], begin: Fact, end: Fact
+        self, outage: Outage, node: str | None, near: PeriodIndex[Obstacle], begin: TimedFact, end: TimedFact
     ) -> Obstacle:
         """Explain the time between two neighbouring facts, in which no obstacle begins or ends.
 
@@ -175,7 +175,7 @@ class Investigation:
         start_s = self._write_evidence(part.begin).time_s
         return Phase(part.kind, start_s, end.time_s, text, tuple(dict.fromkeys(part.causes)), evidence)
 
-    def _write_evidence(self, fact: Fact) -> Evidence:
+    def _write_evidence(self, fact: TimedFact) -> Evidence:
         def to_seconds(time_ns: int) -> float:
             return round((time_ns - self._account.zero_ns) / 1e9, 4)
 
@@ -216,7 +216,7 @@ def _describe_lost_quorum(culprits: Sequence[Obstacle]) -> str:
     return f"no quorum: {enumerated(texts)}"
 
 
-def _make_part(kind: PhaseKind, begin: Fact, end: Fact, text: str, culprits: Sequence[Obstacle]) -> Obstacle:
+def _make_part(kind: PhaseKind, begin: TimedFact, end: TimedFact, text: str, culprits: Sequence[Obstacle]) -> Obstacle:
     grounds = tuple(fact for each in culprits for fact in (each.begin, *each.grounds, each.end))
     return Obstacle(kind, begin, end, text, list_causes(culprits), grounds=grounds)
 

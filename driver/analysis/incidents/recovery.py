@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 
 from raftmon.driver.analysis.account.bursts import RESPONSES, Burst, select_between, walk_forward
 from raftmon.driver.analysis.account.overlaps import QUERY_NS
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets, RaftAccount, Stall, Tenure
-from raftmon.driver.analysis.incidents.obstacles import NO_END, Fact, Obstacle, Strength, cite
+from raftmon.driver.analysis.account.record import MOMENT_NS, Account, Packets, RaftAccount, TcpStall, Tenure
+from raftmon.driver.analysis.incidents.obstacles import NO_END, Obstacle, Strength, TimedFact, cite
 from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.histories.operation import NEVER
 from raftmon.monitor.raft.message import LEADER_KINDS
@@ -37,13 +37,15 @@ def list_recoveries(account: Account, packets: Packets, acts: Sequence[Obstacle]
     yield from _list_lags(account.raft)
 
 
-def cite_victory(tenure: Tenure) -> Fact:
+def cite_victory(tenure: Tenure) -> TimedFact:
     """Return the start of a tenure as a fact."""
     text = f"{tenure.node} led" + (f" term {tenure.term}" if tenure.term else "")
-    return Fact(tenure.start_ns, text, tenure.packet, tenure.earliest_ns)
+    return TimedFact(tenure.start_ns, text, tenure.packet, tenure.earliest_ns)
 
 
-def find_first_sign(account: Account, packets: Packets, node: str, since_ns: int, needs_answer: bool = False) -> Fact:
+def find_first_sign(
+    account: Account, packets: Packets, node: str, since_ns: int, needs_answer: bool = False
+) -> TimedFact:
     """Return a node's first sign of life after a time: a connection, a message or a status report.
 
     With ``needs_answer``, a connection counts only if a peer opened it. A new member dials before it can take part.
@@ -57,13 +59,15 @@ def find_first_sign(account: Account, packets: Packets, node: str, since_ns: int
         later = (each for each in later if not each.is_answer)
     if contact := next(later, None):
         signs.append(
-            Fact(contact.time_ns, f"{node} {'answered' if contact.is_answer else 'dialled'} a peer", contact.packet)
+            TimedFact(
+                contact.time_ns, f"{node} {'answered' if contact.is_answer else 'dialled'} a peer", contact.packet
+            )
         )
     reports = select_between(account.log.events, since_ns, min(signs).time_ns, key=lambda each: each.time_ns)
     own = (each for each in reports if isinstance(each, Status) and each.node == node)
     if status := next((each for each in own if each.role != "silent"), None):
         earliest_ns = max(status.time_ns - QUERY_NS, since_ns)
-        signs.append(Fact(status.time_ns, f"{node} could report its status", earliest_ns=earliest_ns))
+        signs.append(TimedFact(status.time_ns, f"{node} could report its status", earliest_ns=earliest_ns))
 
     earlier = walk_forward(account.raft.bursts, since_ns, min(signs).time_ns)
     if burst := next((each for each in earlier if each.source == node and each.written_ns >= since_ns), None):
@@ -71,19 +75,19 @@ def find_first_sign(account: Account, packets: Packets, node: str, since_ns: int
     return min(signs)
 
 
-def _list_backoffs(act: Obstacle, stalls: Sequence[Stall]) -> Iterator[Obstacle]:
+def _list_backoffs(act: Obstacle, stalls: Sequence[TcpStall]) -> Iterator[Obstacle]:
     """Yield TCP's backoff for each stream that an act stalled: from the act's end to the next retransmission."""
     for stall in select_between(stalls, act.stop_ns, act.stop_ns + _LONGEST_BACKOFF_NS, key=lambda each: each.stop_ns):
         is_due_to_act = stall.previous_try_ns >= act.start_ns - MOMENT_NS and stall.spans(act.stop_ns)
         if act.ends == {stall.source, stall.target} and is_due_to_act:
-            end = Fact(stall.stop_ns, f"{stall.source} retransmitted to {stall.target}", stall.packet)
+            end = TimedFact(stall.stop_ns, f"{stall.source} retransmitted to {stall.target}", stall.packet)
             text = "TCP's backoff, until its next retransmission"
-            last_try = Fact(stall.previous_try_ns, f"{stall.source} last tried to send to {stall.target}")
+            last_try = TimedFact(stall.previous_try_ns, f"{stall.source} last tried to send to {stall.target}")
             yield Obstacle(PhaseKind.BACKOFF, act.end, end, text, act.causes, act.ends, grounds=(last_try,))
 
 
 def _find_reconnection(
-    raft: RaftAccount, begin: Fact, ends: frozenset[str], causes: tuple[str, ...] = ()
+    raft: RaftAccount, begin: TimedFact, ends: frozenset[str], causes: tuple[str, ...] = ()
 ) -> Iterator[Obstacle]:
     """Yield the time from the return of a node or a link to the first response to the leader."""
     position = bisect_right(raft.tenures, begin.time_ns, key=lambda each: each.stop_ns)
@@ -106,7 +110,7 @@ def _list_lags(raft: RaftAccount) -> Iterator[Obstacle]:
     requests = [each for each in raft.bursts if each.kind in LEADER_KINDS]
     commits = [0, *itertools.accumulate((each.commit for each in requests), max)]
     matches: dict[str, int] = {}
-    behind: dict[str, Fact] = {}
+    behind: dict[str, TimedFact] = {}
     for burst in (each for each in raft.bursts if each.kind in RESPONSES):
         node = burst.source
         if burst.kind == "MsgAppResp":
@@ -117,11 +121,11 @@ def _list_lags(raft: RaftAccount) -> Iterator[Obstacle]:
         commit = commits[bisect_right(requests, burst.seen_ns - MOMENT_NS, key=lambda each: each.seen_ns)]
         if node not in behind and (burst.reject or matches.get(node, commit) < commit):
             lack = "refused an append" if burst.reject else f"had entry {matches[node]} of {commit} committed ones"
-            behind[node] = Fact(burst.seen_ns, f"{node} {lack}", burst.packet)
+            behind[node] = TimedFact(burst.seen_ns, f"{node} {lack}", burst.packet)
 
 
-def _describe_lag(begin: Fact, response: Burst) -> Obstacle:
+def _describe_lag(begin: TimedFact, response: Burst) -> Obstacle:
     node = response.source
     answer = "refused an append" if response.reject else f"acknowledged entry {response.entry}"
-    end = Fact(response.last_seen_ns, f"{node} {answer}", response.packet)
+    end = TimedFact(response.last_seen_ns, f"{node} {answer}", response.packet)
     return Obstacle(PhaseKind.CATCH_UP, begin, end, f"{node} catching up", (), frozenset([node]), Strength.HOLDS_UP)

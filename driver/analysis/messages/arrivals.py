@@ -42,7 +42,7 @@ class Arrival(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Gap:
+class _DroppedBytes:
     """The bytes of a dropped segment, up to the sequence number ``end``."""
 
     end: int
@@ -56,7 +56,7 @@ class _Direction:
     """
 
     def __init__(self) -> None:
-        self.gaps: deque[_Gap] = deque()
+        self.gaps: deque[_DroppedBytes] = deque()
         self.is_shifted = False
         self._segment_ends: set[int] = set()
         self._acknowledged: int | None = None
@@ -223,7 +223,7 @@ def follow_dropped(
     Bytes count as lost only if the packets reach the number ``last_packet``. It is None if the run has not finished.
     """
     directions: dict[tuple[_Endpoint, _Endpoint], _Direction] = defaultdict(_Direction)
-    waiting: list[tuple[int, int, _Direction, _Gap]] = []
+    waiting: list[tuple[int, int, _Direction, _DroppedBytes]] = []
     is_complete = False
 
     # A dropped segment opens a gap in its stream. Data waits until the receiver has acknowledged the gap.
@@ -245,7 +245,7 @@ def follow_dropped(
         end = view.seq + view.payload_size
         direction.add_segment(end + 1 if view.syn or view.fin else end)  # these flags use a sequence number
         if packet.number in dropped:
-            direction.gaps.append(_Gap(end))
+            direction.gaps.append(_DroppedBytes(end))
         if direction.gaps and view.payload_size:
             waiting.append((packet.number, packet.time_ns, direction, direction.gaps[-1]))
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
 
-from raftmon.driver.analysis.messages.links import Contact, Hold, LinkFollower
+from raftmon.driver.analysis.messages.links import Contact, LinkFollower, LinkHold
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.tcp_table import Segment, read_segment, reverse_key
@@ -50,13 +50,13 @@ class Retry(NamedTuple):
 
 
 @dataclass
-class Backlog:
+class SendBacklog:
     """``waits_ns`` has the longest time for which a packet's bytes can have waited, by the packet's number."""
 
     waits_ns: dict[int, int] = field(default_factory=dict)
     retries: list[Retry] = field(default_factory=list)
     contacts: list[Contact] = field(default_factory=list)
-    holds: list[Hold] = field(default_factory=list)
+    holds: list[LinkHold] = field(default_factory=list)
 
 
 @dataclass(slots=True)
@@ -68,7 +68,7 @@ class _Trouble:
 
 
 @dataclass(slots=True)
-class _Flow:
+class _SendingFlow:
     """One direction of a connection. While bytes may be waiting, it has ``stalled_ns``."""
 
     reverse: bytes
@@ -81,17 +81,17 @@ class _Flow:
     drains_by_time: bool = False  # the sizes of its segments do not show when that is
 
 
-def read_backlog(capture: Path | None) -> Backlog:
+def read_backlog(capture: Path | None) -> SendBacklog:
     """Return the backlog in a capture, which is read once while it stays the same. A damaged capture has none."""
     with contextlib.suppress(RaftmonError, OSError):  # the diagnosis reports the damage
         if capture is not None:
             status = capture.stat()
             return _read_file(capture.resolve(), (status.st_size, status.st_mtime_ns))
-    return Backlog()
+    return SendBacklog()
 
 
 def read_all_waits_ns(wire: sqlite3.Connection, capture: Path | None, log: RunLog) -> dict[int, int]:
-    """Return ``Backlog.waits_ns``, with the waits behind cuts at the sender."""
+    """Return ``SendBacklog.waits_ns``, with the waits behind cuts at the sender."""
     waits_ns = dict(read_backlog(capture).waits_ns)
     for cut in log.sender_cuts:  # it leaves no retransmission: each stream's backlog comes in one burst
         if cut.stop_ns is None:
@@ -104,11 +104,11 @@ def read_all_waits_ns(wire: sqlite3.Connection, capture: Path | None, log: RunLo
 
 
 @functools.lru_cache(maxsize=1)
-def _read_file(capture: Path, _version: tuple[int, int]) -> Backlog:
+def _read_file(capture: Path, _version: tuple[int, int]) -> SendBacklog:
     return find_backlog(read_capture(capture))
 
 
-def find_backlog(packets: Iterable[CapturedPacket]) -> Backlog:
+def find_backlog(packets: Iterable[CapturedPacket]) -> SendBacklog:
     """Return the backlog among packets in the order of their capture."""
     follower, links = _FlowFollower(), LinkFollower()
     for packet in packets:
@@ -121,8 +121,8 @@ def find_backlog(packets: Iterable[CapturedPacket]) -> Backlog:
 
 class _FlowFollower:
     def __init__(self) -> None:
-        self.backlog = Backlog()
-        self._flows: dict[bytes, _Flow] = {}
+        self.backlog = SendBacklog()
+        self._flows: dict[bytes, _SendingFlow] = {}
         self._troubles: dict[bytes, _Trouble] = {}  # by the two addresses
 
     def add(self, packet: CapturedPacket, segment: Segment) -> None:
@@ -132,7 +132,7 @@ class _FlowFollower:
             self._open(segment, packet.time_ns)
             return
         if flow is None:
-            flow = self._flows[key] = _Flow(reverse_key(key), seq, packet.time_ns)
+            flow = self._flows[key] = _SendingFlow(reverse_key(key), seq, packet.time_ns)
         if ack != flow.ack:
             self._acknowledge(flow, packet, ack)
         if not payload:
@@ -152,7 +152,7 @@ class _FlowFollower:
     def _open(self, segment: Segment, time_ns: int) -> None:
         flow = self._flows.get(segment.key)
         if flow is None or flow.next_seq != segment.seq + 1:
-            flow = self._flows[segment.key] = _Flow(reverse_key(segment.key), segment.seq + 1, time_ns)
+            flow = self._flows[segment.key] = _SendingFlow(reverse_key(segment.key), segment.seq + 1, time_ns)
         elif time_ns - flow.sent_ns >= _MIN_STALL_NS:
             self._note_trouble(segment.key, flow.sent_ns, time_ns)
 
@@ -168,7 +168,7 @@ class _FlowFollower:
         else:
             trouble.last_ns = time_ns
 
-    def _retransmit(self, flow: _Flow, key: bytes, time_ns: int) -> None:
+    def _retransmit(self, flow: _SendingFlow, key: bytes, time_ns: int) -> None:
         tried_ns = flow.sent_ns if flow.tries_ns is None else flow.tries_ns[1]
         if time_ns - tried_ns < _MIN_STALL_NS:
             return  # a copy, a quick repair, or the rest of one retransmission
@@ -179,7 +179,7 @@ class _FlowFollower:
         flow.drained_ns = None
         self._note_trouble(key, flow.sent_ns, time_ns)
 
-    def _acknowledge(self, flow: _Flow, packet: CapturedPacket, ack: int) -> None:
+    def _acknowledge(self, flow: _SendingFlow, packet: CapturedPacket, ack: int) -> None:
         """Take a new acknowledgement. What it does not release soon was not waiting."""
         delay_ns = 0
         if packet.comment:
@@ -194,7 +194,7 @@ class _FlowFollower:
         if sender.tries_ns is not None or (sender.drained_ns is None and not sender.drains_by_time):
             sender.drained_ns = packet.time_ns + delay_ns + _RELEASE_NS
 
-    def _suspect_hidden_stall(self, flow: _Flow, time_ns: int) -> None:
+    def _suspect_hidden_stall(self, flow: _SendingFlow, time_ns: int) -> None:
         """Unlike the monitor, tcpdump misses packets that are lost on their way. It sees only those in reverse."""
         trouble = self._troubles.get(flow.reverse[:-_PORT_BYTES])
         if trouble is None or flow.sent_ns > trouble.start_ns + _MIN_STALL_NS:
@@ -205,7 +205,7 @@ class _FlowFollower:
             flow.drained_ns = time_ns + _RELEASE_NS
             flow.drains_by_time = True
 
-    def _release(self, flow: _Flow, stalled_ns: int, packet: CapturedPacket, size: int) -> None:
+    def _release(self, flow: _SendingFlow, stalled_ns: int, packet: CapturedPacket, size: int) -> None:
         """Take new data of a flow that has stalled."""
         time_ns = packet.time_ns
         tries_ns, flow.tries_ns = flow.tries_ns, None

@@ -31,7 +31,7 @@ class Contact(NamedTuple):
 
 
 @dataclass(slots=True)
-class Hold:
+class LinkHold:
     """A time in which the monitor kept data on a ``link`` from their receiver. ``packet`` is the first.
 
     It lasts until the receiver had the data, or else until ``last_ns``, the last act. In a hold that ``is_total``,
@@ -49,7 +49,7 @@ class Hold:
     acts: int = 1
     is_total: bool = False
 
-    def shift(self, by_ns: int) -> Hold:
+    def shift(self, by_ns: int) -> LinkHold:
         """Return the hold on another clock."""
         return replace(self, start_ns=self.start_ns + by_ns, last_ns=self.last_ns + by_ns, stop_ns=self.stop_ns + by_ns)
 
@@ -59,10 +59,11 @@ class LinkFollower:
 
     def __init__(self) -> None:
         self.contacts: list[Contact] = []
-        self._holds: list[Hold] = []
-        self._newest: dict[tuple[str, RuleEffect, str, bool], Hold] = {}
-        self._drops_in_a_row: dict[str, Hold] = {}
-        self._missing: dict[bytes, tuple[int, Hold]] = {}  # the first dropped byte, by the key of its acknowledgement
+        self._holds: list[LinkHold] = []
+        self._newest: dict[tuple[str, RuleEffect, str, bool], LinkHold] = {}
+        self._drops_in_a_row: dict[str, LinkHold] = {}
+        # The first dropped byte, by the key of its acknowledgement.
+        self._missing: dict[bytes, tuple[int, LinkHold]] = {}
         self._accepted: set[bytes] = set()
         self._contacts_ns: dict[tuple[bytes, bool], int] = {}
 
@@ -80,7 +81,7 @@ class LinkFollower:
                 del self._missing[segment.key]
                 self._add_wait(hold, packet.time_ns)
 
-    def finish(self) -> list[Hold]:
+    def finish(self) -> list[LinkHold]:
         """Return the holds, after the last packet."""
         for drops in self._drops_in_a_row.values():
             self._add_total(drops, NEVER // 2)
@@ -106,8 +107,8 @@ class LinkFollower:
         treatment = parse_treatment(packet.comment)
         time_ns = packet.time_ns
 
-        def begin(effect: RuleEffect, kind: str = "") -> Hold:
-            return Hold(packet.interface, effect, packet.number, time_ns, time_ns, time_ns, kind=kind)
+        def begin(effect: RuleEffect, kind: str = "") -> LinkHold:
+            return LinkHold(packet.interface, effect, packet.number, time_ns, time_ns, time_ns, kind=kind)
 
         has_data = segment is None or bool(segment.payload or segment.flags & SYN)
         if treatment.has(RuleEffect.DROP_PACKET):
@@ -131,17 +132,17 @@ class LinkFollower:
                 self._merge(begin(step.effect, step.kind))
         return False
 
-    def _add_total(self, drops: Hold, passed_ns: int) -> None:
+    def _add_total(self, drops: LinkHold, passed_ns: int) -> None:
         if drops.acts >= _LEAST_IN_A_ROW and drops.last_ns - drops.start_ns >= 2 * SEVERE_NS:
             drops.stop_ns, drops.is_total = passed_ns, True
             self._holds.append(drops)
 
-    def _add_wait(self, hold: Hold, stop_ns: int) -> None:
+    def _add_wait(self, hold: LinkHold, stop_ns: int) -> None:
         if stop_ns - hold.start_ns > HARMLESS_NS:
             hold.stop_ns, hold.longest_ns = stop_ns, stop_ns - hold.start_ns
             self._merge(hold)
 
-    def _merge(self, hold: Hold) -> None:
+    def _merge(self, hold: LinkHold) -> None:
         """Add a hold, or extend the one before it. A long wait does not make the short ones around it long."""
         key = (hold.link, hold.effect, hold.kind, hold.longest_ns >= SEVERE_NS)
         before = self._newest.get(key)

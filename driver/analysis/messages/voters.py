@@ -9,7 +9,7 @@ from raftmon.driver.analysis.messages.milestones import select_new_entries
 from raftmon.monitor.raft.database.contents import read_member_names
 
 
-class Voters:
+class RecordedVoters:
     """The voters of a recording's groups. A learner has no vote, nor has a node before it joins or after it leaves."""
 
     def __init__(self, connection: sqlite3.Connection) -> None:

@@ -10,8 +10,8 @@ import numpy as np
 
 from raftmon.driver.analysis.account.reading import read_raft_of_source
 from raftmon.driver.analysis.health.columns.tcp import Segments
-from raftmon.driver.analysis.health.record import Condition, Diagnosis
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.record import ClusterHealth, Diagnosis
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.report.inspection import add_findings, add_messages
 from raftmon.driver.analysis.report.templates import render
@@ -22,10 +22,10 @@ from raftmon.setup.util.numeric_order import sort_numerically
 _BINS = 300
 _MAX_LINKS = 42  # of seven members
 _STYLES = {
-    Condition.HEALTHY: "valid",
-    Condition.DEGRADED: "invalid",
-    Condition.NO_QUORUM: "invalid",
-    Condition.UNKNOWN: "unknown",
+    ClusterHealth.HEALTHY: "valid",
+    ClusterHealth.DEGRADED: "invalid",
+    ClusterHealth.NO_QUORUM: "invalid",
+    ClusterHealth.UNKNOWN: "unknown",
 }
 """The verdict whose colour and sign a condition has."""
 
@@ -39,7 +39,7 @@ class TrafficSummary(NamedTuple):
     is_etcd: bool
 
 
-def summarize_traffic(clusters: list[Traffic]) -> TrafficSummary:
+def summarize_traffic(clusters: list[PeerTraffic]) -> TrafficSummary:
     """Reduce the result of ``read_clusters``, which has a row per packet, to what the page needs."""
     story: dict[str, Any] = {}
     notes: list[str] = []
@@ -80,7 +80,7 @@ def render_capture_report(
     )
 
 
-def _list_hidden_periods(traffic: Traffic) -> Iterator[dict[str, Any]]:
+def _list_hidden_periods(traffic: PeerTraffic) -> Iterator[dict[str, Any]]:
     """Yield the periods in which a member's link to its leader is not in the capture."""
     terms = sorted((each.requests.period.start_s, each.leader) for each in traffic.rhythms)
     changes = [next(group) for _, group in itertools.groupby(terms, key=lambda term: term[1])]
@@ -90,7 +90,7 @@ def _list_hidden_periods(traffic: Traffic) -> Iterator[dict[str, Any]]:
                 yield {"node": member, "from": start_s, "to": end_s}
 
 
-def _bin_packets(clusters: list[Traffic], notes: list[str]) -> dict[str, Any]:
+def _bin_packets(clusters: list[PeerTraffic], notes: list[str]) -> dict[str, Any]:
     """Return what TCP shows of each directed link, per bin. TLS hides none of it."""
     traffic = clusters[0]  # all have the same period and names
     sent = {link: segments for each in clusters for link, segments in each.links.items()}

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from raftmon.driver.analysis.account.reading import read_account, read_packets
-from raftmon.driver.analysis.account.record import MOMENT_NS, Account, RaftAccount, Stall
+from raftmon.driver.analysis.account.record import MOMENT_NS, Account, RaftAccount, TcpStall
 from raftmon.driver.analysis.account.tenures import list_reported_tenures
 from raftmon.driver.analysis.incidents.clients import find_refused_writes, read_waiting
 from raftmon.driver.analysis.incidents.phases import Investigation
@@ -134,7 +134,7 @@ def _measure_news_ms(incident: Incident, of_cluster: Sequence[Incident]) -> tupl
     return totals_ms[False], totals_ms[True]
 
 
-def _tabulate(incident: Incident, account: Account, stalls: Sequence[Stall], timeout_ns: int) -> OutageRow:
+def _tabulate(incident: Incident, account: Account, stalls: Sequence[TcpStall], timeout_ns: int) -> OutageRow:
     """Return an incident as a row of ``outages`` or ``node_outages`` in results.json."""
     start_ns, stop_ns = account.locate(incident)
 

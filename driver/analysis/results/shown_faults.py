@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, NamedTuple, cast
 
 from raftmon.driver.analysis.account.record import MOMENT_NS
-from raftmon.driver.analysis.faults import Fault, InForce, list_faults
+from raftmon.driver.analysis.faults import ActedFault, InForce, list_faults
 from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.checkers.availability.rule_windows import in_force_ns
 from raftmon.driver.histories.operation import NEVER
@@ -27,7 +27,7 @@ _OF_CUTS = frozenset({Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS})
 class ShownFault(NamedTuple):
     """A fault or a rule in the summary and the report. ``row`` is its record in results.json, or else empty."""
 
-    fault: Fault
+    fault: ActedFault
     period: InForce
     row: Mapping[str, Any]
 
@@ -48,7 +48,7 @@ class FaultTotals:
     rows: Sequence[tuple[str, ...]]
 
 
-def find_period(fault: Fault) -> InForce:
+def find_period(fault: ActedFault) -> InForce:
     """Return the period that every output gives a fault. One that halts or cuts ends with that, not with its heal."""
     cuts_once = 0 < len(fault.cuts) == len({each.ends for each in fault.cuts})
     parts = fault.cuts if cuts_once and fault.mechanisms and fault.mechanisms <= _OF_CUTS else fault.periods
@@ -56,7 +56,7 @@ def find_period(fault: Fault) -> InForce:
     return InForce(min(fault.start_ns, parts[0].start_ns), None if stop_ns == NEVER else stop_ns)
 
 
-def find_fault(faults: Sequence[Fault], name: str, did: str, start_ns: int) -> Fault | None:
+def find_fault(faults: Sequence[ActedFault], name: str, did: str, start_ns: int) -> ActedFault | None:
     """Return the fault of a row or an event, whose time may differ a little from its first act."""
     named = (each for each in faults if each.name == name)
     return min(named, key=lambda each: (each.did != did, abs(each.start_ns - start_ns)), default=None)

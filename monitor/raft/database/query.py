@@ -13,7 +13,7 @@ from typing import Any
 
 import orjson
 
-from raftmon.monitor.raft.database.where import Condition, parse_where
+from raftmon.monitor.raft.database.where import SqlCondition, parse_where
 from raftmon.monitor.raft.message import CONDITIONAL, LEADER_KINDS, WRITE
 from raftmon.monitor.raft.treatment import RuleEffect, parse_treatment
 from raftmon.setup.errors import InputError
@@ -50,7 +50,7 @@ class Filter:
     until_ns: int | None = None
     after_id: int = 0
 
-    def condition(self, start_ns: int) -> Condition:
+    def condition(self, start_ns: int) -> SqlCondition:
         """Return the filter as one SQL condition. Raises InputError if ``where`` is invalid."""
         parts = ["m.id > :after_id"]
         parameters: dict[str, Any] = {"after_id": self.after_id, "start_ns": start_ns}
@@ -75,7 +75,7 @@ class Filter:
             condition = parse_where(self.where)
             parts.append(f"({condition.sql})")
             parameters.update(condition.parameters)
-        return Condition(" AND ".join(parts), parameters)
+        return SqlCondition(" AND ".join(parts), parameters)
 
 
 def list_violations_by_time(connection: sqlite3.Connection) -> list[sqlite3.Row]:

@@ -107,7 +107,7 @@ class _Leadership:
 
 
 @dataclass(slots=True)
-class _Node:
+class _NodeCoverage:
     """What a node was sent and acknowledged. Its log is taken as correct up to ``known_from`` (None: not known yet)."""
 
     known_from: int | None = None
@@ -121,7 +121,7 @@ class Coverage:
 
     def __init__(self) -> None:
         self._terms: dict[int, _Leadership] = {}
-        self._nodes: dict[str, _Node] = {}
+        self._nodes: dict[str, _NodeCoverage] = {}
         self.checked = 0
 
     def append(self, leader: str, follower: str, term: int, previous: int, first: int, last: int, commit: int) -> None:
@@ -139,7 +139,7 @@ class Coverage:
 
         node = self._nodes.get(follower)
         if node is None:
-            node = self._nodes[follower] = _Node()
+            node = self._nodes[follower] = _NodeCoverage()
         if node.known_from is None:
             node.known_from = previous or first - 1  # its log up to here is older than the recording
         node.received.add(first, last)
@@ -151,14 +151,14 @@ class Coverage:
 
     def acknowledge(self, follower: str, index: int, message: int) -> None:
         """Record that a node acknowledged all entries up to ``index``."""
-        node = self._nodes.setdefault(follower, _Node())
+        node = self._nodes.setdefault(follower, _NodeCoverage())
         if index > node.acked_index:
             node.acked_index = index
             node.ack_message = message
 
     def snapshot(self, follower: str, index: int) -> Iterator[MissedEntries]:
         """Record that a node was sent a snapshot of all entries up to ``index``. Yield what it had missed before."""
-        node = self._nodes.setdefault(follower, _Node())
+        node = self._nodes.setdefault(follower, _NodeCoverage())
         yield from self._find_missed(follower, node)
         node.known_from = max(node.known_from or 0, index)
 
@@ -171,7 +171,7 @@ class Coverage:
         for name, node in self._nodes.items():
             yield from self._find_missed(name, node)
 
-    def _find_missed(self, name: str, node: _Node) -> Iterator[MissedEntries]:
+    def _find_missed(self, name: str, node: _NodeCoverage) -> Iterator[MissedEntries]:
         """Yield the committed entries that a node has acknowledged but was never sent, if there are any."""
         first = (node.known_from or 0) + 1
         last = min(node.acked_index, node.received.last)

@@ -30,7 +30,7 @@ NameCheck = Callable[[str, str], None]
 
 
 @dataclass(frozen=True, slots=True)
-class Condition:
+class SqlCondition:
     """An SQL condition on ``messages m JOIN channels c``, and its parameters except ``:start_ns``."""
 
     sql: str
@@ -39,7 +39,7 @@ class Condition:
 
 def parse_where(
     text: str, columns: Mapping[str, tuple[str, str]] | None = None, *, check_name: NameCheck | None = None
-) -> Condition:
+) -> SqlCondition:
     """Translate a filter to SQL. Raises InputError that points at the column if it is invalid.
 
     ``columns`` are the fields of another table ``r``: name -> (SQL, ``text``, ``number`` or ``flag``). Its texts match
@@ -56,7 +56,7 @@ def parse_where(
     return condition
 
 
-def _check_sqlite_limits(condition: Condition, columns: Iterable[str] | None) -> None:
+def _check_sqlite_limits(condition: SqlCondition, columns: Iterable[str] | None) -> None:
     """Raise InputError if SQLite cannot compile the condition. Its limits depend on its version and build."""
     with closing(sqlite3.connect(":memory:")) as empty:
         empty.executescript(TABLES if columns is None else f"CREATE TABLE r ({', '.join(columns)})")
@@ -92,11 +92,11 @@ class _SqlTranslator(FilterParser[str]):
         self._parameters: dict[str, Any] = {}
         self._name_check = check_name
 
-    def translate(self) -> Condition:
+    def translate(self) -> SqlCondition:
         sql = self.condition()
         if self.here.kind != "end":
             self.fail(f"expected and, or, a condition on {', '.join(self.fields)}, or the end, not {self.here}")
-        return Condition(sql, self._parameters)
+        return SqlCondition(sql, self._parameters)
 
     def _starts_host(self) -> bool:
         return self.here.kind == "address" or super()._starts_host()

@@ -8,7 +8,7 @@ import pytest
 from raftmon.driver.run.faults.schedule import PlannedFault
 from raftmon.driver.search.corpus import Corpus
 from raftmon.driver.search.faults.generator import Schedule
-from raftmon.driver.serve.pages import Series, chart
+from raftmon.driver.serve.pages import ChartSeries, chart
 from raftmon.driver.serve.query import campaigns, explorations, sweep_rows
 from raftmon.driver.trials.matrix import Cell
 from raftmon.driver.trials.single_run import RunRow
@@ -105,8 +105,8 @@ def test_broken_files_are_answered_in_words(tmp_path: Path) -> None:
 
 def test_a_chart_is_well_formed_whatever_its_names_and_values_are() -> None:
     points = [(0.0, 0.0, HOSTILE), (3.0, 7.5, HOSTILE)]
-    kinds = [Series(HOSTILE, kind, points) for kind in ("line", "dot", "cross", "ring")]
+    kinds = [ChartSeries(HOSTILE, kind, points) for kind in ("line", "dot", "cross", "ring")]
     root = ET.fromstring(chart(HOSTILE, HOSTILE, HOSTILE, kinds))
     assert len(list(root.iter("circle"))) == 4
-    assert chart("a", "b", "c", [Series("x", "dot", [(0.0, 0.0, "")])])
+    assert chart("a", "b", "c", [ChartSeries("x", "dot", [(0.0, 0.0, "")])])
     assert chart("a", "b", "c", []) == ""

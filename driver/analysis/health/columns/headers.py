@@ -13,7 +13,7 @@ import numpy as np
 
 from raftmon.driver.analysis.health.columns.payloads import (
     Content,
-    Sighting,
+    FirstSighting,
     classify_payloads,
     read_age_s,
     read_learners,
@@ -56,7 +56,7 @@ _ICMP_NO_ROUTE = {1: (b"\3\0", b"\3\1", b"\3\6", b"\3\7", b"\x0b\0"), 58: (b"\1\
 _NO_ROUTE_MARK = 0xFF  # in the field ``protocol`` of a converted packet; IANA reserves it
 
 
-class Endpoint(NamedTuple):
+class TcpEndpoint(NamedTuple):
     """An end of a TCP connection."""
 
     host: str
@@ -91,7 +91,7 @@ class HeaderReader:
 
     def __init__(self, zero_ns: int) -> None:
         self.learners: dict[str, float] = {}  # hexadecimal member ID -> when a member list first named it a learner
-        self.peer_urls: dict[tuple[int, str], Sighting] = {}  # by the code of a host, and the URLs that it states
+        self.peer_urls: dict[tuple[int, str], FirstSighting] = {}  # by the code of a host, and the URLs that it states
         self._zero_ns = zero_ns
         self._alias_of: dict[bytes, int] = {}  # IPv6 addresses get numbers in 0.0.0.0/8, which no host has
         self._aliased: list[bytes] = []
@@ -110,10 +110,10 @@ class HeaderReader:
         headers.reorder(np.argsort(headers.time_s, kind="stable"))
         return headers
 
-    def to_endpoint(self, code: int) -> Endpoint:
+    def to_endpoint(self, code: int) -> TcpEndpoint:
         """Decode a value of ``Headers.source`` or ``Headers.target``."""
         host, port = divmod(code, 1 << 16)
-        return Endpoint(str(ipaddress.ip_address(self._aliased[host] if host < len(self._aliased) else host)), port)
+        return TcpEndpoint(str(ipaddress.ip_address(self._aliased[host] if host < len(self._aliased) else host)), port)
 
     def _read_batch(self, batch: list[CapturedPacket]) -> Headers:
         treatments = {row: parse_treatment(packet.comment) for row, packet in enumerate(batch) if packet.comment}
@@ -145,7 +145,7 @@ class HeaderReader:
                 self.learners.setdefault(ident, float(time_s[row]))
         for row in np.flatnonzero(content == Content.HTTP_REQUEST):
             if urls := read_peer_urls(batch[row]):
-                sighting = Sighting(float(time_s[row]), batch[row].number)
+                sighting = FirstSighting(float(time_s[row]), batch[row].number)
                 self.peer_urls.setdefault((int(raw["source"][row]) << 16, urls), sighting)
 
         headers = Headers(

@@ -31,7 +31,7 @@ class Content(IntEnum):
     NO_ROUTE = 40  # not a packet of the connection, but an ICMP error that quotes one
 
 
-class Sighting(NamedTuple):
+class FirstSighting(NamedTuple):
     """When something was first seen."""
 
     time_s: float

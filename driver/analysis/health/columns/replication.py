@@ -11,7 +11,7 @@ import numpy as np
 
 from raftmon.driver.analysis.health.columns.series import (
     Column,
-    Period,
+    Interval,
     Series,
     find_first_reaching,
     group_rows,
@@ -90,7 +90,7 @@ def merge_progress(parts: list[tuple[Series, Column]]) -> Progress:
     return merged[np.diff(np.maximum.accumulate(merged.index), prepend=0) > 0]
 
 
-def read_replications(database: sqlite3.Connection, group: str, zero_ns: int, period: Period) -> list[Replication]:
+def read_replications(database: sqlite3.Connection, group: str, zero_ns: int, period: Interval) -> list[Replication]:
     """Return the replications of a Raft group in a period, ordered by their start."""
     requests: dict[tuple[str, str, int], Messages] = {}
     responses: dict[tuple[str, str, int], Messages] = {}

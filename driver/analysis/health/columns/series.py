@@ -22,7 +22,7 @@ LAST_QUINTILE = 0.8
 LAST_DECILE = 0.9
 
 
-class Period(NamedTuple):
+class Interval(NamedTuple):
     """An interval in seconds."""
 
     start_s: float
@@ -33,21 +33,21 @@ class Period(NamedTuple):
         """The duration in seconds."""
         return self.end_s - self.start_s
 
-    def widen(self, margin_s: float) -> Period:
+    def widen(self, margin_s: float) -> Interval:
         """Return the period with a margin at both ends. A negative margin shrinks it."""
-        return Period(self.start_s - margin_s, self.end_s + margin_s)
+        return Interval(self.start_s - margin_s, self.end_s + margin_s)
 
-    def overlap_s(self, other: Period) -> float:
+    def overlap_s(self, other: Interval) -> float:
         """Return the time that both periods share. It is negative if they lie apart."""
         return min(self.end_s, other.end_s) - max(self.start_s, other.start_s)
 
-    def clip(self, bounds: Period) -> Period:
+    def clip(self, bounds: Interval) -> Interval:
         """Return the part inside other bounds. Its length is negative if there is none."""
-        return Period(max(self.start_s, bounds.start_s), min(self.end_s, bounds.end_s))
+        return Interval(max(self.start_s, bounds.start_s), min(self.end_s, bounds.end_s))
 
-    def join(self, other: Period) -> Period:
+    def join(self, other: Interval) -> Interval:
         """Return the shortest period that contains both."""
-        return Period(min(self.start_s, other.start_s), max(self.end_s, other.end_s))
+        return Interval(min(self.start_s, other.start_s), max(self.end_s, other.end_s))
 
 
 class Citation(NamedTuple):
@@ -85,9 +85,9 @@ class Series:
             column[:] = column[rows]
 
     @property
-    def period(self) -> Period:
+    def period(self) -> Interval:
         """From the first row to the last. The series must not be empty."""
-        return Period(float(self.time_s[0]), float(self.time_s[-1]))
+        return Interval(float(self.time_s[0]), float(self.time_s[-1]))
 
     @property
     def first_packet(self) -> int:
@@ -98,7 +98,7 @@ class Series:
         """Return the rows as evidence. The series must not be empty."""
         return Citation(self.first_packet, len(self))
 
-    def during(self, period: Period) -> Self:
+    def during(self, period: Interval) -> Self:
         """Return the rows in a period, without copying them."""
         return self[self.time_s.searchsorted(period.start_s) : self.time_s.searchsorted(period.end_s, "right")]
 
@@ -133,10 +133,10 @@ class Series:
         """Return how many intervals of this length have a row, so that a burst counts once."""
         return int(np.count_nonzero(np.diff(self.time_s // tick_s))) + bool(len(self))
 
-    def find_gaps(self, period: Period, min_s: float) -> list[Period]:
+    def find_gaps(self, period: Interval, min_s: float) -> list[Interval]:
         """Return the parts of a period that have no row for at least ``min_s``."""
         edges = np.concatenate(([period.start_s], self.during(period).time_s, [period.end_s]))
-        return [Period(float(edges[at]), float(edges[at + 1])) for at in np.flatnonzero(np.diff(edges) >= min_s)]
+        return [Interval(float(edges[at]), float(edges[at + 1])) for at in np.flatnonzero(np.diff(edges) >= min_s)]
 
 
 @dataclass(frozen=True)
@@ -160,9 +160,9 @@ class Delays(Series):
         return Series(self.time_s + self.delay_s, self.packet)
 
     @property
-    def span(self) -> Period:
+    def span(self) -> Interval:
         """From the first start to the last end. The series must not be empty."""
-        return Period(float(self.time_s[0]), float(self.ends.time_s.max()))
+        return Interval(float(self.time_s[0]), float(self.ends.time_s.max()))
 
     def measure_covers_s(self, others: Delays) -> Column:
         """Return for how long during each of the others at least one of these delays lasted."""
@@ -176,7 +176,7 @@ class Delays(Series):
             np.interp(others.ends.time_s, edges_s, totals_s) - np.interp(others.time_s, edges_s, totals_s)
         )
 
-    def measure_cover_s(self, period: Period) -> float:
+    def measure_cover_s(self, period: Interval) -> float:
         """Return ``measure_covers_s`` for one period."""
         return float(self.measure_covers_s(to_delays([period]))[0])
 
@@ -184,7 +184,7 @@ class Delays(Series):
         """Return which of the others lie mostly within these delays."""
         return np.asarray(self.measure_covers_s(others) > others.delay_s / 2)
 
-    def find_slow_periods(self, limit_s: float, share: float) -> Iterator[Period]:
+    def find_slow_periods(self, limit_s: float, share: float) -> Iterator[Interval]:
         """Yield the periods in which, second after second, at least this share of the delays exceeds the limit."""
         is_slow = self.delay_s >= limit_s
         second = np.unique(np.floor(self.time_s), return_inverse=True)[1]
@@ -198,7 +198,7 @@ class Delays(Series):
                 yield run.period
 
 
-def to_delays(periods: Iterable[Period]) -> Delays:
+def to_delays(periods: Iterable[Interval]) -> Delays:
     """Return periods as delays without packets."""
     starts_s, ends_s = np.array(sorted(periods), float).reshape(-1, 2).T
     return Delays(starts_s, np.zeros(len(starts_s), int), ends_s - starts_s)

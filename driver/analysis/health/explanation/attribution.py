@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence, Set
 from typing import NamedTuple
 
-from raftmon.driver.analysis.faults import Fault
-from raftmon.driver.analysis.health.causes import Cause, Role
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.faults import ActedFault
+from raftmon.driver.analysis.health.causes import Cause, CauseRole
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.sizes import find_held_packets, find_least_delay_s
-from raftmon.driver.analysis.health.explanation.trouble import Origin
+from raftmon.driver.analysis.health.explanation.trouble import TroubleOrigin
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.monitor.raft.treatment import RuleEffect
 from raftmon.setup.util.mechanisms import Mechanism
 
@@ -25,41 +25,43 @@ _OF_A_SLOW_MONITOR = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cau
 _NOT_IMITATED = (Cause.DEAD, Cause.NO_ENTRIES)  # held packets cannot look like these
 
 
-class Reading(NamedTuple):
+class SymptomCauses(NamedTuple):
     """A symptom, and the causes that remain possible for it."""
 
     symptom: Symptom
     causes: tuple[Cause, ...]
 
     @property
-    def period(self) -> Period:
+    def period(self) -> Interval:
         """The symptom's."""
         return self.symptom.period
 
 
-def choose_causes(traffic: Traffic, symptom: Symptom) -> Reading:
+def choose_causes(traffic: PeerTraffic, symptom: Symptom) -> SymptomCauses:
     """Return the causes of a symptom's sign, unless the run's records show what produced it."""
     causes = symptom.causes
     if causes[0] is Cause.DEAD and _has_kept_running(traffic, symptom):
         causes = (Cause.UNREACHABLE, Cause.REFUSED)  # it closes all its connections when they time out
 
-    reading = Reading(symptom, causes)
-    is_guess = causes[0].traits.role is Role.ROOT and causes[0] not in _NOT_IMITATED and not symptom.is_logged
+    reading = SymptomCauses(symptom, causes)
+    is_guess = causes[0].traits.role is CauseRole.ROOT and causes[0] not in _NOT_IMITATED and not symptom.is_logged
     if not is_guess or not traffic.run.injections or find_injections(traffic, reading, symptom.ends, symptom.period):
         return reading
     if held := find_held_packets(traffic, symptom):
-        return Reading(held, held.sign.causes)
+        return SymptomCauses(held, held.sign.causes)
     return reading
 
 
-def _has_kept_running(traffic: Traffic, symptom: Symptom) -> bool:
+def _has_kept_running(traffic: PeerTraffic, symptom: Symptom) -> bool:
     if Sight.PROCESS_LOG not in traffic.sight:
         return False
     own = (halt for halt in traffic.run.log.downtimes if halt.node == symptom.member)
     return all(traffic.to_period(halt.start_ns, halt.stop_ns).overlap_s(symptom.period) < -STALL_S for halt in own)
 
 
-def find_injections(traffic: Traffic, reading: Reading, members: Set[str], period: Period) -> list[Fault]:
+def find_injections(
+    traffic: PeerTraffic, reading: SymptomCauses, members: Set[str], period: Interval
+) -> list[ActedFault]:
     """Return what raftmon did to these members in a period, if it has the kind and the size of a symptom."""
     symptom = reading.symptom
     mechanisms = {each for cause in reading.causes for each in cause.traits.mechanisms}
@@ -78,37 +80,43 @@ def find_injections(traffic: Traffic, reading: Reading, members: Set[str], perio
 
     found = select_injections(fitting, members, *traffic.to_ns(period), mechanisms)
     if not found and reading.causes[0] is Cause.NO_LEADER:  # TCP may deliver a higher term long after the heal
-        since_s = traffic.find_oldest_campaign_s(Period(period.start_s - STALL_S / 2, period.start_s + STALL_S / 2))
+        since_s = traffic.find_oldest_campaign_s(Interval(period.start_s - STALL_S / 2, period.start_s + STALL_S / 2))
         if since_s is not None:
-            stall = Period(since_s, period.start_s)
+            stall = Interval(since_s, period.start_s)
             return select_injections(fitting, traffic.members, *traffic.to_ns(stall), (Mechanism.LOSS,))
     if not found and reading.causes[0] is Cause.ELECTIONS:  # a member campaigns in vain if the others are silent
-        onset = Period(period.start_s, period.start_s)
+        onset = Interval(period.start_s, period.start_s)
         return select_injections(
             fitting, traffic.members, *traffic.to_ns(onset), (Mechanism.KILL, Mechanism.PAUSE, Mechanism.LOSS)
         )
     return found
 
 
-def find_origin(traffic: Traffic, reading: Reading) -> Origin:
+def find_origin(traffic: PeerTraffic, reading: SymptomCauses) -> TroubleOrigin:
     """Return who may be behind a symptom that nothing injected."""
     run = traffic.run
     cause = reading.causes[0]
     if run.is_own_cluster and (cause.traits.is_slowness or cause is Cause.PAUSED):
-        return Origin.MACHINE
+        return TroubleOrigin.MACHINE
     if cause not in _OF_A_SLOW_MONITOR:
-        return Origin.CLUSTER
+        return TroubleOrigin.CLUSTER
 
     symptom = reading.symptom
     if symptom.loss == 1 and 0 < run.monitor_delay_s < symptom.period.length_s / 2:
-        return Origin.CLUSTER  # a disturbed monitor is late or loses some packets, but it does not lose all
+        return TroubleOrigin.CLUSTER  # a disturbed monitor is late or loses some packets, but it does not lose all
     was_prompt = 0 < run.monitor_delay_s < find_least_delay_s(symptom)
-    return Origin.MONITOR if run.disturbances or (run.is_own_cluster and not was_prompt) else Origin.CLUSTER
+    return (
+        TroubleOrigin.MONITOR if run.disturbances or (run.is_own_cluster and not was_prompt) else TroubleOrigin.CLUSTER
+    )
 
 
 def select_injections(
-    injections: Sequence[Fault], members: Collection[str], start_ns: int, end_ns: int, mechanisms: Collection[str] = ()
-) -> list[Fault]:
+    injections: Sequence[ActedFault],
+    members: Collection[str],
+    start_ns: int,
+    end_ns: int,
+    mechanisms: Collection[str] = (),
+) -> list[ActedFault]:
     """Return what raftmon did to any of these members during a period, what began with the period first.
 
     With ``mechanisms``, return only what can have acted in one of these ways.
@@ -122,7 +130,7 @@ def select_injections(
     return sorted(matching, key=lambda each: (each.start_ns > start_ns + _ONSET_NS, abs(each.start_ns - start_ns)))
 
 
-def _coincides(injection: Fault, start_ns: int, end_ns: int) -> bool:
+def _coincides(injection: ActedFault, start_ns: int, end_ns: int) -> bool:
     """Whether an injection acted during a period, or just before it. TCP backs off for as long as a fault lasted."""
     stop_ns = injection.stop_ns or end_ns
     return injection.start_ns < end_ns and start_ns <= stop_ns + min(stop_ns - injection.start_ns, _AFTERMATH_NS)

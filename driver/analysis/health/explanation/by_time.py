@@ -6,14 +6,14 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Generic, Protocol, TypeVar
 
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.columns.series import Interval
 
 _BUCKET_S = 30.0
 
 
 class _Timed(Protocol):
     @property
-    def period(self) -> Period: ...
+    def period(self) -> Interval: ...
 
 
 _Record = TypeVar("_Record", bound=_Timed)
@@ -32,11 +32,11 @@ class ByTime(Generic[_Record]):
         for bucket in _list_buckets(record.period):
             self._buckets[bucket].append(record)
 
-    def find(self, period: Period) -> list[_Record]:
+    def find(self, period: Interval) -> list[_Record]:
         """Return the records that touch a period."""
         near = dict.fromkeys(each for bucket in _list_buckets(period) for each in self._buckets.get(bucket, ()))
         return [each for each in near if each.period.overlap_s(period) >= 0]
 
 
-def _list_buckets(period: Period) -> range:
+def _list_buckets(period: Interval) -> range:
     return range(int(period.start_s // _BUCKET_S), int(period.end_s // _BUCKET_S) + 1)

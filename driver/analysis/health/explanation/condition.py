@@ -10,21 +10,21 @@ from typing import NamedTuple
 import numpy as np
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.columns.series import Period, to_delays
+from raftmon.driver.analysis.health.columns.series import Interval, to_delays
 from raftmon.driver.analysis.health.explanation.incidents import find_incidents
-from raftmon.driver.analysis.health.explanation.trouble import Course, Trouble
+from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse
 from raftmon.driver.analysis.health.explanation.troubles import explain_symptoms
-from raftmon.driver.analysis.health.record import Condition
+from raftmon.driver.analysis.health.record import ClusterHealth
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, PROMPT_S, RELAPSE_S, RETRY_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.incidents.record import Incident, PhaseKind
 from raftmon.setup.util.numeric_order import sort_numerically
 
 
-class Doubt(Enum):
+class HealthDoubt(Enum):
     """Why a recording without a trouble does not show health."""
 
     ONE_DIRECTION = auto()
@@ -38,7 +38,7 @@ class Doubt(Enum):
 class LostQuorum(NamedTuple):
     """A period without a leader. ``left`` members are not known to be silent, and ``troubles`` silence the others."""
 
-    period: Period
+    period: Interval
     left: int | None  # None if only an incident shows the loss
     troubles: list[Trouble]
 
@@ -47,25 +47,25 @@ class LostQuorum(NamedTuple):
 class Assessment:
     """All that is known of one cluster."""
 
-    traffic: Traffic
+    traffic: PeerTraffic
     members: list[str]
     troubles: list[Trouble]
     notes: list[Symptom]
     lost_quorum: LostQuorum | None
     incidents: list[Incident]
-    doubt: Doubt | None
+    doubt: HealthDoubt | None
 
     @property
-    def condition(self) -> Condition:
+    def condition(self) -> ClusterHealth:
         """The worst during the recording."""
         if self.lost_quorum:
-            return Condition.NO_QUORUM
+            return ClusterHealth.NO_QUORUM
         if self.troubles or self.incidents:
-            return Condition.DEGRADED
-        return Condition.UNKNOWN if self.doubt else Condition.HEALTHY
+            return ClusterHealth.DEGRADED
+        return ClusterHealth.UNKNOWN if self.doubt else ClusterHealth.HEALTHY
 
 
-def assess(traffic: Traffic, symptoms: list[Symptom]) -> Assessment:
+def assess(traffic: PeerTraffic, symptoms: list[Symptom]) -> Assessment:
     """Explain a cluster's symptoms, and decide its condition."""
     troubles = explain_symptoms(traffic, symptoms)
     former = {each.former_name for each in symptoms}
@@ -80,7 +80,7 @@ def assess(traffic: Traffic, symptoms: list[Symptom]) -> Assessment:
         incidents = find_incidents(traffic, troubles, has_lost_quorum=lost_quorum is not None)
     split = (each for each in incidents if each.measure_ms(PhaseKind.NO_QUORUM) >= 1000 * traffic.stall_s)
     if lost_quorum is None and troubles and (incident := next(split, None)):
-        period = Period(incident.start_s, incident.end_s)
+        period = Interval(incident.start_s, incident.end_s)
         lost_quorum = LostQuorum(period, None, [each for each in troubles if each.period.overlap_s(period) > 0])
     return Assessment(
         traffic=traffic,
@@ -93,7 +93,7 @@ def assess(traffic: Traffic, symptoms: list[Symptom]) -> Assessment:
     )
 
 
-def _select_notes(traffic: Traffic, symptoms: list[Symptom], troubles: list[Trouble]) -> Iterator[Symptom]:
+def _select_notes(traffic: PeerTraffic, symptoms: list[Symptom], troubles: list[Trouble]) -> Iterator[Symptom]:
     """Yield the symptoms without a cause. Of the waits, only those remain that are part of no trouble."""
     for note in (each for each in symptoms if not each.sign.causes):
         if note.waits is None:
@@ -108,7 +108,9 @@ def _select_notes(traffic: Traffic, symptoms: list[Symptom], troubles: list[Trou
             yield replace(note, evidence=stray.cite(), delay_s=float(stray.delay_s.max()), waits=stray)
 
 
-def _find_lost_quorum(traffic: Traffic, leaderless: Symptom, troubles: list[Trouble], size: int) -> LostQuorum | None:
+def _find_lost_quorum(
+    traffic: PeerTraffic, leaderless: Symptom, troubles: list[Trouble], size: int
+) -> LostQuorum | None:
     """Return a period without a leader as a lost quorum. None if it was a failover, or one member's trouble."""
     gap = leaderless.period
     during = [each for each in troubles if each.period.overlap_s(gap) >= min(gap.length_s / 2, KEEPALIVE_S)]
@@ -127,22 +129,22 @@ def _find_lost_quorum(traffic: Traffic, leaderless: Symptom, troubles: list[Trou
     return LostQuorum(gap, max(left, 0), during) if is_lost else None
 
 
-def _find_doubt(traffic: Traffic) -> Doubt | None:
+def _find_doubt(traffic: PeerTraffic) -> HealthDoubt | None:
     is_capture = Sight.TCPDUMP in traffic.sight
     if Sight.BOTH_DIRECTIONS not in traffic.sight:
-        return Doubt.ONE_DIRECTION
+        return HealthDoubt.ONE_DIRECTION
     if Sight.PAIRED not in traffic.sight:
-        return Doubt.UNPAIRED
+        return HealthDoubt.UNPAIRED
     if not any(each.replies.during(traffic.ending) for each in traffic.rhythms) or not traffic.last_leader:
-        return Doubt.NO_LEADER
+        return HealthDoubt.NO_LEADER
     if is_capture and traffic.period.length_s < 2 * STALL_S:
-        return Doubt.SHORT
+        return HealthDoubt.SHORT
     if is_capture and traffic.is_etcd and len(traffic.members) == 2 and len(traffic.named) < 2:
-        return Doubt.TWO_MEMBERS
-    return None if traffic.links else Doubt.NO_PACKETS
+        return HealthDoubt.TWO_MEMBERS
+    return None if traffic.links else HealthDoubt.NO_PACKETS
 
 
-def _has_recovered(traffic: Traffic, trouble: Trouble) -> bool:
+def _has_recovered(traffic: PeerTraffic, trouble: Trouble) -> bool:
     """Whether the members did after a trouble what it had kept them from, however late in the recording."""
     start_s, end_s = trouble.period
     if trouble.episodes > 1:
@@ -159,27 +161,27 @@ def _has_recovered(traffic: Traffic, trouble: Trouble) -> bool:
     )
 
 
-def find_course(traffic: Traffic, trouble: Trouble) -> Course:
+def find_course(traffic: PeerTraffic, trouble: Trouble) -> TroubleCourse:
     """Return whether a trouble lasts until the recording ends, or is over."""
     quiet_s = traffic.period.end_s - trouble.period.end_s
     if trouble.is_logged or trouble.cause is Cause.NO_LEADER:
-        return Course.OVER if quiet_s > 0 else Course.ONGOING
+        return TroubleCourse.OVER if quiet_s > 0 else TroubleCourse.ONGOING
 
     is_healed = bool(trouble.injections) and all(each.stop_ns for each in trouble.injections)
     is_exact = trouble.cause.traits.ends_with_recovery
     if quiet_s <= (PROMPT_S if is_exact else min(2 * STALL_S, trouble.period.length_s / 4)):
         if not _has_recovered(traffic, trouble):
-            return Course.ONGOING
+            return TroubleCourse.ONGOING
         is_exact = True
     elif trouble.episodes > 1 or not _takes_part(traffic, trouble):
-        return Course.UNCERTAIN
+        return TroubleCourse.UNCERTAIN
     is_final = is_exact and not trouble.symptom.waits  # stalls come back
-    return Course.OVER if is_final or is_healed or quiet_s > RELAPSE_S else Course.UNCERTAIN
+    return TroubleCourse.OVER if is_final or is_healed or quiet_s > RELAPSE_S else TroubleCourse.UNCERTAIN
 
 
-def _takes_part(traffic: Traffic, trouble: Trouble) -> bool:
+def _takes_part(traffic: PeerTraffic, trouble: Trouble) -> bool:
     """Whether a member answers a leader at the end. If the recording cannot show that, the member must keep running."""
-    afterwards = Period(trouble.period.end_s, traffic.period.end_s)
+    afterwards = Interval(trouble.period.end_s, traffic.period.end_s)
     ending = afterwards.clip(traffic.ending)
     if traffic.rhythms and traffic.shows_link(trouble.member, traffic.last_leader or trouble.member):
         since_s = ending.start_s if traffic.is_etcd else afterwards.start_s

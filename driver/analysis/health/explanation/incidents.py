@@ -8,12 +8,12 @@ from dataclasses import replace
 
 from raftmon.driver.analysis.account.reading import read_packets, read_raft
 from raftmon.driver.analysis.account.record import Account, Tenure
-from raftmon.driver.analysis.faults import Cut, Fault
+from raftmon.driver.analysis.faults import ActedFault, CutPeriod
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.columns.series import Period, merge_series
+from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.visibility.timing import RETRY_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.incidents.record import Incident, order_incidents
 from raftmon.driver.histories.operation import NEVER
@@ -22,7 +22,7 @@ from raftmon.setup.util.mechanisms import Mechanism
 from raftmon.setup.util.numeric_order import sort_numerically
 
 
-def find_incidents(traffic: Traffic, troubles: list[Trouble], *, has_lost_quorum: bool) -> list[Incident]:
+def find_incidents(traffic: PeerTraffic, troubles: list[Trouble], *, has_lost_quorum: bool) -> list[Incident]:
     """Return the times in which the cluster had no leader, or a member in trouble followed none."""
     if not troubles:
         return []
@@ -49,9 +49,9 @@ def find_incidents(traffic: Traffic, troubles: list[Trouble], *, has_lost_quorum
 
 
 def _list_outages(
-    traffic: Traffic, troubles: list[Trouble], tenures: Sequence[Tenure], *, sees_all: bool
+    traffic: PeerTraffic, troubles: list[Trouble], tenures: Sequence[Tenure], *, sees_all: bool
 ) -> Iterator[Outage]:
-    def make_outage(member: str | None, gap: Period) -> Outage:
+    def make_outage(member: str | None, gap: Interval) -> Outage:
         is_open = gap.end_s >= traffic.period.end_s
         return Outage(member, round(gap.start_s, 3), round(gap.end_s, 3), is_open, of_clients=False)
 
@@ -61,7 +61,7 @@ def _list_outages(
         gaps += [traffic.to_period(old.stop_ns, new.start_ns) for old, new in itertools.pairwise(tenures)]
     here = None if sees_all else traffic.capture_point
     gaps += _list_silences(traffic, troubles, here, least_s) if here else []
-    vacancies: list[Period] = []
+    vacancies: list[Interval] = []
     for gap in sorted(each.clip(traffic.period) for each in gaps):
         if gap.length_s >= traffic.stall_s and not traffic.is_in_gap(gap):
             vacancies.append(vacancies.pop().join(gap) if vacancies and gap.start_s <= vacancies[-1].end_s else gap)
@@ -73,7 +73,7 @@ def _list_outages(
                 yield make_outage(member, gap)
 
 
-def _list_silences(traffic: Traffic, troubles: list[Trouble], member: str, least_s: float) -> Iterator[Period]:
+def _list_silences(traffic: PeerTraffic, troubles: list[Trouble], member: str, least_s: float) -> Iterator[Interval]:
     """Yield the visible times around a member's troubles in which it neither answered a leader nor was one."""
     own = [each for each in troubles if member in each.members and each.cause.traits.is_root]
     replies = merge_series(each.replies for each in traffic.rhythms if member in (each.leader, each.follower))
@@ -83,23 +83,23 @@ def _list_silences(traffic: Traffic, troubles: list[Trouble], member: str, least
             yield gap
 
 
-def _infer_tenures(traffic: Traffic) -> Iterator[Tenure]:
+def _infer_tenures(traffic: PeerTraffic) -> Iterator[Tenure]:
     """Yield the tenures that the rhythm of the packets shows."""
     runs = [(run.period, each.leader) for each in traffic.rhythms for run in each.replies.split(traffic.stall_s)]
     groups = [list(same) for _, same in itertools.groupby(sorted(runs), key=lambda run: run[1])]
     for group in groups:
         first, leader = group[0]
-        start_ns, stop_ns = traffic.to_ns(Period(first.start_s, max(period.end_s for period, _ in group)))
+        start_ns, stop_ns = traffic.to_ns(Interval(first.start_s, max(period.end_s for period, _ in group)))
         yield Tenure(leader, 0, start_ns, NEVER if group is groups[-1] else stop_ns, traffic.members)
 
 
-def _to_fault(traffic: Traffic, trouble: Trouble) -> Fault:
+def _to_fault(traffic: PeerTraffic, trouble: Trouble) -> ActedFault:
     """Return a trouble as something that acted. Its signs recur only now and then, so it may span a longer time."""
     start_s, end_s = trouble.period
     for silence in _list_silences(traffic, [trouble], trouble.member, traffic.stall_s):
         if 0 < start_s - silence.start_s <= RETRY_S:
             start_s = silence.start_s
-    start_ns, stop_ns = traffic.to_ns(Period(start_s, end_s))
+    start_ns, stop_ns = traffic.to_ns(Interval(start_s, end_s))
     if (
         traffic.period.end_s - end_s <= RETRY_S
         and traffic.find_next_reply_s(trouble.member, end_s) > traffic.period.end_s
@@ -110,6 +110,6 @@ def _to_fault(traffic: Traffic, trouble: Trouble) -> Fault:
     ends = [{member} for member in trouble.members]
     if trouble.peers and trouble.cause is not Cause.DEAD and not traffic.capture_point:
         ends = [{member, peer} for member in trouble.members for peer in trouble.peers]
-    cuts = tuple(Cut(start_ns, stop_ns, frozenset(each)) for each in ends if trouble.cause.traits.silences)
+    cuts = tuple(CutPeriod(start_ns, stop_ns, frozenset(each)) for each in ends if trouble.cause.traits.silences)
     mechanisms = frozenset([Mechanism.KILL] if trouble.cause is Cause.DEAD else [])
-    return Fault(name, start_ns, stop_ns, name, nodes=frozenset(trouble.members), mechanisms=mechanisms, cuts=cuts)
+    return ActedFault(name, start_ns, stop_ns, name, nodes=frozenset(trouble.members), mechanisms=mechanisms, cuts=cuts)

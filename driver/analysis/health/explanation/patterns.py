@@ -6,14 +6,14 @@ import functools
 from dataclasses import replace
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _CRASH_LOOP = 3  # an operator may restart a member twice
 
 
-def join_patterns(traffic: Traffic, troubles: list[Trouble]) -> list[Trouble]:
+def join_patterns(traffic: PeerTraffic, troubles: list[Trouble]) -> list[Trouble]:
     """Return the troubles, with one for each pattern."""
     troubles = _join_slow_members(traffic, troubles, (Cause.SLOW_DISK, Cause.SLOW_LEADER_DISK))
     troubles = _join_slow_members(traffic, troubles, (Cause.SLOW_PROCESS,))
@@ -31,7 +31,7 @@ def _join_restarts(troubles: list[Trouble], member: str) -> list[Trouble]:
     return _substitute(troubles, deaths, replace(main, episodes=len(deaths)))
 
 
-def _join_slow_members(traffic: Traffic, troubles: list[Trouble], causes: tuple[Cause, ...]) -> list[Trouble]:
+def _join_slow_members(traffic: PeerTraffic, troubles: list[Trouble], causes: tuple[Cause, ...]) -> list[Trouble]:
     """Join the slow disks, or the slow processes, of all members into one trouble with the first of the causes."""
     slow = [each for each in troubles if each.cause.traits.is_slowness and len(each.members) == 1]
     slow = [each for each in slow if not {each.cause, *each.symptom.causes}.isdisjoint(causes)]
@@ -49,6 +49,6 @@ def _join_slow_members(traffic: Traffic, troubles: list[Trouble], causes: tuple[
 
 
 def _substitute(troubles: list[Trouble], parts: list[Trouble], joined: Trouble) -> list[Trouble]:
-    period = functools.reduce(Period.join, (each.period for each in parts))
+    period = functools.reduce(Interval.join, (each.period for each in parts))
     replaced = set(parts)
     return [replace(joined, period=period), *(each for each in troubles if each not in replaced)]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from enum import IntEnum, auto
 
-from raftmon.driver.analysis.health.causes import Cause, Role
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.causes import Cause, CauseRole
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.by_time import ByTime
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, PROMPT_S
@@ -20,11 +20,11 @@ class _Tier(IntEnum):
 
 
 _TIERS = {
-    Role.STATED: _Tier.STATED,
-    Role.OPERATION: _Tier.STATED,
-    Role.ROOT: _Tier.CAUSE,
-    Role.EFFECT: _Tier.EFFECT,
-    Role.UNKNOWN: _Tier.UNKNOWN,
+    CauseRole.STATED: _Tier.STATED,
+    CauseRole.OPERATION: _Tier.STATED,
+    CauseRole.ROOT: _Tier.CAUSE,
+    CauseRole.EFFECT: _Tier.EFFECT,
+    CauseRole.UNKNOWN: _Tier.UNKNOWN,
 }
 
 
@@ -59,7 +59,7 @@ def _find_tier(trouble: Trouble, roots: ByTime[Trouble]) -> _Tier:
     ):
         return _Tier.EFFECT  # it needs the snapshot because of its earlier trouble
     if trouble.cause is Cause.ELECTIONS and not underlying:
-        at_start = roots.find(Period(period.start_s, period.start_s))
+        at_start = roots.find(Interval(period.start_s, period.start_s))
         if all(root.member != trouble.member for root in at_start):
             return _Tier.CAUSE
     return _TIERS[trouble.cause.traits.role]

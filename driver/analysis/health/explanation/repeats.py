@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 
-from raftmon.driver.analysis.health.causes import Cause, Role
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.causes import Cause, CauseRole
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.condition import Assessment, find_course
-from raftmon.driver.analysis.health.explanation.trouble import Course, Trouble
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.incidents.record import Incident, PhaseKind
 from raftmon.setup.util.events import NodeDied
 
@@ -22,7 +22,7 @@ def find_repeats(assessment: Assessment) -> dict[Trouble, Incident | None]:
     traffic = assessment.traffic
     repeats = {}
     for trouble in assessment.troubles:
-        is_defect = trouble.cause in _DEFECTS or trouble.cause.traits.role is Role.OPERATION
+        is_defect = trouble.cause in _DEFECTS or trouble.cause.traits.role is CauseRole.OPERATION
         if not trouble.injections or is_defect or find_crash(traffic, trouble):
             continue
         incidents = _select_incidents(trouble, assessment.incidents)
@@ -32,14 +32,14 @@ def find_repeats(assessment: Assessment) -> dict[Trouble, Incident | None]:
     return repeats
 
 
-def find_extent(traffic: Traffic, trouble: Trouble) -> Period:
+def find_extent(traffic: PeerTraffic, trouble: Trouble) -> Interval:
     """Return a trouble's period. That of an ongoing one ends with the recording, and not with its last sign."""
-    if find_course(traffic, trouble) is Course.ONGOING:
-        return Period(trouble.period.start_s, traffic.period.end_s)
+    if find_course(traffic, trouble) is TroubleCourse.ONGOING:
+        return Interval(trouble.period.start_s, traffic.period.end_s)
     return trouble.period
 
 
-def find_crash(traffic: Traffic, trouble: Trouble) -> NodeDied | None:
+def find_crash(traffic: PeerTraffic, trouble: Trouble) -> NodeDied | None:
     """Return the crash that began a member's downtime. A fault may have provoked it, but did not intend it."""
     if trouble.cause is not Cause.DEAD:
         return None
@@ -67,20 +67,22 @@ def _select_incidents(trouble: Trouble, incidents: Sequence[Incident]) -> list[I
     return sorted(own, key=lambda each: (each.node is None, -each.measure_shared_ms(*trouble.period)))
 
 
-def _list_told_periods(traffic: Traffic, trouble: Trouble, incidents: Sequence[Incident]) -> Iterator[Period]:
+def _list_told_periods(traffic: PeerTraffic, trouble: Trouble, incidents: Sequence[Incident]) -> Iterator[Interval]:
     """Yield the times of which the reader knows already that the member was in this trouble."""
     in_force = [traffic.to_period(each.periods[0].start_ns, each.periods[-1].stop_ns) for each in trouble.injections]
     if _is_intended(trouble):
-        yield Period(-math.inf, min(in_force).start_s)  # a trouble is dated from the last sign of health
+        yield Interval(-math.inf, min(in_force).start_s)  # a trouble is dated from the last sign of health
         yield from in_force
     for incident in incidents:
-        yield from (Period(each.start_s, each.end_s) for each in incident.phases if each.kind != PhaseKind.UNEXPLAINED)
+        yield from (
+            Interval(each.start_s, each.end_s) for each in incident.phases if each.kind != PhaseKind.UNEXPLAINED
+        )
         if incident.at_least:  # it has no end, so only a member that never recovers from a healed fault is news
-            is_over = find_course(traffic, trouble) is not Course.ONGOING
-            yield Period(incident.end_s, math.inf if is_over else max(each.end_s for each in in_force))
+            is_over = find_course(traffic, trouble) is not TroubleCourse.ONGOING
+            yield Interval(incident.end_s, math.inf if is_over else max(each.end_s for each in in_force))
 
 
-def _measure_rest_s(period: Period, covers: Sequence[Period]) -> float:
+def _measure_rest_s(period: Interval, covers: Sequence[Interval]) -> float:
     """Return the longest part of a period that none of some sorted periods covers."""
     longest_s = 0.0
     covered_s = period.start_s

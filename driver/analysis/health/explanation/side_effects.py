@@ -4,25 +4,25 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from raftmon.driver.analysis.health.causes import Cause, Role
-from raftmon.driver.analysis.health.columns.series import Period, to_delays
+from raftmon.driver.analysis.health.causes import Cause, CauseRole
+from raftmon.driver.analysis.health.columns.series import Interval, to_delays
 from raftmon.driver.analysis.health.explanation.by_time import ByTime
 from raftmon.driver.analysis.health.explanation.sizes import find_least_delay_s, is_due_to_held_messages
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S, START_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _OF_LATE_TCP = (Cause.SLOW_LINK, Cause.PACKET_LOSS)  # what remains if nothing else explains it
 _SILENCING_LOSS = 0.15  # a link that loses a smaller share does not fall silent for seconds
 
 
-def drop_side_effects(traffic: Traffic, troubles: list[Trouble]) -> list[Trouble]:
+def drop_side_effects(traffic: PeerTraffic, troubles: list[Trouble]) -> list[Trouble]:
     """Return the troubles that no other explains."""
     kept = []
     causes = ByTime(each for each in troubles if each.is_logged)
     for trouble in sorted(troubles, key=lambda each: (each.cause.traits.rank, -each.period.length_s)):
-        stays = trouble.cause.traits.role in (Role.OPERATION, Role.EFFECT) or trouble.cause is Cause.INJECTED
+        stays = trouble.cause.traits.role in (CauseRole.OPERATION, CauseRole.EFFECT) or trouble.cause is Cause.INJECTED
         if stays or not _is_explained(traffic, trouble, causes):
             is_on_link = trouble.symptom.sign is Sign.LATE_DELIVERIES and not traffic.is_from_monitor
             kept.append(replace(trouble, causes=_OF_LATE_TCP) if is_on_link else trouble)
@@ -30,7 +30,7 @@ def drop_side_effects(traffic: Traffic, troubles: list[Trouble]) -> list[Trouble
     return kept
 
 
-def _is_explained(traffic: Traffic, effect: Trouble, causes: ByTime[Trouble]) -> bool:
+def _is_explained(traffic: PeerTraffic, effect: Trouble, causes: ByTime[Trouble]) -> bool:
     """Whether other troubles of the member, or of its link, cover most of its waits or its period."""
     near = [each for each in causes.find(effect.period.widen(RETRY_S)) if _concerns(each, effect)]
     if any(each.cause is Cause.REMOVED_MEMBER for each in near):
@@ -68,7 +68,7 @@ def _has_kind(cause: Trouble, effect: Trouble) -> bool:
     return cause.cause.traits.rank <= effect.cause.traits.rank
 
 
-def _has_size(traffic: Traffic, cause: Trouble, effect: Trouble) -> bool:
+def _has_size(traffic: PeerTraffic, cause: Trouble, effect: Trouble) -> bool:
     """Whether a trouble is large enough to produce the other."""
     if cause.cause is Cause.INJECTED:
         return is_due_to_held_messages(traffic, effect.symptom)
@@ -79,15 +79,15 @@ def _has_size(traffic: Traffic, cause: Trouble, effect: Trouble) -> bool:
     return True
 
 
-def _find_reach(cause: Trouble, effect: Trouble) -> Period:
+def _find_reach(cause: Trouble, effect: Trouble) -> Interval:
     """Return the period in which a trouble has side effects. TCP and Raft take a while to recover."""
     period = cause.period
     if cause.cause is Cause.DEAD and period.overlap_s(effect.period) > -STALL_S:
         if effect.cause.traits.is_slowness:  # Raft stops before the port closes, and resumes well after it has opened
             return period.widen(RETRY_S)
         if cause.is_logged and set(effect.injections) <= set(cause.injections):  # its new process has yet to listen
-            return Period(period.start_s - STALL_S, period.end_s + START_S)
+            return Interval(period.start_s - STALL_S, period.end_s + START_S)
     if effect.cause is Cause.BEHIND and cause.cause.traits.silences and period.overlap_s(effect.period) > 0:
-        return Period(period.start_s - KEEPALIVE_S, period.end_s + max(period.length_s, RETRY_S))  # TCP backs off
+        return Interval(period.start_s - KEEPALIVE_S, period.end_s + max(period.length_s, RETRY_S))  # TCP backs off
     longest_s = STALL_S if effect.cause is Cause.SLOW_LINK else KEEPALIVE_S
     return period.widen(min(longest_s, period.length_s / 2))

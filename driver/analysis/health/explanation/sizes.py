@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import Delays, Period
+from raftmon.driver.analysis.health.columns.series import Delays, Interval
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.holds import measure_packet_holds
 from raftmon.driver.analysis.health.visibility.timing import RECURRENCE_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.monitor.raft.treatment import RuleEffect
 
 _SLACK = 4  # an interference acts in two directions, and a measurement may be twice too large
@@ -27,14 +27,14 @@ def find_least_delay_s(symptom: Symptom) -> float:
     return _SILENCING_S
 
 
-def find_held_packets(traffic: Traffic, symptom: Symptom) -> Symptom | None:
+def find_held_packets(traffic: PeerTraffic, symptom: Symptom) -> Symptom | None:
     """Return what the monitor did on a symptom's link, or on its member's links, if that is enough to produce it."""
-    period = Period(symptom.period.start_s - STALL_S / 2, symptom.period.end_s)
+    period = Interval(symptom.period.start_s - STALL_S / 2, symptom.period.end_s)
     ends = set(symptom.link or [symptom.member])
     held = {}
     for link, sent in traffic.links.items():
         if ends <= set(link):
-            late = sent.during(Period(period.start_s - RECURRENCE_S, period.end_s))
+            late = sent.during(Interval(period.start_s - RECURRENCE_S, period.end_s))
             late = _select_harmful(late, symptom)
             if late := late[measure_packet_holds(late).ends.time_s > period.start_s]:
                 held[link] = late
@@ -51,7 +51,7 @@ def find_held_packets(traffic: Traffic, symptom: Symptom) -> Symptom | None:
 
     link = max(holds, key=lambda each: holds[each].measure_cover_s(period))
     action = RuleEffect.DROP if np.isinf(held[link].held_s).mean() > 1 / 2 else RuleEffect.DELAY
-    span = Period(held[link].period.start_s, min(float(holds[link].ends.time_s.max()), period.end_s))
+    span = Interval(held[link].period.start_s, min(float(holds[link].ends.time_s.max()), period.end_s))
     return Symptom(Sign.HELD_PACKETS, span, held[link].cite(), member=symptom.member, link=link, action=action)
 
 
@@ -64,13 +64,13 @@ def _select_harmful(sent: Segments, symptom: Symptom) -> Segments:
     return sent[is_harmful]
 
 
-def is_due_to_held_messages(traffic: Traffic, symptom: Symptom) -> bool:
+def is_due_to_held_messages(traffic: PeerTraffic, symptom: Symptom) -> bool:
     """Whether rules held back enough messages of a symptom's members, and for long enough."""
     parts = [each.holds for each in traffic.held_messages if not symptom.ends.isdisjoint(each.link)]
     if not parts:
         return False
     period = symptom.period.widen(STALL_S)
-    holds = Delays.merge(parts).during(Period(-np.inf, period.end_s))
+    holds = Delays.merge(parts).during(Interval(-np.inf, period.end_s))
     holds = holds[(holds.delay_s >= find_least_delay_s(symptom)) & (holds.ends.time_s > period.start_s)]
     return bool(holds) and _fill_waits(holds, symptom)
 
@@ -87,5 +87,5 @@ def _fill_waits(holds: Delays, symptom: Symptom) -> bool:
         return True
     if symptom.delay_s:
         return _outnumber(len(holds), symptom)
-    onset = Period(period.start_s, period.start_s).widen(STALL_S / 2)
+    onset = Interval(period.start_s, period.start_s).widen(STALL_S / 2)
     return holds.measure_cover_s(onset) > onset.length_s / 3

@@ -5,15 +5,15 @@ from __future__ import annotations
 import functools
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.sizes import find_least_delay_s
-from raftmon.driver.analysis.health.explanation.trouble import Origin, Trouble
+from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleOrigin
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.visibility.timing import STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 
-def blame_slow_monitor(traffic: Traffic, troubles: list[Trouble]) -> list[Trouble]:
+def blame_slow_monitor(traffic: PeerTraffic, troubles: list[Trouble]) -> list[Trouble]:
     """Return the troubles without those that the wait in the monitor's queue explains, and one for that wait."""
     overload = traffic.run.overload
     if overload is None:
@@ -26,14 +26,14 @@ def blame_slow_monitor(traffic: Traffic, troubles: list[Trouble]) -> list[Troubl
     of_monitor = Trouble(
         causes=(Cause.SLOW_MONITOR,),
         members=tuple(dict.fromkeys(member for each in explained for member in (*each.members, *each.peers))),
-        period=functools.reduce(Period.join, (each.period for each in explained)).clip(period),
+        period=functools.reduce(Interval.join, (each.period for each in explained)).clip(period),
         symptom=max(explained, key=lambda each: each.period.overlap_s(period)).symptom,
-        origin=Origin.MONITOR,
+        origin=TroubleOrigin.MONITOR,
     )
     return [of_monitor, *(each for each in troubles if each not in explained)]
 
 
-def _is_explained(traffic: Traffic, trouble: Trouble, overloaded: Period, longest_wait_s: float) -> bool:
+def _is_explained(traffic: PeerTraffic, trouble: Trouble, overloaded: Interval, longest_wait_s: float) -> bool:
     if trouble.injections or trouble.is_logged:
         return False
     if trouble.symptom.sign is Sign.LARGE_GAPS and traffic.run.is_own_cluster:
@@ -41,7 +41,7 @@ def _is_explained(traffic: Traffic, trouble: Trouble, overloaded: Period, longes
         return overloaded.start_s <= trouble.period.start_s <= overloaded.end_s
     if overloaded.overlap_s(trouble.period) < trouble.period.length_s / 2:
         return False
-    if trouble.origin is Origin.MONITOR and traffic.run.is_own_cluster:
+    if trouble.origin is TroubleOrigin.MONITOR and traffic.run.is_own_cluster:
         return True  # its links have no delay or loss of their own
-    is_lateness = trouble.origin is Origin.MONITOR or trouble.cause.traits.is_slowness
+    is_lateness = trouble.origin is TroubleOrigin.MONITOR or trouble.cause.traits.is_slowness
     return is_lateness and longest_wait_s >= find_least_delay_s(trouble.symptom)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from raftmon.driver.analysis.faults import Fault
+from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 
 
-class Origin(Enum):
+class TroubleOrigin(Enum):
     """Who may be behind a trouble."""
 
     CLUSTER = auto()  # nothing points to raftmon
@@ -20,7 +20,7 @@ class Origin(Enum):
     MACHINE = auto()  # the nodes of a run share its CPUs
 
 
-class Course(Enum):
+class TroubleCourse(Enum):
     """How a trouble stands when the recording ends."""
 
     ONGOING = auto()
@@ -34,11 +34,11 @@ class Trouble:
 
     causes: tuple[Cause, ...]  # that the recording leaves possible, the likeliest first
     members: tuple[str, ...]
-    period: Period
+    period: Interval
     symptom: Symptom
     peers: tuple[str, ...] = ()  # the other ends of all links with this trouble
-    injections: tuple[Fault, ...] = ()
-    origin: Origin = Origin.CLUSTER
+    injections: tuple[ActedFault, ...] = ()
+    origin: TroubleOrigin = TroubleOrigin.CLUSTER
     is_logged: bool = False  # ``period`` is exact
     ignored_leader: str = ""  # that got no reply from the member during ``period``
     episodes: int = 1

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.columns.series import Period, merge_series
+from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.explanation.attribution import (
-    Reading,
+    SymptomCauses,
     choose_causes,
     find_injections,
     find_origin,
@@ -19,25 +19,25 @@ from raftmon.driver.analysis.health.explanation.patterns import join_patterns
 from raftmon.driver.analysis.health.explanation.ranking import rank_troubles
 from raftmon.driver.analysis.health.explanation.side_effects import drop_side_effects
 from raftmon.driver.analysis.health.explanation.slow_monitor import blame_slow_monitor
-from raftmon.driver.analysis.health.explanation.trouble import Origin, Trouble
+from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleOrigin
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER
 from raftmon.driver.analysis.health.symptoms.debts import Debt
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.symptoms.waits import Holdup, Waits
 from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, RETRY_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.messages.arrivals import find_first_crossing_ns
 from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.numeric_order import sort_numerically
 
 
-def explain_symptoms(traffic: Traffic, symptoms: list[Symptom]) -> list[Trouble]:
+def explain_symptoms(traffic: PeerTraffic, symptoms: list[Symptom]) -> list[Trouble]:
     """Return one trouble for each cause, without its side effects, and the most important first."""
     readings = [choose_causes(traffic, each) for each in symptoms if each.sign.causes]
 
     everything = ByTime(readings)
-    alike: dict[tuple[str, Cause], list[Reading]] = defaultdict(list)
+    alike: dict[tuple[str, Cause], list[SymptomCauses]] = defaultdict(list)
     for reading in sorted(readings, key=lambda each: each.period):
         member = reading.symptom.member or _choose_end(traffic, reading, everything)
         alike[member, reading.causes[0]].append(reading)
@@ -53,7 +53,7 @@ def explain_symptoms(traffic: Traffic, symptoms: list[Symptom]) -> list[Trouble]
     return rank_troubles([_end_with_contact(traffic, each) for each in troubles])
 
 
-def _add_silence(traffic: Traffic, trouble: Trouble, waits: Waits | None) -> Trouble:
+def _add_silence(traffic: PeerTraffic, trouble: Trouble, waits: Waits | None) -> Trouble:
     """Add the leader that waited throughout a trouble. A cut lasts until that wait ends, since TCP backs off."""
     if waits is None:
         return trouble
@@ -64,13 +64,13 @@ def _add_silence(traffic: Traffic, trouble: Trouble, waits: Waits | None) -> Tro
 
     is_cut = trouble.cause is Cause.REFUSED or (trouble.symptom.loss == 1 and waits.holdup[0] == Holdup.NETWORK)
     if is_cut and not trouble.is_logged and waits.span.end_s <= end_s + max(trouble.period.length_s, RETRY_S):
-        trouble = replace(trouble, period=Period(start_s, max(end_s, waits.span.end_s)))
+        trouble = replace(trouble, period=Interval(start_s, max(end_s, waits.span.end_s)))
     if waits.span.start_s <= start_s + PROMPT_S and waits.span.end_s <= trouble.period.end_s + STALL_S:
         return replace(trouble, ignored_leader=traffic.members[waits.peer[0]])
     return trouble
 
 
-def _end_with_contact(traffic: Traffic, trouble: Trouble) -> Trouble:
+def _end_with_contact(traffic: PeerTraffic, trouble: Trouble) -> Trouble:
     """End a cut in the monitor with the first Raft message that crossed it. A probe that gets through is no contact."""
     links = [link for peer in trouble.peers for link in ((trouble.member, peer), (peer, trouble.member))]
     drops = merge_series(traffic.network.undelivered[link] for link in links if link in traffic.network.undelivered)
@@ -78,14 +78,14 @@ def _end_with_contact(traffic: Traffic, trouble: Trouble) -> Trouble:
     if trouble.cause is not Cause.UNREACHABLE or trouble.ignored_leader or not drops:
         return trouble
     longest_backoff_s = max(trouble.period.length_s, RETRY_S)
-    since_ns, until_ns = traffic.to_ns(Period(drops.period.end_s, trouble.period.end_s + longest_backoff_s))
+    since_ns, until_ns = traffic.to_ns(Interval(drops.period.end_s, trouble.period.end_s + longest_backoff_s))
     arrived_ns = find_first_crossing_ns(traffic.database, links, since_ns, until_ns)
     if arrived_ns is None:
         return trouble
-    return replace(trouble, period=Period(trouble.period.start_s, traffic.to_seconds(arrived_ns)))
+    return replace(trouble, period=Interval(trouble.period.start_s, traffic.to_seconds(arrived_ns)))
 
 
-def _choose_end(traffic: Traffic, reading: Reading, everything: ByTime[Reading]) -> str:
+def _choose_end(traffic: PeerTraffic, reading: SymptomCauses, everything: ByTime[SymptomCauses]) -> str:
     """Return the end of a link that was down, or has this trouble with more peers, or else is cut off by it."""
     assert reading.symptom.link is not None
     source, target = reading.symptom.link
@@ -94,7 +94,7 @@ def _choose_end(traffic: Traffic, reading: Reading, everything: ByTime[Reading])
     similar = {frozenset(each.symptom.link) for each in meanwhile if each.symptom.link and each.causes[0] is cause}
     deaths = [each for each in meanwhile if each.causes == (Cause.DEAD,)]
     dead = {each.symptom.member for each in deaths}
-    later_half = Period(period.end_s - max(period.length_s / 2, STALL_S), period.end_s)
+    later_half = Interval(period.end_s - max(period.length_s / 2, STALL_S), period.end_s)
 
     def weigh(member: str, other: str) -> tuple[int, ...]:
         return (
@@ -109,9 +109,11 @@ def _choose_end(traffic: Traffic, reading: Reading, everything: ByTime[Reading])
     return source if weigh(source, target) > weigh(target, source) else target
 
 
-def _split_into_episodes(traffic: Traffic, readings: list[Reading]) -> Iterator[tuple[Period, list[Reading]]]:
+def _split_into_episodes(
+    traffic: PeerTraffic, readings: list[SymptomCauses]
+) -> Iterator[tuple[Interval, list[SymptomCauses]]]:
     """Yield the readings that follow each other closely, with their period. A run's log has the exact periods."""
-    episodes: list[tuple[Period, list[Reading]]] = []
+    episodes: list[tuple[Interval, list[SymptomCauses]]] = []
     for reading in readings:
         if episodes and reading.period.start_s <= episodes[-1][0].end_s + STALL_S:
             period, parts = episodes.pop()
@@ -127,18 +129,18 @@ def _split_into_episodes(traffic: Traffic, readings: list[Reading]) -> Iterator[
         elif len(logged) > 1:  # the peers did not notice that it ran in between
             yield from ((each.period, [each]) for each in logged)
         elif logged[0].symptom.member in crashed:  # the peers notice a crash before the run does
-            yield Period(period.start_s, logged[0].period.end_s), parts
+            yield Interval(period.start_s, logged[0].period.end_s), parts
         else:
             yield logged[0].period, parts
 
 
-def _measure_clarity(reading: Reading) -> tuple[bool, float]:
+def _measure_clarity(reading: SymptomCauses) -> tuple[bool, float]:
     """Prefer a long symptom that cites packets. One that rules out the look-alikes counts double."""
     weight = 2 if len(reading.causes) == 1 else 1
     return reading.symptom.evidence is not None, weight * reading.period.length_s
 
 
-def _make_trouble(traffic: Traffic, member: str, period: Period, parts: list[Reading]) -> Trouble:
+def _make_trouble(traffic: PeerTraffic, member: str, period: Interval, parts: list[SymptomCauses]) -> Trouble:
     main = max(parts, key=_measure_clarity)
     symptom = main.symptom
     logged = next((each for each in parts if each.symptom.is_logged), None)
@@ -151,9 +153,9 @@ def _make_trouble(traffic: Traffic, member: str, period: Period, parts: list[Rea
         if injections and part.symptom.link and not logged:  # another fault may have hit another link
             injections += find_injections(traffic, part, {member}, part.period)
 
-    origin = Origin.INJECTION if injections else find_origin(traffic, certain)
+    origin = TroubleOrigin.INJECTION if injections else find_origin(traffic, certain)
     causes = certain.causes
-    if origin is Origin.MACHINE and Cause.SLOW_PROCESS not in causes:
+    if origin is TroubleOrigin.MACHINE and Cause.SLOW_PROCESS not in causes:
         causes = (*causes, Cause.SLOW_PROCESS)
     return Trouble(
         causes=causes,

@@ -7,17 +7,17 @@ from typing import NamedTuple
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.headers import Endpoint, HeaderReader, Headers
+from raftmon.driver.analysis.health.columns.headers import HeaderReader, Headers, TcpEndpoint
 from raftmon.driver.analysis.health.columns.series import Column
 from raftmon.driver.analysis.health.columns.tcp import find_first_times
 from raftmon.monitor.packets.view import ACK, FIN, RST, SYN
 
 
-class Connection(NamedTuple):
+class PeerConnection(NamedTuple):
     """A TCP connection. The flow of its server is ``client_flow ^ 1``."""
 
-    client: Endpoint
-    server: Endpoint
+    client: TcpEndpoint
+    server: TcpEndpoint
     client_flow: int
     start_s: float
     end_s: float  # of its last packet
@@ -26,7 +26,7 @@ class Connection(NamedTuple):
     is_port_check: bool  # the client opened it, and closed it without a byte, as ``nc -z`` does
 
 
-def list_connections(reader: HeaderReader, headers: Headers, flow: Column) -> list[Connection]:
+def list_connections(reader: HeaderReader, headers: Headers, flow: Column) -> list[PeerConnection]:
     """Return the connections. Without a handshake, the server is the end with more connections or the lower port."""
     first = np.unique(flow // 2, return_index=True)[1]
     sources = headers.source[first].tolist()
@@ -54,7 +54,7 @@ def list_connections(reader: HeaderReader, headers: Headers, flow: Column) -> li
         was_opened = client_flow in dialling and client_flow in acknowledging
         has_hung_up = bool(closed_s[client_flow] < closed_s[client_flow ^ 1])
         connections.append(
-            Connection(
+            PeerConnection(
                 client=endpoints[client],
                 server=endpoints[server],
                 client_flow=client_flow,

@@ -8,9 +8,9 @@ from typing import TypeVar
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.headers import Endpoint, HeaderReader
+from raftmon.driver.analysis.health.columns.headers import HeaderReader, TcpEndpoint
 from raftmon.driver.analysis.health.columns.payloads import Content
-from raftmon.driver.analysis.health.columns.series import Column, Period, Series
+from raftmon.driver.analysis.health.columns.series import Column, Interval, Series
 from raftmon.driver.analysis.health.columns.tcp import (
     Segments,
     drop_translated_copies,
@@ -26,22 +26,22 @@ _Rows = TypeVar("_Rows", bound=Series)
 
 
 @dataclass(frozen=True)
-class Network:
+class PeerNetwork:
     """The connections between members."""
 
     roster: Roster
     links: dict[Link, Segments] = field(default_factory=dict)  # each with its reverse
     undelivered: dict[Link, Series] = field(default_factory=dict)  # ICMP errors that say there is no route
-    listeners: dict[str, Endpoint] = field(default_factory=dict)  # where each member is dialled
+    listeners: dict[str, TcpEndpoint] = field(default_factory=dict)  # where each member is dialled
 
     @property
     def ports(self) -> list[int]:
         """The peer ports."""
         return sorted({endpoint.port for endpoint in self.listeners.values()})
 
-    def select(self, members: Set[str], period: Period) -> Network:
+    def select(self, members: Set[str], period: Interval) -> PeerNetwork:
         """Return the part of one cluster in a period, without copying segments."""
-        return Network(
+        return PeerNetwork(
             self.roster,
             {link: sent.during(period) for link, sent in self.links.items() if link[0] in members},
             {link: errors for link, errors in self.undelivered.items() if link[0] in members},
@@ -51,13 +51,13 @@ class Network:
 
 def read_network(
     packets: Iterable[CapturedPacket], reader: HeaderReader, names: KnownNames, ports: Collection[int]
-) -> Network:
+) -> PeerNetwork:
     """Return the connections between members. Without ``ports``, the members' ports are inferred."""
     headers = reader.read(packets)
     headers, flow = sort_into_flows(headers if names.decoded else drop_translated_copies(headers))
     roster, connections = identify_members(list_connections(reader, headers, flow), names, ports)
     if not connections:
-        return Network(roster)
+        return PeerNetwork(roster)
 
     numbers: dict[Link, int] = {}
     listeners = {}
@@ -79,7 +79,7 @@ def read_network(
     segments = trace_segments(headers, flow)
     del headers  # frees the columns that the segments do not share
     links = _sort_by_link(segments, link_of_flow[flow], numbers)
-    return Network(roster, links, undelivered, listeners)
+    return PeerNetwork(roster, links, undelivered, listeners)
 
 
 def _sort_by_link(series: _Rows, link_of_row: Column, numbers: Mapping[Link, int]) -> dict[Link, _Rows]:

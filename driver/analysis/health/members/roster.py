@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from raftmon.driver.analysis.health.members.connections import Connection
+from raftmon.driver.analysis.health.members.connections import PeerConnection
 from raftmon.driver.analysis.health.members.names import KnownNames, strip_port
 from raftmon.monitor.raft.directory import is_loopback
 
@@ -48,8 +48,8 @@ class Roster:
 
 
 def identify_members(
-    connections: list[Connection], names: KnownNames, ports: Collection[int]
-) -> tuple[Roster, list[Connection]]:
+    connections: list[PeerConnection], names: KnownNames, ports: Collection[int]
+) -> tuple[Roster, list[PeerConnection]]:
     """Return the roster, and the connections between members. Without ``ports``, the peer ports are inferred."""
     ports = ports or _infer_peer_ports(connections, names)
     to_peer_port = [each for each in connections if each.server.port in ports]
@@ -73,7 +73,7 @@ def identify_members(
     return roster, calls
 
 
-def _infer_peer_ports(connections: list[Connection], names: KnownNames) -> set[int]:
+def _infer_peer_ports(connections: list[PeerConnection], names: KnownNames) -> set[int]:
     """Return the ports with Raft messages and etcd's port, or else those on which two hosts dial each other."""
     servers = {connection.server for connection in connections}
     if known := {server.port for server in servers if str(server) in names.decoded or server.port == ETCD_PEER_PORT}:
@@ -86,11 +86,11 @@ def _infer_peer_ports(connections: list[Connection], names: KnownNames) -> set[i
     return {port for port, pairs in dialled.items() if any(pair[::-1] in pairs for pair in pairs)}
 
 
-def _is_local(call: Connection) -> bool:
+def _is_local(call: PeerConnection) -> bool:
     return call.client.host == call.server.host or is_loopback(call.client.host) or is_loopback(call.server.host)
 
 
-def _find_shared_hosts(calls: list[Connection]) -> set[str]:
+def _find_shared_hosts(calls: list[PeerConnection]) -> set[str]:
     """Return the hosts that dial themselves, if they have two peer ports or the whole cluster is on one machine."""
     dialling_itself = {each.server.host for each in calls if each.client.host == each.server.host}
     if all(map(_is_local, calls)):
@@ -99,7 +99,7 @@ def _find_shared_hosts(calls: list[Connection]) -> set[str]:
     return {host for host in dialling_itself if ports[host] > 1}
 
 
-def _select_calls_of_members(calls: list[Connection], names: KnownNames) -> list[Connection]:
+def _select_calls_of_members(calls: list[PeerConnection], names: KnownNames) -> list[PeerConnection]:
     """Return the calls from hosts that listen on a peer port themselves, have a name, or call as a member does."""
     by_caller = defaultdict(list)
     for each in calls:
@@ -117,7 +117,7 @@ def _select_calls_of_members(calls: list[Connection], names: KnownNames) -> list
     return [each for each in calls if each.client.host in members]
 
 
-def _calls_like_a_member(calls: list[Connection]) -> bool:
+def _calls_like_a_member(calls: list[PeerConnection]) -> bool:
     """Whether a host keeps a stream of etcd, or keeps asking for two at once. A health check does neither."""
     calls = [each for each in calls if each.server.port == ETCD_PEER_PORT]
     starts_s = np.sort([each.start_s for each in calls if each.asked])
@@ -125,11 +125,11 @@ def _calls_like_a_member(calls: list[Connection]) -> bool:
     return pairs >= 2 or any(map(_is_stream, calls))
 
 
-def _is_stream(call: Connection) -> bool:
+def _is_stream(call: PeerConnection) -> bool:
     return call.served >= 2 * call.asked + _STREAM_SEGMENTS
 
 
-def _is_relay(calls: list[Connection]) -> bool:
+def _is_relay(calls: list[PeerConnection]) -> bool:
     """Whether a host passes on the calls of several members: it has more than a member's two streams to one port."""
     streams = list(filter(_is_stream, calls))
     if not streams:
@@ -139,7 +139,7 @@ def _is_relay(calls: list[Connection]) -> bool:
     return sum(each.server == busiest.server and each.start_s < middle_s < each.end_s for each in streams) > 2
 
 
-def _pair_addresses(calls: list[Connection], names: KnownNames) -> tuple[dict[str, str], list[tuple[str, str]]]:
+def _pair_addresses(calls: list[PeerConnection], names: KnownNames) -> tuple[dict[str, str], list[tuple[str, str]]]:
     """Return ``Roster.aliases``, and the (caller, listener) that may be one member, although that is not certain.
 
     Each member of etcd dials and listens. So one that only dials and one that only listens are the same, as behind

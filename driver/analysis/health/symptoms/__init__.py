@@ -4,7 +4,7 @@ To add one:
 1. Add its ``Sign`` to ``signs.py``, with the causes that can produce it. A new cause is a record in ``../causes.py``.
    Give it an unused rank, larger than that of each cause that can produce it, and a row in docs/reference/causes.md.
    A sign without a cause becomes a note, and leaves the cluster healthy.
-2. Write a function from ``Traffic`` to symptoms. ``find_lossy_links`` is a short example for TCP, and
+2. Write a function from ``PeerTraffic`` to symptoms. ``find_lossy_links`` is a short example for TCP, and
    ``find_failed_snapshots`` for Raft messages. A capture on one member (``traffic.capture_point``) has only its links.
 3. List it in ``detectors.py``, with what it needs to see.
 4. Give the sign its sentences in ``../words/wordings.py``. ``test_words.py`` lists the verbs and commands that advice

@@ -16,7 +16,7 @@ from raftmon.driver.analysis.health.columns.series import Column, Series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.visibility.timing import STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.monitor.packets.view import FIN, RST
 
 UPLOAD_BYTES = 10_000
@@ -52,7 +52,7 @@ class Attempts(Series):
     content: Column  # of the dialler's first payload
 
 
-class _Side:
+class _SentByEnd:
     """What one end sent on each of some connections."""
 
     def __init__(self, sent: Segments, flows: Column) -> None:
@@ -82,13 +82,13 @@ class _Side:
         return first_s, np.bincount(self._connection, self._size * is_later, self._count)
 
 
-def classify_attempts(traffic: Traffic, link: Link) -> Attempts:
+def classify_attempts(traffic: PeerTraffic, link: Link) -> Attempts:
     """Return the connections that a link's source opened, and how far each got."""
     sent = traffic.links[link]
     dials = sent[sent.is_dial & sent.is_new]
     is_brief = dials.closed_s - dials.time_s < _BRIEF_S + 4 * traffic.measure_network_s(link, traffic.period)
-    dialler = _Side(sent, dials.flow)
-    listener = _Side(traffic.links[link[::-1]], dials.flow ^ 1)
+    dialler = _SentByEnd(sent, dials.flow)
+    listener = _SentByEnd(traffic.links[link[::-1]], dials.flow ^ 1)
 
     hello_s, asked = dialler.measure_turn(dials.time_s)
     certificate_s, answered = listener.measure_turn(hello_s)

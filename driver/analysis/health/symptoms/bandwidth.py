@@ -15,7 +15,7 @@ from raftmon.driver.analysis.health.columns.series import (
     MEDIAN,
     UPPER_QUARTILE,
     Delays,
-    Period,
+    Interval,
     quantile,
 )
 from raftmon.driver.analysis.health.columns.tcp import Segments
@@ -24,7 +24,7 @@ from raftmon.driver.analysis.health.symptoms.latency import CONTRAST, MIN_SAMPLE
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _PACE_TOLERANCE = 1.25  # rates within this factor are the same
 _POLICER_TOLERANCE = 1.15  # the same for sums over a quarter of a second, which scatter less
@@ -33,7 +33,7 @@ _SEGMENT_BYTES = 1500
 _BULK_BYTES = 3000  # in flight
 
 
-def find_narrow_links(traffic: Traffic) -> Iterator[Symptom]:
+def find_narrow_links(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which segments queued on a link, and left it at a fixed number of bytes per second."""
     # etcd's streams carry data one way, so their receivers do not hold acknowledgements back for a reply.
     limit_s = NOTICEABLE_S if traffic.is_etcd else SLOW_S
@@ -48,13 +48,13 @@ def find_narrow_links(traffic: Traffic) -> Iterator[Symptom]:
             if rate is None:
                 continue
 
-            period = Period(period.start_s, min(period.end_s + float(queued.delay_s[-1]), traffic.period.end_s))
+            period = Interval(period.start_s, min(period.end_s + float(queued.delay_s[-1]), traffic.period.end_s))
             yield Symptom(
                 Sign.QUEUE, period, queued.cite(), link=(source, target), delay_s=queued.median_s, bytes_per_s=rate
             )
 
 
-def find_policed_links(traffic: Traffic) -> Iterator[Symptom]:
+def find_policed_links(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which a link dropped packets before the capture point, and let a constant rate through."""
     for (source, target), sent in traffic.links.items():
         for losses in sent[sent.replaces_loss].split(KEEPALIVE_S):
@@ -70,7 +70,7 @@ def find_policed_links(traffic: Traffic) -> Iterator[Symptom]:
                 yield Symptom(Sign.POLICER, period, losses.cite(), link=(source, target), bytes_per_s=rate)
 
 
-def _measure_bottleneck(traffic: Traffic, link: Link, period: Period) -> float | None:
+def _measure_bottleneck(traffic: PeerTraffic, link: Link, period: Interval) -> float | None:
     """Return the bytes per second of a bottleneck on the link, or at an interface that it shares with other links."""
     sent = traffic.links[link].during(period)
     rate = _measure_bulk_rate(sent) or _measure_pace(sent)

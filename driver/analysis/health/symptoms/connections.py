@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import Period, merge_series
+from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
@@ -23,7 +23,7 @@ from raftmon.driver.analysis.health.visibility.timing import (
     STALL_S,
     START_S,
 )
-from raftmon.driver.analysis.health.visibility.traffic import STREAMS, Traffic
+from raftmon.driver.analysis.health.visibility.traffic import STREAMS, PeerTraffic
 from raftmon.monitor.packets.view import RST, SYN
 
 _MIN_ATTEMPTS = 3
@@ -39,7 +39,7 @@ _ERRORS = {"cluster ID mismatch": Sign.CLUSTER_ID_ERROR, "removed": Sign.REMOVED
 """By the words in etcd's response. Its status is 412 for both a cluster ID and a version."""
 
 
-def find_refusals(traffic: Traffic) -> Iterator[Symptom]:
+def find_refusals(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which a member's port refused a peer."""
     for link, sent in traffic.links.items():
         dials = sent[sent.is_dial]
@@ -50,25 +50,25 @@ def find_refusals(traffic: Traffic) -> Iterator[Symptom]:
                 yield from _classify_refusal(traffic, link, refused)
 
 
-def _is_starting(traffic: Traffic, member: str, period: Period) -> bool:
+def _is_starting(traffic: PeerTraffic, member: str, period: Interval) -> bool:
     """Whether the member has yet to start for the first time, alone or with its cluster."""
     life = traffic.signs_of_life[member]
     if not life or life.period.start_s < period.start_s or period.length_s > START_S:
         return False
     is_new_peer = period.start_s > traffic.period.start_s + STALL_S or member == traffic.capture_point
-    is_new_cluster = bool(traffic.rhythms) and not traffic.find_leaders(Period(-np.inf, period.end_s - DRAIN_S))
+    is_new_cluster = bool(traffic.rhythms) and not traffic.find_leaders(Interval(-np.inf, period.end_s - DRAIN_S))
     return is_new_peer or is_new_cluster
 
 
-def _classify_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterator[Symptom]:
+def _classify_refusal(traffic: PeerTraffic, link: Link, refused: Segments) -> Iterator[Symptom]:
     dialler, member = link
     period = refused.period
     port = int(refused.port[0])
 
     # A process that shuts down closes its port first, and writes for a little longer.
     life = traffic.signs_of_life[member]
-    later_half = Period(period.start_s + period.length_s / 2, period.end_s - DRAIN_S)
-    onset = Period(period.start_s - KEEPALIVE_S, period.end_s - MOMENT_S)
+    later_half = Interval(period.start_s + period.length_s / 2, period.end_s - DRAIN_S)
+    onset = Interval(period.start_s - KEEPALIVE_S, period.end_s - MOMENT_S)
     closed = traffic.find_exit((member, dialler), onset)
     sent = traffic.links[link].during(later_half)
     alive = life.during(later_half) or sent[sent.is_new_data & (sent.wait_s < STALL_S)]  # it still has a connection
@@ -100,7 +100,7 @@ def _classify_refusal(traffic: Traffic, link: Link, refused: Segments) -> Iterat
         yield Symptom(Sign.REFUSES_IN_SILENCE, period, refused.cite(), member=member, peers=(dialler,), port=port)
 
 
-def find_filtered_ports(traffic: Traffic) -> Iterator[Symptom]:
+def find_filtered_ports(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which a port did not respond, although other connections of the same hosts worked."""
     for (dialler, member), sent in traffic.links.items():
         dials = sent[sent.is_dial]
@@ -119,7 +119,7 @@ def find_filtered_ports(traffic: Traffic) -> Iterator[Symptom]:
                 )
 
 
-def find_failing_dials(traffic: Traffic) -> Iterator[Symptom]:
+def find_failing_dials(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the links on which many new connections failed, in whichever way."""
     for link, sent in traffic.links.items():
         dials = sent[sent.is_dial & sent.is_new & (sent.time_s < traffic.period.end_s - STALL_S)]
@@ -131,7 +131,7 @@ def find_failing_dials(traffic: Traffic) -> Iterator[Symptom]:
                 yield Symptom(Sign.DIALS_FAIL, run.period, run.cite(), link=link)
 
 
-def find_resets(traffic: Traffic) -> Iterator[Symptom]:
+def find_resets(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which open connections between two running members were reset again and again."""
     for link in traffic.links:
         if link > link[::-1]:
@@ -149,7 +149,7 @@ def find_resets(traffic: Traffic) -> Iterator[Symptom]:
                 yield Symptom(Sign.RESETS, run.period, run.cite(), link=link, is_directed=False)
 
 
-def _select_aborts(traffic: Traffic, link: Link) -> Segments:
+def _select_aborts(traffic: PeerTraffic, link: Link) -> Segments:
     """Return the resets that ended a working connection, unless their sender was closing others or was down."""
     sent = traffic.links[link]
     resets = sent[sent.has(RST) & (sent.time_s == sent.closed_s)]
@@ -181,7 +181,7 @@ def _select_aborts(traffic: Traffic, link: Link) -> Segments:
     return resets[~is_down & ~is_orderly & ~np.isin(resets.flow, abandoned)]
 
 
-def find_rejections(traffic: Traffic) -> Iterator[Symptom]:
+def find_rejections(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which a member answered a peer's requests with an error."""
     rejections: dict[tuple[str, str, str], list[sqlite3.Row]] = defaultdict(list)
     for row in traffic.database.execute(_REJECTIONS):

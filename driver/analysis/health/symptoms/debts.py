@@ -13,7 +13,7 @@ from raftmon.driver.analysis.health.columns.series import (
     LOWER_QUARTILE,
     Column,
     Delays,
-    Period,
+    Interval,
     Series,
     merge_series,
     quantile,
@@ -27,7 +27,7 @@ from raftmon.driver.analysis.health.visibility.rhythm import (
 )
 from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import BURST_S, HANDOVER_SHARE, MOMENT_S, RETRY_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _OVERDUE_BEATS = 1.5  # a heartbeat is missing after so many intervals
 _MIN_IGNORED = 6  # requests. Only etcd is known to answer each
@@ -52,7 +52,7 @@ class Debts(Delays):
     is_writing: Column  # the member had an entry to sync
 
 
-def measure_debts(traffic: Traffic, link: Link) -> list[Debts]:
+def measure_debts(traffic: PeerTraffic, link: Link) -> list[Debts]:
     """Return what a link's source owed to its target."""
     parts = []
     for rhythm in traffic.rhythms:
@@ -75,20 +75,20 @@ def _make_debts(debt: Debt, starts: Series, ends_s: Column, *, is_writing: Colum
     return debts[np.isfinite(ends_s)]
 
 
-def _arrive(traffic: Traffic, rhythm: Rhythm, requests: Series) -> Series:
+def _arrive(traffic: PeerTraffic, rhythm: Rhythm, requests: Series) -> Series:
     """Return the requests at the earliest times at which their replies can pass the capture point."""
     trips_s = traffic.measure_trips_s((rhythm.leader, rhythm.follower), requests.time_s)
     return Series(np.maximum.accumulate(requests.time_s + EARLIEST_REPLY * trips_s), requests.packet)
 
 
-def _find_acks_s(traffic: Traffic, rhythm: Rhythm, entries: Series) -> Column:
+def _find_acks_s(traffic: PeerTraffic, rhythm: Rhythm, entries: Series) -> Column:
     """Return when a follower acknowledged each entry. Under TLS, its next reply has to stand for that."""
     if rhythm.replication and isinstance(entries, Messages):
         return rhythm.replication.find_ack_times(entries.index)
     return rhythm.replies.find_next_s(_arrive(traffic, rhythm, entries).time_s)
 
 
-def _measure_replies(traffic: Traffic, rhythm: Rhythm) -> Debts:
+def _measure_replies(traffic: PeerTraffic, rhythm: Rhythm) -> Debts:
     """Measure from the first request after each reply to the next reply."""
     requests = _arrive(traffic, rhythm, merge_series((rhythm.beats, rhythm.entries)))
     next_s = rhythm.replies.find_next_s(requests.time_s)
@@ -110,7 +110,7 @@ def _measure_replies(traffic: Traffic, rhythm: Rhythm) -> Debts:
     return debts[(ignored >= _MIN_IGNORED) & bool(rhythm.replies)]
 
 
-def _measure_heartbeats(traffic: Traffic, rhythm: Rhythm) -> Debts:
+def _measure_heartbeats(traffic: PeerTraffic, rhythm: Rhythm) -> Debts:
     """Measure the silences of a leader that lack a heartbeat."""
     requests = traffic.requests[rhythm.leader]
     interval_s = measure_interval_s(rhythm.beats)
@@ -125,14 +125,14 @@ def _measure_heartbeats(traffic: Traffic, rhythm: Rhythm) -> Debts:
     return _make_debts(Debt.HEARTBEAT, starts, ends_s, is_writing=is_writing)
 
 
-def _find_end_of_silence_s(traffic: Traffic, rhythm: Rhythm, start_s: float) -> float:
+def _find_end_of_silence_s(traffic: PeerTraffic, rhythm: Rhythm, start_s: float) -> float:
     """Return when a leader next sent a message in any role. Infinity if it owed none, as it had ceased to lead."""
     leader = rhythm.leader
     end_s = traffic.requests[leader].find_after_s(start_s)
     if end_s - start_s < HANDOVER_SHARE * traffic.stall_s:
         return end_s
 
-    around = Period(start_s, start_s).widen(traffic.stall_s / 2)
+    around = Interval(start_s, start_s).widen(traffic.stall_s / 2)
     if not rhythm.replies.during(around) or traffic.has_stopped_leading(leader, start_s):
         return np.inf
     for other in (each for each in traffic.rhythms if each.leader != leader):
@@ -146,7 +146,7 @@ def _find_end_of_silence_s(traffic: Traffic, rhythm: Rhythm, start_s: float) -> 
     return min(end_s, traffic.find_next_message_s(leader, start_s + MOMENT_S))
 
 
-def _measure_commits(traffic: Traffic, rhythm: Rhythm) -> Debts:
+def _measure_commits(traffic: PeerTraffic, rhythm: Rhythm) -> Debts:
     """Measure the syncs of etcd's leader. It sends an entry, and then nothing until it has synced that.
 
     Its silence shows a sync only if a message falls due meanwhile: the commit index, or a heartbeat.
@@ -169,7 +169,7 @@ def _measure_commits(traffic: Traffic, rhythm: Rhythm) -> Debts:
     return _make_debts(Debt.COMMIT, starts[is_shown], ends_s[is_shown], is_writing=True)
 
 
-def _find_majority_s(traffic: Traffic, rhythm: Rhythm) -> Column:
+def _find_majority_s(traffic: PeerTraffic, rhythm: Rhythm) -> Column:
     """Return when the commit of each entry can pass the capture point. Infinity if too few followers are visible."""
     needed = max(len(traffic.members) // 2, 1)
     acks_s = [np.full(len(rhythm.entries), np.inf)] * needed
@@ -180,7 +180,7 @@ def _find_majority_s(traffic: Traffic, rhythm: Rhythm) -> Column:
     return np.asarray(np.sort(acks_s, axis=0)[needed - 1])
 
 
-def _measure_probes(traffic: Traffic, link: Link) -> Debts:
+def _measure_probes(traffic: PeerTraffic, link: Link) -> Debts:
     sent, received = traffic.links[link], traffic.links[link[::-1]]
     probes = received[
         received.is_new_data & np.isin(received.port, traffic.network.ports) & np.isin(received.size, _PROBE_BYTES)
@@ -188,13 +188,13 @@ def _measure_probes(traffic: Traffic, link: Link) -> Debts:
     responses = sent[sent.is_new_data & np.isin(sent.flow, probes.flow ^ 1)]
     ends_s = np.full(len(probes), np.inf)
     for row, (time_s, flow) in enumerate(zip(probes.time_s, probes.flow, strict=True)):
-        later = responses.during(Period(time_s, time_s + RETRY_S))
+        later = responses.during(Interval(time_s, time_s + RETRY_S))
         ends_s[row] = later.time_s[later.flow == flow ^ 1].min(initial=np.inf)
     arrivals = Series(probes.time_s + traffic.measure_trips_s(link[::-1], probes.time_s), probes.packet)
     return _make_debts(Debt.PROBE, arrivals, ends_s, is_writing=False)
 
 
-def _measure_keepalives(traffic: Traffic, link: Link) -> Iterator[Debts]:
+def _measure_keepalives(traffic: PeerTraffic, link: Link) -> Iterator[Debts]:
     for stream, _ in traffic.streams[link]:
         gaps_s = np.diff(stream.time_s)
         every_s = max(KEEPALIVE_EVERY_S, quantile(gaps_s, LOWER_QUARTILE))  # --raft-read-timeout lengthens it

@@ -21,9 +21,9 @@ from raftmon.driver.analysis.health.symptoms import (
 )
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.sight import Sight
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
-DETECTORS: dict[Callable[[Traffic], Iterable[Symptom]], Sight] = {
+DETECTORS: dict[Callable[[PeerTraffic], Iterable[Symptom]], Sight] = {
     halts.find_logged_downtimes: Sight.ANY,
     halts.find_sender_cuts: Sight.ANY,
     halts.find_logged_pauses: Sight.ANY,
@@ -66,7 +66,7 @@ DETECTORS: dict[Callable[[Traffic], Iterable[Symptom]], Sight] = {
 }
 
 
-def observe(traffic: Traffic) -> list[Symptom]:
+def observe(traffic: PeerTraffic) -> list[Symptom]:
     """Return the symptoms of what is visible."""
     symptoms: list[Symptom] = []
     for detect, needs in DETECTORS.items():

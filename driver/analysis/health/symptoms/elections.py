@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import MEDIAN, Citation, Period, Series, merge_series, quantile
+from raftmon.driver.analysis.health.columns.series import MEDIAN, Citation, Interval, Series, merge_series, quantile
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.rhythm import Rhythm, measure_interval_s
@@ -19,7 +19,7 @@ from raftmon.driver.analysis.health.visibility.timing import (
     STALL_S,
     START_S,
 )
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _MIN_CAMPAIGNS = 3  # a failover with a split vote takes two
 _CAMPAIGNS_WITHIN_S = 30.0
@@ -33,7 +33,7 @@ _EVEN_DIALS_PER_S = 0.7  # less than one heartbeat per second
 _TRANSFER_CONTEXT = b"CampaignTransfer"
 
 
-def find_repeated_elections(traffic: Traffic) -> Iterator[Symptom]:
+def find_repeated_elections(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the members that campaigned again and again. The split votes of a failover do not count."""
     requests = [row for row in traffic.select_campaigns() if row["context"] != _TRANSFER_CONTEXT]
     everyone = traffic.to_series(requests)
@@ -45,7 +45,7 @@ def find_repeated_elections(traffic: Traffic) -> Iterator[Symptom]:
             if rounds < _MIN_CAMPAIGNS or period.length_s < 2 * STALL_S:
                 continue
 
-            leaders = [traffic.find_leaders(Period(time_s - STALL_S / 2, time_s)) - {member} for time_s in run.time_s]
+            leaders = [traffic.find_leaders(Interval(time_s - STALL_S / 2, time_s)) - {member} for time_s in run.time_s]
             opposed = [min(each) for each in leaders if each]
             is_alone = len(sent.during(period)) >= _ALONE_SHARE * len(everyone.during(period))
             evidence = sent.during(period.widen(PROMPT_S)).cite()
@@ -55,7 +55,7 @@ def find_repeated_elections(traffic: Traffic) -> Iterator[Symptom]:
                 yield Symptom(Sign.CAMPAIGNS, period, evidence, member=member)
 
 
-def _split_campaigns(traffic: Traffic, member: str, requests: Series) -> Iterator[Series]:
+def _split_campaigns(traffic: PeerTraffic, member: str, requests: Series) -> Iterator[Series]:
     """Yield each series of a member's campaigns. The end of a leader's process begins another: that is a failover."""
     campaigns = requests[np.diff(requests.time_s // PROMPT_S, prepend=-np.inf) > 0]
     usual_s = quantile(np.diff(campaigns.time_s), MEDIAN)
@@ -65,18 +65,18 @@ def _split_campaigns(traffic: Traffic, member: str, requests: Series) -> Iterato
     for each in traffic.rhythms:
         end_s = each.requests.period.end_s
         life = traffic.signs_of_life.get(each.leader)
-        if each.leader != member and life and not life.during(Period(end_s + STALL_S / 2, end_s + 2 * STALL_S)):
+        if each.leader != member and life and not life.during(Interval(end_s + STALL_S / 2, end_s + 2 * STALL_S)):
             last_requests.append(each.requests[-1:])
     return campaigns.split(pause_s, merge_series(last_requests))
 
 
-def find_rare_heartbeats(traffic: Traffic) -> Iterator[Symptom]:
+def find_rare_heartbeats(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield a heartbeat interval that reaches etcd's default election timeout."""
     if traffic.beat_s >= _RARE_HEARTBEAT_S:
         yield Symptom(Sign.RARE_HEARTBEATS, traffic.period, usual_s=traffic.beat_s)
 
 
-def find_short_timeouts(traffic: Traffic) -> Iterator[Symptom]:
+def find_short_timeouts(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the followers that asked for votes between two punctual heartbeats."""
     for rhythm in traffic.rhythms:
         interval_s = measure_interval_s(rhythm.beats)
@@ -100,7 +100,7 @@ def find_short_timeouts(traffic: Traffic) -> Iterator[Symptom]:
             )
 
 
-def _select_campaigns(traffic: Traffic, rhythm: Rhythm, interval_s: float) -> Series:
+def _select_campaigns(traffic: PeerTraffic, rhythm: Rhythm, interval_s: float) -> Series:
     """Return a follower's requests for votes. Under TLS, these are its messages that follow and precede a silence."""
     if traffic.replications:
         rows = traffic.select_campaigns()
@@ -117,18 +117,18 @@ def _select_campaigns(traffic: Traffic, rhythm: Rhythm, interval_s: float) -> Se
     return sent[is_alone & is_ignored & (interval_s >= STALL_S)]
 
 
-def find_failed_transfers(traffic: Traffic) -> Iterator[Symptom]:
+def find_failed_transfers(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the leadership transfers after which the chosen member did not lead."""
     for message in traffic.select_messages("MsgTimeoutNow", "MsgTransferLeader"):
         is_order = message["kind"] == "MsgTimeoutNow"
         leader, member = (message["source"], message["target"]) if is_order else (message["target"], message["source"])
         start_s = traffic.to_seconds(message["time_ns"])
-        period = Period(start_s, start_s + STALL_S)  # then the leader gives up
+        period = Interval(start_s, start_s + STALL_S)  # then the leader gives up
         if not member or period.end_s > traffic.period.end_s or member in traffic.find_leaders(period):
             continue
 
         # A leader that hands over in order to shut down may not see its successor.
-        if not traffic.find_leaders(Period(start_s + STALL_S / 2, start_s + RETRY_S)) - {member}:
+        if not traffic.find_leaders(Interval(start_s + STALL_S / 2, start_s + RETRY_S)) - {member}:
             continue
 
         votes = [row for row in traffic.select_messages("MsgVote", during=period) if row["source"] == member]
@@ -138,7 +138,7 @@ def find_failed_transfers(traffic: Traffic) -> Iterator[Symptom]:
         )
 
 
-def find_missing_leaders(traffic: Traffic) -> Iterator[Symptom]:
+def find_missing_leaders(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods, longer than a failover, without a leader. One member's capture speaks only for that member."""
     for gap in traffic.list_vacancies(max(KEEPALIVE_S, _FAILOVER_BEATS * traffic.beat_s)):
         if _is_first_election(traffic, gap):
@@ -150,7 +150,7 @@ def find_missing_leaders(traffic: Traffic) -> Iterator[Symptom]:
             yield Symptom(Sign.NO_LEADER, gap, member=traffic.members[0], others=tuple(traffic.members[1:]))
 
 
-def _list_lasting_candidates(traffic: Traffic, gap: Period) -> Iterator[str]:
+def _list_lasting_candidates(traffic: PeerTraffic, gap: Interval) -> Iterator[str]:
     """Yield the members that asked for votes for most of a period, and so had no leader either."""
     requests = traffic.select_campaigns(gap)
     for member in traffic.members:
@@ -159,7 +159,7 @@ def _list_lasting_candidates(traffic: Traffic, gap: Period) -> Iterator[str]:
             yield member
 
 
-def _list_leaderless_diallers(traffic: Traffic, here: str, gap: Period) -> list[str]:
+def _list_leaderless_diallers(traffic: PeerTraffic, here: str, gap: Interval) -> list[str]:
     """Return all peers if they redial a member equally often. A leader would also dial for each heartbeat."""
     received = {link[0]: sent.during(gap) for link, sent in traffic.links.items() if link[1] == here}
     rates = [np.count_nonzero(sent.is_dial & sent.is_new) / gap.length_s for sent in received.values()]
@@ -167,7 +167,7 @@ def _list_leaderless_diallers(traffic: Traffic, here: str, gap: Period) -> list[
     return list(received) if is_even and traffic.is_etcd else []
 
 
-def _is_first_election(traffic: Traffic, gap: Period) -> bool:
+def _is_first_election(traffic: PeerTraffic, gap: Interval) -> bool:
     """Whether the recording begins with the start of a cluster that soon has a leader."""
     starts_s = [life.period.start_s for life in traffic.signs_of_life.values() if life]
     last_start_s = max(starts_s, default=gap.start_s)

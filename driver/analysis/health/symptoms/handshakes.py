@@ -8,13 +8,13 @@ from typing import NamedTuple
 import numpy as np
 
 from raftmon.driver.analysis.health.columns.payloads import Content
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.members.roster import PAIR_S, Link
 from raftmon.driver.analysis.health.symptoms.attempts import Attempts, End, classify_attempts
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _REDIALS_PER_S = 1.25  # etcd dials a rejected stream again at once. A healthy member opens a connection every 4 s
 _MIN_FAILURES = 4  # a restart breaks fewer
@@ -34,7 +34,7 @@ class _Objection(NamedTuple):
     attempts: Attempts
 
 
-def find_failed_handshakes(traffic: Traffic) -> Iterator[Symptom]:
+def find_failed_handshakes(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which a link's new connections were accepted, and ended in the same way at once."""
     objections = []
     for link in traffic.links:
@@ -58,12 +58,12 @@ def _find_runs(attempts: Attempts, end: End) -> Iterator[Attempts]:
             yield run
 
 
-def _classify_objections(traffic: Traffic, objections: list[_Objection]) -> Iterator[Symptom]:
+def _classify_objections(traffic: PeerTraffic, objections: list[_Objection]) -> Iterator[Symptom]:
     """Yield a symptom for each link on which a certificate is rejected. It names the owner, unless both object."""
     pairs = {(each.judge, each.owner) for each in objections}
     is_general = len(traffic.members) > 1 and {each.owner for each in objections} >= set(traffic.members)
     for judge, owner, link, run in objections:
-        period = Period(run.period.start_s, min(float(run.closed_s.max()), traffic.period.end_s))
+        period = Interval(run.period.start_s, min(float(run.closed_s.max()), traffic.period.end_s))
         if (owner, judge) not in pairs:
             sign = Sign.SERVER_CERTIFICATE_REJECTED if owner == link[1] else Sign.CLIENT_CERTIFICATE_REJECTED
             yield Symptom(sign, period, run.cite(), member=owner, link=link)
@@ -80,7 +80,7 @@ def _classify_objections(traffic: Traffic, objections: list[_Objection]) -> Iter
             yield Symptom(Sign.BOTH_CERTIFICATES_REJECTED, period, run.cite(), link=link, is_directed=False)
 
 
-def _classify_hang_ups(traffic: Traffic, link: Link, run: Attempts) -> Symptom:
+def _classify_hang_ups(traffic: PeerTraffic, link: Link, run: Attempts) -> Symptom:
     """Classify connections that are closed without a response. Whether the listener sends anything else decides."""
     listener = link[1]
     inner = run.period.widen(-STALL_S)
@@ -95,7 +95,7 @@ def _classify_hang_ups(traffic: Traffic, link: Link, run: Attempts) -> Symptom:
     return Symptom(sign, run.period, run.cite(), member=listener, link=link, proof=life.first_packet)
 
 
-def find_ignored_requests(traffic: Traffic) -> Iterator[Symptom]:
+def find_ignored_requests(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the members that answered no new connection, while their old ones worked."""
     for link, sent in traffic.links.items():
         received = traffic.links[link[::-1]]
@@ -104,7 +104,7 @@ def find_ignored_requests(traffic: Traffic) -> Iterator[Symptom]:
         attempts = classify_attempts(traffic, link)
         is_ignored = attempts.end == End.IGNORED
         for run in attempts[is_ignored].split(2 * RETRY_S, attempts[~is_ignored]):
-            period = Period(run.period.start_s, float(run.closed_s.max()))
+            period = Interval(run.period.start_s, float(run.closed_s.max()))
             back = received.during(period)
             life = back[back.is_new_data]
             is_running = not life.find_gaps(period, KEEPALIVE_S)
@@ -114,7 +114,7 @@ def find_ignored_requests(traffic: Traffic) -> Iterator[Symptom]:
                 )
 
 
-def find_hidden_rejections(traffic: Traffic) -> Iterator[Symptom]:
+def find_hidden_rejections(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which one connection after another was closed after its first response."""
     for link in traffic.links:
         attempts = classify_attempts(traffic, link)
@@ -123,7 +123,7 @@ def find_hidden_rejections(traffic: Traffic) -> Iterator[Symptom]:
                 yield Symptom(Sign.HANGS_UP_AFTER_RESPONSE, run.period, run.cite(), link=link)
 
 
-def find_unknown_callers(traffic: Traffic) -> Iterator[Symptom]:
+def find_unknown_callers(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the members whose streams a peer turns down under TLS, and which that peer never dials.
 
     A removed member asks for its two streams at once, exits at the response, and is started again.

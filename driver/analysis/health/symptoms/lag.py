@@ -6,18 +6,18 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import Period, Series, merge_series
+from raftmon.driver.analysis.health.columns.series import Interval, Series, merge_series
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.timing import CATCH_UP_S, KEEPALIVE_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _NO_ENTRIES_S = 3.0  # a leader that probes a follower sends an append sooner
 _BACK_OFF_S = 11.0  # hashicorp/raft waits up to 10.24 s before it tries a follower again
 
 
-def find_stuck_learners(traffic: Traffic) -> Iterator[Symptom]:
+def find_stuck_learners(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the learners that were still behind at the end. The recording must show them join."""
     end_s = traffic.period.end_s
     for (change, member), added_s in traffic.member_changes.items():
@@ -31,21 +31,21 @@ def find_stuck_learners(traffic: Traffic) -> Iterator[Symptom]:
         if not offers or not is_behind:
             continue
 
-        commits = traffic.commits.during(Period(added_s, end_s))
+        commits = traffic.commits.during(Interval(added_s, end_s))
         in_time = commits[match.find_times(commits.index) - commits.time_s < STALL_S]
-        period = Period(in_time.period.end_s if in_time else offers[0].period.start_s, end_s)
+        period = Interval(in_time.period.end_s if in_time else offers[0].period.start_s, end_s)
         if period.length_s >= CATCH_UP_S:
             yield Symptom(Sign.LEARNER_BEHIND, period, offers[0].cite(), member=member)
 
 
-def find_starved_followers(traffic: Traffic) -> Iterator[Symptom]:
+def find_starved_followers(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the followers that answered heartbeats and were behind at the end, and yet got no append."""
     for replication in traffic.replications:
         member, leader, requests = replication.follower, replication.leader, replication.requests
         appends = requests[~requests.is_heartbeat]
         match = traffic.matches[member].at(traffic.period.end_s)
         lacking_s = float(traffic.commits.find_times(np.array([match + 1]))[0])
-        period = Period(max(lacking_s, (appends or requests[:1]).period.end_s), requests.period.end_s)
+        period = Interval(max(lacking_s, (appends or requests[:1]).period.end_s), requests.period.end_s)
         if not match or period.length_s < max(_NO_ENTRIES_S, 2 * traffic.stall_s):
             continue
 
@@ -60,7 +60,7 @@ def find_starved_followers(traffic: Traffic) -> Iterator[Symptom]:
         yield Symptom(Sign.ONLY_HEARTBEATS, period, heartbeats.cite(), member=member, link=(leader, member))
 
 
-def find_stragglers(traffic: Traffic) -> Iterator[Symptom]:
+def find_stragglers(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the followers that lacked committed entries for seconds."""
     for replication in traffic.replications:
         member, term = replication.follower, replication.requests.period
@@ -69,12 +69,12 @@ def find_stragglers(traffic: Traffic) -> Iterator[Symptom]:
         acked_s = np.minimum(traffic.matches[member].find_times(commits.index), term.end_s)
         is_late = acked_s - commits.time_s >= KEEPALIVE_S
         for late in commits[is_late].split(np.inf, commits[~is_late]):
-            period = Period(late.period.start_s, float(acked_s[commits.index.searchsorted(late.index[-1])]))
+            period = Interval(late.period.start_s, float(acked_s[commits.index.searchsorted(late.index[-1])]))
             if period.length_s >= CATCH_UP_S and traffic.matches[member]:
                 yield from classify_lag(traffic, Sign.LACKS_ENTRIES, link, period, late)
 
 
-def find_silent_members(traffic: Traffic) -> Iterator[Symptom]:
+def find_silent_members(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the members that keep connections to the leader, and exchange no Raft message with it."""
     for (member, leader), sent in traffic.links.items():
         own = [each for each in traffic.rhythms if (each.leader, each.follower) == (leader, member)]
@@ -89,7 +89,7 @@ def find_silent_members(traffic: Traffic) -> Iterator[Symptom]:
                     yield from classify_lag(traffic, Sign.NO_MESSAGES, (leader, member), gap, meanwhile)
 
 
-def classify_lag(traffic: Traffic, sign: Sign, link: Link, period: Period, events: Series) -> Iterator[Symptom]:
+def classify_lag(traffic: PeerTraffic, sign: Sign, link: Link, period: Interval, events: Series) -> Iterator[Symptom]:
     """Yield a follower's lag, unless it is getting a snapshot. A decoded snapshot has its own detector."""
     leader, member = link
     is_decoded = any(row["target"] == member for row in traffic.select_messages("MsgSnap"))

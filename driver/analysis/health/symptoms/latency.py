@@ -13,14 +13,14 @@ from raftmon.driver.analysis.health.columns.series import (
     MEDIAN,
     UPPER_QUARTILE,
     Delays,
-    Period,
+    Interval,
     quantile,
 )
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.timing import STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 SLOW_S = 0.05  # half of etcd's heartbeat interval, and more than a delayed acknowledgement of Linux
 NOTICEABLE_S = 0.015  # a busy host alone delays packets by less
@@ -33,7 +33,7 @@ _CLOCK_ERROR = 0.2  # of the round trip. Clocks that differ by more do not show 
 MIN_SPACING_S = 0.004  # TCP timestamps count milliseconds
 
 
-def find_slow_links(traffic: Traffic) -> Iterator[Symptom]:
+def find_slow_links(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which nearly all round trips of a link were long, or far longer than usual."""
     floors_s = {link: trips.quantile(FLOOR) for link, trips in traffic.round_trips.items() if trips}
     usual_s = min((floors_s[link] + floors_s[link[::-1]] for link in floors_s if link[::-1] in floors_s), default=1.0)
@@ -49,7 +49,7 @@ def find_slow_links(traffic: Traffic) -> Iterator[Symptom]:
             )
 
 
-def _select_slow_trips(traffic: Traffic, link: Link, limit_s: float) -> Iterator[Delays]:
+def _select_slow_trips(traffic: PeerTraffic, link: Link, limit_s: float) -> Iterator[Delays]:
     trips = traffic.round_trips[link]
     for period in trips.find_slow_periods(limit_s, LAST_DECILE):
         slow = trips.during(period)
@@ -58,14 +58,14 @@ def _select_slow_trips(traffic: Traffic, link: Link, limit_s: float) -> Iterator
             yield slow
 
 
-def _is_distance(traffic: Traffic, link: Link, slow: Delays) -> bool:
+def _is_distance(traffic: PeerTraffic, link: Link, slow: Delays) -> bool:
     """Whether a link's round trip never changes, and is shorter than the heartbeat interval."""
     total_s = sum(traffic.measure_network_s(each, traffic.period) for each in (link, link[::-1]))
     is_steady = slow.median_s < _STEADY_FACTOR * traffic.round_trips[link].quantile(FLOOR) + MIN_SPACING_S
     return is_steady and total_s < _BEAT_TOLERANCE * traffic.beat_s
 
 
-def _may_be_the_host(traffic: Traffic, link: Link, period: Period, slow: Delays) -> bool:
+def _may_be_the_host(traffic: PeerTraffic, link: Link, period: Interval, slow: Delays) -> bool:
     """Whether a busy host explains the delays: they scatter, or its kernel held acknowledgements back."""
     if slow.quantile(FIRST_DECILE) >= SLOW_S:
         return False
@@ -74,7 +74,7 @@ def _may_be_the_host(traffic: Traffic, link: Link, period: Period, slow: Delays)
     return not traffic.is_etcd or traffic.writes[link[::-1]].during(period).count_ticks() < slow.count_ticks() / 2
 
 
-def _classify_slow_link(traffic: Traffic, link: Link, slow: Delays, usual_s: float) -> Symptom:
+def _classify_slow_link(traffic: PeerTraffic, link: Link, slow: Delays, usual_s: float) -> Symptom:
     total_s = sum(traffic.measure_network_s(each, slow.period, MEDIAN) for each in (link, link[::-1]))
     measured_s = _measure_one_way(traffic, link, slow)
     forward_s = _estimate_one_way(traffic, link, slow, total_s) if measured_s is None else measured_s
@@ -91,11 +91,11 @@ def _classify_slow_link(traffic: Traffic, link: Link, slow: Delays, usual_s: flo
 
     if forward_s is not None and forward_s < total_s / 2:
         link = link[::-1]
-    period = Period(slow.period.start_s, slow.ends.period.end_s)
+    period = Interval(slow.period.start_s, slow.ends.period.end_s)
     return Symptom(sign, period, slow.cite(), link=link, is_directed=is_directed, delay_s=total_s, usual_s=usual_s)
 
 
-def _measure_one_way(traffic: Traffic, link: Link, slow: Delays) -> float | None:
+def _measure_one_way(traffic: PeerTraffic, link: Link, slow: Delays) -> float | None:
     """Return the part of the round trip that lies in the link's direction, or None."""
     if traffic.is_from_monitor:
         return slow.median_s
@@ -110,7 +110,7 @@ def _measure_one_way(traffic: Traffic, link: Link, slow: Delays) -> float | None
     return None
 
 
-def _estimate_one_way(traffic: Traffic, link: Link, slow: Delays, total_s: float) -> float | None:
+def _estimate_one_way(traffic: PeerTraffic, link: Link, slow: Delays, total_s: float) -> float | None:
     """Like ``_measure_one_way``, from the wall-clock time in the responses to etcd's probes."""
     replies = traffic.links[link[::-1]].during(slow.period)
     ages_s = replies.age_s[~np.isnan(replies.age_s)]

@@ -23,7 +23,7 @@ from raftmon.driver.analysis.health.visibility.timing import (
     RETRY_S,
     STALL_S,
 )
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 
 class _Stalls(NamedTuple):
@@ -66,7 +66,7 @@ _MIN_VOTES = 2
 _MOST_MISSING = 3  # slow waits that were to be expected among fast ones in a row
 
 
-def find_late_members(traffic: Traffic) -> Iterator[Symptom]:
+def find_late_members(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the groups of waits that are troubles, and all noticeable waits as notes."""
     everyone = list_waits(traffic)
     for member, waits in everyone.items():
@@ -78,7 +78,7 @@ def find_late_members(traffic: Traffic) -> Iterator[Symptom]:
             yield Symptom(Sign.STRAY_WAITS, noticeable.span, member=member, waits=noticeable)
 
 
-def _find_own_waits(traffic: Traffic, member: str, everyone: Mapping[str, Waits]) -> Iterator[Symptom]:
+def _find_own_waits(traffic: PeerTraffic, member: str, everyone: Mapping[str, Waits]) -> Iterator[Symptom]:
     """Yield the groups of waits for a member's disk or process."""
     waits = everyone[member]
     own = waits[waits.is_own]
@@ -100,7 +100,7 @@ def _find_own_waits(traffic: Traffic, member: str, everyone: Mapping[str, Waits]
             yield replace(symptom, sign=_vote(group, waits.during(group.span)), delay_s=group.median_s)
 
 
-def _find_other_waits(traffic: Traffic, link: Link, waits: Waits) -> Iterator[Symptom]:
+def _find_other_waits(traffic: PeerTraffic, link: Link, waits: Waits) -> Iterator[Symptom]:
     """Yield the waits that were not up to the member. Step 4 drops those whose cause another detector has found."""
     waits = waits[np.isin(waits.debt, (Debt.REPLY, Debt.HEARTBEAT))]
     for group in _select_stalls(waits[waits.holdup == Holdup.NETWORK]).split(RELAPSE_S):

@@ -10,13 +10,13 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import MEDIAN, Period
+from raftmon.driver.analysis.health.columns.series import MEDIAN, Interval
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.timing import MOMENT_S, PROMPT_S, RETRY_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import STREAMS, Traffic
+from raftmon.driver.analysis.health.visibility.traffic import STREAMS, PeerTraffic
 from raftmon.monitor.packets.view import ACK
 
 LARGE_BYTES = 500
@@ -28,13 +28,13 @@ _MIN_LOSS_SHARE = 0.01
 _TRIP_TOLERANCE = 1.2  # by this factor one round trip may exceed the previous one
 
 
-def find_blackouts(traffic: Traffic) -> Iterator[Symptom]:
+def find_blackouts(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which nothing that a member sent to a peer was acknowledged."""
     for link in traffic.links:
         yield from find_blackouts_of(traffic, link)
 
 
-def find_blackouts_of(traffic: Traffic, link: Link) -> Iterator[Symptom]:
+def find_blackouts_of(traffic: PeerTraffic, link: Link) -> Iterator[Symptom]:
     """Yield the blackouts of one link."""
     sent = traffic.links[link]
     if not sent.is_repeat.any():
@@ -50,33 +50,33 @@ def find_blackouts_of(traffic: Traffic, link: Link) -> Iterator[Symptom]:
             continue
         recovered_s = min(float(lost.acked_s.min()), traffic.period.end_s)
         if 0 < recovered_s - period.end_s < 2 * STALL_S:
-            period = Period(period.start_s, recovered_s)
+            period = Interval(period.start_s, recovered_s)
 
         # On a very slow link, the acknowledgements may still be under way.
-        round_trip_s = traffic.measure_network_s(link, Period(period.start_s - STALL_S, period.end_s), MEDIAN)
+        round_trip_s = traffic.measure_network_s(link, Interval(period.start_s - STALL_S, period.end_s), MEDIAN)
         if period.length_s >= max(STALL_S, 2 * round_trip_s):
             yield _find_dead_end(traffic, link, lost.period, period) or _classify_blackout(traffic, link, lost, period)
 
 
-def _find_dead_end(traffic: Traffic, link: Link, lost: Period, period: Period) -> Symptom | None:
+def _find_dead_end(traffic: PeerTraffic, link: Link, lost: Interval, period: Interval) -> Symptom | None:
     """Return the end of a link whose process ended when the link fell silent, as at the shutdown of its host."""
-    onset = Period(period.start_s - STALL_S, period.start_s + STALL_S)
+    onset = Interval(period.start_s - STALL_S, period.start_s + STALL_S)
     for member, peer in (link, link[::-1]):
         closed = traffic.find_exit((member, peer), onset)
         if len(closed) < STREAMS or closed.period.length_s > IN_FLIGHT_S:
             continue
         exit_s = closed.period.end_s
-        afterwards = Period(exit_s + MOMENT_S, max(exit_s + STALL_S, min(lost.end_s - STALL_S, exit_s + RETRY_S)))
+        afterwards = Interval(exit_s + MOMENT_S, max(exit_s + STALL_S, min(lost.end_s - STALL_S, exit_s + RETRY_S)))
         if afterwards.end_s <= traffic.period.end_s and not traffic.signs_of_life[member].during(afterwards):
             return Symptom(Sign.OFFLINE_AFTER_EXIT, period, closed.cite(), member=member)
     return None
 
 
-def _classify_blackout(traffic: Traffic, link: Link, lost: Segments, period: Period) -> Symptom:
+def _classify_blackout(traffic: PeerTraffic, link: Link, lost: Segments, period: Interval) -> Symptom:
     """Classify a blackout by what is seen of the other direction, and of the source's other peers."""
     source, target = link
     evidence = lost[lost.is_repeat].cite()
-    meanwhile = Period(lost.period.start_s + IN_FLIGHT_S, lost.period.end_s)
+    meanwhile = Interval(lost.period.start_s + IN_FLIGHT_S, lost.period.end_s)
     replies = traffic.links[target, source].during(meanwhile)
     if heard := replies[replies.is_new & (replies.acked_s <= lost.period.end_s + MOMENT_S / 2)]:
         return Symptom(Sign.BLACKOUT_ONE_WAY, period, evidence, link=link, loss=1, proof=heard.first_packet)
@@ -98,7 +98,7 @@ def _classify_blackout(traffic: Traffic, link: Link, lost: Segments, period: Per
     return Symptom(sign, period, evidence, member=member, link=link, is_directed=False, peers=unheard, loss=1)
 
 
-def _list_unheard_peers(traffic: Traffic, member: str, period: Period) -> tuple[str, ...]:
+def _list_unheard_peers(traffic: PeerTraffic, member: str, period: Interval) -> tuple[str, ...]:
     return tuple(
         peer
         for (source, peer), sent in traffic.links.items()
@@ -106,7 +106,7 @@ def _list_unheard_peers(traffic: Traffic, member: str, period: Period) -> tuple[
     )
 
 
-def find_lossy_links(traffic: Traffic) -> Iterator[Symptom]:
+def find_lossy_links(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which a link lost a share of its packets."""
     for (source, target), sent in traffic.links.items():
         for losses in sent[sent.replaces_loss].split(RETRY_S):

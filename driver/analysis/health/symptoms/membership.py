@@ -8,18 +8,18 @@ from urllib.parse import urlsplit
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import Citation, Period, Series, merge_series
+from raftmon.driver.analysis.health.columns.series import Citation, Interval, Series, merge_series
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER, Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RETRY_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _LASTING_SHARE = 0.7  # of the recording. For a shorter time, a peer that is starting dials nobody
 
 
-def find_unreachable_hosts(traffic: Traffic) -> Iterator[Symptom]:
+def find_unreachable_hosts(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which ICMP said that there is no route to a member. Often no packet leaves for it at all."""
     gaps = {link: list(_list_routeless_periods(traffic, link)) for link in traffic.network.undelivered}
     for (source, target), found in gaps.items():
@@ -35,36 +35,36 @@ def find_unreachable_hosts(traffic: Traffic) -> Iterator[Symptom]:
             yield Symptom(sign, period, errors.cite(), member=member, link=(source, target), is_directed=False)
 
 
-def _list_routeless_periods(traffic: Traffic, link: Link) -> Iterator[tuple[Period, Series]]:
+def _list_routeless_periods(traffic: PeerTraffic, link: Link) -> Iterator[tuple[Interval, Series]]:
     """Yield the silences of a link's target in which its source got ICMP errors, and those errors."""
     heard = traffic.links[link[::-1]]
     for run in traffic.network.undelivered[link].during(traffic.period).split(np.inf, heard):
         last_s = max(float(heard.find_previous_s(run.time_s[:1])[0]), traffic.period.start_s)
         next_s = min(float(heard.find_next_s(run.time_s[-1:])[0]), traffic.period.end_s)
         if next_s - last_s >= KEEPALIVE_S or not heard:
-            yield Period(last_s, next_s), run
+            yield Interval(last_s, next_s), run
 
 
-def _coincides(traffic: Traffic, one: Period, other: Period) -> bool:
+def _coincides(traffic: PeerTraffic, one: Interval, other: Interval) -> bool:
     """Whether two silences began or ended together, within the recording. Followers talk only in keepalives."""
     began = abs(one.start_s - other.start_s) < KEEPALIVE_S and one.start_s > traffic.period.start_s
     return began or (abs(one.end_s - other.end_s) < KEEPALIVE_S and one.end_s < traffic.period.end_s)
 
 
-def find_own_outages(traffic: Traffic) -> Iterator[Symptom]:
+def find_own_outages(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which a capture on a member of etcd has no packet, not even its peers' keepalives."""
     member = traffic.capture_point
     if member is None or not traffic.rhythms:
         return
     packets = merge_series(traffic.links.values())
     for gap in packets.find_gaps(packets.period, KEEPALIVE_S):
-        before, after = (Period(end_s - STALL_S, end_s + STALL_S) for end_s in gap)
+        before, after = (Interval(end_s - STALL_S, end_s + STALL_S) for end_s in gap)
         if all(sent.during(before) and sent.during(after) for sent in traffic.links.values()):
-            packet = packets.during(Period(gap.end_s, np.inf)).first_packet
+            packet = packets.during(Interval(gap.end_s, np.inf)).first_packet
             yield Symptom(Sign.NO_PACKETS, gap, Citation(packet), member=member)
 
 
-def find_moved_members(traffic: Traffic) -> Iterator[Symptom]:
+def find_moved_members(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the members of etcd that dial a peer, while that peer dials another address or none."""
     if traffic.period.length_s < RETRY_S or UNKNOWN_PEER in {end for end, _ in traffic.links}:
         return
@@ -90,7 +90,7 @@ def find_moved_members(traffic: Traffic) -> Iterator[Symptom]:
             yield _classify_one_sided_calls(traffic, link, calls)
 
 
-def _find_stated_move(traffic: Traffic, member: str, silent: list[str]) -> Symptom | None:
+def _find_stated_move(traffic: PeerTraffic, member: str, silent: list[str]) -> Symptom | None:
     """Return the request in which a member states another address than its own, if nobody answers there."""
     roster = traffic.network.roster
     answering = {end.host for each, end in traffic.network.listeners.items() if each not in silent}
@@ -109,7 +109,7 @@ def _find_stated_move(traffic: Traffic, member: str, silent: list[str]) -> Sympt
     return None
 
 
-def _select_one_sided_calls(traffic: Traffic, link: Link) -> Series | None:
+def _select_one_sided_calls(traffic: PeerTraffic, link: Link) -> Series | None:
     """Return the packets on connections of a link's source, if they span the recording and the target opens none."""
     sent, received = traffic.links[link], traffic.links[link[::-1]]
     ports = traffic.network.ports
@@ -129,7 +129,7 @@ def _find_stated_host(urls: str) -> str | None:
         return None
 
 
-def _classify_one_sided_calls(traffic: Traffic, link: Link, calls: Series) -> Symptom:
+def _classify_one_sided_calls(traffic: PeerTraffic, link: Link, calls: Series) -> Symptom:
     """If another peer dials the caller, or the called member dials nobody, the caller's address is not at fault."""
     caller, called = link
     dialling = {each for each, sent in traffic.links.items() if np.isin(sent.port, traffic.network.ports).any()}
@@ -139,7 +139,7 @@ def _classify_one_sided_calls(traffic: Traffic, link: Link, calls: Series) -> Sy
     return Symptom(Sign.NOT_DIALLED, traffic.period, calls.cite(), member=caller, link=(called, caller))
 
 
-def find_absent_members(traffic: Traffic) -> Iterator[Symptom]:
+def find_absent_members(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the members that the user named and that have no packet. In etcd, all members talk to each other."""
     sees_all = traffic.is_etcd or traffic.capture_point in traffic.find_leaders(traffic.period)
     is_certain = sees_all and Sight.PAIRED in traffic.sight and traffic.period.length_s >= 2 * STALL_S

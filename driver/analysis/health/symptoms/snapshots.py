@@ -8,19 +8,19 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import Period, Series, group_rows, merge_series
+from raftmon.driver.analysis.health.columns.series import Interval, Series, group_rows, merge_series
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.attempts import UPLOAD_BYTES
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.timing import KEEPALIVE_S, RECURRENCE_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.messages.snapshots import measure_snapshot
 
 _MIN_ATTEMPTS = 3  # a second snapshot is usual if the log was compacted during the first
 
 
-def find_failed_snapshots(traffic: Traffic) -> Iterator[Symptom]:
+def find_failed_snapshots(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the members that were sent snapshot after snapshot, or a snapshot that did not end."""
     snapshots = traffic.select_messages("MsgSnap")
     for member in traffic.members:
@@ -32,7 +32,7 @@ def find_failed_snapshots(traffic: Traffic) -> Iterator[Symptom]:
 
         for end_s, attempts in attempts_until.items():
             first = attempts[0]
-            period = Period(traffic.to_seconds(first["time_ns"]), end_s)
+            period = Interval(traffic.to_seconds(first["time_ns"]), end_s)
             is_repeated = traffic.is_etcd and len(attempts) >= _MIN_ATTEMPTS and period.length_s >= STALL_S
             if not is_repeated and not (end_s == traffic.period.end_s and period.length_s >= KEEPALIVE_S):
                 continue
@@ -48,7 +48,7 @@ def find_failed_snapshots(traffic: Traffic) -> Iterator[Symptom]:
             yield Symptom(sign, period, evidence, member=member, link=link, size_bytes=transfer["bytes"] or 0)
 
 
-def find_repeated_uploads(traffic: Traffic) -> Iterator[Symptom]:
+def find_repeated_uploads(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the members that were sent one large request after another. Only snapshots are sent that way."""
     for link in traffic.links:
         for run in _select_uploads(traffic, link).split(RECURRENCE_S):
@@ -56,7 +56,7 @@ def find_repeated_uploads(traffic: Traffic) -> Iterator[Symptom]:
                 yield Symptom(Sign.REPEATED_UPLOADS, run.period, run.cite(), member=link[1], link=link)
 
 
-def _select_uploads(traffic: Traffic, link: Link) -> Series:
+def _select_uploads(traffic: PeerTraffic, link: Link) -> Series:
     """Return the start of each large request. A response ends it, and the connection may then carry another."""
     sent, received = traffic.links[link], traffic.links[link[::-1]]
     requests = sent[sent.is_new_data & np.isin(sent.port, traffic.network.ports)]

@@ -9,12 +9,12 @@ from collections.abc import Iterator
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import Delays, Period
+from raftmon.driver.analysis.health.columns.series import Delays, Interval
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.rhythm import select_appends
 from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, RETRY_S, STALL_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.quantities import enumerated
 from raftmon.monitor.raft.codecs.protobuf import Malformed, fields
 from raftmon.monitor.raft.database.contents import read_member_names
@@ -35,7 +35,7 @@ _ALARM_SIGNS = {_NO_SPACE: Sign.NOSPACE_ALARM, _CORRUPT: Sign.CORRUPT_ALARM}
 _CLOCK_LIMIT_S = 1.0  # etcd warns from here on
 
 
-def find_alarms(traffic: Traffic) -> Iterator[Symptom]:
+def find_alarms(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods from an alarm's entry to the entry that disarms it."""
     names = read_member_names(traffic.database)
     raised: dict[tuple[int, int], list[sqlite3.Row]] = defaultdict(list)
@@ -55,12 +55,12 @@ def find_alarms(traffic: Traffic) -> Iterator[Symptom]:
         # etcd's periodic check for corruption gives the ID 0. The leader only logs such an alarm.
         owner = names.get(f"{ident:x}")
         entries = traffic.to_series(rows)
-        period = Period(entries.period.start_s, end_s)
+        period = Interval(entries.period.start_s, end_s)
         stated = owner or (f"{ident:x}" if ident else "")
         yield Symptom(_ALARM_SIGNS[kind], period, entries.cite(), member=owner or rows[0]["source"], stated=stated)
 
 
-def find_encrypted_alarms(traffic: Traffic) -> Iterator[Symptom]:
+def find_encrypted_alarms(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the leaders whose entries have the size of an alarm. Over its quota, etcd logs one instead of each put."""
     for rhythm in traffic.rhythms:
         for stream, sizes in select_appends(traffic.network, (rhythm.leader, rhythm.follower)):
@@ -73,7 +73,7 @@ def find_encrypted_alarms(traffic: Traffic) -> Iterator[Symptom]:
                     yield Symptom(Sign.ALARM_SIZED_ENTRIES, alarms.period, alarms.cite(), member=rhythm.leader)
 
 
-def find_wrong_clocks(traffic: Traffic) -> Iterator[Symptom]:
+def find_wrong_clocks(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the members whose responses to probes state another time than those of most members."""
     ages = {}
     for member in traffic.members:
@@ -98,7 +98,7 @@ def find_wrong_clocks(traffic: Traffic) -> Iterator[Symptom]:
             yield Symptom(sign, traffic.period, each.cite(), member=member, delay_s=abs(offset_s))
 
 
-def find_held_messages(traffic: Traffic) -> Iterator[Symptom]:
+def find_held_messages(traffic: PeerTraffic) -> Iterator[Symptom]:
     """Yield the periods in which raftmon's rules dropped, held or delayed messages. The monitor marks each of them."""
     for link, action in sorted({(each.link, each.action) for each in traffic.held_messages}):
         by_kind = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import KW_ONLY, dataclass
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.columns.series import Citation, Period
+from raftmon.driver.analysis.health.columns.series import Citation, Interval
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.signs import Sign
 from raftmon.driver.analysis.health.symptoms.waits import Waits
@@ -16,7 +16,7 @@ class Symptom:
     """Something that was observed of a member or a link. With only a ``link``, step 4 decides which end to name."""
 
     sign: Sign
-    period: Period
+    period: Interval
     evidence: Citation | None = None
     _: KW_ONLY
 

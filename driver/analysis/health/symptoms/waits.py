@@ -12,7 +12,7 @@ from enum import IntEnum, auto
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import FIRST_DECILE, Column, Delays, Period, to_delays
+from raftmon.driver.analysis.health.columns.series import FIRST_DECILE, Column, Delays, Interval, to_delays
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.driver.analysis.health.symptoms.debts import Debt, Debts, measure_debts
 from raftmon.driver.analysis.health.visibility.timing import (
@@ -25,7 +25,7 @@ from raftmon.driver.analysis.health.visibility.timing import (
     RETRY_S,
     STALL_S,
 )
-from raftmon.driver.analysis.health.visibility.traffic import STREAMS, Traffic
+from raftmon.driver.analysis.health.visibility.traffic import STREAMS, PeerTraffic
 
 
 class Holdup(IntEnum):
@@ -42,7 +42,7 @@ class Holdup(IntEnum):
 class Waits(Debts):
     """The debts of one member."""
 
-    peer: Column  # the member that waited, as an index of ``Traffic.members``
+    peer: Column  # the member that waited, as an index of ``PeerTraffic.members``
     holdup: Column  # see ``Holdup``
 
     @property
@@ -61,7 +61,7 @@ class Waits(Debts):
         return self[added_s > np.where(self.debt == Debt.ACK, BURST_S, self.delay_s / 4)]
 
 
-def list_waits(traffic: Traffic) -> dict[str, Waits]:
+def list_waits(traffic: PeerTraffic) -> dict[str, Waits]:
     """Return the waits for each member that is seen to lead or to follow."""
     waits = {}
     for member in sorted({name for each in traffic.rhythms for name in (each.leader, each.follower)}):
@@ -77,7 +77,7 @@ def list_waits(traffic: Traffic) -> dict[str, Waits]:
     return waits
 
 
-def _classify_by_link(traffic: Traffic, link: Link, debts: Debts) -> Column:
+def _classify_by_link(traffic: PeerTraffic, link: Link, debts: Debts) -> Column:
     """Return ``NETWORK`` or ``OTHER`` for each debt, or ``UNDECIDED`` if it was up to the member."""
     holdup = np.full(len(debts), Holdup.UNDECIDED, np.uint8)
     holdup[(debts.debt != Debt.ACK) & ~_is_connected(traffic, link, debts)] = Holdup.OTHER
@@ -91,20 +91,20 @@ def _classify_by_link(traffic: Traffic, link: Link, debts: Debts) -> Column:
     return holdup
 
 
-def _is_occupied(traffic: Traffic, link: Link, wait: Period) -> bool:
+def _is_occupied(traffic: PeerTraffic, link: Link, wait: Interval) -> bool:
     """Whether a follower talked to other members, got a snapshot, or blocked its Raft loop on purpose."""
     member = link[0]
     has_spoken = traffic.find_next_message_s(member, wait.start_s + DRAIN_S) < wait.end_s - DRAIN_S
 
     # etcd blocks for a second if it gets a read index for which no read waits any more.
-    before = Period(wait.start_s - STALL_S, wait.start_s + MOMENT_S)
+    before = Interval(wait.start_s - STALL_S, wait.start_s + MOMENT_S)
     reads = traffic.select_messages("MsgReadIndex", "MsgReadIndexResp", during=before)
     kinds = [row["kind"] for row in reads if member in (row["source"], row["target"])]
     is_blocked = wait.length_s < KEEPALIVE_S and ("MsgReadIndexResp",) * 2 in itertools.pairwise(kinds)
     return has_spoken or is_blocked or traffic.is_sending_bulk(link[::-1], wait)
 
 
-def _list_late_deliveries(traffic: Traffic, link: Link) -> Delays:
+def _list_late_deliveries(traffic: PeerTraffic, link: Link) -> Delays:
     """Return when data in either direction was under way for unusually long, or a rule held a message back."""
     parts = [each.holds for each in traffic.held_messages if set(each.link) == set(link)]
     for each in traffic.links.keys() & {link, link[::-1]}:
@@ -120,7 +120,7 @@ def _list_late_deliveries(traffic: Traffic, link: Link) -> Delays:
     return Delays.merge([to_delays(()), *parts])
 
 
-def _is_connected(traffic: Traffic, link: Link, debts: Debts) -> Column:
+def _is_connected(traffic: PeerTraffic, link: Link, debts: Debts) -> Column:
     """Return during which debts all of etcd's streams between two members were open, and the capture lacks nothing."""
     if not traffic.is_etcd or link not in traffic.links:
         return np.zeros(len(debts), bool)
@@ -134,7 +134,7 @@ def _is_connected(traffic: Traffic, link: Link, debts: Debts) -> Column:
     return np.asarray((open_streams >= STREAMS) & (is_complete | (debts.delay_s >= CATCH_UP_S)))
 
 
-def _classify_by_member(traffic: Traffic, member: str, waits: Waits) -> Waits:
+def _classify_by_member(traffic: PeerTraffic, member: str, waits: Waits) -> Waits:
     """Decide between the disk and the process by what else the member did meanwhile."""
     late_probes = waits[waits.is_own & (waits.debt == Debt.PROBE) & (waits.delay_s >= NOTICEABLE_WAIT_S)]
     is_starved = late_probes.measure_covers_s(waits) >= np.maximum(NOTICEABLE_WAIT_S, waits.delay_s / 10)

@@ -1,4 +1,4 @@
-"""Reads a recording into one ``Traffic`` per cluster."""
+"""Reads a recording into one ``PeerTraffic`` per cluster."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import itertools
 from raftmon.driver.analysis.account.bursts import IS_RAFT_GROUP
 from raftmon.driver.analysis.health.columns.headers import HeaderReader
 from raftmon.driver.analysis.health.columns.replication import read_replications
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.members.names import KnownNames
-from raftmon.driver.analysis.health.members.network import Network, read_network, split_into_clusters
+from raftmon.driver.analysis.health.members.network import PeerNetwork, read_network, split_into_clusters
 from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT
 from raftmon.driver.analysis.health.visibility.formation import find_formation_ns
 from raftmon.driver.analysis.health.visibility.run import read_run
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.packets.capture_reader import read_capture
@@ -24,7 +24,7 @@ _GROUPS = f"SELECT grp FROM states WHERE {IS_RAFT_GROUP} GROUP BY grp ORDER BY M
 _LEAD_IN_S = 0.2  # before a run's first operation or fault; it has the last heartbeats of the healthy cluster
 
 
-def read_clusters(source: MessageSource) -> list[Traffic]:
+def read_clusters(source: MessageSource) -> list[PeerTraffic]:
     """Return the traffic of each cluster. The list is empty if the recording has none between members."""
     database = source.connection
     zero_utc_ns = source.zero_ns + read_wall_offset_ns(database)
@@ -51,7 +51,7 @@ def read_clusters(source: MessageSource) -> list[Traffic]:
         absent = {name: address for address, name in source.names.items() if name not in seen}
 
     return [
-        Traffic(
+        PeerTraffic(
             database=database,
             groups=groups,
             zero_ns=source.zero_ns,
@@ -73,14 +73,14 @@ def read_clusters(source: MessageSource) -> list[Traffic]:
     ]
 
 
-def _find_period(source: MessageSource, network: Network) -> Period | None:
+def _find_period(source: MessageSource, network: PeerNetwork) -> Interval | None:
     """Return the time of the recording, without that in which the cluster was starting."""
     tables = (*network.links.values(), *network.undelivered.values())
     times_s = [time_s for rows in tables if rows for time_s in rows.period]
     times_s += [(time_ns - source.zero_ns) / 1e9 for time_ns in find_time_span_ns(source.connection) or ()]
     if not times_s:
         return None
-    period = Period(min(times_s), max(times_s))
+    period = Interval(min(times_s), max(times_s))
     if source.folder is None or source.began_ns is None:
         return period
 
@@ -89,10 +89,10 @@ def _find_period(source: MessageSource, network: Network) -> Period | None:
     start_s = (start_ns - source.zero_ns) / 1e9 - _LEAD_IN_S
     if start_s < period.start_s and (formed_s := _find_formation_s(source, network)):  # an attached monitor came first
         start_s = formed_s
-    return Period(start_s, period.end_s) if period.start_s < start_s < period.end_s else period
+    return Interval(start_s, period.end_s) if period.start_s < start_s < period.end_s else period
 
 
-def _find_formation_s(source: MessageSource, network: Network) -> float | None:
+def _find_formation_s(source: MessageSource, network: PeerNetwork) -> float | None:
     """Return when a new cluster got its first leader, unless rules may have put that off."""
     members = {member for link in network.links for member in link}
     formed_ns = find_formation_ns(source.connection, len(members))

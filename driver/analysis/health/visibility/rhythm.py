@@ -20,14 +20,14 @@ from raftmon.driver.analysis.health.columns.series import (
     LOWER_QUARTILE,
     MEDIAN,
     Column,
-    Period,
+    Interval,
     Series,
     group_rows,
     merge_series,
     quantile,
 )
 from raftmon.driver.analysis.health.columns.tcp import Segments
-from raftmon.driver.analysis.health.members.network import Network
+from raftmon.driver.analysis.health.members.network import PeerNetwork
 from raftmon.driver.analysis.health.members.roster import Link
 from raftmon.monitor.packets.view import SYN
 
@@ -64,11 +64,11 @@ class Rhythm:
     replication: Replication | None = None  # if the messages are decoded
 
 
-class Stream(NamedTuple):
+class RaftStream(NamedTuple):
     """The packets with a stream's data, and the time in which its connection was open."""
 
     data: Series
-    lifetime: Period
+    lifetime: Interval
 
 
 @dataclass(frozen=True)
@@ -96,7 +96,7 @@ def read_rhythm(replication: Replication) -> Rhythm:
     )
 
 
-def infer_rhythms(network: Network) -> list[Rhythm]:
+def infer_rhythms(network: PeerNetwork) -> list[Rhythm]:
     """Return the rhythms that the packets of etcd's streams show."""
     talks = {link: _select_talk(network, link) for link in network.links if network.roster.unpaired.isdisjoint(link)}
     rhythms = []
@@ -119,7 +119,7 @@ def infer_rhythms(network: Network) -> list[Rhythm]:
     return rhythms
 
 
-def select_streams(network: Network, link: Link) -> Iterator[Segments]:
+def select_streams(network: PeerNetwork, link: Link) -> Iterator[Segments]:
     """Yield the data of each stream: a connection on which the listener keeps writing, and the dialler does not."""
     sent, received = network.links[link], network.links[link[::-1]]
     requests = dict(zip(*np.unique(received.flow[received.is_new_data] ^ 1, return_counts=True), strict=True))
@@ -130,16 +130,16 @@ def select_streams(network: Network, link: Link) -> Iterator[Segments]:
             yield sent[rows[group[asked:]]]  # without the handshake and the response's header
 
 
-def list_streams(network: Network, link: Link) -> Iterator[Stream]:
+def list_streams(network: PeerNetwork, link: Link) -> Iterator[RaftStream]:
     """Yield the streams of ``select_streams``. One that is older than the recording has no start."""
     sent = network.links[link]
     accepted = sent[sent.has(SYN)]
     for data in select_streams(network, link):
         opened_s = accepted.time_s[accepted.flow == data.flow[0]].max(initial=-np.inf)
-        yield Stream(Series(data.time_s, data.packet), Period(float(opened_s), float(data.closed_s[0])))
+        yield RaftStream(Series(data.time_s, data.packet), Interval(float(opened_s), float(data.closed_s[0])))
 
 
-def select_appends(network: Network, link: Link) -> Iterator[tuple[Segments, Column]]:
+def select_appends(network: PeerNetwork, link: Link) -> Iterator[tuple[Segments, Column]]:
     """Yield each stream of appends that has a keepalive, and the sizes of its packets without TLS's overhead."""
     for stream in select_streams(network, link):
         overhead = stream.size.min() - 6
@@ -147,7 +147,7 @@ def select_appends(network: Network, link: Link) -> Iterator[tuple[Segments, Col
             yield stream, stream.size - overhead
 
 
-def _select_talk(network: Network, link: Link) -> _Talk:
+def _select_talk(network: PeerNetwork, link: Link) -> _Talk:
     parts = [_Talk(np.empty(0), np.empty(0, int), np.empty(0, int), np.empty(0, bool))]
     for stream in select_streams(network, link):
         is_append = np.full(len(stream), stream.size.min() in _SMALLEST_APPEND_BYTES)
@@ -177,20 +177,20 @@ def _is_keepalive(stream: _Talk) -> Column:
     return np.isin(stream.size, sizes)
 
 
-def _find_leaderships(network: Network, talks: dict[Link, _Talk], link: Link) -> Iterator[tuple[Link, Period]]:
+def _find_leaderships(network: PeerNetwork, talks: dict[Link, _Talk], link: Link) -> Iterator[tuple[Link, Interval]]:
     """Yield the periods in which one end of a link led the other, with the link from the leader."""
     both = merge_series((talks[link], talks[link[::-1]]))
     if not both:
         return
     edges_s = np.linspace(*both.period, max(round(both.period.length_s / _WINDOW_S), 1) + 1)
-    windows = [Period(*map(float, pair)) for pair in itertools.pairwise(edges_s)]
+    windows = [Interval(*map(float, pair)) for pair in itertools.pairwise(edges_s)]
     for led, group in itertools.groupby(windows, lambda window: _choose_leader(network, talks, link, window)):
         run = list(group)
         if led is not None:
             yield led, run[0].join(run[-1])
 
 
-def _choose_leader(network: Network, talks: dict[Link, _Talk], link: Link, window: Period) -> Link | None:
+def _choose_leader(network: PeerNetwork, talks: dict[Link, _Talk], link: Link, window: Interval) -> Link | None:
     """Return the direction of the requests, or None if neither member leads the other."""
     talk = {each: talks[each].during(window) for each in (link, link[::-1])}
     appending = [each for each in talk if talk[each].is_append.any()]

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from raftmon.driver.analysis.account.reading import list_freezes
-from raftmon.driver.analysis.faults import Fault, read_faults
+from raftmon.driver.analysis.faults import ActedFault, read_faults
 from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.results.outages import recall_incidents
@@ -26,11 +26,11 @@ class Overload(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Run:
+class RunRecords:
     """The records of a run or an attached monitor. For a capture, all are empty."""
 
     log: RunLog = field(default_factory=RunLog)
-    injections: Sequence[Fault] = ()
+    injections: Sequence[ActedFault] = ()
     incidents: Sequence[Incident] | None = None  # None without clients
     is_own_cluster: bool = False  # raftmon started the nodes, so they share this machine
     disturbances: Sequence[str] = ()  # as the verdict states them
@@ -39,10 +39,10 @@ class Run:
     freezes: Sequence[tuple[int, int]] = ()  # see ``list_freezes``
 
 
-def read_run(source: MessageSource) -> Run:
+def read_run(source: MessageSource) -> RunRecords:
     """Return the records in a recording's folder."""
     if source.folder is None:
-        return Run()
+        return RunRecords()
     folder = RunFolder(source.folder)
     results = folder.results()
     offset_ns = source.run_offset_ns
@@ -52,7 +52,7 @@ def read_run(source: MessageSource) -> Run:
     packet_s = (counters.get("own_time_us") or {}).get("max", 0) / 1e6
     wait_s = counters["load"]["wait_ms"]["max"] / 1e3 if "load" in counters else 0
     log = folder.read_log(offset_ns)
-    return Run(
+    return RunRecords(
         log=log,
         injections=read_faults(folder, offset_ns),
         incidents=incidents if incidents or results.get("operations") else None,

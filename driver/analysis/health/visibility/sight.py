@@ -7,7 +7,7 @@ from enum import Flag, auto
 
 import numpy as np
 
-from raftmon.driver.analysis.health.columns.series import Period, merge_series
+from raftmon.driver.analysis.health.columns.series import Interval, merge_series
 from raftmon.driver.analysis.health.columns.tcp import Segments
 from raftmon.driver.analysis.health.visibility.timing import PROMPT_S, STALL_S
 
@@ -27,7 +27,7 @@ class Sight(Flag):
     PROCESS_LOG = auto()  # a run noted when each node was down or paused
 
 
-def find_capture_gaps(links: Collection[Segments], period: Period) -> list[Period]:
+def find_capture_gaps(links: Collection[Segments], period: Interval) -> list[Interval]:
     """Return the periods that the capture missed: it has no packet, but TCP went on without a retransmission."""
     jumps = merge_series(sent[(sent.missing_bytes > 0) & (sent.wait_s < PROMPT_S)] for sent in links)
     if not jumps:
@@ -36,7 +36,7 @@ def find_capture_gaps(links: Collection[Segments], period: Period) -> list[Perio
     repeats = merge_series(sent[sent.is_repeat & np.isfinite(sent.acked_s)] for sent in links)
     gaps = []
     for gap in merge_series(links).find_gaps(period, PROMPT_S):
-        afterwards = Period(gap.end_s, gap.end_s + STALL_S / 2)
+        afterwards = Interval(gap.end_s, gap.end_s + STALL_S / 2)
         if jumps.during(afterwards) and not repeats.during(afterwards):
             gaps.append(gap)
     return gaps

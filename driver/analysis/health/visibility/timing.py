@@ -1,4 +1,4 @@
-"""The times that several steps rely on. ``Traffic.stall_s`` and ``silence_s`` adapt them to the measured heartbeat."""
+"""The times that the steps share. ``PeerTraffic.stall_s`` and ``silence_s`` adapt them to the measured heartbeat."""
 
 from __future__ import annotations
 

@@ -12,22 +12,22 @@ from typing import Any
 import numpy as np
 
 from raftmon.driver.analysis.account.reading import read_waits_ns
-from raftmon.driver.analysis.health.columns.payloads import Content, Sighting
+from raftmon.driver.analysis.health.columns.payloads import Content, FirstSighting
 from raftmon.driver.analysis.health.columns.replication import Progress, Replication, merge_progress
-from raftmon.driver.analysis.health.columns.series import LOWER_QUARTILE, Column, Delays, Period, Series, merge_series
+from raftmon.driver.analysis.health.columns.series import LOWER_QUARTILE, Column, Delays, Interval, Series, merge_series
 from raftmon.driver.analysis.health.columns.tcp import Segments
-from raftmon.driver.analysis.health.members.network import Network
+from raftmon.driver.analysis.health.members.network import PeerNetwork
 from raftmon.driver.analysis.health.members.roster import UNKNOWN_PEER, Link
 from raftmon.driver.analysis.health.visibility.holds import HeldMessages, read_held_messages
 from raftmon.driver.analysis.health.visibility.rhythm import (
+    RaftStream,
     Rhythm,
-    Stream,
     infer_rhythms,
     list_streams,
     measure_interval_s,
     read_rhythm,
 )
-from raftmon.driver.analysis.health.visibility.run import Run
+from raftmon.driver.analysis.health.visibility.run import RunRecords
 from raftmon.driver.analysis.health.visibility.sight import Sight, find_capture_gaps
 from raftmon.driver.analysis.health.visibility.timing import (
     DEFAULT_HEARTBEAT_S,
@@ -53,22 +53,22 @@ _JUST_BEFORE_S = 0.01  # a member that recovers catches up at once
 
 
 @dataclass(frozen=True)
-class Traffic:
+class PeerTraffic:
     """The segments and messages between members in ``period``. Seconds count from ``zero_ns``."""
 
     database: sqlite3.Connection
     groups: list[str]  # of Raft. Only the first is examined, which is the busiest
     zero_ns: int  # on the clock of the database
     zero_utc_ns: int
-    period: Period
-    network: Network
+    period: Interval
+    network: PeerNetwork
     replications: list[Replication]
     listed_learners: dict[str, float]  # see ``HeaderReader.learners``
-    peer_urls: dict[tuple[str, str], Sighting]  # by a host and the URLs that it states as its own
+    peer_urls: dict[tuple[str, str], FirstSighting]  # by a host and the URLs that it states as its own
     foreign: Set[str]  # the members of the recording's other clusters
     named: Set[str]  # by the user or the run
     absent: dict[str, str]  # the address of each member that the user named, and that has no packet
-    run: Run
+    run: RunRecords
     is_etcd: bool  # some detectors rely on the order in which etcd syncs and sends
     is_from_monitor: bool  # the monitor records a packet before a rule drops or delays it
     capture: Path | None = None
@@ -101,16 +101,16 @@ class Traffic:
         return Sight(sum(sight.value for sight, holds in facts.items() if holds))
 
     @cached_property
-    def gaps(self) -> list[Period]:
+    def gaps(self) -> list[Interval]:
         """The periods that the capture missed."""
         return find_capture_gaps(self.links.values(), self.period)
 
     @cached_property
-    def freezes(self) -> list[Period]:
+    def freezes(self) -> list[Interval]:
         """The periods in which the whole run stood still. No member is to blame for its silence in them."""
         return [self.to_period(*each) for each in self.run.freezes]
 
-    def is_in_gap(self, period: Period) -> bool:
+    def is_in_gap(self, period: Interval) -> bool:
         """Whether the capture missed most of a period, or the run stood still for most of it."""
         return sum(max(gap.overlap_s(period), 0) for gap in (*self.gaps, *self.freezes)) > period.length_s / 2
 
@@ -161,7 +161,7 @@ class Traffic:
         }
 
     @cached_property
-    def streams(self) -> dict[Link, list[Stream]]:
+    def streams(self) -> dict[Link, list[RaftStream]]:
         """The streams on which the source of each link writes."""
         return {link: list(list_streams(self.network, link)) for link in self.links}
 
@@ -188,9 +188,9 @@ class Traffic:
         return max(KEEPALIVE_S, self.stall_s)
 
     @property
-    def ending(self) -> Period:
+    def ending(self) -> Interval:
         """The last part of the recording in which each running member must appear."""
-        return Period(self.period.end_s - self.silence_s, self.period.end_s)
+        return Interval(self.period.end_s - self.silence_s, self.period.end_s)
 
     @cached_property
     def last_leader(self) -> str | None:
@@ -203,13 +203,13 @@ class Traffic:
         """Return the follower's replies. In its own capture, requests count instead: the others may well answer."""
         return rhythm.requests if rhythm.follower == self.capture_point else rhythm.replies
 
-    def list_vacancies(self, least_s: float) -> list[Period]:
+    def list_vacancies(self, least_s: float) -> list[Interval]:
         """Return the periods without a sign of a leader, if the recording would show one."""
         signs = merge_series(map(self.select_signs_of_leading, self.rhythms))
         if self.is_etcd and self.members:
             return signs.find_gaps(self.period, least_s)
         if signs and self.heartbeat_s:  # its Raft group may be created later
-            return signs.find_gaps(Period(signs.period.start_s, self.period.end_s), least_s)
+            return signs.find_gaps(Interval(signs.period.start_s, self.period.end_s), least_s)
         return []
 
     @cached_property
@@ -274,15 +274,15 @@ class Traffic:
         """Return a time of the message database as seconds after ``zero_ns``."""
         return (time_ns - self.zero_ns) / 1e9
 
-    def to_ns(self, period: Period) -> tuple[int, int]:
+    def to_ns(self, period: Interval) -> tuple[int, int]:
         """Return a period's ends on the clock of the message database."""
         return self.zero_ns + round(period.start_s * 1e9), self.zero_ns + round(period.end_s * 1e9)
 
-    def to_period(self, start_ns: int, stop_ns: int | None) -> Period:
+    def to_period(self, start_ns: int, stop_ns: int | None) -> Interval:
         """Return a period of the message database in seconds. Without ``stop_ns``, it ends with the recording."""
-        return Period(self.to_seconds(start_ns), self.period.end_s if stop_ns is None else self.to_seconds(stop_ns))
+        return Interval(self.to_seconds(start_ns), self.period.end_s if stop_ns is None else self.to_seconds(stop_ns))
 
-    def select_messages(self, *kinds: str, during: Period | None = None) -> list[sqlite3.Row]:
+    def select_messages(self, *kinds: str, during: Interval | None = None) -> list[sqlite3.Row]:
         """Return the messages of some rare kinds, in the order of time."""
         query = f"""
             SELECT * FROM messages WHERE kind IN ({",".join("?" * len(kinds))}) AND grp = ? AND source IS NOT NULL
@@ -291,13 +291,13 @@ class Traffic:
         rows = self.database.execute(query, (*kinds, self.groups[0], *self.to_ns(during or self.period)))
         return [row for row in rows if row["source"] not in self.foreign]
 
-    def select_campaigns(self, during: Period | None = None) -> list[sqlite3.Row]:
+    def select_campaigns(self, during: Interval | None = None) -> list[sqlite3.Row]:
         """Return the requests for votes that were written when they were seen. The others show no election then."""
         requests = self.select_messages("MsgPreVote", "MsgVote", during=during)
         waits_ns = read_waits_ns(self.database, self.capture, self.run.log) if requests else {}
         return [row for row in requests if row["last_packet"] not in waits_ns]
 
-    def find_oldest_campaign_s(self, during: Period) -> float | None:
+    def find_oldest_campaign_s(self, during: Interval) -> float | None:
         """Return since when the requests for votes that were seen in a period can have waited. None if none did."""
         requests = self.select_messages("MsgVote", during=during)
         waits_ns = read_waits_ns(self.database, self.capture, self.run.log) if requests else {}
@@ -315,7 +315,7 @@ class Traffic:
         times_s = [self.to_seconds(message["time_ns"]) for message in messages]
         return Series(np.array(times_s), np.array([message["last_packet"] for message in messages]))
 
-    def find_leaders(self, period: Period) -> set[str]:
+    def find_leaders(self, period: Interval) -> set[str]:
         """Return the members that sent appends or heartbeats in a period."""
         return {each.leader for each in self.rhythms if each.requests.during(period)}
 
@@ -326,24 +326,24 @@ class Traffic:
 
     def has_stopped_leading(self, leader: str, at_s: float) -> bool:
         """Whether a leader fell silent at a later term or without a quorum. One that stalls wakes up as leader."""
-        silence = Period(at_s, self.find_next_message_s(leader, at_s + MOMENT_S))
+        silence = Interval(at_s, self.find_next_message_s(leader, at_s + MOMENT_S))
         votes = self.select_messages("MsgPreVote", "MsgVote", "MsgPreVoteResp", during=silence)
         if any(row["source"] == leader for row in votes):
             return True
         terms = [
             each.term for each in self.replications if each.leader == leader and each.requests.period.start_s <= at_s
         ]
-        around = Period(at_s - MOMENT_S, at_s + self.beat_s)
+        around = Interval(at_s - MOMENT_S, at_s + self.beat_s)
         messages = self.select_messages("MsgAppResp", "MsgVote", during=around) if terms else ()
         return any(row["target"] == leader and row["term"] > max(terms) for row in messages)
 
-    def find_exit(self, link: Link, period: Period) -> Segments:
+    def find_exit(self, link: Link, period: Interval) -> Segments:
         """Return the FINs with which a link's source fell silent. A kernel sends them for a process that ends."""
         life = self.signs_of_life[link[0]].during(period)
-        sent = self.links[link].during(Period(life.period.end_s - DRAIN_S, period.end_s) if life else period)
+        sent = self.links[link].during(Interval(life.period.end_s - DRAIN_S, period.end_s) if life else period)
         return sent[sent.has(FIN) & sent.is_new]
 
-    def measure_network_s(self, link: Link, period: Period, share: float = LOWER_QUARTILE) -> float:
+    def measure_network_s(self, link: Link, period: Interval, share: float = LOWER_QUARTILE) -> float:
         """Return a quantile of a link's ``round_trips``. The upper quantiles include TCP's delayed acknowledgements."""
         return self.round_trips[link].during(period).quantile(share) if link in self.links else 0.0
 
@@ -355,20 +355,20 @@ class Traffic:
         seconds, first = np.unique(np.floor(trips.time_s), return_index=True)
         return np.asarray(np.minimum.reduceat(trips.delay_s, first)[seconds[1:].searchsorted(times_s, "right")])
 
-    def is_sending_bulk(self, link: Link, period: Period) -> bool:
+    def is_sending_bulk(self, link: Link, period: Interval) -> bool:
         """Whether a large transfer, such as a snapshot, still flows at the end of a period on a dialled connection."""
         if link not in self.links:
             return False
         sent = self.links[link].during(period)
         large = sent[sent.is_new & (sent.size >= _BULK_SEGMENT_BYTES) & np.isin(sent.port, self.network.ports)]
         is_bulk = np.bincount(large.flow, large.size)[large.flow] >= _BULK_BYTES
-        return bool(large[is_bulk].during(Period(period.end_s - KEEPALIVE_S, period.end_s)))
+        return bool(large[is_bulk].during(Interval(period.end_s - KEEPALIVE_S, period.end_s)))
 
     def find_host(self, member: str) -> str:
         """Return a member's IP address for a command, or its name if it is never dialled."""
         return self.network.listeners[member].host if member in self.network.listeners else member
 
-    def has_steady_peer(self, member: str, other: str, period: Period) -> bool:
+    def has_steady_peer(self, member: str, other: str, period: Interval) -> bool:
         """Whether a member exchanges heartbeats with a peer besides ``other``. With TLS, their rate shows that."""
         for each in self.replications:
             pair = (each.leader, each.follower)
@@ -382,7 +382,7 @@ class Traffic:
 
     def measure_lag(self, member: str, time_s: float) -> int:
         """Return how many committed entries a member lacked. 0 if that is not visible, or they were under way."""
-        leaders = self.find_leaders(Period(time_s - STALL_S, time_s))
+        leaders = self.find_leaders(Interval(time_s - STALL_S, time_s))
         if member not in self.matches or self.capture_point not in (None, member, *leaders):
             return 0
         match = self.matches[member].at(time_s - _JUST_BEFORE_S)

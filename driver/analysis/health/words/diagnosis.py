@@ -8,10 +8,10 @@ from dataclasses import replace
 from raftmon.driver.analysis.health.explanation.condition import Assessment
 from raftmon.driver.analysis.health.explanation.repeats import find_repeats
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
-from raftmon.driver.analysis.health.record import Condition, Diagnosis, Leadership
+from raftmon.driver.analysis.health.record import ClusterHealth, Diagnosis, InferredLeadership
 from raftmon.driver.analysis.health.visibility.sight import Sight
 from raftmon.driver.analysis.health.visibility.timing import RETRY_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.health.words.fields import collect_fields
 from raftmon.driver.analysis.health.words.findings import describe_symptom, write_finding, write_remarks
 from raftmon.driver.analysis.health.words.headline import write_headline
@@ -20,7 +20,7 @@ from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.quantities import counted, enumerate_nodes, enumerated
 from raftmon.setup.util.numeric_order import sort_numerically
 
-_WORST_FIRST = (Condition.NO_QUORUM, Condition.DEGRADED, Condition.UNKNOWN, Condition.HEALTHY)
+_WORST_FIRST = (ClusterHealth.NO_QUORUM, ClusterHealth.DEGRADED, ClusterHealth.UNKNOWN, ClusterHealth.HEALTHY)
 _ONLY_IN_MESSAGES = "alarms, lag, clocks, elections, snapshots, learners, transfers, and why a peer is rejected"
 _MOST_OUTSIDERS = 5
 
@@ -66,7 +66,7 @@ def _add_remarks(assessment: Assessment, repeats: Mapping[Trouble, Incident | No
         yield replace(incident, remarks=write_remarks(assessment.traffic, own))
 
 
-def _list_leaderships(traffic: Traffic) -> Iterator[Leadership]:
+def _list_leaderships(traffic: PeerTraffic) -> Iterator[InferredLeadership]:
     if traffic.replications:
         return
     for each in traffic.rhythms:
@@ -74,7 +74,7 @@ def _list_leaderships(traffic: Traffic) -> Iterator[Leadership]:
             period = requests.period
             if period.length_s >= traffic.stall_s and traffic.select_signs_of_leading(each).during(period):
                 follower = each.follower if each.replies.during(period) else None
-                yield Leadership(each.leader, follower, *traffic.to_ns(period))
+                yield InferredLeadership(each.leader, follower, *traffic.to_ns(period))
 
 
 def _list_notes(assessment: Assessment) -> Iterator[str]:
@@ -109,7 +109,7 @@ def _describe_examined(clusters: list[Assessment]) -> str:
     return "; ".join(parts)
 
 
-def _list_unseen(traffic: Traffic) -> Iterator[str]:
+def _list_unseen(traffic: PeerTraffic) -> Iterator[str]:
     sight = traffic.sight
     roster = traffic.network.roster
     if Sight.TLS in sight:

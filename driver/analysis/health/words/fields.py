@@ -6,7 +6,7 @@ from raftmon.driver.analysis.health.columns.series import Citation
 from raftmon.driver.analysis.health.members.roster import ETCD_PEER_PORT
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.symptoms.waits import Holdup
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.health.words.quantities import format_citation, format_delay, format_rate
 from raftmon.driver.quantities import enumerated
 from raftmon.setup.util.shell_commands import format_command
@@ -22,7 +22,7 @@ _HOLDUPS = {
 _PING_HEADER_BYTES = {4: 28, 6: 48}  # IP and ICMP, by the version of IP
 
 
-def collect_fields(traffic: Traffic, symptom: Symptom, member: str) -> dict[str, object]:
+def collect_fields(traffic: PeerTraffic, symptom: Symptom, member: str) -> dict[str, object]:
     """Return the fields of a symptom that ``member`` is named for."""
     shorten = traffic.network.roster.names.shorten
     source, target = symptom.link or (member, member)
@@ -65,6 +65,6 @@ def collect_fields(traffic: Traffic, symptom: Symptom, member: str) -> dict[str,
     }
 
 
-def _format_endpoint(traffic: Traffic, member: str) -> str:
+def _format_endpoint(traffic: PeerTraffic, member: str) -> str:
     host, port = traffic.network.listeners.get(member, (member, ETCD_PEER_PORT))
     return format_command(f"[{host}]:{port}" if ":" in host else f"{host}:{port}")

@@ -5,16 +5,16 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping, Sequence
 
-from raftmon.driver.analysis.faults import Fault
-from raftmon.driver.analysis.health.causes import Cause, Role
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.faults import ActedFault
+from raftmon.driver.analysis.health.causes import Cause, CauseRole
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.condition import find_course
 from raftmon.driver.analysis.health.explanation.repeats import find_crash, find_extent
-from raftmon.driver.analysis.health.explanation.trouble import Course, Origin, Trouble
-from raftmon.driver.analysis.health.record import Finding
+from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse, TroubleOrigin
+from raftmon.driver.analysis.health.record import HealthFinding
 from raftmon.driver.analysis.health.symptoms.symptom import Symptom
 from raftmon.driver.analysis.health.visibility.timing import MOMENT_S
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.health.words import advice
 from raftmon.driver.analysis.health.words.fields import collect_fields
 from raftmon.driver.analysis.health.words.quantities import format_delay, format_period, format_time_of_day
@@ -31,12 +31,12 @@ _KEEP_ADVICE = (Cause.NO_ENTRIES, Cause.ALARM, Cause.INJECTED)
 """Their advice holds even if raftmon provoked them."""
 
 
-def write_finding(traffic: Traffic, trouble: Trouble, *, repeats_fault: bool = False) -> Finding:
+def write_finding(traffic: PeerTraffic, trouble: Trouble, *, repeats_fault: bool = False) -> HealthFinding:
     """Return a trouble in words."""
     symptom = trouble.symptom
     shorten = traffic.network.roster.names.shorten
     fields = collect_fields(traffic, symptom, trouble.member)
-    ongoing = find_course(traffic, trouble) is Course.ONGOING
+    ongoing = find_course(traffic, trouble) is TroubleCourse.ONGOING
     period = find_extent(traffic, trouble)
     link = symptom.link if symptom.is_directed and trouble.cause is not Cause.SLOW_MONITOR else None
     packets = (symptom.evidence.packet, symptom.proof) if symptom.evidence else ()
@@ -45,7 +45,7 @@ def write_finding(traffic: Traffic, trouble: Trouble, *, repeats_fault: bool = F
     subject = enumerate_nodes(map(shorten, trouble.members))
     effect = _describe_effect(traffic, trouble, fields)
     reason, next_step = _explain(traffic, trouble, fields)
-    return Finding(
+    return HealthFinding(
         cause=trouble.cause,
         member=shorten(trouble.member),
         start_ns=start_ns,
@@ -64,7 +64,7 @@ def write_finding(traffic: Traffic, trouble: Trouble, *, repeats_fault: bool = F
     )
 
 
-def write_remarks(traffic: Traffic, repeats: Sequence[Trouble]) -> tuple[str, ...]:
+def write_remarks(traffic: PeerTraffic, repeats: Sequence[Trouble]) -> tuple[str, ...]:
     """Return what some troubles add to their incident: how the faults led to them, and how far members fell behind."""
     remarks = []
     lags: dict[str, int] = {}
@@ -89,13 +89,13 @@ def _is_general_slowness(trouble: Trouble) -> bool:
     return trouble.cause.traits.is_slowness and len(trouble.members) > 1
 
 
-def quote_injections(injections: Sequence[Fault], most_chars: float = math.inf) -> str:
+def quote_injections(injections: Sequence[ActedFault], most_chars: float = math.inf) -> str:
     """Return each injection with what it did. If that takes too many characters, return only the names."""
     text = "; ".join(dict.fromkeys(each.quote for each in injections))
     return text if len(text) <= most_chars else enumerated(list(dict.fromkeys(each.name for each in injections)))
 
 
-def _describe_effect(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
+def _describe_effect(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
     shorten = traffic.network.roster.names.shorten
     if trouble.episodes > 1:
         return "kept restarting"
@@ -103,7 +103,7 @@ def _describe_effect(traffic: Traffic, trouble: Trouble, fields: Mapping[str, ob
         return trouble.cause.traits.symptom
     if effect := WORDINGS[trouble.symptom.sign].effect:
         return effect.format_map(fields)
-    says_more = trouble.cause in _SAY_MORE or trouble.cause.traits.role in (Role.OPERATION, Role.EFFECT)
+    says_more = trouble.cause in _SAY_MORE or trouble.cause.traits.role in (CauseRole.OPERATION, CauseRole.EFFECT)
     if trouble.ignored_leader and traffic.replications and len(trouble.members) == 1 and not says_more:
         return f"answered no heartbeat of {shorten(trouble.ignored_leader)}"
     if trouble.cause is Cause.UNREACHABLE and trouble.peers:
@@ -111,7 +111,7 @@ def _describe_effect(traffic: Traffic, trouble: Trouble, fields: Mapping[str, ob
     return trouble.cause.traits.symptom.format_map(fields)
 
 
-def _describe_extent(traffic: Traffic, trouble: Trouble, period: Period, *, ongoing: bool) -> str:
+def _describe_extent(traffic: PeerTraffic, trouble: Trouble, period: Interval, *, ongoing: bool) -> str:
     if period.length_s < MOMENT_S or trouble.cause is Cause.TRANSFER:
         when = f"at {period.start_s:z.1f} s"
     else:
@@ -123,7 +123,7 @@ def _describe_extent(traffic: Traffic, trouble: Trouble, period: Period, *, ongo
     return when
 
 
-def _measure_lag(traffic: Traffic, trouble: Trouble, period: Period) -> int:
+def _measure_lag(traffic: PeerTraffic, trouble: Trouble, period: Interval) -> int:
     return traffic.measure_lag(trouble.member, period.end_s) if len(trouble.members) == 1 else 0
 
 
@@ -136,7 +136,7 @@ def _is_evident(trouble: Trouble) -> bool:
     return trouble.cause not in _NOT_EVIDENT and bool(trouble.injections[0].mechanisms)
 
 
-def _describe_cause(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
+def _describe_cause(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str, object]) -> str:
     symptom = trouble.symptom
     fact = WORDINGS[symptom.sign].fact.format_map(fields)
     if _is_general_slowness(trouble):
@@ -145,7 +145,7 @@ def _describe_cause(traffic: Traffic, trouble: Trouble, fields: Mapping[str, obj
         doubt = ", or else their CPUs" if len(trouble.causes) > 1 else ""
         return f"the {parts} of {whose} members are slow{doubt}. For example, {fact}."
 
-    is_guess = len(symptom.causes) > 1 or trouble.cause.traits.role is Role.UNKNOWN
+    is_guess = len(symptom.causes) > 1 or trouble.cause.traits.role is CauseRole.UNKNOWN
     if trouble.cause not in symptom.causes or (is_guess and (trouble.injections or trouble.is_logged)):
         return f"{fact}."
 
@@ -157,7 +157,7 @@ def _describe_cause(traffic: Traffic, trouble: Trouble, fields: Mapping[str, obj
     return text
 
 
-def _explain(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -> tuple[str, str]:
+def _explain(traffic: PeerTraffic, trouble: Trouble, fields: Mapping[str, object]) -> tuple[str, str]:
     """Return the cause, and what to check next. An injected fault leaves nothing to check."""
     run = traffic.run
     wording = WORDINGS[trouble.symptom.sign]
@@ -173,17 +173,17 @@ def _explain(traffic: Traffic, trouble: Trouble, fields: Mapping[str, object]) -
     if injected:
         result = "" if _is_evident(trouble) else f" As a result, {cause}"
         return f"raftmon injected {injected}.{result}", check if trouble.cause in _KEEP_ADVICE else ""
-    if trouble.origin is Origin.MACHINE:
+    if trouble.origin is TroubleOrigin.MACHINE:
         cause += f" The nodes share this machine, so {trouble.member} may only have waited for a CPU."
         return cause, f"No fault of this run explains it. {advice.LESS_LOAD}"
     if trouble.cause is Cause.SLOW_MONITOR and run.overload:
         return f"{run.overload.words.sentence}. As a result, {cause}", f"To avoid that, {run.overload.words.advice}."
-    if trouble.origin is Origin.MONITOR and run.is_own_cluster:
+    if trouble.origin is TroubleOrigin.MONITOR and run.is_own_cluster:
         why = "; ".join(run.disturbances) or "no rule on this link explains it"
         if run.monitor_delay_s and not run.disturbances:
             why += f", and the monitor was delayed by up to {format_delay(run.monitor_delay_s)} in this run"
         return f"probably raftmon itself: {why}. As a result, {cause}", advice.LESS_LOAD
-    if trouble.origin is Origin.MONITOR:
+    if trouble.origin is TroubleOrigin.MONITOR:
         return cause, f"raftmon itself may be the cause: {'; '.join(run.disturbances)}. {advice.LESS_LOAD}"
     if _is_general_slowness(trouble):
         check += " Look for storage or a host that the members share."

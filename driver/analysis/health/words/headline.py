@@ -7,11 +7,11 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.explanation.condition import Assessment, Doubt, LostQuorum, find_course
-from raftmon.driver.analysis.health.explanation.trouble import Course, Trouble
+from raftmon.driver.analysis.health.explanation.condition import Assessment, HealthDoubt, LostQuorum, find_course
+from raftmon.driver.analysis.health.explanation.trouble import Trouble, TroubleCourse
 from raftmon.driver.analysis.health.record import NO_PROBLEM, WITHOUT_PACKETS
 from raftmon.driver.analysis.health.visibility.sight import Sight
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from raftmon.driver.analysis.health.words.quantities import format_delay, format_period
 from raftmon.driver.quantities import enumerate_nodes, enumerated
 
@@ -19,14 +19,14 @@ _MOST_NAMED = 3
 _TLS_HIDES = "TLS hides lag, wrong clocks and most alarms"
 _OF_A_PATH = (Cause.SLOW_LINK, Cause.NARROW_LINK, Cause.PACKET_LOSS, Cause.ONE_WAY_LOSS, Cause.MTU)
 _DOUBTS = {
-    Doubt.ONE_DIRECTION: "the capture has only one direction",
-    Doubt.UNPAIRED: "members dial from other addresses than those on which they listen, so their traffic cannot be "
-    "paired. Give each member both addresses, as in --node NAME=ADDRESS,ADDRESS",
-    Doubt.NO_LEADER: "no heartbeat or append is recognized at the end, so there is no evidence of a leader",
-    Doubt.SHORT: "the capture lasts only {length_s:.1f} s",
-    Doubt.TWO_MEMBERS: "only {members} are seen. A host that has been off for a while gets no packets: name all "
+    HealthDoubt.ONE_DIRECTION: "the capture has only one direction",
+    HealthDoubt.UNPAIRED: "members dial from other addresses than those on which they listen, so their traffic cannot "
+    "be paired. Give each member both addresses, as in --node NAME=ADDRESS,ADDRESS",
+    HealthDoubt.NO_LEADER: "no heartbeat or append is recognized at the end, so there is no evidence of a leader",
+    HealthDoubt.SHORT: "the capture lasts only {length_s:.1f} s",
+    HealthDoubt.TWO_MEMBERS: "only {members} are seen. A host that has been off for a while gets no packets: name all "
     "members with --node, and capture ICMP too",
-    Doubt.NO_PACKETS: "the packets are missing, so failing connections cannot be seen",
+    HealthDoubt.NO_PACKETS: "the packets are missing, so failing connections cannot be seen",
 }
 
 
@@ -64,7 +64,7 @@ def write_headline(assessment: Assessment, repeats: Collection[Trouble]) -> str:
     return " ".join(filter(None, sentences))
 
 
-def _name_members(traffic: Traffic, members: Iterable[str]) -> str:
+def _name_members(traffic: PeerTraffic, members: Iterable[str]) -> str:
     return enumerate_nodes(set(map(traffic.network.roster.names.shorten, members)))
 
 
@@ -83,7 +83,7 @@ def _name_injections(assessment: Assessment) -> str:
     return f"raftmon injected {_join_first(names)}" if names else ""
 
 
-def _list_troubles(traffic: Traffic, troubles: list[Trouble]) -> str:
+def _list_troubles(traffic: PeerTraffic, troubles: list[Trouble]) -> str:
     by_label: dict[str, list[Trouble]] = defaultdict(list)
     for trouble in troubles:
         by_label[_choose_label(traffic, trouble)].append(trouble)
@@ -101,16 +101,16 @@ def _list_troubles(traffic: Traffic, troubles: list[Trouble]) -> str:
     return _join_first(parts)
 
 
-def _choose_label(traffic: Traffic, trouble: Trouble) -> str:
+def _choose_label(traffic: PeerTraffic, trouble: Trouble) -> str:
     if trouble.episodes > 1:
         return "keeps restarting"
     labels = [cause.traits.label for cause in trouble.causes]
-    if trouble.cause is Cause.DEAD and find_course(traffic, trouble) is Course.OVER:
+    if trouble.cause is Cause.DEAD and find_course(traffic, trouble) is TroubleCourse.OVER:
         labels[0] = "restarted"
     return labels[0] if trouble.injections else " or ".join(labels)  # what raftmon did needs no guess
 
 
-def _list_subjects(traffic: Traffic, trouble: Trouble) -> tuple[str, ...]:
+def _list_subjects(traffic: PeerTraffic, trouble: Trouble) -> tuple[str, ...]:
     """Return the members, or the link if the capture lacks the other links of its far end, which may be as bad."""
     if trouble.cause in _OF_A_PATH and trouble.member == traffic.capture_point and len(trouble.peers) == 1:
         return (f"the link between {_name_members(traffic, (trouble.member, *trouble.peers))}",)
@@ -120,23 +120,23 @@ def _list_subjects(traffic: Traffic, trouble: Trouble) -> tuple[str, ...]:
 def _describe_course(assessment: Assessment) -> str:
     traffic, troubles = assessment.traffic, assessment.troubles
     courses = {trouble: find_course(traffic, trouble) for trouble in troubles}
-    ongoing = [trouble for trouble in troubles if courses[trouble] is Course.ONGOING]
+    ongoing = [trouble for trouble in troubles if courses[trouble] is TroubleCourse.ONGOING]
     if len(ongoing) == len(troubles):
         return "It lasts to the end."
     if ongoing:
         return f"It lasts to the end for {_name_members(traffic, (name for each in ongoing for name in each.members))}."
     own = [(each.member, each.cause) for each in troubles if not each.injections]
-    if Course.UNCERTAIN in courses.values() or len(set(own)) < len(own):
+    if TroubleCourse.UNCERTAIN in courses.values() or len(set(own)) < len(own):
         return "It may not be over."
     return "" if any(each.at_least for each in assessment.incidents) else "It is over."
 
 
-def _describe_leader(traffic: Traffic) -> str:
+def _describe_leader(traffic: PeerTraffic) -> str:
     group = "" if Sight.ONE_GROUP in traffic.sight else f" the busiest Raft group {traffic.groups[0]}".rstrip()
     return f"{_name_members(traffic, [str(traffic.last_leader)])} leads{group}"
 
 
-def _describe_missing_leader(traffic: Traffic) -> str:
+def _describe_missing_leader(traffic: PeerTraffic) -> str:
     """Say that no leader is seen, but only if the recording would show one."""
     has_heartbeats = traffic.is_etcd or traffic.heartbeat_s
     if not has_heartbeats or Sight.PAIRED | Sight.ONE_GROUP | Sight.BOTH_DIRECTIONS not in traffic.sight:
@@ -164,7 +164,7 @@ def _describe_lost_quorum(assessment: Assessment, lost: LostQuorum) -> str:
     return what + when
 
 
-def _describe_health(traffic: Traffic) -> str:
+def _describe_health(traffic: PeerTraffic) -> str:
     leader = traffic.last_leader
     answered = [each for each in traffic.rhythms if each.replies.during(traffic.ending)]
     followers = {member for each in answered for member in (each.leader, each.follower) if member != leader}

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from raftmon.driver.analysis.health.columns.series import Citation, Period
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.columns.series import Citation, Interval
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 
 _SHORTEST_MS = 0.1  # a capture's timestamps are no more exact
 
@@ -33,13 +33,13 @@ def format_citation(citation: Citation) -> str:
     return f"{citation.times:,} times, first at packet {citation.packet}"
 
 
-def format_period(traffic: Traffic, period: Period) -> str:
+def format_period(traffic: PeerTraffic, period: Interval) -> str:
     """Return ``from 2.0 s to 3.5 s`` or ``from 2.0 s to the end``."""
     end = "the end" if period.end_s >= traffic.period.end_s else f"{period.end_s:z.1f} s"
     return f"from {period.start_s:z.1f} s to {end}"
 
 
-def format_time_of_day(traffic: Traffic, period: Period) -> str:
+def format_time_of_day(traffic: PeerTraffic, period: Interval) -> str:
     """Return ``2026-03-01 10:42:07 to 10:42:31 UTC``. Empty for raftmon's own cluster, or an impossible time."""
     if traffic.run.is_own_cluster:
         return ""

@@ -14,7 +14,7 @@ import orjson
 
 from raftmon.driver.analysis.anomalies.collect import find_logged_names, select_with_value
 from raftmon.driver.analysis.messages.operations.calls import ClientCall, read_calls
-from raftmon.driver.analysis.messages.operations.record import OperationTrace, Stage
+from raftmon.driver.analysis.messages.operations.record import OperationTrace, WaitStage
 from raftmon.driver.analysis.messages.operations.recording import Recording
 from raftmon.driver.analysis.messages.trace import TraceStep, WriteTrace
 from raftmon.driver.analysis.messages.writes import LoggedWrite, find_by_index
@@ -62,7 +62,7 @@ class LogPath:
             self._add_forwarding(trace, proposal)
         elif trace.entry is not None:
             written_ns = self._recording.find_written_ns(first)
-            trace.add_part(Stage.REQUEST, written_ns, f"{first['source']} sends entry {trace.entry.write.index}")
+            trace.add_part(WaitStage.REQUEST, written_ns, f"{first['source']} sends entry {trace.entry.write.index}")
             self._add_replication(trace, trace.entry, first["source"])
         if not call.is_answered or trace.entry is None or trace.entry.committed_by is None:
             trace.remarks.append(self._describe_result(trace.entry))
@@ -145,19 +145,19 @@ class LogPath:
 
     def _add_forwarding(self, trace: OperationTrace, proposal: sqlite3.Row) -> None:
         node = proposal["source"]
-        trace.add_part(Stage.REQUEST, self._recording.find_written_ns(proposal), f"{node} forwards the proposal")
+        trace.add_part(WaitStage.REQUEST, self._recording.find_written_ns(proposal), f"{node} forwards the proposal")
         hop = self._recording.find_hop(proposal, trace.call)
         entry = trace.entry
         if entry is None or entry.write.time_ns > trace.call.end_ns:
             if hop is not None:
-                trace.add_part(Stage.FORWARDING, hop.arrived_ns, f"it reaches {proposal['target']}", hop.link_ns)
+                trace.add_part(WaitStage.FORWARDING, hop.arrived_ns, f"it reaches {proposal['target']}", hop.link_ns)
             trace.explain_end(f"The proposal of {node} {self._recording.describe_arrival(proposal, trace.call)}.")
             return
 
         append = self._recording.read(entry.write.message)
         link_ns, arrived_ns = (0, 0) if hop is None else (hop.link_ns, hop.arrived_ns)
         written_ns = min(max(self._recording.find_written_ns(append), arrived_ns), append["time_ns"])
-        trace.add_part(Stage.FORWARDING, written_ns, f"{append['source']} sends entry {entry.write.index}", link_ns)
+        trace.add_part(WaitStage.FORWARDING, written_ns, f"{append['source']} sends entry {entry.write.index}", link_ns)
         self._add_replication(trace, entry, node)
 
     def _add_replication(self, trace: OperationTrace, entry: WriteTrace, node: str) -> None:
@@ -176,18 +176,18 @@ class LogPath:
             outward = recording.find_hop(entry.nodes[follower].append, call)
             link_ns = majority.link_ns + (0 if outward is None else outward.link_ns)
             until = f"{leader} has a majority, with {follower}"
-            trace.add_part(Stage.REPLICATION, min(majority.arrived_ns, commit_ns), until, link_ns)
+            trace.add_part(WaitStage.REPLICATION, min(majority.arrived_ns, commit_ns), until, link_ns)
         elif commit is not None and commit_ns <= call.end_ns:
-            trace.add_part(Stage.REPLICATION, commit_ns, f"{commit['source']} commits it in term {commit['term']}")
+            trace.add_part(WaitStage.REPLICATION, commit_ns, f"{commit['source']} commits it in term {commit['term']}")
         else:
             trace.explain_end(f"No majority acknowledged entry {entry.write.index} to {leader} in time.")
             return
 
         announcement = entry.nodes[node].announcement if node in entry.nodes else None
         if commit is not None and commit["source"] == node and commit_ns <= call.end_ns:
-            trace.add_part(Stage.COMMIT, commit_ns, f"{node} announces the commit")
+            trace.add_part(WaitStage.COMMIT, commit_ns, f"{node} announces the commit")
         elif hop := recording.find_hop(announcement, call):
-            trace.add_part(Stage.COMMIT, hop.arrived_ns, f"{node} learns of the commit", hop.link_ns)
+            trace.add_part(WaitStage.COMMIT, hop.arrived_ns, f"{node} learns of the commit", hop.link_ns)
         else:
             trace.explain_end(f"No message shows that {node} knew of a commit in time.")
 

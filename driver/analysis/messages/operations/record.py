@@ -11,7 +11,7 @@ from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.trace import TraceStep, WriteTrace
 
 
-class Stage(StrEnum):
+class WaitStage(StrEnum):
     """What an operation is waiting for."""
 
     QUEUE = "queue"
@@ -38,17 +38,17 @@ class Hop(NamedTuple):
         return int(self.arrived_ns - self.message["time_ns"]) + self.wait_ns
 
 
-class Part(NamedTuple):
+class LatencyPart(NamedTuple):
     """A part of the latency, which lasted ``until`` an event. For ``link_ns`` of it, messages were held up on links."""
 
-    stage: Stage
+    stage: WaitStage
     duration_ns: int
     link_ns: int
     until: str
 
 
 class PartRow(TypedDict):
-    """A ``Part`` as tables, JSON and pages show it."""
+    """A ``LatencyPart`` as tables, JSON and pages show it."""
 
     part: str
     ms: float
@@ -65,15 +65,15 @@ class OperationTrace:
 
     call: ClientCall
     steps: list[TraceStep] = field(default_factory=list)
-    parts: list[Part] = field(default_factory=list)
+    parts: list[LatencyPart] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)
     entry: WriteTrace | None = None
 
-    def add_part(self, stage: Stage, end_ns: int, until: str, link_ns: int = 0) -> None:
+    def add_part(self, stage: WaitStage, end_ns: int, until: str, link_ns: int = 0) -> None:
         """Add the time from the end of the previous part to ``end_ns``, or to the end of the client's wait."""
         start_ns = self.call.call_ns + sum(part.duration_ns for part in self.parts)
         duration_ns = max(0, min(end_ns, self.call.end_ns) - start_ns)
-        self.parts.append(Part(stage, duration_ns, min(link_ns, duration_ns), until))
+        self.parts.append(LatencyPart(stage, duration_ns, min(link_ns, duration_ns), until))
 
     def explain_end(self, sentence: str) -> None:
         """Say how far the operation came, unless it was answered: then the recording only lacks its other messages."""

@@ -12,7 +12,7 @@ from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.operations.record import Hop
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.analysis.messages.trace import list_members
-from raftmon.driver.analysis.messages.voters import Voters
+from raftmon.driver.analysis.messages.voters import RecordedVoters
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.query import MESSAGE_COLUMNS
 from raftmon.monitor.raft.treatment import Fate
@@ -91,5 +91,5 @@ class Recording:
         return f"was lost on its way to {target}" if is_lost else f"is not known to have reached {target}"
 
     @cached_property
-    def _voters(self) -> Voters:
-        return Voters(self.connection)
+    def _voters(self) -> RecordedVoters:
+        return RecordedVoters(self.connection)

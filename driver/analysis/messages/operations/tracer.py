@@ -10,7 +10,7 @@ from raftmon.driver.analysis.messages.arrivals import Arrivals
 from raftmon.driver.analysis.messages.operations.calls import ClientCall
 from raftmon.driver.analysis.messages.operations.log_path import LogPath, list_transaction_writes
 from raftmon.driver.analysis.messages.operations.read_path import ReadPath
-from raftmon.driver.analysis.messages.operations.record import OperationTrace, Stage
+from raftmon.driver.analysis.messages.operations.record import OperationTrace, WaitStage
 from raftmon.driver.analysis.messages.operations.recording import Recording
 from raftmon.driver.analysis.messages.source import MessageSource
 from raftmon.driver.storage.run_folder import RunFolder
@@ -54,11 +54,11 @@ class OperationTracer:
         trace.remarks += self._describe_faults(call)
 
         if call.is_answered:
-            stage = Stage.RESPONSE if trace.parts else Stage.WAITING
+            stage = WaitStage.RESPONSE if trace.parts else WaitStage.WAITING
             trace.add_part(stage, call.end_ns, f"{call.client} has the response")
         else:
             until = "the history ends" if call.outcome is None else f"{call.client} has an error or gives up"
-            trace.add_part(Stage.WAITING, call.end_ns, until)
+            trace.add_part(WaitStage.WAITING, call.end_ns, until)
         return trace
 
     def _describe_obstacles(self, trace: OperationTrace) -> Iterator[str]:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from raftmon.driver.analysis.report.anomaly_story import name_anomaly
-from raftmon.driver.analysis.report.pictures.frame import Axis, Frame, label
+from raftmon.driver.analysis.report.pictures.frame import Frame, TimeAxis, label
 from raftmon.driver.analysis.report.story_values import text_of
 from raftmon.driver.checkers.anomalies import find_offender
 
@@ -24,7 +24,7 @@ def draw_counterexample(counterexample: Mapping[str, Any], zero_ns: int | None) 
 
     first_ns = min(operation["call_ns"] for operation in operations)
     last_ns = max(operation["return_ns"] or operation["call_ns"] for operation in operations)
-    frame = Frame(Axis(first_ns, last_ns + int((last_ns - first_ns) * _LABEL_SHARE) + 1000, zero_ns))
+    frame = Frame(TimeAxis(first_ns, last_ns + int((last_ns - first_ns) * _LABEL_SHARE) + 1000, zero_ns))
     offender = find_offender(counterexample)
     for operation in operations:
         y = frame.row(_name_client(operation))

@@ -16,7 +16,7 @@ RIGHT = 12
 
 
 @dataclass(frozen=True, slots=True)
-class Axis:
+class TimeAxis:
     """The time axis of a run. Labels count from ``zero_ns``, by default from ``begin_ns``."""
 
     begin_ns: int
@@ -61,7 +61,7 @@ _CHARACTER_WIDTH = 6.5
 class Frame:
     """A picture with rows of ``ROW`` units below each other, and times (CLOCK_MONOTONIC, ns) on the horizontal axis."""
 
-    axis: Axis
+    axis: TimeAxis
     parts: list[str] = field(default_factory=list)
     rows: int = 0
 
@@ -146,4 +146,4 @@ def frame_of(operations: Iterable[Operation], zero_ns: int | None) -> Frame | No
     first_ns = min(times)
     last_ns = max(times)
     margin_ns = max(int((last_ns - first_ns) * _MARGIN), 1000)
-    return Frame(Axis(first_ns - margin_ns, last_ns + margin_ns, zero_ns=first_ns if zero_ns is None else zero_ns))
+    return Frame(TimeAxis(first_ns - margin_ns, last_ns + margin_ns, zero_ns=first_ns if zero_ns is None else zero_ns))

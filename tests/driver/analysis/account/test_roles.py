@@ -12,7 +12,7 @@ from raftmon.driver.analysis.account.words import (
     describe_refusals,
     describe_replacement,
 )
-from raftmon.driver.analysis.messages.voters import Voters
+from raftmon.driver.analysis.messages.voters import RecordedVoters
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.monitor.raft.database.store import MessageStore, open_store
 from raftmon.setup.util.events import NodeDied, NodeKilled, NodeStarted, RunStarted, SendersCut, SendersJoined, Status
@@ -206,7 +206,7 @@ def test_a_run_without_packets_has_an_account_and_no_capture(read, tmp_path):
 
 @pytest.mark.parametrize(("voters", "stop_ms"), [({"n1", "n2", "n3"}, 2001), ({"n1", "n2"}, 1001)])
 def test_the_responses_of_a_learner_make_no_majority(read, monkeypatch, voters, stop_ms):
-    monkeypatch.setattr(Voters, "select", lambda *_: voters)
+    monkeypatch.setattr(RecordedVoters, "select", lambda *_: voters)
     assert read(*lead("n1", ["n3"], 2, 1100, 2000), *elect_n2()).raft.tenures[0].stop_ns == stop_ms * MS
 
 

@@ -7,14 +7,14 @@ from dataclasses import replace
 import pytest
 
 from raftmon.driver.analysis.anomalies.evidence import (
-    Evidence,
+    AnomalyEvidence,
     IgnoredCondition,
     LeaderOverlap,
-    LogEntry,
     NodeRestart,
     OperationEvidence,
     Succession,
     ViolatingMessage,
+    WrittenEntry,
 )
 from raftmon.driver.analysis.anomalies.explain import UNKNOWN, explain
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -28,11 +28,11 @@ def operation(f="write", value=1, call_s=1.0, return_s=2.0, node="n1", process=0
 
 def entry(index, term=1, leader="n1", proposed_s=1.1, quorum_s=1.5):
     quorum_ns = None if quorum_s is None else round(quorum_s * S)
-    return LogEntry(index, term, leader, round(proposed_s * S), quorum_ns, 7)
+    return WrittenEntry(index, term, leader, round(proposed_s * S), quorum_ns, 7)
 
 
 def evidence(*operations, **more):
-    return Evidence("register", "invalid: something", "k", tuple(operations), **more)
+    return AnomalyEvidence("register", "invalid: something", "k", tuple(operations), **more)
 
 
 def restart(**more):
@@ -170,7 +170,7 @@ def test_a_second_vote_with_a_restart_of_that_node_in_between():
 
 
 def test_stores_that_differ():
-    found = explain(Evidence("stores", "invalid", stores={"n1": "hash 1", "n2": "hash 2"}, differ=True)).blame
+    found = explain(AnomalyEvidence("stores", "invalid", stores={"n1": "hash 1", "n2": "hash 2"}, differ=True)).blame
     assert "applied the same log differently" in found
     assert "n2: hash 2" in found
 

@@ -9,14 +9,14 @@ import pytest
 
 from raftmon.checkers import History, RegisterChecker
 from raftmon.driver.analysis.anomalies.collect import collect
-from raftmon.driver.analysis.anomalies.evidence import Evidence, IgnoredCondition, NodeRestart
+from raftmon.driver.analysis.anomalies.evidence import AnomalyEvidence, IgnoredCondition, NodeRestart
 from raftmon.driver.analysis.anomalies.known_bugs import known_bugs_of, looks_like, versions_of
 from raftmon.driver.histories.operation import Operation, Outcome
 from raftmon.driver.scenarios.loader import scenarios
 from raftmon.setup.plugins.names import FOLDERS
 from raftmon.setup.util.run_log import RunLog
 
-READ_INDEX = Evidence("invariants", "invalid: Raft rule read_index violated", rule="read_index")
+READ_INDEX = AnomalyEvidence("invariants", "invalid: Raft rule read_index violated", rule="read_index")
 COPIED_READ = replace(READ_INDEX, copies=("rules copied or forged 1 MsgReadIndex",))
 SCENARIOS = scenarios()
 CUT = NodeRestart("n1", 1, 2, lost="80 B of a.blk")
@@ -66,7 +66,9 @@ def test_a_finding_that_is_a_known_bug_is_named():
 def test_differing_stores_are_named_by_what_preceded_the_restart():
     def recognize(**facts):
         restarts = (NodeRestart("n1", 10, 20),)
-        evidence = Evidence("stores-agree", "", restarts=restarts, anomalies=frozenset({"revision-differs"}), **facts)
+        evidence = AnomalyEvidence(
+            "stores-agree", "", restarts=restarts, anomalies=frozenset({"revision-differs"}), **facts
+        )
         return re.findall(r"(etcd-\d+) \(", looks_like(evidence, config("etcd@3.5.5")))
 
     assert recognize() == recognize(defragmented_ns=30) == []
@@ -77,7 +79,7 @@ def test_differing_stores_are_named_by_what_preceded_the_restart():
 def test_a_mended_version_another_system_and_another_rule_have_no_name():
     assert looks_like(READ_INDEX, config("etcd@3.7.4")) == ""
     assert looks_like(READ_INDEX, config("nats@2.10.27", "nats")) == ""
-    assert looks_like(Evidence("invariants", "x", rule="log_matching"), config("etcd@3.4.23")) == ""
+    assert looks_like(AnomalyEvidence("invariants", "x", rule="log_matching"), config("etcd@3.4.23")) == ""
 
 
 def test_of_a_server_of_unknown_version_it_is_said_so():
@@ -88,16 +90,16 @@ def test_of_a_server_of_unknown_version_it_is_said_so():
 
 def test_a_lost_compare_and_set_is_named_by_the_log_whatever_the_clients_saw():
     stale = "on key 'k3', no order explains process 2's read"
-    assert looks_like(Evidence("register", stale), config("nats@2.9.10", "nats")) == ""
+    assert looks_like(AnomalyEvidence("register", stale), config("nats@2.9.10", "nats")) == ""
     ignored = IgnoredCondition(Operation(0, "cas", "k3", (61, 42), 1, 2, Outcome.OK), "3", "50", "2")
-    found = looks_like(Evidence("register", stale, ignored=ignored), config("nats@2.9.10", "nats"))
+    found = looks_like(AnomalyEvidence("register", stale, ignored=ignored), config("nats@2.9.10", "nats"))
     assert found.startswith("looks like nats-cas (fixed in 2.9.21)")
 
 
 def test_what_needs_a_power_cut_is_named_after_one():
-    lost = Evidence("set-full", "found lost (75)")
+    lost = AnomalyEvidence("set-full", "found lost (75)")
     assert looks_like(lost, config("nats@2.15.1", "nats")) == ""
-    cut = Evidence("set-full", "found lost (75)", restarts=(CUT,))
+    cut = AnomalyEvidence("set-full", "found lost (75)", restarts=(CUT,))
     assert looks_like(cut, config("nats@2.15.1", "nats")).startswith("looks like nats-lazy-fsync (documented")
 
 
@@ -116,7 +118,7 @@ def test_a_power_cut_after_an_anomaly_names_no_bug(down_ns, is_named):
 
 
 def test_a_watch_that_goes_back_is_a_known_bug_only_after_a_snapshot_and_before_its_fix():
-    back = Evidence("watch", "found unordered (1)", anomalies=frozenset({"unordered"}))
+    back = AnomalyEvidence("watch", "found unordered (1)", anomalies=frozenset({"unordered"}))
     assert looks_like(back, config("etcd@3.4.23")) == ""
     assert looks_like(replace(back, snapshot_ns=5), config("etcd@3.4.23")).startswith("looks like etcd-15271")
     assert looks_like(replace(back, snapshot_ns=5), config("etcd@3.4.25")) == ""
@@ -125,8 +127,8 @@ def test_a_watch_that_goes_back_is_a_known_bug_only_after_a_snapshot_and_before_
 @pytest.mark.parametrize("happened", [{"successions": ("n2 led after n1",)}, {"restarts": (NodeRestart("n1", 1, 2),)}])
 def test_redis_loses_writes_when_another_leads_and_when_the_same_starts_again(happened):
     stale = "on key 'k3', process 2's read was stale"
-    assert looks_like(Evidence("register", stale), config("redis@7.0.15", "redis")) == ""
-    found = looks_like(Evidence("register", stale, **happened), config("redis@7.0.15", "redis"))
+    assert looks_like(AnomalyEvidence("register", stale), config("redis@7.0.15", "redis")) == ""
+    found = looks_like(AnomalyEvidence("register", stale, **happened), config("redis@7.0.15", "redis"))
     assert found.startswith("looks like redis-lost-writes")
 
 

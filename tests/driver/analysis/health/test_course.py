@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from raftmon.driver.analysis.health.causes import Cause
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.condition import assess, find_course
-from raftmon.driver.analysis.health.explanation.trouble import Course
+from raftmon.driver.analysis.health.explanation.trouble import TroubleCourse
 from raftmon.driver.analysis.health.symptoms.detectors import observe
 from raftmon.driver.analysis.health.visibility.reading import read_clusters
 from raftmon.driver.analysis.messages.source import MessageSource
@@ -25,7 +25,7 @@ def test_a_recovery_in_the_last_moment_ends_a_trouble(name, cause, tmp_path):
     (traffic,) = read_clusters(source)
     trouble = next(each for each in assess(traffic, observe(traffic)).troubles if each.cause is cause)
 
-    for after_s, course in ((0.2, Course.OVER), (-0.5, Course.ONGOING)):
-        recorded = Period(traffic.period.start_s, trouble.period.end_s + after_s)
+    for after_s, course in ((0.2, TroubleCourse.OVER), (-0.5, TroubleCourse.ONGOING)):
+        recorded = Interval(traffic.period.start_s, trouble.period.end_s + after_s)
         seen = replace(trouble, period=trouble.period.clip(recorded))
         assert find_course(replace(traffic, period=recorded), seen) is course

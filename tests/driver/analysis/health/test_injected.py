@@ -1,14 +1,14 @@
 """Which of raftmon's faults and rules are given as the cause of a finding."""
 
-from raftmon.driver.analysis.faults import Fault, list_faults
+from raftmon.driver.analysis.faults import ActedFault, list_faults
 from raftmon.driver.analysis.health.causes import Cause
 from raftmon.driver.analysis.health.explanation.attribution import select_injections
 from raftmon.driver.analysis.health.words.findings import quote_injections
 from raftmon.setup.util.run_log import RunLog
 
 MS = 1_000_000
-UNKNOWN = Fault("rule mine", 100, None, "")
-KILL = Fault("kill-leader", 90, 200, "killed n2", nodes=frozenset({"n2"}), mechanisms=frozenset({"kill"}))
+UNKNOWN = ActedFault("rule mine", 100, None, "")
+KILL = ActedFault("kill-leader", 90, 200, "killed n2", nodes=frozenset({"n2"}), mechanisms=frozenset({"kill"}))
 
 
 def test_the_kill_alone_is_the_cause_of_a_dead_member():
@@ -21,14 +21,16 @@ def test_a_rule_with_unknown_effects_may_be_the_cause_of_a_dead_member_that_no_f
 
 
 def test_what_began_after_a_trouble_is_not_its_first_cause():
-    disk = Fault("slow-disk", 2100 * MS, None, "")
-    later = Fault("rule mine", 3300 * MS, None, "")
+    disk = ActedFault("slow-disk", 2100 * MS, None, "")
+    later = ActedFault("rule mine", 3300 * MS, None, "")
     assert select_injections([later, disk], {"n2"}, 2900 * MS, 7400 * MS) == [disk, later]
 
 
 def test_a_pause_is_not_the_cause_of_connections_that_a_rule_rejected():
-    pause = Fault("pause-majority", 3000 * MS, 5100 * MS, "", nodes=frozenset({"n1"}), mechanisms=frozenset({"pause"}))
-    rule = Fault("rule r1", 5000 * MS, None, "", nodes=frozenset({"n1", "n3"}), mechanisms=frozenset({"reject"}))
+    pause = ActedFault(
+        "pause-majority", 3000 * MS, 5100 * MS, "", nodes=frozenset({"n1"}), mechanisms=frozenset({"pause"})
+    )
+    rule = ActedFault("rule r1", 5000 * MS, None, "", nodes=frozenset({"n1", "n3"}), mechanisms=frozenset({"reject"}))
     assert select_injections([pause, rule], {"n1"}, 3000 * MS, 9000 * MS, Cause.REFUSED.traits.mechanisms) == [rule]
 
 

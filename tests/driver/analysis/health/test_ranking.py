@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftmon.driver.analysis.health.columns.series import Period
+from raftmon.driver.analysis.health.columns.series import Interval
 from raftmon.driver.analysis.health.explanation.ranking import rank_troubles
 from raftmon.driver.analysis.health.explanation.trouble import Trouble
 from raftmon.driver.analysis.health.record import Cause
@@ -20,7 +20,7 @@ def make_trouble(sign, period, member):
     ids=["during its partition", "long afterwards", "another member"],
 )
 def test_elections_rank_below_the_trouble_during_which_they_began(candidate, start_s, first):
-    partition = make_trouble(Sign.NO_ROUTE, Period(5, 8), "n2")
-    elections = make_trouble(Sign.CAMPAIGNS, Period(start_s, start_s + 6), candidate)
+    partition = make_trouble(Sign.NO_ROUTE, Interval(5, 8), "n2")
+    elections = make_trouble(Sign.CAMPAIGNS, Interval(start_s, start_s + 6), candidate)
 
     assert rank_troubles([elections, partition])[0].cause is first

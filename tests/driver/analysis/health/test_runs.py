@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftmon.driver.analysis.health.diagnose import diagnose_folder
-from raftmon.driver.analysis.health.visibility.traffic import Traffic
+from raftmon.driver.analysis.health.visibility.traffic import PeerTraffic
 from tests.tools.soak_verdicts.recorded import unpack
 
 
@@ -74,5 +74,5 @@ def test_the_finding_of_a_fault_has_two_lines(name, reason, tmp_path):
 @pytest.mark.slow
 def test_posted_appends_are_no_snapshot_in_a_run_that_decodes_all_messages(tmp_path, monkeypatch):
     unpack("logged-cut-follower", tmp_path)
-    monkeypatch.setattr(Traffic, "is_sending_bulk", lambda *_: True)
+    monkeypatch.setattr(PeerTraffic, "is_sending_bulk", lambda *_: True)
     assert diagnose_folder(tmp_path).notes == []

@@ -5,7 +5,7 @@ import re
 import numpy as np
 import pytest
 
-from raftmon.driver.analysis.health.columns.series import Period, to_delays
+from raftmon.driver.analysis.health.columns.series import Interval, to_delays
 from raftmon.monitor.packets.capture_reader import read_capture
 from tests.driver.analysis.health.test_incidents import incident, to_numbers
 
@@ -53,6 +53,6 @@ def test_a_stall_that_is_too_short_for_a_finding_is_a_note(explain_start):
 
 
 def test_overlapping_delays_cover_a_period_only_once():
-    delays = to_delays([Period(1, 3), Period(2, 2.5), Period(2, 4), Period(8, np.inf)])
-    periods = to_delays([Period(0, 1), Period(0, 5), Period(3.5, 9), Period(20, 22)])
+    delays = to_delays([Interval(1, 3), Interval(2, 2.5), Interval(2, 4), Interval(8, np.inf)])
+    periods = to_delays([Interval(0, 1), Interval(0, 5), Interval(3.5, 9), Interval(20, 22)])
     assert delays.measure_covers_s(periods).tolist() == [0, 3, 1.5, 2]

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from raftmon.driver.analysis.account.record import Account
-from raftmon.driver.analysis.faults import Cut, Fault
+from raftmon.driver.analysis.faults import ActedFault, CutPeriod
 from raftmon.driver.analysis.incidents.record import Incident
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.readers.formats import read_history
@@ -66,7 +66,7 @@ def test_nodes_that_are_down_do_not_refuse_only_writes(measure, down):
 def test_a_restart_lasts_until_the_first_response(measure):
     up = Status(node="n3", role="follower", time_ns=4050 * MS)
     log = RunLog([NodeKilled(node="n3", time_ns=2000 * MS), NodeStarted(node="n3", time_ns=4000 * MS), up])
-    kill = Fault("kill", 2000 * MS, 4000 * MS, "kill", cuts=(Cut(2000 * MS, 4000 * MS, frozenset(["n3"])),))
+    kill = ActedFault("kill", 2000 * MS, 4000 * MS, "kill", cuts=(CutPeriod(2000 * MS, 4000 * MS, frozenset(["n3"])),))
     downtime = measure(
         ["read"], lambda node, _, ms: node == "n3" and 2000 <= ms < 5000 and "no", log=log, faults=[kill]
     )
@@ -78,7 +78,9 @@ def test_a_restart_lasts_until_the_first_response(measure):
 )
 def test_a_freeze_of_the_whole_run_is_no_time_of_a_fault(measure, freezes, kinds):
     log = RunLog([ClientsStalled(host="c1", time_ns=3000 * MS, length_ns=2000 * MS)])
-    pause = Fault("pause", 2000 * MS, 6000 * MS, "pause", cuts=(Cut(2000 * MS, 6000 * MS, frozenset(["n3"])),))
+    pause = ActedFault(
+        "pause", 2000 * MS, 6000 * MS, "pause", cuts=(CutPeriod(2000 * MS, 6000 * MS, frozenset(["n3"])),)
+    )
     known = {"log": log, "faults": [pause], "freezes": freezes}
     downtime = measure(["read"], lambda node, _, at_ms: node == "n3" and 2000 <= at_ms < 6000 and "no", **known)
     assert [each.kind for each in downtime.incidents[0].phases] == kinds

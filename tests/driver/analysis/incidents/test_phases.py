@@ -4,12 +4,12 @@ import pytest
 
 from raftmon.driver.analysis.account import reading
 from raftmon.driver.analysis.account.reading import read_raft
-from raftmon.driver.analysis.account.record import Account, Packets, Stall
+from raftmon.driver.analysis.account.record import Account, Packets, TcpStall
 from raftmon.driver.analysis.account.words import describe_election, describe_refusals
-from raftmon.driver.analysis.faults import Cut, Fault, InForce, list_faults
+from raftmon.driver.analysis.faults import ActedFault, CutPeriod, InForce, list_faults
 from raftmon.driver.analysis.incidents.phases import Investigation
 from raftmon.driver.analysis.incidents.record import Incident, PhaseKind, tell_incidents
-from raftmon.driver.analysis.messages.links import Contact, Hold
+from raftmon.driver.analysis.messages.links import Contact, LinkHold
 from raftmon.driver.analysis.results.outages import add_outages
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.outage import Outage
@@ -26,8 +26,8 @@ from tests.monitor.raft.wire import message
 
 
 def cut(name, start_ms, stop_ms, *ends):
-    cuts = tuple(Cut(start_ms * MS, stop_ms * MS, frozenset(each.split())) for each in ends)
-    return Fault(name, start_ms * MS, stop_ms * MS, name, cuts=cuts)
+    cuts = tuple(CutPeriod(start_ms * MS, stop_ms * MS, frozenset(each.split())) for each in ends)
+    return ActedFault(name, start_ms * MS, stop_ms * MS, name, cuts=cuts)
 
 
 KILL = cut("kill", 1010, 9000, "n1")
@@ -60,7 +60,7 @@ def test_a_failover_has_its_timeout_its_failed_elections_and_its_winner(explain)
         message("MsgPreVote", "n3", "n2", 3, index=9, log_term=2, at_ms=1800),
         message("MsgPreVoteResp", "n2", "n3", 2, reject=True, at_ms=1801),
     ]
-    mild = Fault("rule r1", 0, None, "delay", delay_s=0.02)
+    mild = ActedFault("rule r1", 0, None, "delay", delay_s=0.02)
     incident = explain(None, 2.31, [*refused, *elect_n2()], mild, KILL)
     assert str(incident).splitlines() == [
         "the whole cluster served no client for 1.3 s, starting at 1.0 s, due to kill",
@@ -154,9 +154,9 @@ def test_a_refusal_with_an_older_term_answers_the_last_request(tmp_path):
 def test_the_time_in_which_a_rule_hides_campaigns_is_no_election_timeout(explain, packet, end_s):
     unanswered = lead("n1", ["n2"], 2, 1100, 2000, is_answered=False)
     late = message("MsgPreVote", "n3", "n1", 3, at_ms=2400, packet=packet)
-    first = explain(None, 2.31, [*unanswered, *elect_n2(), late], Fault("rule mine", 1010 * MS, 2100 * MS, "")).phases[
-        0
-    ]
+    first = explain(
+        None, 2.31, [*unanswered, *elect_n2(), late], ActedFault("rule mine", 1010 * MS, 2100 * MS, "")
+    ).phases[0]
     assert (first.kind, first.end_s, first.causes) == ("no-majority", end_s, ("rule mine",))
 
 
@@ -185,11 +185,11 @@ def elect_n2_later():
 
 def rule(name, start_ms, stop_ms, link, mechanism, **fields):
     known = {"links": frozenset([link]), "mechanisms": frozenset([mechanism]), "is_in_monitor": True}
-    return Fault(name, start_ms * MS, stop_ms * MS, name, nodes=frozenset(link.split("->")), **known, **fields)
+    return ActedFault(name, start_ms * MS, stop_ms * MS, name, nodes=frozenset(link.split("->")), **known, **fields)
 
 
 def hold(link, effect, start_ms, stop_ms, wait_ms=0, **fields):
-    return Hold(link, effect, 9, start_ms * MS, stop_ms * MS, stop_ms * MS, wait_ms * MS, **fields)
+    return LinkHold(link, effect, 9, start_ms * MS, stop_ms * MS, stop_ms * MS, wait_ms * MS, **fields)
 
 
 @pytest.mark.parametrize(("votes", "reason"), [(VOTES_FOR_N3, ""), (VOTES_FOR_N3[:1], ": n2 did not answer n3")])
@@ -234,8 +234,8 @@ def test_a_rule_is_a_cause_only_if_it_held_up_what_the_clients_waited_for(explai
 
 @pytest.mark.parametrize(("window_ms", "end_s"), [(2000, 2.0), (9000, 1.7)], ids=["window", "last drop"])
 def test_a_rule_in_python_that_drops_everything_is_a_cut(explain, window_ms, end_s):
-    holds = [Hold("n1->n3", RuleEffect.DROP_PACKET, 9, 1010 * MS, 1700 * MS, 2900 * MS, is_total=True)]
-    stalls = [Stall("n1", "n3", 1700 * MS, 2900 * MS)]
+    holds = [LinkHold("n1->n3", RuleEffect.DROP_PACKET, 9, 1010 * MS, 1700 * MS, 2900 * MS, is_total=True)]
+    stalls = [TcpStall("n1", "n3", 1700 * MS, 2900 * MS)]
     dropping = rule("rule mine", 1000, window_ms, "n1->n3", Mechanism.LOSS)
     incident = explain("n3", 2.9, [], dropping, holds=holds, stalls=stalls)
     assert [(each.kind, each.end_s) for each in incident.phases] == [("fault", end_s), ("backoff", 2.9)]
@@ -243,7 +243,7 @@ def test_a_rule_in_python_that_drops_everything_is_a_cut(explain, window_ms, end
 
 def test_a_link_in_backoff_counts_against_the_quorum(explain):
     faults = cut("cut", 200, 1005, "n2 n3"), cut("pause", 1010, 3000, "n1")
-    incident = explain(None, 2.5, [], *faults, stalls=[Stall("n2", "n3", 900 * MS, 2500 * MS)])
+    incident = explain(None, 2.5, [], *faults, stalls=[TcpStall("n2", "n3", 900 * MS, 2500 * MS)])
     assert incident.describe().endswith("due to pause and cut; no quorum: pause and TCP's backoff on n2<->n3")
 
 
@@ -274,11 +274,11 @@ def test_the_wait_for_an_election_is_no_part_of_a_restart(explain, sign, text):
 
 @pytest.mark.parametrize(("node", "causes"), [("n3", ("slow-disk",)), ("n2", ())])
 def test_a_slow_disk_is_a_cause_only_on_a_node_that_the_clients_need(explain, node, causes):
-    disk = Fault("slow-disk", 0, None, "", nodes=frozenset([node]), mechanisms=frozenset([Mechanism.DISK]))
+    disk = ActedFault("slow-disk", 0, None, "", nodes=frozenset([node]), mechanisms=frozenset([Mechanism.DISK]))
     assert explain("n3", 3.0, [], disk).causes == causes
 
 
 def test_a_fault_on_the_leader_does_not_hide_the_cut_of_the_node_that_deposed_it(explain):
-    disk = Fault("slow-disk", 0, None, "", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
+    disk = ActedFault("slow-disk", 0, None, "", nodes=frozenset(["n1"]), mechanisms=frozenset([Mechanism.DISK]))
     deposal = message("MsgAppResp", "n2", "n1", 3, at_ms=1005)
     assert explain(None, 2.31, [deposal, *elect_n2()], cut("cut", 200, 1004, "n1 n2"), disk).causes == ("cut",)

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from raftmon.driver.analysis.account.record import Account, Packets, RaftAccount, Role, RoleChange, Stall, Tenure
-from raftmon.driver.analysis.faults import Cut, Fault, list_faults, read_faults
+from raftmon.driver.analysis.account.record import Account, Packets, RaftAccount, Role, RoleChange, TcpStall, Tenure
+from raftmon.driver.analysis.faults import ActedFault, CutPeriod, list_faults, read_faults
 from raftmon.driver.analysis.incidents.record import Incident, Phase, PhaseKind
 from raftmon.driver.analysis.report.timeline import _bin_operations
 from raftmon.driver.analysis.results import outages
@@ -69,15 +69,18 @@ def measure(tmp_path):
 @pytest.mark.parametrize(
     ("stall", "kind"),
     [
-        (Stall("n1", "n3", 4300 * MS, 7650 * MS), "backoff"),
-        (Stall("n1", "n3", 5000 * MS, 7650 * MS), "unexplained"),  # it had tried after the heal
-        (Stall("n2", "n3", 4300 * MS, 7650 * MS), "unexplained"),  # followers do not need each other
+        (TcpStall("n1", "n3", 4300 * MS, 7650 * MS), "backoff"),
+        (TcpStall("n1", "n3", 5000 * MS, 7650 * MS), "unexplained"),  # it had tried after the heal
+        (TcpStall("n2", "n3", 4300 * MS, 7650 * MS), "unexplained"),  # followers do not need each other
     ],
 )
 def test_an_outage_of_a_node_outlasts_its_fault(measure, monkeypatch, stall, kind):
     monkeypatch.setattr(outages, "read_packets", lambda *_: Packets([stall]))
-    cuts = tuple(Cut(1000 * MS, 4400 * MS, frozenset([peer, "n3"])) for peer in ("n1", "n2"))
-    faults = [Fault("cut", 1000 * MS, 4400 * MS, "cut", cuts=cuts), Fault("failed", 0, None, "error", has_acted=False)]
+    cuts = tuple(CutPeriod(1000 * MS, 4400 * MS, frozenset([peer, "n3"])) for peer in ("n1", "n2"))
+    faults = [
+        ActedFault("cut", 1000 * MS, 4400 * MS, "cut", cuts=cuts),
+        ActedFault("failed", 0, None, "error", has_acted=False),
+    ]
     account = measure(ask("n1"), ask("n3", 1000, 7700, wait_ms=50), faults=faults)
 
     (row,), (incident,) = account.node_outages, account.incidents
@@ -87,7 +90,10 @@ def test_an_outage_of_a_node_outlasts_its_fault(measure, monkeypatch, stall, kin
 
 
 def test_a_fault_that_began_long_after_an_outage_is_not_its_cause(measure):
-    faults = [Fault("rule mine", 1000 * MS, 6000 * MS, "rule mine"), Fault("compact", 3000 * MS, 4000 * MS, "compact")]
+    faults = [
+        ActedFault("rule mine", 1000 * MS, 6000 * MS, "rule mine"),
+        ActedFault("compact", 3000 * MS, 4000 * MS, "compact"),
+    ]
     for given, causes in ((faults, ("rule mine",)), (faults[1:], ())):
         assert [each.causes for each in measure(ask("n1"), ask("n3", 1000, 7700), faults=given).incidents] == [causes]
 

@@ -7,7 +7,7 @@ import xml.etree.ElementTree as ElementTree
 import numpy as np
 import pytest
 
-from raftmon.driver.analysis.account.record import Election, RaftAccount, Role, RoleChange, TermStart
+from raftmon.driver.analysis.account.record import DatedElection, RaftAccount, Role, RoleChange, TermStart
 from raftmon.driver.cli import main
 from raftmon.driver.histories.history import History
 from raftmon.driver.histories.operation import Operation, Outcome
@@ -96,9 +96,9 @@ def test_outages_are_measured_within_the_cut_and_after_the_heal():
 
     first, second = take(Role.LEADER, "n1", 2, 11, 11), take(Role.LEADER, "n2", 5, 151, 151)
     elections = [
-        Election(take(Role.CANDIDATE, "n1", 2, 10, 10), 10 * MS, (), first),
-        Election(take(Role.CANDIDATE, "n2", 5, 140, 140), 140 * MS, (), second),
-        Election(take(Role.CANDIDATE, "n1", 5, 95, 450), 95 * MS, (), second),  # its requests waited
+        DatedElection(take(Role.CANDIDATE, "n1", 2, 10, 10), 10 * MS, (), first),
+        DatedElection(take(Role.CANDIDATE, "n2", 5, 140, 140), 140 * MS, (), second),
+        DatedElection(take(Role.CANDIDATE, "n1", 5, 95, 450), 95 * MS, (), second),  # its requests waited
     ]
     terms = [TermStart(2, 10 * MS, 10 * MS), TermStart(5, 95 * MS, 250 * MS), TermStart(6, 300 * MS, 300 * MS)]
     raft = RaftAccount(roles=[first, second], elections=elections, terms=terms)

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from raftmon.driver.analysis.account.reading import read_raft_of_run
-from raftmon.driver.analysis.account.record import RaftAccount, Reason, Refusal, Role, RoleChange
+from raftmon.driver.analysis.account.record import RaftAccount, Reason, Role, RoleChange, VoteRefusal
 from raftmon.driver.analysis.account.words import describe_change, describe_refusals, describe_replacement
 from raftmon.driver.storage.run_folder import RunFolder
 from tests.tools.soak_verdicts.checks.base import Mistake
@@ -149,7 +149,7 @@ def _check_ballots(evidence: Evidence, raft: RaftAccount) -> Iterator[Mistake]:
             yield Mistake("the log has no such refusal", f"{moment.start_s:.2f} s: {describe_refusals([refusal])}")
 
 
-def _confirms(ballot: Ballot, refusal: Refusal) -> bool:
+def _confirms(ballot: Ballot, refusal: VoteRefusal) -> bool:
     kind = "MsgPreVote" if refusal.is_pre_vote else "MsgVote"
     if ballot.is_granted or (ballot.kind, ballot.candidate) != (kind, refusal.candidate):
         return False
