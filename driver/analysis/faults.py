@@ -8,7 +8,7 @@ from typing import Any, NamedTuple, TypeVar
 from raftmon.adapters.hooks import CRASH, POWER_CUT
 from raftmon.driver.checkers.availability.rule_windows import describe_rules, describe_window, in_force_ns
 from raftmon.driver.histories.operation import NEVER
-from raftmon.driver.storage.damage import skip_if_damaged
+from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.rule_owners import is_fault_rule, is_user_rule
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import StoredResults
@@ -134,7 +134,7 @@ def list_faults(results: StoredResults, log: RunLog, counters: StoredCounters) -
 
     steps = list(_list_logged_steps(log, counters))
     rules = []
-    with skip_if_damaged("the rules"):
+    with DamageGuard("the rules"):
         rules = list(_list_rules(counters, log))
         steps += [
             _read_window({**row, "name": "cut" if row["links"] else row["name"], "did": row["rule"]}, log)
@@ -276,7 +276,7 @@ def _list_logged_steps(log: RunLog, counters: StoredCounters) -> Iterator[ActedF
 
 def _find_silenced_ns(halt: Halt, counters: StoredCounters) -> int:
     """Return since when a halted node was out of reach. A kill first cuts its links, and that may take a while."""
-    with skip_if_damaged("the cut before a kill"):
+    with DamageGuard("the cut before a kill"):
         for row in counters.get("rule_windows") or ():
             if (
                 row["name"] == _OF_A_DEAD_NODE + halt.node

@@ -15,7 +15,7 @@ from raftmon.driver.analysis.report.templates import render
 from raftmon.driver.analysis.results.conclusions import list_conclusions
 from raftmon.driver.checkers.base import Valid
 from raftmon.driver.serve.pages import SHOWN_TIME, run_name
-from raftmon.driver.storage.damage import skip_if_damaged
+from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.run_folder import RESULTS, RunFolder
 from raftmon.setup.errors import RaftmonError
 
@@ -41,7 +41,7 @@ def render_run_list(runs: Sequence[Mapping[str, Any]], where: str, error: str | 
             time = datetime.strptime(time, _FOLDER_TIME).strftime(SHOWN_TIME)
 
         outcome = _Outcome(_WITHOUT_RESULTS if run["verdict"] == "none" else "")
-        with contextlib.suppress(OSError, RaftmonError), skip_if_damaged(f"the outcome of {run['path']}"):
+        with contextlib.suppress(OSError, RaftmonError), DamageGuard(f"the outcome of {run['path']}"):
             path = Path(run["path"])
             outcome = _read_outcome(path, (path / RESULTS).stat().st_mtime_ns)
         rows.append((run, run_name(run), time, name_faults(run["fault"] or ""), outcome))

@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
-import contextlib
 import traceback
 import warnings
-from collections.abc import Iterator
+from types import TracebackType
 
 
-@contextlib.contextmanager
-def skip_if_damaged(part: str) -> Iterator[None]:
-    """Leave the block with a warning if it meets stored JSON of the wrong shape. ``part`` names what is then missing.
+class DamageGuard:
+    """Ends its block with a warning if it meets stored JSON of the wrong shape. ``part`` names what is then missing.
 
     A bug in the block raises the same exceptions as a damaged file does. So the warning names the line that raised,
     and raftmon's own tests turn it into an error (setup.cfg). Python prints each warning once.
     """
-    try:
-        yield
-    except (TypeError, AttributeError, KeyError, ValueError) as error:
-        place = traceback.extract_tb(error.__traceback__)[-1]
+
+    def __init__(self, part: str) -> None:
+        self._part = part
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, trace: TracebackType | None) -> bool:
+        if not isinstance(error, TypeError | AttributeError | KeyError | ValueError):
+            return False
+        place = traceback.extract_tb(trace)[-1]
         reason = f"a run's file is damaged, or this is a bug ({error!r} at {place.filename}:{place.lineno})"
-        warnings.warn(f"raftmon left out {part}: {reason}", RuntimeWarning, stacklevel=3)
+        warnings.warn(f"raftmon left out {self._part}: {reason}", RuntimeWarning, stacklevel=2)
+        return True

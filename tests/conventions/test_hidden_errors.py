@@ -44,4 +44,4 @@ def test_no_block_hides_a_mistake():
         for file in (ROOT / room).rglob("*.py"):
             if MISTAKES.search(source := file.read_text()):
                 found += [str(file.relative_to(ROOT)) for _ in find_hiding_blocks(source)]
-    assert sorted(found) == PARSERS, "check the type, guard one statement, or use skip_if_damaged"
+    assert sorted(found) == PARSERS, "check the type, guard one statement, or use DamageGuard"

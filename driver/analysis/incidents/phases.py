@@ -1,4 +1,8 @@
-"""Divides an outage into phases. Where obstacles overlap, ``_ORDER`` decides which one names the phase."""
+"""Divides an outage into phases that add up to its length.
+
+``_divide`` cuts the outage wherever an obstacle begins or ends. ``_explain_moment`` names each part: *no quorum* if
+faults leave no majority, else the first kind in ``_ORDER`` that stops the service. Equal neighbours become one phase.
+"""
 
 from __future__ import annotations
 
@@ -112,11 +116,7 @@ class Investigation:
     def _explain_moment(
         self, outage: Outage, node: str | None, near: PeriodIndex[Obstacle], begin: TimedFact, end: TimedFact
     ) -> Obstacle:
-        """Explain the time between two neighbouring facts, in which no obstacle begins or ends.
-
-        A lost quorum comes first. Otherwise, the obstacles are added kind by kind in ``_ORDER`` until they suffice to
-        stop the service. The kind that was added last names the part.
-        """
+        """Add up the active obstacles in ``_ORDER`` until they stop the service. The last kind names the part."""
         leader = self._account.raft.find_leader(begin.time_ns)
         voters = self._account.list_voters(begin.time_ns)
         active = near.select(begin.time_ns + 1, begin.time_ns)
@@ -232,7 +232,7 @@ def _join(parts: Iterable[Obstacle]) -> list[Obstacle]:
 
 
 def _absorb_slivers(parts: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Merge each part that is shorter than ``MOMENT_NS`` into the one before it, unless it is an election."""
+    """Merge each part shorter than MOMENT_NS, such as a response's transit, into the previous one. Elections stay."""
     kept = [each for each in parts if each.length_ns >= MOMENT_NS or each.kind is PhaseKind.ELECTION]
     kept = kept or [max(parts, key=lambda each: each.length_ns)]
     edges = [parts[0].begin, *(each.begin for each in kept[1:]), parts[-1].end]

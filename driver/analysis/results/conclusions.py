@@ -30,7 +30,7 @@ from raftmon.driver.checkers.stores_agree import StoresAgree
 from raftmon.driver.checkers.wire.checker import Wire
 from raftmon.driver.quantities import counted, enumerate_nodes
 from raftmon.driver.storage.crashes import KNOWN_CRASH, list_crashes
-from raftmon.driver.storage.damage import skip_if_damaged
+from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.repetition import make_fault_namer
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import CheckerRow, ExplanationRow, StoredResults
@@ -207,6 +207,6 @@ def _describe_availability(results: StoredResults, incidents: list[Incident]) ->
         return []
     if row["valid"] == Valid.UNKNOWN and "served" not in row["details"]:  # it ran out of time, or failed
         return [row["text"]]
-    with skip_if_damaged("the details of availability"):
+    with DamageGuard("the details of availability"):
         return describe_service(row["details"], None if results.get("ended_ns") is None else incidents)
     return [row["text"]]

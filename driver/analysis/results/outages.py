@@ -18,7 +18,7 @@ from raftmon.driver.analysis.results.statistics import work_ended_ns
 from raftmon.driver.histories.history import NEVER, History
 from raftmon.driver.histories.outages import OUTAGE_MS, read_requests
 from raftmon.driver.histories.readers.formats import read_history
-from raftmon.driver.storage.damage import skip_if_damaged
+from raftmon.driver.storage.damage import DamageGuard
 from raftmon.driver.storage.derived import DerivedResults
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.driver.storage.stored_results import OutageRow, StoredResults
@@ -43,7 +43,7 @@ class Downtime:
 def recall_incidents(folder: RunFolder | None, results: StoredResults) -> list[Incident]:
     """Return the incidents in a run's results, also those of writes. If it has none stored, they are computed."""
     if results.get("incidents") is not None:
-        with skip_if_damaged("the stored incidents"):
+        with DamageGuard("the stored incidents"):
             rows = [*results["incidents"], *results.get("write_incidents", ())]
             return order_incidents(map(Incident.from_json, rows))
     if folder is None or not folder.history.exists():
@@ -52,7 +52,7 @@ def recall_incidents(folder: RunFolder | None, results: StoredResults) -> list[I
     def list_rows() -> list[dict[str, Any]]:
         return [each.to_json() for each in read_incidents(folder, results)]
 
-    with contextlib.suppress(InputError), skip_if_damaged("the incidents"):  # the verdict reports a damaged history
+    with contextlib.suppress(InputError), DamageGuard("the incidents"):  # the verdict reports a damaged history
         return list(map(Incident.from_json, DerivedResults(folder.path).recall("incidents", list_rows)))
     return []
 

@@ -127,10 +127,11 @@ def test_a_live_run_without_results_has_its_faults_from_the_log(tmp_path):
     assert (fault["name"], fault["start"], fault["stop"]) == ("kill-n1", 0.5, 0.9)
 
 
-@pytest.mark.parametrize("bad", [{"faults": [7], "outages": "x", "checkers": [], "began_ns": "y"}, {}])
-def test_results_of_strange_types_leave_their_part_out(tmp_path, bad):
+def test_results_of_strange_types_leave_their_part_out(tmp_path):
     whole_run(tmp_path)
-    assert build_story(tmp_path, bad)["faults"] == []
+    assert build_story(tmp_path, {})["faults"] == []
+    with pytest.warns(RuntimeWarning, match="left out the results"):
+        assert build_story(tmp_path, {"faults": [7], "outages": "x", "checkers": [], "began_ns": "y"})["faults"] == []
 
 
 def test_a_rule_that_was_in_force_for_a_time_is_on_the_axis_as_a_fault(tmp_path):
@@ -143,7 +144,8 @@ def test_a_rule_that_was_in_force_for_a_time_is_on_the_axis_as_a_fault(tmp_path)
     found = build_story(tmp_path, {})["faults"][0]
     assert (found["name"], found["did"]) == ("rule cut-1", "rule cut-1: n1->n2 drop (acted on 7)")
     (tmp_path / "monitor.json").write_text('{"rule_windows": [1]}')
-    assert all(not one["name"].startswith("rule") for one in build_story(tmp_path, {})["faults"])
+    with pytest.warns(RuntimeWarning, match="left out the rules"):
+        assert all(not one["name"].startswith("rule") for one in build_story(tmp_path, {})["faults"])
 
 
 def test_a_failover_has_exact_times_and_the_killed_leader_stays_down(tmp_path):
