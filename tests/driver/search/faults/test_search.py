@@ -234,7 +234,7 @@ def late_clients(monkeypatch, tmp_path: Path) -> MagicMock:
     fleet.wait_connected.side_effect = RaftmonError("client host c1 was not connected within 25 s")
     monkeypatch.setattr(executor, "ClientFleet", lambda *_: fleet)
     monkeypatch.setattr(executor, "nodes_answering", lambda cluster, _timeout_s: cluster.topology.nodes)
-    for name in ("new_violations", "hooks", "open_store", "mark"):
+    for name in ("new_violations", "hooks", "open_messages", "mark"):
         monkeypatch.setattr(executor, name, MagicMock())
 
     cluster = MagicMock(restore_count=0)
