@@ -19,7 +19,16 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftmon.setup.errors import RaftmonError
-from raftmon.setup.network.nfqueue import ACK, REQUEST, attribute
+from raftmon.setup.network.netlink import (
+    ACK,
+    DONE,
+    ERROR,
+    HEADER,
+    REQUEST,
+    attribute,
+    check_result,
+    select_messages,
+)
 from raftmon.setup.process.named_namespaces import NETWORK
 from raftmon.setup.topology import CLIENT_NET, NODE_NET, PRESENTED_NET, Host
 from raftmon.setup.util.notices import notify_once
@@ -31,8 +40,6 @@ _ALL_NETWORKS = ("0.0.0.0/0", "::/0")
 _DISCARD_S = 2.0
 
 # linux/netlink.h
-_HEADER = struct.Struct("=IHHII")  # nlmsghdr
-_LAST_RESPONSES = (2, 3)  # NLMSG_ERROR, NLMSG_DONE
 _DUMP = 0x300
 _CREATE = 0x600
 
@@ -188,21 +195,16 @@ def _list_connections(states: int) -> Iterator[_Connection]:
 
 
 def _ask_kernel(protocol: int, operation: int, flags: int, body: bytes) -> list[bytes]:
-    """Send a request of netlink(7), and return the body of each response before the last. Raises OSError."""
+    """Send a request of netlink(7), and return the bodies of the responses of its own type. Raises OSError."""
     bodies: list[bytes] = []
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, protocol) as netlink:
-        netlink.send(_HEADER.pack(_HEADER.size + len(body), operation, REQUEST | flags, 0, 0) + body)
-        unread = b""
+        netlink.send(HEADER.pack(HEADER.size + len(body), operation, REQUEST | flags, 0, 0) + body)
         while True:
-            unread = unread or netlink.recv(1 << 16)
-            size, kind, *_ = _HEADER.unpack_from(unread)
-            if kind in _LAST_RESPONSES:
-                (result,) = struct.unpack_from("=i", unread, _HEADER.size)
-                if result:
-                    raise OSError(-result, os.strerror(-result))
+            received = memoryview(netlink.recv(1 << 16))
+            bodies += [bytes(row[HEADER.size :]) for row in select_messages(received, operation)]
+            for last in select_messages(received, ERROR, DONE):
+                check_result(last)
                 return bodies
-            bodies.append(unread[_HEADER.size : size])
-            unread = unread[size:]
 
 
 def _normalize(address: str | bytes) -> str:

@@ -27,7 +27,7 @@ def kernel(monkeypatch):
 
 def test_a_refused_group_gives_the_reason_and_closes_its_socket(kernel):
     kernel.answers = [acknowledgement(errno.EPERM)]
-    with pytest.raises(PermissionError, match="packet log: EPERM"):
+    with pytest.raises(PermissionError, match="packet log: Operation not permitted"):
         PacketLog(7)
 
     assert kernel.is_closed

@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from raftmon.monitor.rules.verdict import ACCEPT, Copy, PlainWait, Verdict
-from raftmon.setup.network.nfqueue import REQUEST, attribute, message
+from raftmon.setup.network.netlink import REQUEST, attribute, message
 from tests.monitor.queue.bench import PEER, Bench, Packet
 
 QUEUE = 7

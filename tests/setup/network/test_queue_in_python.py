@@ -8,7 +8,11 @@ from types import SimpleNamespace
 import pytest
 
 from raftmon.setup.network import nfqueue
-from raftmon.setup.network.nfqueue import QueueInPython, attribute, content_can_be_replaced, message, open_queue
+from raftmon.setup.network.netlink import (
+    attribute,
+    message,
+)
+from raftmon.setup.network.nfqueue import QueueInPython, content_can_be_replaced, open_queue
 from tests.setup.network.fake_netlink import FakeNetlink, acknowledgement
 
 
