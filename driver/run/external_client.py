@@ -24,14 +24,13 @@ from raftmon.driver.run.client_traffic import capture_clients, read_connection_w
 from raftmon.driver.run.cluster.cluster import Cluster
 from raftmon.driver.run.cluster.early_end import EarlyEnd
 from raftmon.driver.run.config import RunConfig
-from raftmon.driver.run.faults.worker import FaultWorkers
+from raftmon.driver.run.faults.worker import HEAL_S, FaultWorkers
 from raftmon.driver.run.interruption import OutOfTime, get_interruption
 from raftmon.driver.run.plan import RunPlan
 from raftmon.driver.storage.run_folder import RunFolder
 from raftmon.setup.errors import InputError
 from raftmon.setup.util.events import WorkloadBegan
 
-_HEAL_S = 60.0
 _REACTION_S = 2.0
 _STOP_AND_VERDICT_S = 8.0  # before a signal's deadline; a program may take 5 s to stop
 _POLL_S = 0.1
@@ -117,7 +116,7 @@ class OwnProgram:
     def _heal(self, workers: FaultWorkers, *, awaits_reactions: bool) -> None:
         try:
             with get_interruption().reserving(_STOP_AND_VERDICT_S):
-                workers.end(_HEAL_S)
+                workers.end(HEAL_S)
                 if awaits_reactions:
                     _await_reactions(workers)
         except OutOfTime:

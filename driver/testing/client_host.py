@@ -13,6 +13,7 @@ import os
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
+from raftmon.setup.process.named_namespaces import NETWORK
 from raftmon.setup.process.named_namespaces import ROUTER as ROUTER
 
 T = TypeVar("T")
@@ -31,10 +32,10 @@ def find_client_host() -> str | None:
 @contextlib.contextmanager
 def on_host(host: str) -> Iterator[None]:
     """Move the calling thread to a client host during the block."""
-    from raftmon.setup.network.namespaces import in_namespace, name_own_namespace  # pyroute2 is slow to import
+    from raftmon.setup.network.namespaces import in_namespace  # pyroute2 is slow to import
 
     if not _names:
-        name_own_namespace(ROUTER)
+        NETWORK.name_current(ROUTER)
         _names[os.stat(_OWN_NAMESPACE).st_ino] = ROUTER
     with in_namespace(host):
         _names[os.stat(_OWN_NAMESPACE).st_ino] = host

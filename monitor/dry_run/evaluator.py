@@ -29,12 +29,12 @@ from raftmon.monitor.rules.actions.kinds import (
     Reject,
     RewriteMessage,
 )
-from raftmon.monitor.rules.conditions import ALWAYS, Always
+from raftmon.monitor.rules.conditions import Always
 from raftmon.monitor.rules.engine import RuleEngine
 from raftmon.monitor.rules.guard import UserCodeError
 from raftmon.monitor.rules.language import parse_rule, with_items, write_action
 from raftmon.monitor.rules.node_signals import NodeSignals
-from raftmon.monitor.rules.rule import Rule, RuleSet, named_roles, with_roles
+from raftmon.monitor.rules.rule import Rule, RuleSet, acts_at_once, named_roles, with_roles
 from raftmon.monitor.rules.scripts import Scripts
 from raftmon.monitor.rules.verdict import ACCEPT, Verdict
 from raftmon.setup.topology import Link
@@ -224,7 +224,7 @@ class DryRun:
 
         # Decide whether packets, messages or both have to be evaluated. Triggers wait for messages.
         self.stages = {rule.stage for rule in ruleset}
-        self.stages |= {rule.stage for rule in triggered if not self._acts_at_once(rule)}
+        self.stages |= {rule.stage for rule in triggered if not acts_at_once(rule, self.names)}
         if triggered:
             self.stages.add("message")
 
@@ -240,13 +240,8 @@ class DryRun:
         armed.on_fire = partial(self._fire, rule)
         return rule
 
-    def _acts_at_once(self, rule: Rule) -> bool:
-        """Whether a trigger's rule only kills or pauses a named node, for which the monitor waits for no packet."""
-        signals = isinstance(rule.action, Kill | Pause) and rule.action.node not in ("source", "target")
-        return signals and rule == Rule(rule.name, ALWAYS, rule.action) and not named_roles(rule, self.names)
-
     def _fire(self, rule: Rule, _armed: ArmedTrigger) -> None:
-        if self._acts_at_once(rule):
+        if acts_at_once(rule, self.names):
             self._stage.note_action(rule.name, rule.action)
         else:
             self._waiting[rule.name] = rule

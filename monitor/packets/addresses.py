@@ -99,18 +99,13 @@ def readdress(data: bytes, addresses: bytes) -> bytes:
     if is_ipv4:
         packet[IPV4_CHECKSUM] = _update_checksum(data[IPV4_CHECKSUM], old_sum, new_sum)
     if not (is_ipv4 and is_later_ipv4_fragment(data)):
-        _update_transport_checksum(packet, is_ipv4, old_sum, new_sum)
+        _update_transport_checksum(packet, old_sum, new_sum)
     return bytes(packet)
 
 
-def _update_transport_checksum(packet: bytearray, is_ipv4: bool, old_sum: int, new_sum: int) -> None:
+def _update_transport_checksum(packet: bytearray, old_sum: int, new_sum: int) -> None:
     """Update the TCP or UDP checksum in place, after the word sum of the packet's addresses has changed."""
-    if is_ipv4:
-        header_length = (packet[0] & 0x0F) * 4
-        protocol = packet[9]
-    else:
-        header_length = 40
-        protocol = packet[6]
+    header_length, protocol = locate_transport(packet)
     if protocol not in _CHECKSUM_OFFSET:
         return
 

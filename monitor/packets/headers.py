@@ -16,7 +16,7 @@ def address_pair(packet: bytes) -> bytes:
     return packet[IPV4_ADDRESSES] if packet[0] >> 4 == 4 else packet[IPV6_ADDRESSES]
 
 
-def locate_transport(packet: bytes) -> tuple[int, int]:
+def locate_transport(packet: bytes | bytearray) -> tuple[int, int]:
     """Return the offset and the protocol number of what follows the IP header. IPv6 extensions are not skipped."""
     if packet[0] >> 4 == 4:
         header_words = packet[0] & 0x0F

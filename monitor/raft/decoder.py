@@ -14,7 +14,7 @@ from typing import Any, Literal
 from raftmon.monitor.packets.link_layer import CapturedPacket
 from raftmon.monitor.packets.tcp_table import ByteBudget, Consumer, Flow, StreamTable
 from raftmon.monitor.packets.tls_share import begins_tls_record
-from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, PairTaps, TapCounters, guess
+from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, MIN_SNIFFED, Codec, PairTaps, TapCounters, guess
 from raftmon.monitor.raft.codecs.own_entries import OwnEntries
 from raftmon.monitor.raft.codecs.table import BUILT_IN
 from raftmon.monitor.raft.directory import Directory
@@ -58,7 +58,6 @@ _Protocol = Codec | Literal["foreign", "tls"]
 
 _MAX_HELD_EVENTS = 10_000
 _MAX_FAILURE = 300
-_MIN_PREFIX_BYTES = 8  # that a codec needs to recognise a connection
 
 
 _FastDecoder = Callable[[int, int, bytes], Sequence[RaftMessage] | None]
@@ -357,7 +356,7 @@ class _ProtocolSniffer:
         """Keep a segment, and try to recognise the protocol from the bytes so far."""
         self._held.append((payload, mark))
         start = payload if len(self._held) == 1 else b"".join(part for part, _ in self._held)
-        if self._from_start and len(start) < _MIN_PREFIX_BYTES:
+        if self._from_start and len(start) < MIN_SNIFFED:
             return
 
         # The guess is a codec, "foreign" if no codec reads this protocol, or None if it is too early to tell.

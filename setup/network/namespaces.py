@@ -47,11 +47,6 @@ def in_namespace(name: str) -> Iterator[None]:
         yield
 
 
-def name_own_namespace(name: str) -> None:
-    """Give the calling thread's network namespace a name for ``in_namespace``. Raises OSError."""
-    NETWORK.name_current(name)
-
-
 def set_sysctls(**values: int) -> None:
     """Set values of the calling thread's namespace. ``ipv4__ip_forward=1`` is net/ipv4/ip_forward."""
     for name, value in values.items():

@@ -66,14 +66,12 @@ def run_with_progress(
     folder: Path,
     environment: Mapping[str, str],
     say: Callable[[int, float], None],
-    longest_s: float = _LONGEST_S,
 ) -> None:
     """Run a command that prints one line on stderr per completed part.
 
     ``say(lines, seconds)`` is called every ``SAY_S`` seconds. Raises RaftmonError as ``step``, and as soon as the disk
     of ``folder`` is full, because a compiler would continue for minutes.
     """
-    began_s = time.monotonic()
     try:
         with (
             tempfile.TemporaryFile("a+", errors="replace") as stderr_file,
@@ -88,7 +86,7 @@ def run_with_progress(
             ) as process,
         ):
             try:
-                _watch_progress(process, stderr_file, what, folder, say, began_s=began_s, longest_s=longest_s)
+                _watch_progress(process, stderr_file, what, folder, say)
             except BaseException:  # a signal, too: else its compilers would write on into folders that are removed
                 _kill_all(process.pid)
                 raise
@@ -101,27 +99,21 @@ def run_with_progress(
 
 
 def _watch_progress(
-    process: subprocess.Popen[bytes],
-    output: IO[str],
-    what: str,
-    folder: Path,
-    say: Callable[[int, float], None],
-    *,
-    began_s: float,
-    longest_s: float,
+    process: subprocess.Popen[bytes], output: IO[str], what: str, folder: Path, say: Callable[[int, float], None]
 ) -> None:
     """Wait for a process, and periodically report its number of output lines and the elapsed seconds.
 
-    Raises RaftmonError if it takes longer than ``longest_s``, or if the disk of ``folder`` is full.
+    Raises RaftmonError if it takes too long, or if the disk of ``folder`` is full.
     """
+    began_s = time.monotonic()
     while process.poll() is None:
         with contextlib.suppress(subprocess.TimeoutExpired):
             process.wait(SAY_S)
             return
 
         took_s = time.monotonic() - began_s
-        if took_s > longest_s:
-            raise RaftmonError(f"cannot {what}: it took longer than {longest_s:g} s")
+        if took_s > _LONGEST_S:
+            raise RaftmonError(f"cannot {what}: it took longer than {_LONGEST_S:g} s")
         if shutil.disk_usage(folder).free < FULL_BYTES:
             raise RaftmonError(
                 f"cannot {what}: the disk of the cache is full: make room, or set RAFTMON_CACHE to a "

@@ -11,7 +11,7 @@ from pyroute2 import IPRoute
 
 from raftmon.setup.errors import InputError, RaftmonError
 from raftmon.setup.network import namespaces
-from raftmon.setup.network.namespaces import Network, in_namespace, name_own_namespace
+from raftmon.setup.network.namespaces import Network, in_namespace
 from raftmon.setup.process import sandbox
 from raftmon.setup.process.named_namespaces import NETWORK
 from raftmon.setup.topology import MTU, Link, Topology
@@ -201,7 +201,7 @@ def test_a_command_gets_its_hosts_name_in_place_of_the_containers(monkeypatch):
 @pytest.mark.net
 def test_a_thread_on_a_host_can_visit_the_router_by_a_name():
     with Network(ONE_HOST):
-        name_own_namespace("router")
+        NETWORK.name_current("router")
         try:
             with in_namespace("c1"), in_namespace("router"):
                 assert socket.if_nametoindex(ONE_HOST.host("c1").router_interface)

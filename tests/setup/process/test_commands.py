@@ -14,10 +14,8 @@ from raftmon.setup.process.commands import run_with_progress
 from raftmon.setup.util.waiting import eventually
 
 
-def run(script, tmp_path, said=None, **options):
-    run_with_progress(
-        ["sh", "-c", script], "build it", tmp_path, os.environ, lambda *far: (said or []).append(far), **options
-    )
+def run(script, tmp_path, said=None):
+    run_with_progress(["sh", "-c", script], "build it", tmp_path, os.environ, lambda *far: (said or []).append(far))
 
 
 def test_its_lines_are_counted_while_it_runs(monkeypatch, tmp_path):
@@ -49,5 +47,6 @@ def test_a_full_disk_ends_it_with_all_that_it_started(monkeypatch, tmp_path):
 
 def test_what_takes_too_long_is_ended(monkeypatch, tmp_path):
     monkeypatch.setattr(commands, "SAY_S", 0.01)
+    monkeypatch.setattr(commands, "_LONGEST_S", 0.02)
     with pytest.raises(RaftmonError, match="it took longer than"):
-        run("exec sleep 600", tmp_path, longest_s=0.02)
+        run("exec sleep 600", tmp_path)
