@@ -8,7 +8,7 @@ of a connection: an object that receives the bytes and emits messages. Register 
 from __future__ import annotations
 
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
-from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, Output, PairTaps, TapCounters
+from raftmon.monitor.raft.codecs.base import MAX_SNIFFED, Codec, Output, PairTaps, TapCounters, UnitRewriter
 from raftmon.monitor.raft.codecs.calls.http import HTTP_ROW
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed
 from raftmon.monitor.raft.codecs.framings import (
@@ -23,7 +23,6 @@ from raftmon.monitor.raft.codecs.grpc_calls import GRPC_ROW, GrpcCalls, GrpcMess
 from raftmon.monitor.raft.codecs.http import HttpCalls, Request, Response, http_taps_of
 from raftmon.monitor.raft.codecs.net_rpc import NetRpcCall, NetRpcTap
 from raftmon.monitor.raft.codecs.own_entries import with_entries
-from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.message import KINDS, Channel, Entry, LoggedOperation, RaftMessage
 from raftmon.monitor.raft.variant import Variant
 from raftmon.setup.old_names import renamed

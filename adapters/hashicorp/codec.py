@@ -18,10 +18,9 @@ from typing import Any
 import orjson
 
 from raftmon.monitor.packets.tcp_table import Flow
-from raftmon.monitor.raft.codecs.base import Codec, Output
+from raftmon.monitor.raft.codecs.base import Codec, Output, UnitRewriter
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import MsgpackEnd, ResumableUnit, UnitProgress, load, made_message
-from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation
 from raftmon.setup.util.json_lines import json_objects

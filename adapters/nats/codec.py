@@ -18,9 +18,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from raftmon.monitor.packets.tcp_table import Consumer, Flow
-from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
+from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps, UnitRewriter
 from raftmon.monitor.raft.codecs.framing import MORE, FramedTap, Malformed
-from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import CONDITIONAL, Entry, LoggedOperation, RaftMessage
 

@@ -14,10 +14,9 @@ from typing import Any
 import orjson
 
 from raftmon.monitor.packets.tcp_table import Flow
-from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps
+from raftmon.monitor.raft.codecs.base import Codec, Output, PairTaps, UnitRewriter
 from raftmon.monitor.raft.codecs.framing import Malformed, pairs
 from raftmon.monitor.raft.codecs.framings import JsonStreamTap, made_message, unit_of
-from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import Entry, LoggedOperation
 

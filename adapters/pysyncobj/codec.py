@@ -8,10 +8,9 @@ import zlib
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.monitor.raft.codecs.base import Codec, UnitRewriter
 from raftmon.monitor.raft.codecs.framing import Malformed
 from raftmon.monitor.raft.codecs.framings import LengthPrefixedTap, taps_of, unit_of
-from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.conformance.rules import Variant
 from raftmon.monitor.raft.message import Entry, LoggedOperation
 

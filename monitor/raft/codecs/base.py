@@ -9,11 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from typing import Literal, Protocol
+from typing import Any, Literal, Protocol
 
 from raftmon.monitor.packets.tcp_table import ByteBudget, Consumer, Flow
 from raftmon.monitor.raft.codecs.call_editor import ChooseEditor
-from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.directory import Directory
 from raftmon.monitor.raft.inferences import Inferences
 from raftmon.monitor.raft.message import Channel, RaftMessage
@@ -95,6 +94,26 @@ class PairTaps(Protocol):
 def never(segment: bytes) -> bool:
     """Return False: segments from the middle of a connection do not identify the protocol."""
     return False
+
+
+@dataclass(frozen=True, slots=True)
+class UnitRewriter:
+    """The value of ``Codec.rewriter``: how a codec writes the fields of its messages, for the action ``rewrite``.
+
+    ``locations`` maps each kind of message to its writable fields, and each field to its location in the protocol's
+    own terms, such as a key or an offset. ``write(unit, values)`` returns the changed unit, where ``values`` maps
+    locations to new values. It raises Malformed if that is impossible. The value for ``reject`` is negated, because
+    protocols have a field for success, not for rejection.
+    """
+
+    locations: Mapping[str, Mapping[str, Any]]
+    write: Callable[[bytes, Mapping[Any, Any]], bytes]
+
+    def rewrite(self, unit: bytes, kind: str, fields: Mapping[str, int | bytes]) -> bytes:
+        """Return a unit of this kind with these fields, which must be writable. Raises Malformed."""
+        locations = self.locations[kind]
+        values = {locations[name]: not value if name == "reject" else value for name, value in fields.items()}
+        return self.write(unit, values)
 
 
 @dataclass(frozen=True, slots=True)

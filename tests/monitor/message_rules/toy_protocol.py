@@ -9,10 +9,9 @@
 
 import re
 
-from raftmon.monitor.raft.codecs.base import Codec
+from raftmon.monitor.raft.codecs.base import Codec, UnitRewriter
 from raftmon.monitor.raft.codecs.call_editor import CallEditor, CallFailure, Piece
 from raftmon.monitor.raft.codecs.protobuf import Malformed
-from raftmon.monitor.raft.codecs.rewriter import UnitRewriter
 from raftmon.monitor.raft.codecs.units import ResumableUnit
 from raftmon.monitor.raft.message import Channel, Entry, RaftMessage
 
