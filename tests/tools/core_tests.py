@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 _EDITING = ["tests/adapters/etcd/editing", "tests/monitor/message_rules"]
-_ACCOUNT = [f"tests/driver/analysis/{folder}" for folder in ("account", "incidents", "findings", "report", "results")]
+_ACCOUNT = [f"tests/driver/analysis/{folder}" for folder in ("account", "incidents", "health", "report", "results")]
 _RUNS = ["tests/driver/run", "tests/driver/testing/test_judging.py"]
 
 
