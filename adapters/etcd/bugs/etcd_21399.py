@@ -62,9 +62,8 @@ def play(stage: Stage) -> str | None:
         stage.monitor.remove(hold_confirmation)
         stage.until(lambda: stage.delivered() >= before + 2, "the late messages coming to n1", 5.0)
         try:
-            value = reading.result()
+            reading.result()
         except (Definite, Indefinite):  # without a confirmation, there is no response
             return None
 
-    anomaly = stage.anomaly()
-    return f"{anomaly} (n1 was cut off and answered {value!r}, n3 had acknowledged 2)" if anomaly else None
+    return stage.anomaly()
