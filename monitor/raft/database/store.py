@@ -8,6 +8,7 @@ This file is also compiled where that can be done, with the types in ``_store.px
 
 from __future__ import annotations
 
+import contextlib
 import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -122,6 +123,18 @@ def message_row(
     )
 
 
+def _create_file(path: Path, script: str, meta: Mapping[str, Any]) -> None:
+    """Let a database appear complete with its tables and its version, because a reader may open it at once."""
+    draft = Path(f"{path}.partial")
+    for old in (draft, Path(f"{path}-wal"), Path(f"{path}-shm")):
+        old.unlink(missing_ok=True)
+    with contextlib.closing(sqlite3.connect(draft, isolation_level=None)) as connection:
+        connection.executescript(script)
+        for key, value in {"schema_version": SCHEMA_VERSION, **meta}.items():
+            connection.execute("INSERT INTO meta VALUES (?, ?)", (key, orjson.dumps(value).decode()))
+    draft.replace(path)
+
+
 class MessageStore:
     """Writes one ``messages.sqlite``. Readers see new messages after the next ``flush``."""
 
@@ -132,12 +145,11 @@ class MessageStore:
         thread that runs in parallel with decoding. ``finish`` creates the others.
         """
         try:
-            for old in (path, Path(f"{path}-wal"), Path(f"{path}-shm")):
-                old.unlink(missing_ok=True)
-            self._connection = Connection(path, (INSERT_MESSAGE, INSERT_ENTRY), not live)
             # If it is not live, an incomplete file is neither read nor kept, so no journal has to reach the disk.
-            self._connection.script(f"PRAGMA journal_mode = {'WAL' if live else 'MEMORY'}; PRAGMA synchronous = OFF")
-            self._connection.script(TABLES + LIVE_INDEXES + ("" if live else GROWING_INDEXES))
+            settings = f"PRAGMA synchronous = OFF; PRAGMA journal_mode = {'WAL' if live else 'MEMORY'};"
+            _create_file(path, settings + TABLES + LIVE_INDEXES + ("" if live else GROWING_INDEXES), meta or {})
+            self._connection = Connection(path, (INSERT_MESSAGE, INSERT_ENTRY), not live)
+            self._connection.script(settings)
             self._final_indexes = GROWING_INDEXES + INDEXES if live else INDEXES
         except (sqlite3.Error, OSError) as error:
             raise InputError(f"cannot write {path}: {error}; choose another place with -o") from error
@@ -156,7 +168,6 @@ class MessageStore:
         self._queued: list[tuple[str, tuple[Any, ...]]] = []  # (SQL, parameters) for the next COMMIT
         self.ranges: dict[tuple[str, str | None], tuple[int, int]] = {}  # see ``_update_ranges``
         self.skips = False  # whether the entries that were sent to some node have a gap
-        self.set_meta({"schema_version": SCHEMA_VERSION, **(meta or {})})
 
     def add(self, message: RaftMessage, treatment: Treatment | str | None = None, delivered: bool | None = None) -> int:
         """Write a message, and return its id. Raises RaftmonError.
