@@ -231,9 +231,15 @@ def _join(parts: Iterable[Obstacle]) -> list[Obstacle]:
     return joined
 
 
+def _is_sliver(part: Obstacle) -> bool:
+    """Whether a part is too short to tell, as a response's transit is. Elections and restarts are always told."""
+    is_restart = part.kind is PhaseKind.RESTART and part.strength is Strength.BLOCKS
+    return part.length_ns < MOMENT_NS and part.kind is not PhaseKind.ELECTION and not is_restart
+
+
 def _absorb_slivers(parts: Sequence[Obstacle]) -> Iterator[Obstacle]:
-    """Merge each part shorter than MOMENT_NS, such as a response's transit, into the previous one. Elections stay."""
-    kept = [each for each in parts if each.length_ns >= MOMENT_NS or each.kind is PhaseKind.ELECTION]
+    """Merge each sliver into the previous part."""
+    kept = [each for each in parts if not _is_sliver(each)]
     kept = kept or [max(parts, key=lambda each: each.length_ns)]
     edges = [parts[0].begin, *(each.begin for each in kept[1:]), parts[-1].end]
     for part, (begin, end) in zip(kept, itertools.pairwise(edges), strict=True):

@@ -70,7 +70,8 @@ def test_a_restart_lasts_until_the_first_response(measure):
     downtime = measure(
         ["read"], lambda node, _, ms: node == "n3" and 2000 <= ms < 5000 and "no", log=log, faults=[kill]
     )
-    assert [(each.kind, each.end_s) for each in downtime.incidents[0].phases] == [("fault", 4.05), ("restart", 5.001)]
+    ends = [(each.kind, each.end_s) for each in downtime.incidents[0].phases]
+    assert ends == [("fault", 4.0), ("restart", 4.05), ("restart", 5.001)]
 
 
 @pytest.mark.parametrize(

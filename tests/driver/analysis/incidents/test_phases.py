@@ -272,6 +272,13 @@ def test_the_wait_for_an_election_is_no_part_of_a_restart(explain, sign, text):
     assert (restart.text, restart.end_s, timeout.kind) == (text, 1.5, "election-timeout")
 
 
+def test_a_quick_restart_does_not_lengthen_its_kill(explain):
+    kill = cut("kill", 1010, 1200, "n1", "n2", "n3")._replace(mechanisms=frozenset([Mechanism.KILL]))
+    contacts = {node: [Contact(node, 1280 * MS, 1, is_answer=False)] for node in ("n2", "n3")}
+    phases = explain(None, 2.31, list(elect_n2()), kill, contacts=contacts).phases
+    assert [(each.kind, each.end_s) for each in phases[:2]] == [("no-quorum", 1.2), ("restart", 1.28)]
+
+
 @pytest.mark.parametrize(("node", "causes"), [("n3", ("slow-disk",)), ("n2", ())])
 def test_a_slow_disk_is_a_cause_only_on_a_node_that_the_clients_need(explain, node, causes):
     disk = ActedFault("slow-disk", 0, None, "", nodes=frozenset([node]), mechanisms=frozenset([Mechanism.DISK]))
