@@ -1,6 +1,9 @@
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 from raftmon.driver.analysis.account.record import RaftAccount, TermStart
+from raftmon.driver.analysis.faults import ActedFault
 from raftmon.driver.analysis.results.results import RunFacts
 from raftmon.driver.analysis.results.statistics import operation_table, outages, with_terms
 from raftmon.driver.analysis.results.verdict import fault_windows
@@ -58,6 +61,15 @@ def test_faults_have_the_newest_terms_of_their_beginning_and_their_end():
     assert [row["terms"] for row in found] == [[2, 5], [2, 7], None, None, [5, 7]]
     assert [row["terms_at_least"] for row in found[:2]] == [True, False]
     assert [row["terms"] for row in with_terms(rows[:1], RaftAccount(), 60 * MS)] == [None]
+
+
+def test_an_election_after_a_pause_of_the_rules_is_not_told_with_their_cut():
+    leaders = [SimpleNamespace(term=2, latest_ns=10 * MS), SimpleNamespace(term=3, latest_ns=50 * MS)]
+    raft = SimpleNamespace(leaders=leaders, find_newest_term=lambda _: 0, find_possible_term=lambda _: 0)
+    cut = {"name": "cut", "did": "cut", "start_ns": 20 * MS, "stop_ns": 60 * MS}
+    for stop_ns, terms in ((30 * MS, [2, 2]), (60 * MS, [2, 3])):
+        (row,) = with_terms([cut], raft, 60 * MS, [ActedFault("cut", 20 * MS, stop_ns, "cut")])
+        assert row["leader_terms"] == terms
 
 
 def test_an_outage_of_rare_requests_lasts_only_while_they_wait():
