@@ -55,7 +55,7 @@ EXPECTATIONS = {
     ],
     "tutorial": [
         Expectation("kill-leader", "kill leader ok"),
-        Expectation("timeline", r"fault started: kill-leader.* LEADS term .* n\d started"),
+        Expectation("timeline", r"fault started: kill-leader.* LEADS term .* fault healed: kill-leader"),
         Expectation("messages --where", r"MsgVoteResp [-n>\d ]+ granted"),
         Expectation("black_hole.py", r"black_hole: was called for \S+ packets, acted on [1-9]"),
         Expectation("explain", "large packets from n1 to n3 vanish"),

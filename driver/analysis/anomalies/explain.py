@@ -624,7 +624,7 @@ def _describe_value(operation: Operation) -> str:
     """Return an operation's value. A transaction has its steps, and another mapping its simple fields."""
     value = operation.value
     if not isinstance(value, Mapping):
-        return repr(value)
+        return "null" if value is None else repr(value)
     if operation.f == "transact":
         return describe_transaction(value)
     return ", ".join(f"{name} {field}" for name, field in value.items() if not isinstance(field, Mapping | list))

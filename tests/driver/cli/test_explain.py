@@ -109,7 +109,9 @@ def test_a_missing_capture_is_not_called_a_folder(tmp_path, capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("source", ["'runs/my run/1'", "'runs/my run/1/packets.pcapng'", "--store runs --findings"])
+@pytest.mark.parametrize(
+    "source", ["'runs/my run/1' --findings", "'runs/my run/1/packets.pcapng'", "--store runs --findings"]
+)
 def test_an_advised_command_reads_the_recording_that_was_explained(source, tmp_path, monkeypatch, capsys):
     findings = Path(__file__).parents[1] / "analysis" / "health"
     monkeypatch.chdir(tmp_path)
