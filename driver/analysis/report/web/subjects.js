@@ -177,8 +177,9 @@ function listNotes(story) {
     notes.push({ t: start, style: "injected", text: `${name} begins: ${did.replace(`${name}: `, "")}` });
     if (stop !== null) notes.push({ t: stop, style: "injected", text: `${name} ends` });
   }
-  const isPartOfFault = (t) => story.faults.some(({ start }) => Math.abs(start - t) < 0.005);
-  for (const { t, note } of story.events) if (note && !isPartOfFault(t)) notes.push({ t, style: "injected", text: note });
+  const isPartOfFault = (t, node) => story.faults.some(({ start, stop, halted }) =>
+    halted?.includes(node) && [start, stop].some((edge) => edge !== null && Math.abs(edge - t) < 0.1));
+  for (const { t, node, note } of story.events) if (note && !isPartOfFault(t, node)) notes.push({ t, style: "injected", text: note });
   for (const { title, operations, offender } of readAnomalies(story, readOperations(story)))
     for (const operation of operations.slice(0, MOST_LISTED)) {
       const text = `a client${operation.node ? ` of ${operation.node}` : ""} gets its answer: ${operation.text}`;
