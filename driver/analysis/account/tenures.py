@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 
 from raftmon.driver.analysis.account.bursts import GroupTraffic, walk_forward
 from raftmon.driver.analysis.account.overlaps import QUERY_NS
@@ -40,7 +41,9 @@ def list_reported_tenures(
     def find_outage(reported_ns: int) -> tuple[int, int] | None:
         return next((each for each in outages if each[0] < reported_ns < each[1] + QUERY_NS), None)
 
-    reports = [next(same) for _, same in itertools.groupby(log.leaderships, key=lambda each: (each.node, each.term))]
+    # A leader that missed a query, and then reports the same term, has led all along.
+    terms = [list(same) for _, same in itertools.groupby(log.leaderships, key=lambda each: (each.node, each.term))]
+    reports = [replace(same[0], stop_ns=same[-1].stop_ns) for same in terms]
     for report, successor in itertools.zip_longest(reports, reports[1:]):
         start_ns, earliest_ns = report.start_ns, report.start_ns - QUERY_NS
         if (before := find_outage(report.start_ns)) and before[1] < start_ns:
