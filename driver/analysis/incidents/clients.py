@@ -121,6 +121,8 @@ def find_refused_writes(requests: Requests, zero_ns: int) -> Iterator[tuple[Outa
         refused = _select_refusals(requests, positions[between], is_write[between], is_failed[between])
         if len(refused) < max(_LEAST_REFUSALS, failures[gap] / 2):
             continue
+        if not requests.is_answered[refused[0] : refused[-1]].any():
+            continue  # an outage tells that
         begin, end = _cite_error(requests, refused[0]), _cite_error(requests, refused[-1])
         at_least = between.stop == len(rows)
         if not at_least:

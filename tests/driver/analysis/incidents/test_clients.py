@@ -63,6 +63,11 @@ def test_nodes_that_are_down_do_not_refuse_only_writes(measure, down):
     assert not downtime.write_incidents
 
 
+def test_an_outage_in_which_no_read_is_tried_is_told_once(measure):
+    downtime = measure(["read"] * 20 + ["write"] * 70, lambda _, _f, at_ms: at_ms >= 2000 and "refused")
+    assert (len(downtime.incidents), downtime.write_incidents) == (1, [])
+
+
 def test_a_restart_lasts_until_the_first_response(measure):
     up = Status(node="n3", role="follower", time_ns=4050 * MS)
     log = RunLog([NodeKilled(node="n3", time_ns=2000 * MS), NodeStarted(node="n3", time_ns=4000 * MS), up])
