@@ -46,6 +46,7 @@ class RuleWindowRow(TypedDict):
     links: list[str]
     leaky: NotRequired[bool]
     hit_links: NotRequired[list[str]]
+    hit_kinds: NotRequired[list[str]]
     mechanisms: NotRequired[list[str]]
 
 
@@ -61,6 +62,7 @@ class RuleHitsRow(TypedDict):
     stop_ns: NotRequired[int | None]
     longest_delay_s: NotRequired[float]
     hit_links: NotRequired[list[str]]
+    hit_kinds: NotRequired[list[str]]
     mechanisms: NotRequired[list[str]]
 
 

@@ -66,6 +66,7 @@ class ActedFault(NamedTuple):
     ends_with_hit: bool = False  # it is a rule that stayed in force, and ``stop_ns`` is its last hit
     is_in_monitor: bool = False  # rules carry it out, so a pause of the rules interrupts it
     in_force: tuple[InForce, ...] | None = None  # None: from ``start_ns`` to ``stop_ns``
+    kinds: frozenset[str] = frozenset()  # of the messages on which it acted; empty if unknown
 
     @property
     def periods(self) -> tuple[InForce, ...]:
@@ -205,6 +206,7 @@ def _read_row(row: Mapping[str, Any]) -> ActedFault:
         nodes=frozenset(row.get("nodes") or ()).union(*(link.split("->") for link in links)),
         links=links,
         mechanisms=frozenset(mechanisms),
+        kinds=frozenset(row.get("hit_kinds", ())),
         delay_s=_read_delay_s(row["rule"]) if row.get("rule") else row.get("longest_delay_s"),
     )
 

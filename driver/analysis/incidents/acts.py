@@ -11,7 +11,7 @@ from raftmon.driver.analysis.incidents.record import PhaseKind
 from raftmon.driver.analysis.incidents.recovery import find_first_sign
 from raftmon.driver.analysis.messages.links import HARMLESS_NS, SEVERE_NS, LinkHold
 from raftmon.driver.histories.operation import NEVER
-from raftmon.monitor.raft.treatment import RuleEffect
+from raftmon.monitor.raft.treatment import REMOVALS, RuleEffect
 from raftmon.setup.util.events import NodeDied
 from raftmon.setup.util.mechanisms import Mechanism
 
@@ -111,7 +111,9 @@ def _list_unmeasured(fault: ActedFault, period: InForce) -> Iterator[Obstacle]:
 
 
 def _may_have_made(fault: ActedFault, hold: LinkHold) -> bool:
-    """Whether a fault can have caused a hold: their times, links and mechanisms match."""
+    """Whether a fault can have caused a hold: their times, links, mechanisms and kinds of message match."""
+    if fault.kinds and hold.effect in REMOVALS and hold.kind not in fault.kinds:
+        return False
     is_meanwhile = fault.overlaps(hold.start_ns - MOMENT_NS, hold.last_ns + MOMENT_NS)
     is_on_link = not fault.links or hold.link in fault.links
     return (
@@ -144,7 +146,8 @@ def _describe_hold(fault: ActedFault, period: InForce, hold: LinkHold) -> Obstac
         end = TimedFact(
             hold.last_ns + round(fault.delay_s * 1e9), f"the last delayed {hold.kind} on {hold.link} was due"
         )
-    began, ended = _cite_period(fault, *period)
+    # A hold may begin with the acts of another rule, before this one's first hit.
+    began, ended = _cite_period(fault, max(period.start_ns, fault.start_ns), period.stop_ns)
     if ended.time_ns <= max(hold.stop_ns, end.time_ns) or hold.effect is RuleEffect.HOLD:
         end = ended
 

@@ -48,6 +48,7 @@ def test_a_rule_records_the_links_on_which_it_acted():
     (window,) = network.engine.windows(network.now_ns)
 
     assert (window["hit_links"], window["mechanisms"]) == (["n1->n3"], ["messages"])
+    assert window["hit_kinds"] == ["MsgVote"]
 
 
 def test_the_traffic_of_clients_is_left_alone():

@@ -217,6 +217,16 @@ def test_a_rule_that_drops_the_votes_prolongs_the_failover(explain):
 
 
 @pytest.mark.parametrize(
+    ("kind", "first_hit_ms", "causes"),
+    [("MsgHeartbeat", 1000, ("rule mine",)), ("MsgApp", 1000, ()), ("MsgHeartbeat", 4000, ())],
+)
+def test_a_rule_is_not_blamed_for_what_another_dropped_on_its_link(explain, kind, first_hit_ms, causes):
+    mine = rule("rule mine", first_hit_ms, 5000, "n1->n3", Mechanism.MESSAGES, in_force=(InForce(0, None),))
+    holds = [hold("n1->n3", RuleEffect.DROP, 1000, 5000, kind="MsgHeartbeat")]
+    assert explain("n3", 3.0, [], mine._replace(kinds=frozenset([kind])), holds=holds).causes == causes
+
+
+@pytest.mark.parametrize(
     ("link", "hit_link", "fields", "causes"),
     [
         ("n1->n3", "n1->n3", {}, ("rule mine",)),
