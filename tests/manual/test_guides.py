@@ -51,7 +51,7 @@ EXPECTATIONS = {
     "README": [
         Expectation("test sanity", "monitor changes nothing ok", shortened_by="-k monitor-changes-nothing"),
         Expectation("messages --where", r"MsgVoteResp [-n>\d ]+ granted"),
-        Expectation("slow_link.py", r"slow_link: was called for \S+ packets, acted on [1-9]"),
+        Expectation("slow_link.py", r"p50 ([5-9]\d|\d{3})\.\d ms"),
     ],
     "tutorial": [
         Expectation("kill-leader", "kill leader ok"),
