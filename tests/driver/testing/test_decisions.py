@@ -5,7 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftmon.driver.testing.scripts.raft import test_commitment
+from raftmon.driver.testing.outcomes import NotApplicable
+from raftmon.driver.testing.scripts.raft import test_commitment, test_membership, test_timer_resets
 from raftmon.driver.testing.scripts.raft.ballots import Ballot, check_refused
 from raftmon.driver.testing.scripts.raft.timer_resets import find_role, list_role_changes
 from raftmon.testing import NotSetUp
@@ -83,3 +84,23 @@ def test_a_slow_request_does_not_change_the_role_of_its_node():
 
     assert [change.time_ns // S for change in changes] == [1, 4]
     assert [find_role(changes, seconds * S) for seconds in (3, 5)] == ["follower", "candidate"]
+
+
+@pytest.mark.parametrize(
+    ("operations", "last_index", "is_second"),
+    [
+        ("conf_change noop conf_change", 3, False),  # the leader went back to the first members
+        ("conf_change noop conf_change put", 4, False),
+        ("conf_change conf_change", 4, True),
+        ("conf_change", 5, True),
+    ],
+)
+def test_only_a_change_behind_the_open_one_is_a_second_change(operations, last_index, is_second):
+    append = SimpleNamespace(last_index=last_index, head=SimpleNamespace(operations=operations.split()))
+    assert test_membership._has_change_after(3, append) == is_second
+
+
+def test_separate_heartbeats_are_awaited_before_a_timer_is_judged_without_them():
+    raft = SimpleNamespace(quiet_s=1.0, sent=lambda _kind, after, within_s=0.0: within_s >= 0.1)
+    with pytest.raises(NotApplicable, match="separate heartbeats"):
+        test_timer_resets.test_refused_append_resets_timer(raft)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 
 import pytest
 
@@ -48,12 +49,15 @@ def _end_term_with_open_change(raft: TestRaft) -> Message:
     return change
 
 
+def _has_change_after(index: int, append: Message) -> bool:
+    """Whether an append has a change behind an entry. It may also repeat earlier ones, down to the log's first."""
+    later = append.last_index - index
+    return later > 0 and _CHANGE in append.head.operations[-later:]
+
+
 def _check_no_second_change(raft: TestRaft, first: Message, term: int) -> None:
     leader, follower, removed = raft.nodes
-
-    def has_second_change(append: Message) -> bool:
-        repeats_first = append.index < first.last_index
-        return append.head.operations.count(_CHANGE) > repeats_first
+    has_second_change = partial(_has_change_after, first.last_index)
 
     removal = begin_removal(raft, leader, follower)
     what = f"while the change in entry {first.last_index} was not committed"

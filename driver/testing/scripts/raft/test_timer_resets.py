@@ -151,7 +151,7 @@ def test_candidacy_resets_timer(raft: TestRaft) -> None:
 
 def test_refused_append_resets_timer(raft: TestRaft) -> None:
     """An append of the current leader resets the timer, even if it does not match the log (figure 2, Followers)."""
-    if raft.messages("MsgHeartbeatResp", after=0):
+    if raft.sent("MsgHeartbeatResp", after=0, within_s=raft.quiet_s):  # a new cluster may not have sent one yet
         not_applicable("a leader has separate heartbeats, which no follower refuses")
 
     early: list[EarlyElection] = []
