@@ -145,6 +145,8 @@ class _Failover:
         """Return a clause on how the old leader lost its majority, and the acts that led to that."""
         old = self._old
         until_ns = min(until_ns, old.end.latest_ns if old.end else NEVER)
+        if not self._raft.bursts:  # no campaign shows by when it had lost, and a later fault cannot be why
+            until_ns = min(until_ns, old.stop_ns + round(OUTAGE_MS * 1e6))
         if self._is_transfer and (movers := self._account.list_in_force(Mechanism.TRANSFER, old.stop_ns, until_ns)):
             names = {each.name for each in movers}
             earlier = self._acts.select(movers[0].start_ns, until_ns)

@@ -5,7 +5,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftmon.driver.testing.outcomes import NotApplicable
 from raftmon.driver.testing.scripts.raft import test_commitment, test_membership, test_timer_resets
 from raftmon.driver.testing.scripts.raft.ballots import Ballot, check_refused
 from raftmon.driver.testing.scripts.raft.timer_resets import find_role, list_role_changes
@@ -102,5 +101,5 @@ def test_only_a_change_behind_the_open_one_is_a_second_change(operations, last_i
 
 def test_separate_heartbeats_are_awaited_before_a_timer_is_judged_without_them():
     raft = SimpleNamespace(quiet_s=1.0, sent=lambda _kind, after, within_s=0.0: within_s >= 0.1)
-    with pytest.raises(NotApplicable, match="separate heartbeats"):
+    with pytest.raises(pytest.skip.Exception, match="separate heartbeats"):
         test_timer_resets.test_refused_append_resets_timer(raft)

@@ -68,6 +68,16 @@ def test_an_outage_in_which_no_read_is_tried_is_told_once(measure):
     assert (len(downtime.incidents), downtime.write_incidents) == (1, [])
 
 
+@pytest.mark.parametrize(("killed_ms", "causes"), [(2050, ("kill",)), (5000, ())])
+def test_a_reported_failover_is_due_only_to_what_hit_the_leader_as_it_began(measure, killed_ms, causes):
+    reports = [(0, "n1", "leader"), (2400, "n1", "silent"), (6100, "n2", "leader")]
+    log = RunLog(Status(node=node, role=role, time_ns=at_ms * MS) for at_ms, node, role in reports)
+    kill = ActedFault("kill", killed_ms * MS, None, "kill", cuts=(CutPeriod(killed_ms * MS, None, frozenset(["n1"])),))
+    downtime = measure(["read"], lambda _, _f, ms: 2000 <= ms < 6000 and "no", log=log, faults=[kill])
+    first = downtime.incidents[0].phases[0]
+    assert (first.kind, first.causes) == ("failover", causes)
+
+
 def test_a_restart_lasts_until_the_first_response(measure):
     up = Status(node="n3", role="follower", time_ns=4050 * MS)
     log = RunLog([NodeKilled(node="n3", time_ns=2000 * MS), NodeStarted(node="n3", time_ns=4000 * MS), up])
