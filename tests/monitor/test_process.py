@@ -147,12 +147,12 @@ def test_a_recorder_that_stands_still_costs_the_record_packets_but_the_traffic_n
         echo(accepted)
         exchange(dialled, b"x" * 1000)
         os.kill(live.recorder_pid(), signal.SIGSTOP)
-        data = bytes(1 << 20)
+        data = bytes(1 << 16)  # a larger burst may overflow an ordinary user's queue by itself
         rounds = 0
         while live.client.stats()["recorder_lost_packets"] == 0:
             assert exchange(dialled, data) == data
             rounds += 1
-            assert rounds < 50
+            assert rounds < 800
         os.kill(live.recorder_pid(), signal.SIGCONT)
         counters = live.finish()
     assert counters["recorder_lost_bytes"] > 0
