@@ -5,10 +5,17 @@ set -euo pipefail
 [ "$(id -u)" = 0 ] || { echo "this needs root: use sudo make test-as-user" >&2; exit 64; }
 checkout=$(cd "$(dirname "$0")/../.." && pwd)
 scratch=$(mktemp -d /var/tmp/ordinary.XXXXXX)
-trap 'rm -rf "$scratch"' EXIT
 chmod 755 "$scratch"
-
 home=$scratch/home
+
+# `make run` starts a compiler in the background, which writes into the home folder for as long as it holds this lock.
+compiler_lock=$home/.cache/raftmon/compiled/.behind
+clean_up() {
+    [ ! -e "$compiler_lock" ] || flock "$compiler_lock" true
+    rm -rf "$scratch"
+}
+trap clean_up EXIT
+
 git clone -q --no-hardlinks -c advice.detachedHead=false "$checkout" "$home/raftmon"
 [ ! -d "$checkout/../shared" ] || ln -s "$checkout/../shared" "$home/shared"
 chown -Rh nobody: "$home"
@@ -33,7 +40,7 @@ as_user make run
 as_user make doctor | grep 'net.core.rmem_max allows 208 KiB'
 
 echo "== a follower catches up with large values, on a kernel that would forward a user's packets"
-with_small_sockets "$checkout/.venv/bin/raftmon" run --store "$scratch/store" --fault kill-follower@0.5s..3s \
-    --duration 4 --rate 50 --workload uniform --workload-option payload_size=10000
+with_small_sockets env RAFTMON_INTERPRETED=1 "$checkout/.venv/bin/raftmon" run --store "$scratch/store" \
+    --fault kill-follower@0.5s..3s --duration 4 --rate 50 --workload uniform --workload-option payload_size=10000
 
 as_user make test ARGS="$*"
