@@ -20,13 +20,14 @@ from tests.support.terminal import CTRL_C, Terminal
 SHOW_ROWS = """
 import sys
 from raftmon.driver.testing.outcomes import Ending
-from raftmon.driver.testing.script_output import Row, format_progress
+from raftmon.driver.testing.script_output import OutputLine, format_progress
 from raftmon.driver.testing.script_screen import ScriptScreen
 
 screen = ScriptScreen()
 screen.show_progress(format_progress([Ending.OK, Ending.FAILED], 40, ["isolate leader"] * 12, 62))
-screen.print_rows([Row("  isolate leader   ", "failed", "cut 3.4 s \\x1b]0;title\\a " + "word " * 40, Ending.FAILED)])
-screen.print_rows([Row("  " + "long_" * 10 + "   ", "ok", "word " * 40, Ending.OK)])
+text = "cut 3.4 s \\x1b]0;title\\a " + "word " * 40
+screen.print_rows([OutputLine("  isolate leader   ", "failed", text, Ending.FAILED)])
+screen.print_rows([OutputLine("  " + "long_" * 10 + "   ", "ok", "word " * 40, Ending.OK)])
 sys.stdin.read()
 screen.show_progress("")
 """
