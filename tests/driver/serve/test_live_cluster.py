@@ -152,7 +152,7 @@ def test_failovers_by_keyboard_and_mouse_end_in_a_report_that_names_them(live):
     page.get_by_label("Remove delay").click()
     page.wait_for_selector("#rules:empty")
     page.locator("#leadership").filter(has_text=re.compile(r"leads term \d+$")).wait_for()  # no node is absent
-    assert live.read_status(isolated)["raftTerm"] == live.read_status(others[0])["raftTerm"]
+    assert live.read_status(isolated).get("leader") == live.read_status(others[0])["leader"]
     eventually(lambda: live.etcdctl(isolated, "get", "k0"), "a read from the healed node", PATIENCE_S)
 
     page.click("#finish")
