@@ -8,8 +8,8 @@ scratch=$(mktemp -d /var/tmp/ordinary.XXXXXX)
 chmod 755 "$scratch"
 home=$scratch/home
 
-# `make run` starts a compiler in the background, which writes into the home folder for as long as it holds this lock.
-compiler_lock=$home/.cache/raftmon/compiled/.behind
+# `make run` starts a compiler in the background, which writes into the clone for as long as it holds this lock.
+compiler_lock=$home/raftmon/.cache/raftmon/compiled/.behind
 clean_up() {
     [ ! -e "$compiler_lock" ] || flock "$compiler_lock" true
     rm -rf "$scratch"
