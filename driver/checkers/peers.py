@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from pathlib import Path
 
+from raftmon.driver.quantities import enumerated
 from raftmon.monitor.packets.capture_reader import read_capture
 from raftmon.monitor.packets.tcp_table import read_segment
 from raftmon.monitor.raft.treatment import parse_treatment
@@ -44,13 +45,10 @@ def apart_sentence(groups: Sequence[Sequence[str]]) -> str:
     largest = max(groups, key=len)
     # The nodes outside the largest group are named, or all nodes if each is alone.
     outside = groups if len(largest) == 1 else [group for group in groups if group is not largest]
-    others = [node for group in outside for node in group]
-    *leading, last = others
-    names = f"{', '.join(leading)} and {last}" if leading else last
+    names = enumerated([node for group in outside for node in group])
     if len(largest) == 1:
         return f"{names} exchanged no data: each is a cluster of its own, or out of service"
-    together = f"{', '.join(largest[:-1])} and {largest[-1]}"
-    return f"{names} exchanged no data with {together}: they do not form one cluster"
+    return f"{names} exchanged no data with {enumerated(largest)}: they do not form one cluster"
 
 
 def connected_groups(nodes: Sequence[str], links: Iterable[str]) -> list[list[str]]:

@@ -9,7 +9,6 @@ limits or are bounded by its size (``stops_by_itself``): children would take mos
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import gc
 import os
 import pickle
@@ -26,7 +25,7 @@ from raftmon.driver.checkers.coverage import extent_of, with_extent
 from raftmon.driver.histories.history import History
 from raftmon.setup.plugins.user_code import place_in_user_code, with_place
 from raftmon.setup.process.limits import limit_memory
-from raftmon.setup.process.python_child import fork, how_it_ended
+from raftmon.setup.process.python_child import end_with_parent, fork, how_it_ended
 
 TIMEOUT_S = 60.0
 MEMORY_MB = 4000.0
@@ -34,7 +33,6 @@ _OPERATIONS_PER_TIMEOUT = 200_000
 _SOFT_LIMIT_SHARE = 0.96  # of the limits; a checker then stops by itself
 _HARD_LIMIT_SHARE = 1.03  # it is then stopped
 _SMALL_HISTORY = 500  # operations
-_PR_SET_PDEATHSIG = 1
 
 
 @runtime_checkable
@@ -170,8 +168,7 @@ def _work(checker: Checker, history: History, memory_mb: float | None) -> bytes:
         if callable(signal.getsignal(number)):
             signal.signal(number, partial(_end_if_forked, os.getpid()))
     gc.freeze()  # a garbage collection of the history would copy all its pages
-    # The child must not outlive its parent.
-    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    end_with_parent(signal.SIGKILL)
     if memory_mb is not None:
         limit_memory(int(memory_mb * 1e6))
     try:
