@@ -21,7 +21,7 @@ from raftmon.driver.checkers.zones.observations import CAS, FUNCTIONS, READ, WRI
 from raftmon.driver.histories.history import (
     MONOTONIC,
     ONE_IN_FLIGHT,
-    OUTCOMES,
+    OUTCOME_OK,
     READABLE,
     TOLD,
     Columns,
@@ -29,7 +29,7 @@ from raftmon.driver.histories.history import (
     freeze,
     is_pair,
 )
-from raftmon.driver.histories.operation import LAST_READS, NEVER, Outcome
+from raftmon.driver.histories.operation import LAST_READS, NEVER
 from raftmon.driver.storage.run_folder import DamagedCounters, RunFolder
 from raftmon.monitor.fidelity import Disturbance, Spoils, count_unrecorded, find_disturbances
 
@@ -105,7 +105,7 @@ def broken_assumptions(history: History) -> Iterator[BrokenAssumption]:
     """
     if not len(history):
         yield _explain_empty_history(history)
-    elif not np.any(history.columns.outcome == OUTCOMES.index(Outcome.OK)):
+    elif not np.any(history.columns.outcome == OUTCOME_OK):
         error = _first_error(history.columns)
         reason = f"; the first error: {str(error)[:200]}" if error else ""
         sentence = f"none of its {len(history):,} operations did, so the system's data is unknown{reason}"

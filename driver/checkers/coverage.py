@@ -8,9 +8,7 @@ from typing import NamedTuple
 import numpy as np
 
 from raftmon.driver.checkers.base import UNDERSTOOD, Result
-from raftmon.driver.histories.history import History
-
-_OK, _FAIL = 0, 1  # codes of Columns.outcome; all others are indefinite
+from raftmon.driver.histories.history import OUTCOME_FAIL, OUTCOME_OK, History
 
 
 class Extent(NamedTuple):
@@ -35,7 +33,7 @@ def extent_of(history: History, functions: Iterable[str]) -> Extent:
     """Count the operations that a checker of these ``functions`` examines, the indefinite ones, and the skipped."""
     columns = history.columns
     judged = columns.are_of(frozenset(functions))
-    doubtful = ~np.isin(columns.outcome, (_OK, _FAIL))
+    doubtful = ~np.isin(columns.outcome, (OUTCOME_OK, OUTCOME_FAIL))
     count = int(np.count_nonzero(judged))
     return Extent(count, int(np.count_nonzero(judged & doubtful)), len(columns) - count)
 

@@ -21,25 +21,20 @@ SESSIONS = ("watch", "observe")
 """Functions that end by the client's clock, and succeed even if the server sends nothing."""
 
 
-def find_sessions(columns: Columns) -> NDArray[np.bool_]:
-    """Return for each operation whether it is a session, which shows neither an answer nor a client that waits."""
-    return np.isin(columns.f, [code for code, name in enumerate(columns.f_names) if name in SESSIONS])
-
-
 def find_lost_races(columns: Columns) -> NDArray[np.bool_]:
     """Return for each operation whether it failed because it found another value, as a compare-and-set may."""
     saw_value = np.zeros(len(columns), np.bool_)
     for row, fields in columns.rare.items():
         extra = fields.get("extra") or {}
         saw_value[row] = bool(fields.get("has_seen") or extra.get("mismatch") or extra.get("conflict"))
-    lost_races: NDArray[np.bool_] = saw_value & (columns.outcome == OUTCOME_FAIL) & ~find_sessions(columns)
+    lost_races: NDArray[np.bool_] = saw_value & (columns.outcome == OUTCOME_FAIL) & ~columns.are_of(SESSIONS)
     return lost_races
 
 
 def find_answered(columns: Columns) -> NDArray[np.bool_]:
     """Return for each operation whether the system answered it."""
     has_result = (columns.outcome == OUTCOME_OK) | find_lost_races(columns)
-    answered: NDArray[np.bool_] = has_result & (columns.return_ns != NEVER) & ~find_sessions(columns)
+    answered: NDArray[np.bool_] = has_result & (columns.return_ns != NEVER) & ~columns.are_of(SESSIONS)
     return answered
 
 
@@ -195,12 +190,11 @@ def read_requests(
 
     has_returned = columns.return_ns != NEVER
     until_ns = np.where(has_returned, columns.return_ns, columns.call_ns + timeout_ns)
-    is_cas = np.array([name == "cas" for name in columns.f_names], np.bool_)[columns.f]
-    is_failed_cas = is_cas & (columns.outcome == OUTCOME_FAIL)
+    is_failed_cas = columns.are_of(["cas"]) & (columns.outcome == OUTCOME_FAIL)
     table = np.column_stack(
         (columns.call_ns, until_ns, find_answered(columns), is_failed_cas, np.arange(len(asked)), asked)
     )
-    table = table[~find_sessions(columns)]
+    table = table[~columns.are_of(SESSIONS)]
     for start_ns, stop_ns, at_least in waits:  # another host may have got a last answer after this one began to wait
         answers_ns = answer_times(history)
         since_ns = answers_ns[answers_ns < stop_ns].max(initial=start_ns)

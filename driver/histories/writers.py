@@ -17,8 +17,8 @@ import numpy as np
 import orjson
 
 from raftmon.driver.histories.functions import READING
-from raftmon.driver.histories.history import NEVER, OUTCOMES, Columns, History
-from raftmon.driver.histories.operation import Operation, Outcome
+from raftmon.driver.histories.history import NEVER, OUTCOME_INFO, Columns, History
+from raftmon.driver.histories.operation import Operation
 from raftmon.driver.histories.readers.events import INHERITED
 from raftmon.driver.histories.readers.irregular_events import assign_processes
 from raftmon.setup.errors import InputError
@@ -66,7 +66,7 @@ def events_of(history: History) -> Iterator[Event]:
 
 def _assign_processes(columns: Columns) -> list[int]:
     """Return the process of each operation for writing. None is negative, and each has one operation at a time."""
-    ended = (columns.outcome != OUTCOMES.index(Outcome.INFO)) & (columns.return_ns != NEVER)
+    ended = (columns.outcome != OUTCOME_INFO) & (columns.return_ns != NEVER)
     end = np.where(ended, columns.return_ns, columns.call_ns) + 1  # at equal times, invocations are written first
     process, _ = assign_processes(columns.process, columns.call_ns, end, open_ended=~ended)
 

@@ -23,8 +23,7 @@ from raftmon.driver.checkers.availability.checker import answered, only_reads
 from raftmon.driver.checkers.availability.rule_windows import list_node_acts
 from raftmon.driver.checkers.base import Result, Valid
 from raftmon.driver.histories.functions import MUTATING, STORING, TAKING, words
-from raftmon.driver.histories.history import NEVER, OUTCOMES, History
-from raftmon.driver.histories.operation import Outcome
+from raftmon.driver.histories.history import NEVER, OUTCOME_OK, History
 from raftmon.driver.quantities import counted
 
 FaultRow = Mapping[str, Any]
@@ -134,12 +133,11 @@ def _find_rival(fault: FaultRow, faults: Sequence[FaultRow], counters: Counters)
 def _find_write_shortfall(history: History) -> Iterator[Shortfall]:
     """Yield a shortfall if clients tried to write and never succeeded. Reads of an empty store prove nothing."""
     columns = history.columns
-    succeeded = columns.outcome == OUTCOMES.index(Outcome.OK)
+    succeeded = columns.outcome == OUTCOME_OK
     if not succeeded.any():
         return  # a broken assumption already reports this
 
-    function_may_store = np.array([name not in _STORING_NOTHING for name in columns.f_names])
-    may_store = function_may_store[columns.f]  # one flag per operation
+    may_store = ~columns.are_of(_STORING_NOTHING)
     for row in np.flatnonzero(succeeded & may_store):
         if not only_reads(columns.operation(int(row))):
             return  # a write succeeded
